@@ -65,7 +65,7 @@ const RELEASE_STEPS = [
   },
   // Each of about 150 rows starts a server, and floods it for several seconds.
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
-  ...testSteps("clients:go-jobs"),
+  ...testSteps("clients:go-jobs", "e2e:released-growth"),
   ...testSteps("e2e:upgrade-first", "e2e:transfers", "kubernetes", "bundlers", "setup"),
   ...testSteps(
     "clients:grpc-go",

@@ -28,6 +28,7 @@ const SUITES = {
   cli: { paths: ["test/cli/"] },
   rest: { paths: ["test/"] },
   "e2e:upgrade": system("test/e2e/upgrade.test.ts"),
+  "e2e:released-growth": system("test/e2e/released-growth.test.ts"),
   "e2e:upgrade-first": system("test/e2e/upgrade-first.test.ts"),
   "e2e:cluster": system("test/e2e/cluster.test.ts"),
   "e2e:partitions": system("test/e2e/partitions.test.ts"),

@@ -11,6 +11,7 @@
  *
  *   --product     runs the model of the whole product (test/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
+ *   --growth      runs only the part of that model that adds partitions
  *   --archive     runs only the part of that model that attacks the archive
  *   --attack NAME with --archive, uses only this attack (test/sim/product/archive/attacks.ts); may be repeated
  *   --seed N      the first seed; default: one that nobody had before
@@ -33,6 +34,7 @@ const VIOLATIONS_SHOWN = 10;
 const { values: options } = parseArgs({
   options: {
     product: { type: "boolean" },
+    growth: { type: "boolean" },
     kafka: { type: "boolean" },
     archive: { type: "boolean" },
     attack: { type: "string", multiple: true },
@@ -46,8 +48,9 @@ const { values: options } = parseArgs({
 });
 
 const isKafkaOnly = options.kafka === true;
+const isGrowthOnly = options.growth === true;
 const attacks = options.attack ?? (options.archive === true ? Object.keys(ATTACKS) : undefined);
-const isProduct = options.product === true || isKafkaOnly || attacks !== undefined;
+const isProduct = options.product === true || isKafkaOnly || isGrowthOnly || attacks !== undefined;
 
 function integer(text: string, flag: string): number {
   const value = Number(text);
@@ -98,7 +101,12 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     show(result, seconds());
     return result.violations;
   }
-  const { violations, counts, digest } = await runProduct(seed, { ...run, isKafkaOnly, attacks });
+  const { violations, counts, digest } = await runProduct(seed, {
+    ...run,
+    isKafkaOnly,
+    isGrowthOnly,
+    attacks,
+  });
   for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
   const verdict = violations.length === 0 ? "ok" : "FAILED";
   const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly })}`;
@@ -109,7 +117,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }

@@ -162,6 +162,20 @@ func (t *Topic) Update(ctx context.Context, settings TopicSettings, reset ...str
 	return topicInfo(response.Topic), nil
 }
 
+// AddPartitions raises the number of partitions to total, unless the topic has that many. partitioning must be
+// [PartitionByClient] if the topic has one partition, and may otherwise be 0. A topic that is partitioned by key cannot
+// grow. Later records of a key may go to another partition than its earlier ones.
+func (t *Topic) AddPartitions(ctx context.Context, total int, partitioning Partitioning) error {
+	if total < 1 || total > partitionsMax {
+		return invalid("cannot use %d as the number of partitions: expected 1 to %d", total, partitionsMax)
+	}
+	request := &pb.AddPartitionsRequest{
+		Topic: t.name, Partitions: uint32(total), Partitioning: pb.Partitioning(partitioning),
+	}
+	c := newCall("TopicService/AddPartitions", request, &pb.AddPartitionsResponse{})
+	return t.client.admin(ctx, t.checkWhole(), c).orNil()
+}
+
 // Delete permanently deletes the topic, its records and its consumer groups. It is not retried after an unknown
 // outcome, because a retry could delete a new topic of the same name.
 func (t *Topic) Delete(ctx context.Context) error {

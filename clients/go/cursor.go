@@ -84,6 +84,16 @@ func (c *cursor) String() string {
 	return string(strconv.AppendUint(text, c.topicID, 36))
 }
 
+// extended returns the cursor for a topic that has grown to this layout.
+func (c *cursor) extended(to *layout) *cursor {
+	next := &cursor{topicID: to.topicID, positions: make([]position, to.count)}
+	copy(next.positions, c.positions)
+	if slices.ContainsFunc(c.positions, func(p position) bool { return !p.isSet }) {
+		next.timeUs = c.timeUs
+	}
+	return next
+}
+
 // cursorMark is a cursor as a base and the changes since. Records share both, so a mark costs no copy.
 type cursorMark struct {
 	base    *cursor

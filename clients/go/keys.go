@@ -33,6 +33,9 @@ func (t *Topic) Latest(ctx context.Context, keys ...[]byte) ([]*StoredRecord, er
 	records := make([]*StoredRecord, len(keys))
 	for partition := range layout.count {
 		found, err := t.readLatest(ctx, partitionName(t.name, partition), layout.topicID, keys)
+		if hasGrown(err) {
+			return t.Latest(ctx, keys...)
+		}
 		if err != nil {
 			return nil, err.inPartition(t.name, partition)
 		}

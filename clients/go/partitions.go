@@ -31,6 +31,9 @@ func layoutOf(err *Error) *layout {
 	return &layout{id, count, err.Metadata["partitioning"] != "client"}
 }
 
+// hasGrown reports whether a request was refused because partitions have been added since its topic had that ID.
+func hasGrown(err *Error) bool { return layoutOf(err) != nil && err.Metadata["grownFrom"] != "" }
+
 // required is the error of a call that needs [Topic.Partition]. what continues "cannot".
 func (l *layout) required(topic, what string) *Error {
 	metadata := map[string]string{

@@ -122,9 +122,7 @@ func (t *Topic) Read(ctx context.Context, options ...ReadOption) iter.Seq2[*Stor
 		}
 		ctx, done := until(ctx, lifetime)
 		defer done()
-		if err = r.start(ctx); err == nil {
-			err = r.merge(ctx, func(record *StoredRecord) bool { return yield(record, nil) })
-		}
+		err = r.run(ctx, func(record *StoredRecord) bool { return yield(record, nil) })
 		if err != nil && !(r.follows && errors.Is(err, ErrClosed)) {
 			yield(nil, err.withOutcome(false))
 		}
@@ -139,6 +137,24 @@ type reading struct {
 	follows bool
 	feeds   []*feed
 	mark    cursorMark
+}
+
+// run reads the topic, and continues with new feeds whenever the topic has grown.
+func (r *reading) run(ctx context.Context, yield func(*StoredRecord) bool) *Error {
+	for {
+		err := r.start(ctx)
+		if err == nil {
+			err = r.merge(ctx, yield)
+			r.from = Position{cursor: r.mark.cursor()}
+		}
+		if !hasGrown(err) {
+			return err
+		}
+		if r.from.cursor != nil {
+			r.from.cursor = r.from.cursor.extended(layoutOf(err))
+		}
+		r.feeds, r.mark = nil, cursorMark{}
+	}
 }
 
 func (r *reading) newRequest(name string, from Position) *pb.ConsumeRequest {
@@ -191,9 +207,10 @@ func (r *reading) start(ctx context.Context) *Error {
 	}
 	layout := layoutOf(err)
 	switch {
-	case layout == nil:
+	case layout == nil || hasGrown(err):
 		return err
-	case c != nil && (c.topicID <= layout.topicID || c.topicID > layout.topicID+uint64(layout.count)):
+	// A lower ID that the server accepts is that of a partition from before a growth.
+	case c != nil && (c.topicID == layout.topicID || c.topicID > layout.topicID+uint64(layout.count)):
 		return r.replaced()
 	case c != nil:
 		return layout.required(r.name, "resume the read at the cursor of one partition")
@@ -222,10 +239,11 @@ func (r *reading) start(ctx context.Context) *Error {
 // startAtCursor makes sure that the cursor covers the partitions of this topic.
 func (r *reading) startAtCursor(ctx context.Context, c *cursor) *Error {
 	probe := &feed{retrier: r.client.retrier(r.follows), request: r.newRequest(r.name, FromEnd())}
+	probe.request.TopicId = c.topicID
 	response, err := probe.consume(ctx)
 	found, only := layoutOf(err), r.partition
 	switch {
-	case found != nil:
+	case found != nil && !hasGrown(err):
 		if found.topicID != c.topicID || found.count != len(c.positions) {
 			return r.replaced()
 		}

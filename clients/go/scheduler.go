@@ -37,7 +37,7 @@ type scheduler struct {
 	turns sync.WaitGroup
 
 	mu          sync.Mutex
-	partitions  []scheduled
+	partitions  map[int]*scheduled
 	queuedCount int
 }
 
@@ -50,10 +50,10 @@ type scheduled struct {
 	memberCount int
 }
 
-func runPartitions(w *worker, count, concurrency int) {
+func runPartitions(w *worker, layout *layout, concurrency int) {
 	s := &scheduler{
 		worker: w, slots: make(chan struct{}, concurrency), idle: make(chan struct{}, 1),
-		partitions: make([]scheduled, count), size: deliverySize{fixed: w.batchSize},
+		partitions: map[int]*scheduled{}, size: deliverySize{fixed: w.batchSize},
 	}
 	defer s.turns.Wait()
 	retrier := &retrier{client: w.client, isPatient: true, isReached: true}
@@ -68,7 +68,8 @@ func runPartitions(w *worker, count, concurrency int) {
 		request := &pb.FindReadyPartitionsRequest{Topic: w.topic.name, Group: w.name, Wait: durationpb.New(wait)}
 		c := &call{method: "GroupService/FindReadyPartitions", wait: wait, request: request, response: &response}
 		err := retrier.do(w.ctx, c)
-		if err == nil && int(response.PartitionCount) != count {
+		// A topic that is partitioned by client may have grown.
+		if err == nil && layout.isByKey && int(response.PartitionCount) != layout.count {
 			err = refusal(ReasonTopicReplaced, map[string]string{"topic": w.topic.name},
 				"topic %q was deleted and created again", w.topic.name)
 		}
@@ -111,10 +112,10 @@ func runPartitions(w *worker, count, concurrency int) {
 func (s *scheduler) queue(partition int, hasMore bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if partition >= len(s.partitions) {
-		return
+	if s.partitions[partition] == nil {
+		s.partitions[partition] = &scheduled{}
 	}
-	if p := &s.partitions[partition]; !p.isQueued && (hasMore || p.receiving == 0) {
+	if p := s.partitions[partition]; !p.isQueued && (hasMore || p.receiving == 0) {
 		p.isQueued = true
 		s.queuedCount++
 		s.turns.Go(func() { s.turn(partition, p) })

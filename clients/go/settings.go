@@ -33,7 +33,7 @@ const (
 // TopicSettings holds the settings of a topic. A nil field selects the default, or in an update leaves the setting
 // unchanged. Set a field with new, as in Partitions: new(8).
 type TopicSettings struct {
-	// Partitions is the number of partitions, from 1 to 1,024. It cannot be changed later.
+	// Partitions is the number of partitions, from 1 to 1,024. Only [Topic.AddPartitions] can change it.
 	Partitions *int
 	// ReplicationFactor is the number of servers that hold a replica, from 1 to 7.
 	ReplicationFactor *int

@@ -162,7 +162,7 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 	if layout := layoutOf(w.err); layout != nil {
 		w = newWorker()
 		defer w.stop()
-		runPartitions(w, layout.count, concurrency)
+		runPartitions(w, layout, concurrency)
 	}
 	return w.err.orNil()
 }

@@ -87,7 +87,7 @@ See also the [supported platforms](../start/install.md#supported-platforms), the
 | Servers in a cluster | ${MEMBER_COUNT_MAX} |
 | Replicas of a topic | ${adjustable(TOPIC.replicationFactor)} (\`--topic-replication-factor\`) |
 | Topics, where each partition counts as one | ${flag("topics-max")} |
-| Partitions of a topic | ${adjustable(TOPIC.partitions)}. The number is fixed when the topic is created. |
+| Partitions of a topic | ${adjustable(TOPIC.partitions)}. It can be raised unless the topic is partitioned by key. |
 | Size of the cluster metadata | ${size(CATALOGUE_BYTES_MAX)}. A partition with a short name takes about a hundred bytes. |
 | Addresses in \`--join\` | ${SEEDS_MAX} |
 

@@ -1,4 +1,5 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
+import type { Generations } from "../base/generations.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { topicIdOf } from "../topics/partitioning.ts";
 import { folderOf, Heads } from "./heads.ts";
@@ -13,7 +14,7 @@ interface ListedTopic {
 export interface ArchivedCluster {
   readonly clusterId: string;
   readonly timeUs: number;
-  /** A partitioned topic is listed once, with its own name and ID. */
+  /** A partitioned topic is listed once, with its own name and the ID that it had then. */
   readonly topics: readonly ListedTopic[];
   /** As AccessService.CaptureAccess gives it, in base64; absent: who made the backup might not see it. */
   readonly access?: string | undefined;
@@ -21,15 +22,20 @@ export interface ArchivedCluster {
   readonly raftIndex?: number | undefined;
 }
 
-/** The topic that a partition belongs to. Any other topic stands for itself. */
-export function topicOf({ name, topicId }: ListedTopic): ListedTopic {
+type Entry = ListedTopic & { readonly generations?: Generations };
+
+/** The topic that a partition belongs to, with its latest ID. Any other topic stands for itself. */
+export function topicOf({ name, topicId, generations }: Entry): ListedTopic {
   const parsed = parsePartitionName(name);
   if (parsed === undefined) return { name, topicId };
-  return { name: parsed.topic, topicId: topicIdOf(topicId, parsed.partition) };
+  return {
+    name: parsed.topic,
+    topicId: generations?.at(-1)?.id ?? topicIdOf(topicId, parsed.partition),
+  };
 }
 
 /** The topics that these topics and partitions belong to, each once. */
-export function listedTopics(entries: readonly ListedTopic[]): ListedTopic[] {
+export function listedTopics(entries: readonly Entry[]): ListedTopic[] {
   return [...new Map(entries.map(topicOf).map((topic) => [topic.topicId, topic])).values()];
 }
 

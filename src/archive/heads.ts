@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { ByteReader, ByteWriter, concat, MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, madeByNewer, ProglogError } from "../base/errors.ts";
+import type { Generations } from "../base/generations.ts";
 import { HOUR_MS, MIB } from "../base/units.ts";
 import type { CompactedRange } from "./compacted-ranges.ts";
 import { hashInSteps } from "./hashing.ts";
@@ -108,6 +109,8 @@ export interface ArchiveHead extends ArchivedRecords {
   readonly createTimeUs?: number | undefined;
   /** Set for a partition, whose name and ID the head has. */
   readonly partitionCount?: number | undefined;
+  /** Set if partitions have been added to the topic. */
+  readonly generations?: Generations;
   /** The last one; the parts may go further. Undefined: the first backup has not ended. */
   readonly state: ArchivedState | undefined;
   /** Of the first complete backup, whose own head may be deleted. Missing in archives that release 0.2.0 began. */
@@ -164,6 +167,7 @@ export interface StoredHead
       | "name"
       | "createTimeUs"
       | "partitionCount"
+      | "generations"
       | "trims"
       | "origin"
       | "orphans"
@@ -187,9 +191,9 @@ export function endOf({ parts }: ArchivedRecords): number | undefined {
 /**
  * Format 2 has lists of parts (`topic-archive.ts`). Format 3 is that of a partition, which earlier versions would take
  * for a whole topic. Format 4 has a {@link LargeState}. Format 5 may have compressed blocks, which earlier versions would
- * take for damage and replace. A head is of the first one that can express it.
+ * take for damage and replace. Format 6 has generations. A head is of the first one that can express it.
  */
-const FORMAT_MAX = 5;
+const FORMAT_MAX = 6;
 
 /** An object's time that is further from the time in its head may be that of a copy. */
 const CREDIBLE_MS = 600_000;

@@ -1,4 +1,5 @@
-import { parsePartitionName } from "../base/partitions.ts";
+import { ownIdOf } from "../base/generations.ts";
+import { partitionName, topicOfName } from "../base/partitions.ts";
 import { topicOf } from "./cluster-archive.ts";
 import type { ArchivedTopic } from "./topic-archive.ts";
 
@@ -7,12 +8,12 @@ export const CONCURRENT_PARTITIONS_MAX = 4;
 
 /**
  * A topic in an archive. Each partition of a partitioned topic has an archive of its own. The topic then has its own name
- * and ID here, and the state of {@link newestPartition}.
+ * and its first ID here, and the state of {@link newestPartition}.
  */
 export interface WholeTopic extends ArchivedTopic {
   /** By their numbers. An element is undefined if the archive has nothing of that partition. */
   readonly partitions?: readonly (ArchivedTopic | undefined)[];
-  /** The partition that was saved last. */
+  /** The partition that was saved last, if possible of those with which the topic was created. */
   readonly newestPartition?: ArchivedTopic;
 }
 
@@ -21,17 +22,52 @@ export interface WholeTopic extends ArchivedTopic {
  * @param archived by rising ID, as the result is
  */
 export function wholeTopics(archived: readonly ArchivedTopic[]): WholeTopic[] {
-  const byId = Map.groupBy(archived, (one) => topicOf(one).topicId);
-  return [...byId.values()].map((found) => {
-    const timeOf = ({ state }: ArchivedTopic) => state?.timeUs ?? 0;
-    const newest = found.reduce((best, one) => (timeOf(one) > timeOf(best) ? one : best));
-    if (parsePartitionName(newest.name) === undefined) return newest;
-    // Version 0.4.0 can back up a partition by its name, but does not record the count.
-    const partitionCount = found.find((one) => one.partitionCount !== undefined)?.partitionCount;
-    const byNumber = new Map(found.map((one) => [parsePartitionName(one.name)?.partition, one]));
-    const partitions = Array.from({ length: partitionCount ?? 0 }, (_, at) => byNumber.get(at));
-    return { ...newest, ...topicOf(newest), partitionCount, partitions, newestPartition: newest };
+  const byId = Map.groupBy(archived, (one) => one.generations?.[0]?.id ?? topicOf(one).topicId);
+  const topics = Array.from(byId, ([topicId, found]) => combine(topicId, found));
+  return topics.sort((left, right) => left.topicId - right.topicId);
+}
+
+function combine(topicId: number, found: readonly ArchivedTopic[]): WholeTopic {
+  // Some partitions may have been saved before the topic grew.
+  const { generations } = greatest(found, (one) => one.generations?.length ?? 0);
+  const [first, second] = generations ?? [];
+  const original = found.filter((one) => second === undefined || one.topicId < second.id);
+  const newest = greatest(
+    original.length > 0 ? original : found,
+    ({ state }) => state?.timeUs ?? 0,
+  );
+  const name = topicOfName(newest.name);
+  if (name === newest.name && generations === undefined) return newest;
+  // Version 0.4.0 can back up a partition by its name, but does not record the count.
+  const { partitionCount } = greatest(found, (one) => one.partitionCount ?? 0);
+  const byId = new Map(found.map((one) => [one.topicId, one]));
+  const partitions = Array.from({ length: partitionCount ?? 0 }, (_, at) => {
+    const one = byId.get(ownIdOf(topicId, generations, at));
+    return one && { ...one, name: partitionName(name, at) };
   });
+  const grown = first && { generations, createTimeUs: first.createTimeUs };
+  return {
+    ...newest,
+    ...grown,
+    name,
+    topicId,
+    partitionCount,
+    partitions,
+    newestPartition: newest,
+  };
+}
+
+function greatest<T>(items: readonly T[], measure: (item: T) => number): T {
+  return items.reduce((best, one) => (measure(one) > measure(best) ? one : best));
+}
+
+/** A topic as it was before it grew beyond this number of partitions. */
+export function beforeGrowth(
+  { partitions = [], ...topic }: WholeTopic,
+  partitionCount: number,
+): WholeTopic {
+  if (partitionCount === 1) return { ...topic, partitionCount: undefined };
+  return { ...topic, partitionCount, partitions: partitions.slice(0, partitionCount) };
 }
 
 /** The archived partitions of a topic, or the topic itself if it is not partitioned. */

@@ -9,7 +9,8 @@
 
 import { ProglogError } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
-import { partitionIdOf, partitionName } from "../base/partitions.ts";
+import { ownIdOf } from "../base/generations.ts";
+import { partitionName } from "../base/partitions.ts";
 import { partitionSourcePrefix } from "../topics/restore.ts";
 import type { ArchivedState } from "./heads.ts";
 import {
@@ -27,7 +28,7 @@ import {
   underSameName,
 } from "./restore.ts";
 import { headDamageOf, type RestorePlan, RestorePlanner } from "./restore-plan.ts";
-import { type AlignedState, SharedState } from "./shared-state.ts";
+import { type AlignedState, SharedState, withPartitionCount } from "./shared-state.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
 
@@ -80,7 +81,12 @@ export async function restorePartitions(
   const { name = topic.name, untilUs } = options;
   const found = await planPartitions(store, topic, options);
   const states = found.flatMap(({ plan }) => plan?.state ?? []);
-  const shared = new SharedState(topic.name, states.length > 0 ? states : [stateOf(store, topic)]);
+  const withCount = (state: ArchivedState) =>
+    topic.generations ? withPartitionCount(topic.name, state, topic.partitionCount ?? 1) : state;
+  const shared = new SharedState(
+    topic.name,
+    (states.length > 0 ? states : [stateOf(store, topic)]).map(withCount),
+  );
   // Without the cluster's ID: the backups of several stopped servers may each have some of the partitions.
   const source = `${topic.topicId}.${topic.createTimeUs}${untilUs === undefined ? "" : `@${untilUs}`}`;
   const stepsOf = await target.begin(name, shared.empty, source);
@@ -90,7 +96,7 @@ export async function restorePartitions(
   await forEachOf(found, CONCURRENT_PARTITIONS_MAX, async (one) => {
     const { partition, archive, planner, plan: own = emptyPlan(shared.empty) } = one;
     const { state, ...changes } = shared.align(
-      name === topic.name ? own.state : forAnotherName(own.state),
+      withCount(name === topic.name ? own.state : forAnotherName(own.state)),
     );
     const plan = { ...own, source: partitionSourcePrefix(source, partition) + own.source };
     const newestTimeUs = planner?.newestUs ?? state.timeUs;
@@ -126,7 +132,7 @@ async function planPartitions(
     const archive = await TopicArchive.openToRestore(
       store,
       topic.clusterId,
-      partitionIdOf(topic.topicId, partition),
+      ownIdOf(topic.topicId, topic.generations, partition),
     );
     const planner = RestorePlanner.of(archive);
     const damage = planner === undefined && !allowsMissing && (await headDamageOf(archive));

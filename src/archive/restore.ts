@@ -10,6 +10,7 @@ import {
   type TransferOptions,
 } from "./record-transfer.ts";
 import { headDamageOf, RestorePlanner } from "./restore-plan.ts";
+import { withPartitionCount } from "./shared-state.ts";
 import type { ArchiveStore } from "./store.ts";
 import { type ArchivedTopic, TopicArchive } from "./topic-archive.ts";
 
@@ -90,7 +91,10 @@ export async function restoreTopic(
   if (planner === undefined) throw (await headDamageOf(archive)) ?? incomplete(store, topic.name);
   const plan = await planner.plan(untilUs, mayBeInexact);
   const { flaw } = plan;
-  const state = name === topic.name ? plan.state : forAnotherName(plan.state);
+  const own = archive.head?.generations
+    ? withPartitionCount(topic.name, plan.state, 1)
+    : plan.state;
+  const state = name === topic.name ? own : forAnotherName(own);
   if (flaw !== undefined && !mayBeInexact) throw await planner.refusal(flaw, untilUs);
   await target.begin(name, state);
   const planned = { name, archive, plan, newestTimeUs: planner.newestUs };

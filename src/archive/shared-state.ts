@@ -6,18 +6,16 @@
 import { bytesEqual, MalformedBytesError } from "../base/bytes.ts";
 import { madeByNewer } from "../base/errors.ts";
 import type { GroupCommand } from "../topics/groups/commands.ts";
-import type { Group } from "../topics/groups/table.ts";
+import { type Group, NO_CLOCK } from "../topics/groups/table.ts";
 import {
   effectiveGroupSettings,
   GROUP_SETTING_TABLE,
+  PARTITIONED_BY_CLIENT,
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../topics/settings.ts";
 import { TopicState, UNKNOWN_KEYS } from "../topics/topic-state.ts";
 import type { ArchivedState } from "./heads.ts";
-
-/** A restore resets the clock of consumer groups anyway. */
-const NO_CLOCK = { term: 0, atMs: 0 };
 
 type SharedGroup = Pick<Group, "name" | "settings" | "createTimeUs">;
 
@@ -43,7 +41,7 @@ export class SharedState {
     this.#topic = topic;
     let [timeUs, topicsMade] = [0, 0];
     for (const archived of states.toSorted((left, right) => left.timeUs - right.timeUs)) {
-      const state = this.#decode(archived);
+      const state = decode(this.#topic, archived);
       this.#settings = state.settings;
       for (const { name, settings, createTimeUs } of state.groups.all()) {
         this.#groups.set(name, { name, settings, createTimeUs });
@@ -56,7 +54,7 @@ export class SharedState {
   }
 
   align(archived: ArchivedState): AlignedState {
-    const state = this.#decode(archived);
+    const state = decode(this.#topic, archived);
     const hadOtherSettings = !bytesEqual(
       TopicState.empty(state.settings).encode(),
       this.empty.bytes,
@@ -75,15 +73,30 @@ export class SharedState {
       omittedGroups: added.filter((name) => !exists(name)),
     };
   }
+}
 
-  #decode({ bytes }: ArchivedState): TopicState {
-    try {
-      return TopicState.decode(bytes);
-    } catch (cause) {
-      // The checksum of its head has matched.
-      if (!(cause instanceof MalformedBytesError)) throw cause;
-      throw madeByNewer(`the archived state of topic "${this.#topic}"`, { cause });
-    }
+/** The state of a partition whose topic has grown, with the layout that the topic had at the time of the restore. */
+export function withPartitionCount(
+  topic: string,
+  archived: ArchivedState,
+  partitions: number,
+): ArchivedState {
+  const state = decode(topic, archived);
+  const change =
+    partitions === 1
+      ? { changes: {}, cleared: ["partitions", "partitioning"] as const }
+      : { changes: { partitions, partitioning: PARTITIONED_BY_CLIENT }, cleared: [] };
+  state.apply({ kind: "settings", ...change, clockUs: 0 }, 0, 0, UNKNOWN_KEYS);
+  return { ...archived, bytes: state.encode() };
+}
+
+function decode(topic: string, { bytes }: ArchivedState): TopicState {
+  try {
+    return TopicState.decode(bytes);
+  } catch (cause) {
+    // The checksum of its head has matched.
+    if (!(cause instanceof MalformedBytesError)) throw cause;
+    throw madeByNewer(`the archived state of topic "${topic}"`, { cause });
   }
 }
 

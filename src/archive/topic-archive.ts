@@ -1,5 +1,6 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, type ProglogError } from "../base/errors.ts";
+import type { Generations } from "../base/generations.ts";
 import { DAY_MS, HOUR_MS } from "../base/units.ts";
 import { isCompressedBlock } from "../storage/record-block.ts";
 import { assumedRanges, orderOf } from "./compacted-ranges.ts";
@@ -49,6 +50,8 @@ export interface ArchivedTopic {
   /** See {@link ArchiveHead}. */
   readonly createTimeUs?: number | undefined;
   readonly partitionCount?: number | undefined;
+  /** Set if partitions have been added to the topic. */
+  readonly generations?: Generations;
   /** Undefined: its first backup has not ended, so that it cannot be restored. */
   readonly state: ArchivedState | undefined;
   /** See {@link ArchivedRecords}. */
@@ -219,6 +222,7 @@ export class TopicArchive {
       name,
       createTimeUs,
       partitionCount,
+      generations,
       trims,
       origin,
       orphans,
@@ -231,6 +235,7 @@ export class TopicArchive {
       name,
       createTimeUs,
       partitionCount,
+      generations,
       trims,
       origin,
       orphans,
@@ -392,7 +397,8 @@ export class TopicArchive {
     this.#hasLists ||= recordsIn(newest).some(({ lists }) => lists !== undefined);
     this.hasCompressedBlocks ||= newest.compressed === true;
     const state = stateOf(newest);
-    const topic = { clusterId, topicId, name, createTimeUs, partitionCount: newest.partitionCount };
+    const { partitionCount, generations } = newest;
+    const topic = { clusterId, topicId, name, createTimeUs, partitionCount, generations };
     this.head = { ...topic, trims, origin, orphans, ...records, state, renewal, earlier };
     // The parts of a lost list stay, in case it is put back: the topic may not have their records.
     if (!isListLost) return;
@@ -435,12 +441,22 @@ export class TopicArchive {
 }
 
 function describe(head: StoredHead): ArchivedTopic {
-  const { clusterId, topicId, name, createTimeUs, partitionCount, life = 0 } = head;
-  return { clusterId, topicId, name, createTimeUs, partitionCount, state: stateOf(head), life };
+  const { clusterId, topicId, name, createTimeUs, partitionCount, generations, life = 0 } = head;
+  return {
+    clusterId,
+    topicId,
+    name,
+    createTimeUs,
+    partitionCount,
+    ...(generations && { generations }),
+    state: stateOf(head),
+    life,
+  };
 }
 
 /** The oldest format that can express a head. */
 function formatOf(head: StoredHead): number {
+  if (head.generations !== undefined) return 6;
   if (head.compressed) return 5;
   if (head.state?.large !== undefined) return 4;
   if (head.partitionCount !== undefined) return 3;

@@ -1,10 +1,11 @@
 import { ProglogError } from "../base/errors.ts";
+import { topicIdsOf } from "../base/generations.ts";
 import { printTime } from "../base/units.ts";
 import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
 import { clusterLists } from "./cluster-archive.ts";
 import { folderOf } from "./heads.ts";
-import type { WholeTopic } from "./partitioned-topics.ts";
+import { beforeGrowth, type WholeTopic } from "./partitioned-topics.ts";
 import { type Creation, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
@@ -85,9 +86,13 @@ export class TopicChoice {
     return omitted;
   }
 
-  /** The ID that the cluster's list has for a name. */
+  /** The ID that the cluster's list has for a name, or the first ID of that topic if the archive knows that it has grown. */
   listedId(name: string): number | undefined {
-    return this.#cluster?.topics.find((topic) => topic.name === name)?.topicId;
+    const listed = this.#cluster?.topics.find((topic) => topic.name === name)?.topicId;
+    const grown = this.#topics.find(({ generations }) =>
+      generations?.some(({ id }) => id === listed),
+    );
+    return grown?.topicId ?? listed;
   }
 
   /**
@@ -101,7 +106,8 @@ export class TopicChoice {
     isOneOfAll: boolean,
     mayBeInexact = false,
   ): Promise<ChosenTopic | undefined> {
-    const chosen = await this.#choose(name, isOneOfAll, mayBeInexact);
+    const whole = await this.#choose(name, isOneOfAll, mayBeInexact);
+    const chosen = whole && (await this.#withoutLaterPartitions(whole));
     const id = this.listedId(name);
     if (chosen === undefined || id === undefined) return chosen;
     if (this.#topics.some(({ topicId }) => topicId === id)) return chosen;
@@ -111,6 +117,24 @@ export class TopicChoice {
     if (chosen.topicId > id && !isLater) return chosen;
     const doubt = `the topic that had this name, with ID ${id}, is not in the archive`;
     return mayBeInexact && !isLater ? { ...chosen, doubt } : undefined;
+  }
+
+  /** Omits the partitions of which the archive shows that they were added after that time. */
+  async #withoutLaterPartitions(topic: ChosenTopic): Promise<ChosenTopic> {
+    const untilUs = this.#untilUs;
+    if (untilUs === undefined) return topic;
+    let then = topic;
+    const generations = topic.generations?.toReversed() ?? [];
+    for (const [age, { createTimeUs }] of generations.entries()) {
+      const countBefore = generations[age + 1]?.partitionCount;
+      if (countBefore === undefined || createTimeUs <= untilUs) break;
+      // The time of the growth is by another clock than those of the records.
+      for (const added of then.partitions?.slice(countBefore) ?? []) {
+        if (added !== undefined && !(await this.isCreatedAfter(added, untilUs))) return then;
+      }
+      then = beforeGrowth(topic, countBefore);
+    }
+    return then;
   }
 
   async #choose(
@@ -171,7 +195,8 @@ export class TopicChoice {
     if (cluster !== undefined && savedUs <= cluster.timeUs) {
       if (cluster.topics.some((listed) => listed.topicId > topicId)) return true;
       this.#onceListed ??= listedBefore(this.#store, cluster);
-      if ((await this.#onceListed).has(topicId)) return true;
+      const onceListed = await this.#onceListed;
+      if (topicIdsOf(topicId, topic.generations).some((id) => onceListed.has(id))) return true;
     }
     const deletedUs = await deletionTimeUs(this.#store, clusterId, newestPartition.topicId);
     // A topic that was saved later has returned, as with a snapshot of a server's disk.

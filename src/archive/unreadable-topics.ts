@@ -1,7 +1,7 @@
 /* Finds the damage that keeps a restore from learning what an archive contains. */
 
 import { hasReason } from "../base/errors.ts";
-import { partitionIdOf } from "../base/partitions.ts";
+import { ownIdOf } from "../base/generations.ts";
 import { folderOf } from "./heads.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
 import { archivedTopicIds } from "./restore.ts";
@@ -23,8 +23,8 @@ export async function unreadableTopics(
 ): Promise<UnreadableTopic[]> {
   const known = new Set(
     topics.flatMap(
-      ({ topicId, partitions }) =>
-        partitions?.map((_, partition) => partitionIdOf(topicId, partition)) ?? topicId,
+      ({ topicId, generations, partitions }) =>
+        partitions?.map((_, partition) => ownIdOf(topicId, generations, partition)) ?? topicId,
     ),
   );
   const found: UnreadableTopic[] = [];

@@ -298,9 +298,9 @@ export class Upload {
   async #begin(): Promise<ArchiveHead> {
     const { head } = this.#archive;
     if (head === undefined) return emptyHead(this.#captured);
-    const { name, partitionCount, createTimeUs = head.createTimeUs } = this.#captured;
+    const { name, partitionCount, generations, createTimeUs = head.createTimeUs } = this.#captured;
     const kept = await withoutExpired(this.#archive, head, this.#captured, this.#retentionMs);
-    return { ...kept, name, createTimeUs, partitionCount };
+    return { ...kept, name, createTimeUs, partitionCount, generations };
   }
 
   #isTooLarge({ parts, earlier }: ArchiveHead): boolean {
@@ -376,9 +376,18 @@ export async function beginRenewal(
 }
 
 function emptyHead(captured: CapturedTopic): ArchiveHead {
-  const { clusterId, topicId, name, createTimeUs, partitionCount } = captured;
+  const { clusterId, topicId, name, createTimeUs, partitionCount, generations } = captured;
   const nothing = { state: undefined, renewal: undefined, earlier: [], trims: [] };
-  return { clusterId, topicId, name, createTimeUs, partitionCount, ...NO_RECORDS, ...nothing };
+  return {
+    clusterId,
+    topicId,
+    name,
+    createTimeUs,
+    partitionCount,
+    generations,
+    ...NO_RECORDS,
+    ...nothing,
+  };
 }
 
 function onlyRecords(records: ArchivedRecords): ArchivedRecords {

@@ -1,6 +1,7 @@
 /* The verification of a whole archive by a reader, as `proglog archive verify` runs it. */
 
-import { parsePartitionName, partitionIdOf, partitionName } from "../base/partitions.ts";
+import { ownIdOf, topicIdsOf } from "../base/generations.ts";
+import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { clusterHeadsOf, topicOf } from "./cluster-archive.ts";
 import { folderOf, padded } from "./heads.ts";
 import { loadVerification, type Verification } from "./read-back.ts";
@@ -124,10 +125,14 @@ async function verifyTopic(
   const name: string | undefined = head?.name ?? (expected.get(topicId) || undefined);
   const whole = head && topicOf(head);
   if (whole !== undefined && whole.topicId !== topicId) {
-    expected.delete(whole.topicId);
+    const generations = head?.generations;
+    for (const id of topicIdsOf(whole.topicId, generations)) expected.delete(id);
     const count = (await has("deleted/")) ? 0 : (head?.partitionCount ?? 0);
     for (let partition = 0; partition < count; partition += 1) {
-      expected.set(partitionIdOf(whole.topicId, partition), partitionName(whole.name, partition));
+      expected.set(
+        ownIdOf(whole.topicId, generations, partition),
+        partitionName(whole.name, partition),
+      );
     }
   }
   if (name === undefined ? options.names.length > 0 : !isNamed(name, options)) return undefined;

@@ -50,7 +50,7 @@ export function allPartitions(partitionCount: number): number[] {
   return Array.from({ length: partitionCount }, (_, partition) => partition);
 }
 
-/** The IDs of a topic's partitions follow its own. */
+/** The IDs of a topic's partitions follow the ID that it had when they were added. See `generations.ts`. */
 export function partitionIdOf(topicId: number, partition: number): number {
   return topicId + 1 + partition;
 }

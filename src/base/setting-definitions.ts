@@ -72,8 +72,8 @@ export const TOPIC_SETTINGS = {
     fallback: 1,
     level: 9,
     isFixed: true,
-    help: "Number of partitions. It cannot be changed after the topic is created.",
-    hint: "Number of partitions. It cannot be changed. The other settings apply to each partition.",
+    help: "Number of partitions. It cannot be changed if the topic is partitioned by key.",
+    hint: "Number of partitions. It is final if they are selected by key. The other settings apply to each partition.",
   },
   partitioning: {
     tag: 16,

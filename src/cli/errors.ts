@@ -183,6 +183,9 @@ export function withFix(
   if (reason === "SETTING_INVALID") return [message, settingFix(field, Number(max))];
   const special = isServerTopic(topic) ? SERVER_TOPIC_FIXES[reason] : undefined;
   // The server's own advice is for older clients.
+  const grown = /^(.*)\. Start again, or use a client/.exec(message)?.[1];
+  if (reason === "PARTITION_REQUIRED" && grown !== undefined)
+    return [grown, "Run the command again."];
   const cause =
     reason === "PARTITION_REQUIRED" ? message.replace(/\. Name a partition, .*/, "") : message;
   return [cause, special ?? FIXES[reason] ?? REASONS[reason].fix.replaceAll("`", "")];

@@ -56,6 +56,23 @@ export function parseCursor(text: string): Cursor | undefined {
   return topicId === 0 ? undefined : { topicId, positions, timeUs };
 }
 
+/**
+ * Extends a cursor by the partitions that have been added to its topic (ADR 73).
+ * @param metadata of the error with which a server has refused the cursor's ID
+ * @returns undefined if that error has another cause
+ */
+export function afterGrowth(
+  { topicId, positions, timeUs }: Cursor,
+  metadata: Readonly<Record<string, string>> | undefined,
+): Cursor | undefined {
+  if (metadata?.["grownFrom"] !== `${topicId}`) return undefined;
+  return {
+    topicId: Number(metadata["topicId"]),
+    positions: Array.from({ length: Number(metadata["partitionCount"]) }, (_, at) => positions[at]),
+    timeUs: positions.includes(undefined) ? timeUs : 0,
+  };
+}
+
 /** Changes after which the positions are copied, if the topic has fewer partitions than this. */
 const CHANGES_MIN = 256;
 

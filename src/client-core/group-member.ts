@@ -261,7 +261,12 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
      * until the lease ends. For the end: it ignores the signal, and tries only once.
      */
     async close(): Promise<void> {
-      if (unanswered !== undefined && signal.aborted) return await giveBack(unanswered);
+      if (unanswered !== undefined && signal.aborted) {
+        await giveBack(unanswered).catch((thrown) => {
+          // A topic that has grown from one partition still takes settlements under its own name.
+          if (options.failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
+        });
+      }
       if (waiting.length === 0) return;
       const { lostCount } = await sendSettlements(waiting, answerMs);
       waiting = [];

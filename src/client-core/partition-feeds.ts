@@ -80,6 +80,16 @@ interface Page {
   readonly cleanOffset: number;
 }
 
+/** Ends the feeds of a topic that has grown. The reader then begins new ones. */
+export class TopicGrown extends Error {
+  readonly metadata: CallFailure["metadata"];
+
+  constructor({ message, metadata }: CallFailure) {
+    super(message);
+    this.metadata = metadata;
+  }
+}
+
 /** The records of one partition that wait for the reader. */
 export class Feed {
   readonly partition: number;
@@ -205,6 +215,10 @@ export class PartitionFeeds {
       } catch (thrown) {
         if (signal.aborted) return;
         const failure = calls.failureOf(thrown);
+        if (failure.metadata?.["grownFrom"] !== undefined) {
+          this.failed ??= { error: new TopicGrown(failure) };
+          return this.#onChange();
+        }
         if (!feed.isLost) [tries, lostMs] = [0, clock.monotonicMs()];
         tries += 1;
         const isOften = tries > triesMax || clock.monotonicMs() - lostMs > RETRY_MS_MAX;

@@ -5,13 +5,14 @@
 import { onAbort } from "../base/abortable.ts";
 import { deferred } from "../base/deferred.ts";
 import type { ConsumedRecord } from "./consumed-record.ts";
-import { type Cursor, CursorTracker } from "./cursor.ts";
+import { afterGrowth, type Cursor, CursorTracker } from "./cursor.ts";
 import {
   type Feed,
   type FeedOptions,
   type FeedStart,
   PartitionFeeds,
   startAt,
+  TopicGrown,
 } from "./partition-feeds.ts";
 import type { PartitionLayout } from "./partition-layout.ts";
 import type { ReadStart } from "./reader.ts";
@@ -42,7 +43,7 @@ const PATIENCE_MS = 1_000;
 const MESSAGE_RECORDS_MAX = 1_000;
 
 export class PartitionedReader {
-  readonly #options: PartitionedReadOptions;
+  #options: PartitionedReadOptions;
   #tracker: CursorTracker;
 
   constructor(options: PartitionedReadOptions) {
@@ -65,18 +66,34 @@ export class PartitionedReader {
 
   /**
    * Reads, once. A partition that cannot be read ends a finite read, while a follower retries it and reads the others.
+   * Partitions that are added meanwhile are read too.
    * @throws what `calls.inPartition` returns, or the signal's reason
    */
   async *messages(): AsyncGenerator<MergedMessage> {
-    const options = this.#options;
-    const { start, selection } = options;
-    const { lastRecords } = "positions" in start ? ({} as ReadStart) : start;
-    const starts =
-      lastRecords && !selection?.isNewestFirst
-        ? await this.#findLast(lastRecords)
-        : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
-    // An empty topic leaves no partition to read.
-    if (starts.length > 0) yield* merge(options, starts, this.#tracker);
+    const { start, selection } = this.#options;
+    let { lastRecords } = "positions" in start ? ({} as ReadStart) : start;
+    for (;;) {
+      try {
+        const starts =
+          lastRecords && !selection?.isNewestFirst
+            ? await this.#findLast(lastRecords)
+            : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
+        lastRecords = undefined;
+        // An empty topic leaves no partition to read.
+        if (starts.length > 0) yield* merge(this.#options, starts, this.#tracker);
+        return;
+      } catch (thrown) {
+        const cursor =
+          thrown instanceof TopicGrown && afterGrowth(this.#tracker.cursor, thrown.metadata);
+        if (!cursor) throw thrown;
+        this.#tracker = new CursorTracker(cursor);
+        this.#options = {
+          ...this.#options,
+          topicId: cursor.topicId,
+          partitionCount: cursor.positions.length,
+        };
+      }
+    }
   }
 
   /** Reads newest first to find where the last `count` records begin in each partition. */

@@ -7,6 +7,7 @@ export interface CallFailure {
   readonly isRetryable: boolean;
   /** A write may have been made all the same. */
   readonly mayBeDone: boolean;
+  readonly metadata?: Readonly<Record<string, string>>;
 }
 
 /** Reasons for which a write may have been made when the error has no `outcome`. */

@@ -418,6 +418,7 @@ export class Node implements NodeListener {
   }
 
   catalogueChanged(partitionIds: readonly number[] | undefined): void {
+    this.work.replicas.noteGrowth(partitionIds);
     this.#loop.catalogueChanged(partitionIds);
     this.work.changes.notify();
   }

@@ -1,15 +1,22 @@
+import { ByteWriter } from "../base/bytes.ts";
 import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
+import { topicIdsOf } from "../base/generations.ts";
+import { topicOfName } from "../base/partitions.ts";
 import { isOriginalTopicName } from "../base/topic-names.ts";
 import type { ProposedCatalogueCommand } from "../metadata/catalogue-state.ts";
-import { type CatalogueEntry, TOPIC_ENTRY_BYTES_MAX } from "../metadata/catalogue-topics.ts";
+import {
+  type CatalogueEntry,
+  FIRST_GROUPS,
+  TOPIC_ENTRY_BYTES_MAX,
+} from "../metadata/catalogue-topics.ts";
 import { needLevel, needLevelOfSettings, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import { topicNotFound, topicRestoring } from "../topics/errors.ts";
 import { kafkaConfigsOf } from "../topics/kafka-configs.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
-import { partitionOf } from "../topics/partitioning.ts";
+import { partitionOf, withLayout } from "../topics/partitioning.ts";
 import {
   effectiveSettings,
   type StoredSettingName,
@@ -18,18 +25,21 @@ import {
 } from "../topics/settings.ts";
 import type { TopicHandle } from "../topics/topic.ts";
 import type {
+  Growth,
   Topic,
   TopicBackups,
   TopicFilter,
   TopicInfo,
   TopicPage,
   Topics,
+  Waiting,
 } from "../topics/topics.ts";
 import type { Archiver } from "./backup/archiver.ts";
 import { ClusterBackups } from "./backup/backups.ts";
 import type { NodeView } from "./node-view.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
-import type { LocalNode } from "./replicas/reconciler.ts";
+import type { LocalNode, OpenTopic } from "./replicas/reconciler.ts";
+import { checkGrowth } from "./topic-growth.ts";
 
 /** Plans for a new topic, each after the one before was out of date. */
 const PLANS_MAX = 3;
@@ -77,13 +87,23 @@ export class TopicRegistry implements Topics {
     const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     needLevelOfSettings(this.#node.hasLevel, "set", checked);
     const entries = await this.#createEntries(name, checked, restoreSource);
-    try {
-      await forEachOf(entries, SETTLING_MAX, ({ id }) => this.#node.replicas.settle(id));
-      await this.#untilLed(entries);
-    } catch (error) {
-      throw outcomeUnknown(error);
-    }
+    await this.#untilUsable(entries);
     return this.#infoOf(entries);
+  }
+
+  async grow(name: string, growth: Growth, waiting: Waiting): Promise<number> {
+    const handle = this.#handle(name);
+    const first = this.#node.replicas.find(name);
+    handle.isGrowing = true;
+    const countBefore = await replanning(() => this.#addEntries(first, growth, waiting)).finally(
+      () => {
+        handle.isGrowing = false;
+      },
+    );
+    await this.#untilUsable(
+      this.#node.catalogue.state.partitionsOf(topicOfName(name)).slice(countBefore),
+    );
+    return countBefore;
   }
 
   async update(
@@ -112,7 +132,8 @@ export class TopicRegistry implements Topics {
   async delete(name: string, topicId = 0, uploadMsMax = Number.POSITIVE_INFINITY): Promise<void> {
     checkKnownTopicName(name);
     const { state } = this.#node.catalogue;
-    const isNamed = topicId === 0 || topicId === (state.partitioned(name) ?? state.get(name))?.id;
+    const { id = 0, generations } = state.partitioned(name) ?? state.get(name) ?? {};
+    const isNamed = topicId === 0 || topicIdsOf(id, generations).includes(topicId);
     if (isNamed)
       await this.#archiver.lastUploads.beforeDeletion(state.partitionsOf(name), uploadMsMax);
     const command = { kind: "delete", name, topicId } as const;
@@ -148,12 +169,14 @@ export class TopicRegistry implements Topics {
     const entry = entries.find(({ id }) => replicas.topic(id) !== undefined) ?? entries[0];
     assert(entry !== undefined, "A topic has no partition");
     const { name, id } = partitionOf(entry)?.topic ?? entry;
-    const { createTimeUs, settings } = replicas.topic(entry.id)?.handle.info ?? entry;
+    const { createTimeUs } = entry.generations?.[0] ?? entry;
+    const settings =
+      replicas.topic(entry.id)?.handle.info.settings ??
+      withLayout(entry.settings, entry.generations);
     const effective = effectiveSettings(settings, this.#node.settings.topicDefaults);
     return { name, id, createTimeUs, settings, effectiveSettings: effective };
   }
 
-  /** Plans again where servers came or went between the plan and its turn. */
   async #createEntries(
     name: string,
     settings: TopicSettings,
@@ -161,9 +184,9 @@ export class TopicRegistry implements Topics {
   ): Promise<readonly CatalogueEntry[]> {
     const { topicDefaults, topicCountMax } = this.#node.settings;
     const { partitions: count, replicationFactor } = effectiveSettings(settings, topicDefaults);
-    this.#refuseTooLarge(name, count, settings);
+    this.#refuseTooLarge(`create topic "${name}"`, count, settings);
     const topic = { name, topicCountMax, settings };
-    for (let plans = 1; ; plans += 1) {
+    return await replanning(async () => {
       const layout = this.#view.layout();
       const command: ProposedCatalogueCommand =
         count === 1
@@ -174,11 +197,62 @@ export class TopicRegistry implements Topics {
               restoreSource,
               partitions: planPartitions(layout, name, replicationFactor, count),
             };
-      try {
-        return entriesOf(await this.#node.catalogue.propose(command, { topic: name }));
-      } catch (error) {
-        if (plans === PLANS_MAX || !hasReason(error, "PLACEMENT_STALE")) throw error;
-      }
+      return entriesOf(await this.#node.catalogue.propose(command, { topic: name }));
+    });
+  }
+
+  /** Adds partitions with the settings and consumer groups of the first one. @returns the number that there were before */
+  async #addEntries(first: OpenTopic, growth: Growth, waiting: Waiting): Promise<number> {
+    const { handle, partition } = first;
+    await this.#view.confirmCatalogue(waiting);
+    // An empty update is applied after all changes that have been proposed.
+    const { settings, effectiveSettings } = await handle.update({}, []);
+    const {
+      name,
+      id: topicId,
+      partitionCount,
+    } = handle.partition?.topic ?? { ...first.entry, partitionCount: 1 };
+    const count = growth.partitionCount - partitionCount;
+    if (count === 0) return partitionCount;
+    checkGrowth(this.#node, first, growth);
+    const groups = [...partition.machine.state.groups.all()];
+    const encoded = new ByteWriter();
+    FIRST_GROUPS.write(encoded, groups);
+    this.#refuseTooLarge(
+      `add partitions to topic "${name}"`,
+      count,
+      settings,
+      encoded.bytes.length,
+    );
+    if (growth.validateOnly) return partitionCount;
+    const { topicCountMax } = this.#node.settings;
+    const partitions = planPartitions(
+      this.#view.layout(),
+      name,
+      effectiveSettings.replicationFactor,
+      count,
+    );
+    await this.#node.catalogue.submit({
+      kind: "grow",
+      name,
+      topicId,
+      topicCountMax,
+      settings,
+      groups,
+      partitions,
+    });
+    await this.#view.confirmCatalogue(waiting).catch((error) => {
+      throw outcomeUnknown(error);
+    });
+    return partitionCount;
+  }
+
+  async #untilUsable(entries: readonly CatalogueEntry[]): Promise<void> {
+    try {
+      await forEachOf(entries, SETTLING_MAX, ({ id }) => this.#node.replicas.settle(id));
+      await this.#untilLed(entries);
+    } catch (error) {
+      throw outcomeUnknown(error);
     }
   }
 
@@ -200,20 +274,36 @@ export class TopicRegistry implements Topics {
   }
 
   /** A catalogue that cannot be sent would keep every new server out. @throws TOPIC_LIMIT */
-  #refuseTooLarge(name: string, partitionCount: number, settings: TopicSettings): void {
+  #refuseTooLarge(
+    what: string,
+    partitionCount: number,
+    settings: TopicSettings,
+    extraBytes = 0,
+  ): void {
     const { state } = this.#node.catalogue;
     // A server that is alone can raise the feature level before another one joins.
     const isLarge = state.members().length < 2 || this.#node.hasLevel(2);
     const bytesMax = isLarge ? CATALOGUE_BYTES_MAX : CORE_STATE_BYTES_MAX;
     const topicCount = state.partitionCount;
     const entryBytes = TOPIC_ENTRY_BYTES_MAX + kafkaConfigsOf(settings).flat().join().length;
-    if (state.encodedBytes + partitionCount * entryBytes <= bytesMax) return;
+    if (state.encodedBytes + partitionCount * entryBytes + extraBytes <= bytesMax) return;
     throw new ProglogError(
       "TOPIC_LIMIT",
-      `Cannot create topic "${name}": the metadata of ${topicCount} topics would exceed ${bytesMax} bytes, ` +
+      `Cannot ${what}: the metadata of ${topicCount} topics would exceed ${bytesMax} bytes, ` +
         "which would prevent new servers from joining. Delete topics, or raise the cluster's feature level if it is 1",
       { metadata: { topicCountMax: topicCount } },
     );
+  }
+}
+
+/** Plans again where servers came or went between the plan and its turn. */
+async function replanning<T>(planAndPropose: () => Promise<T>): Promise<T> {
+  for (let plans = 1; ; plans += 1) {
+    try {
+      return await planAndPropose();
+    } catch (error) {
+      if (plans === PLANS_MAX || !hasReason(error, "PLACEMENT_STALE")) throw error;
+    }
   }
 }
 
@@ -235,7 +325,7 @@ function refuseRepartitioning(
     if (wanted === undefined || wanted === present[field]) continue;
     throw new ProglogError(
       "SETTING_INVALID",
-      `Cannot change ${field}: it is fixed when a topic is created, because a key must keep its partition; create a new topic instead`,
+      `Cannot change ${field} by an update: a key must keep its partition. A topic that is not partitioned by key can grow with "proglog topic add-partitions"`,
       { metadata: { field } },
     );
   }

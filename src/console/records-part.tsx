@@ -23,7 +23,7 @@ const LATEST: Search = { key: "", text: "", partition: "", place: "end" };
 
 /**
  * A topic's records as they come, or those that a search finds.
- * @param props.layout the same object for as long as the topic exists
+ * @param props.layout the same object for as long as the topic keeps its ID
  * @param props.query the search, as the page's address has it
  * @param props.children shown above the list while it is empty
  */

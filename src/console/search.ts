@@ -124,7 +124,9 @@ export function checkPlace(place: Place, layout: Layout, partition: number | und
   const isOfTopic = BigInt(topicId) === layout.id && positions.length === layout.partitionCount;
   if (isOfTopic || (partition !== undefined && partition === partitionOfPlace(place, layout)))
     return;
-  throw new RangeError("Cannot use this cursor: it belongs to another topic or partition");
+  throw new RangeError(
+    "Cannot use this cursor: it belongs to another topic or partition, or the topic has grown",
+  );
 }
 
 export function offsetNeedsPartition(offset: bigint): RangeError {

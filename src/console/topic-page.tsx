@@ -7,6 +7,7 @@ import {
   type Topic,
   TopicSettingsSchema,
 } from "../gen/proglog/v1/topic_service_pb.ts";
+import { AddingPartitions } from "./adding-partitions.tsx";
 import { FirstRecord } from "./first-record.tsx";
 import { GroupsPart } from "./groups-part.tsx";
 import { placeOf, usePolled } from "./hooks.ts";
@@ -147,6 +148,7 @@ function SettingsPart(props: { readonly found: Topic; readonly onChange: () => v
           props.onChange();
         }}
       />
+      <AddingPartitions layout={layoutOf(props.found)} onChange={props.onChange} />
       <Trimming layout={layoutOf(props.found)} onChange={props.onChange} />
       <Deletion
         kind="topic"

@@ -14,7 +14,7 @@ export const PARTITIONS_MS = 6_000;
 /** The largest page of any list. */
 export const PAGE_MAX = 1_000;
 
-/** What never changes about a topic. */
+/** What does not change while a topic keeps its ID. */
 export interface Layout {
   readonly name: string;
   readonly id: bigint;

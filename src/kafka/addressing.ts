@@ -1,4 +1,5 @@
 import { mayKnow } from "../access/caller.ts";
+import { ownIdOf } from "../base/generations.ts";
 import { KafkaError } from "../base/kafka-errors.ts";
 import { PARTITION_COUNT_MAX, partitionName } from "../base/partitions.ts";
 import { isTopicName } from "../base/topic-names.ts";
@@ -42,7 +43,9 @@ export function resolveTopic(
   if (refusal !== undefined) throw refusal;
   if (topicId === NO_UUID) {
     if (name !== null && isTopicName(name))
-      return service.kafka.findTopic(name) ?? { name, id: 0, partitionCount: 1 };
+      return (
+        service.kafka.findTopic(name) ?? { name, id: 0, partitionCount: 1, generations: undefined }
+      );
     const message = "Cannot use the topic: its name is not valid";
     throw new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", "TOPIC_NAME_INVALID", message);
   }
@@ -65,7 +68,11 @@ export function resolvePartition(
   const found = resolveTopic(call, reference);
   const { id: topicId, partitionCount } = found;
   if (index === 0 && partitionCount === 1) return { topic: found.name, topicId };
-  const isValid = index >= 0 && index < partitionCount;
+  if (index >= 0 && index < partitionCount)
+    return {
+      topic: partitionName(found.name, index),
+      topicId: ownIdOf(topicId, found.generations, index),
+    };
   // No topic has a partition with this number.
-  return { topic: partitionName(found.name, isValid ? index : PARTITION_COUNT_MAX), topicId };
+  return { topic: partitionName(found.name, PARTITION_COUNT_MAX), topicId };
 }

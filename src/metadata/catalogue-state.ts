@@ -5,24 +5,12 @@ import {
   AccessState,
 } from "../access/access-state.ts";
 import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
-import {
-  type Codec,
-  FLAG,
-  INTEGER,
-  kindOfTag,
-  listOf,
-  type OfKind,
-  struct,
-  TEXT,
-} from "../base/codec.ts";
+import { type Codec, FLAG, INTEGER, kindOfTag, type OfKind, struct, TEXT } from "../base/codec.ts";
 import { assertShared, never } from "../base/errors.ts";
-import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
-import { isServerTopic } from "../base/topic-names.ts";
 import { type Refusal, refuse } from "../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME, DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
-import { TOPIC_SETTING_TABLE, type TopicSettings } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { ArchiveState, SERVER_ARCHIVE } from "./archive-state.ts";
 import { type CatalogueEntry, TOPIC_ENTRY, TopicTable } from "./catalogue-topics.ts";
@@ -60,6 +48,15 @@ import {
   withoutReplica,
 } from "./members.ts";
 import { readSkipped, type SkippedIds, withSkipped, writeSkipped } from "./skipped-ids.ts";
+import {
+  createPartitioned,
+  createTopic,
+  deleteTopic,
+  growTopic,
+  TOPIC_COMMANDS,
+  type TopicHost,
+  type TopicsOutcome,
+} from "./topic-commands.ts";
 
 const COMMAND_VERSION = 2;
 
@@ -80,18 +77,7 @@ const COMMANDS = {
   updateServer: [3, serverUpdate()],
   /** `force`: also when it holds replicas. */
   removeServer: [4, struct({ nodeId: TEXT, force: FLAG })],
-  create: [
-    5,
-    struct({
-      name: TEXT,
-      /** The leader's limit: it travels, since a setting of one node must not decide. */
-      topicCountMax: INTEGER,
-      settings: TOPIC_SETTING_TABLE,
-      places: PLACES,
-    }),
-  ],
-  /** Deletes a topic with all of its partitions. `topicId` 0: whichever has the name. */
-  delete: [6, struct({ name: TEXT, topicId: INTEGER })],
+  ...TOPIC_COMMANDS,
   /** A topic's own setting has changed: how many servers shall hold it. 0: the default. */
   target: [7, struct({ topicId: INTEGER, replicationFactor: INTEGER })],
   /**
@@ -115,18 +101,6 @@ const COMMANDS = {
    * restored from another cluster. Of level 5.
    */
   skip: [13, struct({ topicsBefore: INTEGER })],
-  /** Creates a partitioned topic, with the places of each of its partitions. Of level 9. */
-  createPartitioned: [
-    14,
-    struct({
-      name: TEXT,
-      topicCountMax: INTEGER,
-      settings: TOPIC_SETTING_TABLE,
-      partitions: listOf(PLACES),
-      /** See {@link CatalogueEntry}. Empty unless a restore creates the topic. */
-      restoreSource: TEXT,
-    }),
-  ],
   /** Sets the address at which Kafka's clients reach a member. Of level 10. */
   kafkaAddress: [15, KAFKA_ADDRESS],
   /** Changes the stored membership of one of Kafka's consumer groups. Of level 10. */
@@ -148,11 +122,7 @@ export type CatalogueOutcome =
   | { readonly kind: "serverAdded"; readonly member: Member; readonly isNew: boolean }
   | { readonly kind: "serverUpdated"; readonly member: Member }
   | { readonly kind: "serverRemoved" }
-  | { readonly kind: "created"; readonly entry: CatalogueEntry }
-  /** As it was. */
-  | { readonly kind: "deleted"; readonly entry: CatalogueEntry }
-  | { readonly kind: "createdPartitioned"; readonly entries: readonly CatalogueEntry[] }
-  | { readonly kind: "deletedPartitioned"; readonly entries: readonly CatalogueEntry[] }
+  | TopicsOutcome
   | { readonly kind: "targeted" }
   | { readonly kind: "placed"; readonly partition: PartitionPlacement }
   | { readonly kind: "left" }
@@ -230,7 +200,8 @@ const SNAPSHOT_VERSION_BEFORE_ACCESS = 3;
 const SNAPSHOT_VERSION_BEFORE_TICKETS = 4;
 const SNAPSHOT_VERSION_BEFORE_KAFKA = 5;
 const SNAPSHOT_VERSION_BEFORE_ARCHIVE = 6;
-const SNAPSHOT_VERSION = 7;
+const SNAPSHOT_VERSION_BEFORE_GROWTH = 7;
+const SNAPSHOT_VERSION = 8;
 const FIRST_REPLICA_ID = CATALOGUE_REPLICA_ID + 1;
 /** The highest replication factor that a topic can have. */
 const REPLICA_COUNT_MAX = TOPIC_SETTINGS.replicationFactor.max;
@@ -342,9 +313,7 @@ export class CatalogueState {
    */
   wasDeleted(topicId: number): boolean {
     const isSkipped = this.#skippedIds.some(([first, end]) => topicId >= first && topicId < end);
-    // The ID of a partitioned topic has no entry. It precedes that of the first partition.
-    const isPartitioned = parsePartitionName(this.byId(topicId + 1)?.name ?? "")?.partition === 0;
-    const exists = isPartitioned || this.byId(topicId) !== undefined;
+    const exists = (this.partitionedById(topicId) ?? this.byId(topicId)) !== undefined;
     return this.wasGiven(topicId) && !isSkipped && !exists;
   }
 
@@ -396,6 +365,11 @@ export class CatalogueState {
 
   partitioned(name: string): PartitionedTopic | undefined {
     return this.#topics.partitioned(name);
+  }
+
+  /** See {@link TopicTable.partitionedById}. */
+  partitionedById(topicId: number): PartitionedTopic | undefined {
+    return this.#topics.partitionedById(topicId);
   }
 
   /** See {@link TopicTable.partitionsOf}. */
@@ -456,11 +430,13 @@ export class CatalogueState {
       case "removeServer":
         return this.#removeServer(command);
       case "create":
-        return this.#create(command);
+        return createTopic(this.#topicHost(command.clockUs), command);
       case "createPartitioned":
-        return this.#createPartitioned(command);
+        return createPartitioned(this.#topicHost(command.clockUs), command);
+      case "grow":
+        return growTopic(this.#topicHost(command.clockUs), command);
       case "delete":
-        return this.#delete(command);
+        return deleteTopic(this.#topics, command);
       case "target":
         return this.#target(command);
       case "place":
@@ -574,81 +550,18 @@ export class CatalogueState {
     return { kind: "serverRemoved" };
   }
 
-  #create(command: CommandOf<"create"> & { readonly clockUs: number }): CatalogueOutcome {
-    const { name, topicCountMax, settings, places } = command;
-    const refusal = this.#refusalOfTopic(name, topicCountMax, [places]);
-    if (refusal !== undefined) return refusal;
-    this.#lastTimeUs = Math.max(command.clockUs, this.#lastTimeUs);
-    return { kind: "created", entry: this.#addEntry(name, settings, places) };
-  }
-
-  #createPartitioned(
-    command: CommandOf<"createPartitioned"> & { readonly clockUs: number },
-  ): CatalogueOutcome {
-    const { name, topicCountMax, settings, partitions, restoreSource } = command;
-    if (partitions.length < 2 || partitions.length !== settings.partitions)
-      return refuse("FIELD_INVALID", { field: "partitions" });
-    const refusal = this.#refusalOfTopic(name, topicCountMax, partitions);
-    if (refusal !== undefined) return refusal;
-    this.#lastTimeUs = Math.max(command.clockUs, this.#lastTimeUs);
-    // The topic has an ID of its own, so that it is never mistaken for its first partition.
-    this.#nextTopicId += 1;
-    const entries = partitions.map((places, partition) =>
-      this.#addEntry(partitionName(name, partition), settings, places, restoreSource),
-    );
-    return { kind: "createdPartitioned", entries };
-  }
-
-  #refusalOfTopic(
-    name: string,
-    topicCountMax: number,
-    partitions: readonly (readonly WantedPlace[])[],
-  ): Refusal | undefined {
-    const topics = this.#topics;
-    if (name.includes("~")) return refuse("FIELD_INVALID", { field: "name" });
-    if (topics.partitionsOf(name).length > 0) return refuse("TOPIC_EXISTS", { topic: name });
-    if (topics.size + partitions.length > topicCountMax)
-      return refuse("TOPIC_LIMIT", { topicCountMax });
-    if (partitions.every((places) => this.#canHold(places))) return undefined;
-    return refuse("PLACEMENT_STALE", { topic: name });
-  }
-
-  #addEntry(
-    name: string,
-    settings: TopicSettings,
-    places: readonly WantedPlace[],
-    restoreSource = "",
-  ): CatalogueEntry {
-    const entry: CatalogueEntry = {
-      name,
-      id: this.#nextTopicId,
-      createTimeUs: this.#lastTimeUs,
-      settings,
-      replicationFactor: settings.replicationFactor ?? 0,
-      ...newPartition(places, () => this.#giveReplicaId()),
-      ...(restoreSource !== "" && { restoreSource }),
+  #topicHost(clockUs: number): TopicHost {
+    return {
+      topics: this.#topics,
+      canHold: (places) => this.#canHold(places),
+      giveReplicaId: () => this.#giveReplicaId(),
+      topicsBefore: (topicId) => this.topicsBefore(topicId),
+      giveIds: (count) => {
+        this.#lastTimeUs = Math.max(clockUs, this.#lastTimeUs);
+        this.#nextTopicId += count;
+        return { id: this.#nextTopicId - count, createTimeUs: this.#lastTimeUs };
+      },
     };
-    this.#nextTopicId += 1;
-    this.#topics.set(entry);
-    return entry;
-  }
-
-  #delete({ name, topicId }: CommandOf<"delete">): CatalogueOutcome {
-    if (name === DEFAULT_TOPIC_NAME || isServerTopic(name)) {
-      return refuse("TOPIC_RESERVED", { topic: name });
-    }
-    if (parsePartitionName(name) !== undefined) return refuse("FIELD_INVALID", { field: "name" });
-    const entries = this.#topics.partitionsOf(name);
-    const [entry] = entries;
-    if (entry === undefined) return refuse("TOPIC_NOT_FOUND", { topic: name });
-    const partitioned = this.#topics.partitioned(name);
-    const { id } = partitioned ?? entry;
-    if (topicId !== 0 && topicId !== id)
-      return refuse("TOPIC_REPLACED", { topic: name, topicId: id });
-    for (const one of entries) this.#topics.delete(one);
-    return partitioned === undefined
-      ? { kind: "deleted", entry }
-      : { kind: "deletedPartitioned", entries };
   }
 
   #target({ topicId, replicationFactor }: CommandOf<"target">): CatalogueOutcome {
@@ -797,7 +710,7 @@ export class CatalogueState {
   /**
    * The state as a checkpoint holds it:
    *
-   *     [version u8 = 7][feature level varint][next topic id varint][next replica id varint]
+   *     [version u8 = 8][feature level varint][next topic id varint][next replica id varint]
    *     [last time varint]
    *     [cluster id: length varint, UTF-8][placement of _cluster: see PARTITION]
    *     [member count varint] and per member, by id: [server: see SERVER][state u8]
@@ -806,9 +719,11 @@ export class CatalogueState {
    *     [keys for tickets: see AccessState.writeTicketKeys]
    *     [Kafka's state: see KafkaState.write]
    *     [the continuous archive: see ArchiveState.write]
+   *     [the topics that have grown: see TopicTable.writeGenerations]
    *     [topic count varint] and the topics by name: see TOPIC_ENTRY
    *     [skipped topic ids, from feature level 8 on: see writeSkipped]
    *
+   * Without a topic that has grown, the version is 7.
    * At feature levels 10 and 11 the version is 6, and the archive is left out.
    * At level 9 the version is 5, and Kafka's state is left out too. At levels 3 to 8 the version is 4, and the keys
    * for tickets are left out too. At level 2 the version is 3, and access is left out too.
@@ -828,7 +743,7 @@ export class CatalogueState {
 
   #writeHead(writer: ByteWriter): ByteWriter {
     const { featureLevel } = this;
-    writer.u8(versionOf(featureLevel));
+    writer.u8(this.#topics.hasGenerations ? SNAPSHOT_VERSION : versionOf(featureLevel));
     if (featureLevel >= FIRST_GUARDED_LEVEL) writer.varint(featureLevel);
     writer.varint(this.#nextTopicId).varint(this.#nextReplicaId).varint(this.#lastTimeUs);
     PARTITION.write(writer.text(this.#clusterId), this.#cluster);
@@ -843,7 +758,7 @@ export class CatalogueState {
     if (featureLevel >= TICKETS_LEVEL) this.access.writeTicketKeys(writer);
     if (featureLevel >= KAFKA_LEVEL) this.#kafka.write(writer);
     if (featureLevel >= ARCHIVE_STATE_LEVEL) this.#archive.write(writer);
-    return writer.varint(this.#topics.size);
+    return this.#topics.writeGenerations(writer).varint(this.#topics.size);
   }
 
   /** Reads what {@link encode} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version */
@@ -863,9 +778,7 @@ export class CatalogueState {
     if (version > SNAPSHOT_VERSION_BEFORE_TICKETS) state.access.readTicketKeys(reader);
     if (version > SNAPSHOT_VERSION_BEFORE_KAFKA) state.#kafka = KafkaState.read(reader);
     if (version > SNAPSHOT_VERSION_BEFORE_ARCHIVE) state.#archive = ArchiveState.read(reader);
-    for (let left = reader.varint(); left > 0; left -= 1) {
-      state.#topics.set(TOPIC_ENTRY.read(reader));
-    }
+    state.#topics.read(reader, version > SNAPSHOT_VERSION_BEFORE_GROWTH);
     if (state.featureLevel >= SKIPPED_IDS_LEVEL) state.#skippedIds = readSkipped(reader);
     if (reader.remaining > 0) {
       throw new MalformedBytesError(`The cluster metadata has ${reader.remaining} trailing bytes`);
@@ -912,5 +825,7 @@ function versionOf(featureLevel: number): number {
   if (featureLevel < ACCESS_LEVEL) return SNAPSHOT_VERSION_BEFORE_ACCESS;
   if (featureLevel < TICKETS_LEVEL) return SNAPSHOT_VERSION_BEFORE_TICKETS;
   if (featureLevel < KAFKA_LEVEL) return SNAPSHOT_VERSION_BEFORE_KAFKA;
-  return featureLevel < ARCHIVE_STATE_LEVEL ? SNAPSHOT_VERSION_BEFORE_ARCHIVE : SNAPSHOT_VERSION;
+  return featureLevel < ARCHIVE_STATE_LEVEL
+    ? SNAPSHOT_VERSION_BEFORE_ARCHIVE
+    : SNAPSHOT_VERSION_BEFORE_GROWTH;
 }

@@ -1,10 +1,11 @@
-import { ByteWriter } from "../base/bytes.ts";
-import { type Codec, type Decoded, INTEGER, struct, TEXT } from "../base/codec.ts";
+import { type ByteReader, ByteWriter } from "../base/bytes.ts";
+import { type Codec, type Decoded, INTEGER, listOf, struct, TEXT } from "../base/codec.ts";
 import { assertShared, elementAt } from "../base/errors.ts";
-import { parsePartitionName, partitionName } from "../base/partitions.ts";
+import { topicIdsOf } from "../base/generations.ts";
+import { parsePartitionName, partitionName, topicOfName } from "../base/partitions.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { type PartitionedTopic, partitionOf } from "../topics/partitioning.ts";
-import { TOPIC_SETTING_TABLE } from "../topics/settings.ts";
+import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { PLACEMENT } from "./members.ts";
 
@@ -19,10 +20,30 @@ const ENTRY_FIELDS = struct({
   ...PLACEMENT,
 });
 
+/** The consumer groups with which added partitions begin. */
+export const FIRST_GROUPS = listOf(
+  struct({ name: TEXT, createTimeUs: INTEGER, settings: GROUP_SETTING_TABLE }),
+);
+
+const GENERATIONS = listOf(
+  struct({
+    id: INTEGER,
+    partitionCount: INTEGER,
+    createTimeUs: INTEGER,
+    /** See `CatalogueState.topicsBefore`. */
+    topicsBefore: INTEGER,
+    groups: FIRST_GROUPS,
+  }),
+);
+
+type StoredGenerations = Decoded<typeof GENERATIONS>;
+
 /** A topic with one partition, or one partition of a partitioned topic under a name such as `events~3`. */
 export type CatalogueEntry = Decoded<typeof ENTRY_FIELDS> & {
   /** Identifies the archived topic, if a restore has created this partition. */
   readonly restoreSource?: string;
+  /** Set if the topic has grown. All of its entries share the list, which is stored once. */
+  readonly generations?: StoredGenerations;
 };
 
 /** {@link ENTRY_FIELDS}, and for a partition `[restore source: text]`, which is empty if there is none. */
@@ -50,6 +71,10 @@ export class TopicTable {
   /** The keys of `#topics`, sorted so that a page is a slice. */
   readonly #names = new SortedNames();
   readonly #partitioned = new Map<string, PartitionedTopic>();
+  /** The names of partitioned topics, by every ID that they have had. */
+  readonly #partitionedNames = new Map<number, string>();
+  /** By the name of a topic that has grown. */
+  readonly #generations = new Map<string, StoredGenerations>();
   /** The names of topics, where a partitioned topic has one name. */
   readonly #topicNames = new SortedNames();
   /** By node: replicas that are wanted there. */
@@ -73,6 +98,11 @@ export class TopicTable {
 
   partitioned(name: string): PartitionedTopic | undefined {
     return this.#partitioned.get(name);
+  }
+
+  /** The partitioned topic that has this ID, or had it before it grew. */
+  partitionedById(topicId: number): PartitionedTopic | undefined {
+    return this.#partitioned.get(this.#partitionedNames.get(topicId) ?? "");
   }
 
   /** The entries of a topic's partitions, in order. It is empty if there is no such topic. */
@@ -135,16 +165,48 @@ export class TopicTable {
     const partition = partitionOf(entry);
     if (partition !== undefined && partition.index > 0) return;
     this.#topicNames.delete(partition?.topic.name ?? name);
-    this.#partitioned.delete(partition?.topic.name ?? name);
+    if (partition === undefined) return;
+    const { topic } = partition;
+    this.#partitioned.delete(topic.name);
+    this.#generations.delete(topic.name);
+    for (const id of topicIdsOf(topic.id, topic.generations)) this.#partitionedNames.delete(id);
   }
 
-  /** The first partition stands for its topic. All partitions are added, and deleted, by one command. */
+  get hasGenerations(): boolean {
+    return this.#generations.size > 0;
+  }
+
+  /** Writes `[count varint]`, and `[name: text][see GENERATIONS]` for each topic that has grown; nothing if none has. */
+  writeGenerations(writer: ByteWriter): ByteWriter {
+    if (this.hasGenerations) writer.varint(this.#generations.size);
+    for (const [topic, generations] of this.#generations)
+      GENERATIONS.write(writer.text(topic), generations);
+    return writer;
+  }
+
+  /** Reads the generations, if there are any, and then `[count varint]` and the entries. */
+  read(reader: ByteReader, hasGenerations: boolean): void {
+    for (let left = hasGenerations ? reader.varint() : 0; left > 0; left -= 1)
+      this.#generations.set(reader.text(), GENERATIONS.read(reader));
+    for (let left = reader.varint(); left > 0; left -= 1) {
+      const entry = TOPIC_ENTRY.read(reader);
+      const generations = this.#generations.get(topicOfName(entry.name));
+      this.set(generations === undefined ? entry : { ...entry, generations });
+    }
+  }
+
+  /** The first partition stands for its topic. All partitions are deleted by one command. */
   #addName(entry: CatalogueEntry): void {
     this.#names.add(entry.name);
     const partition = partitionOf(entry);
     if (partition !== undefined && partition.index > 0) return;
     this.#topicNames.add(partition?.topic.name ?? entry.name);
-    if (partition !== undefined) this.#partitioned.set(partition.topic.name, partition.topic);
+    if (partition === undefined) return;
+    const { topic } = partition;
+    this.#partitioned.set(topic.name, topic);
+    if (entry.generations !== undefined) this.#generations.set(topic.name, entry.generations);
+    for (const id of topicIdsOf(topic.id, topic.generations))
+      this.#partitionedNames.set(id, topic.name);
   }
 
   #count(entry: CatalogueEntry, change: 1 | -1): void {

@@ -35,6 +35,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *     level 14 topics: consumer groups store the details of failures, and retry or skip records that await a retry;
  *              `max_attempts` above 100; cancellations of delayed records; Kafka's `LogAppendTime`
  *              the catalogue: Kafka's share groups and their configs
+ *              the catalogue: command `grow`, state version 8. Archives: heads of format 6
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -101,6 +102,8 @@ export const JOBS_LEVEL = 14;
 export const SHARE_GROUPS_LEVEL = 14;
 /** Every server honours Kafka's `message.timestamp.type=LogAppendTime`. Older ones would ignore it. */
 export const APPEND_TIME_LEVEL = 14;
+/** Partitions can be added to a topic. */
+export const GROWTH_LEVEL = 14;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

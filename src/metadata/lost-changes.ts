@@ -1,5 +1,6 @@
 import { type AccessState, GRANT, type NamedGrants } from "../access/access-state.ts";
 import { ByteWriter } from "../base/bytes.ts";
+import { partitionName } from "../base/partitions.ts";
 import { sha256 } from "../platform/sha256.ts";
 import type { CatalogueState } from "./catalogue-state.ts";
 
@@ -19,7 +20,9 @@ export function lostChange(
   if (earlier.clusterId === "") return undefined;
   for (const { id, name, createTimeUs, placementVersion } of earlier.entries()) {
     const entry = later.byId(id);
-    const isSame = entry?.name === name && entry.createTimeUs === createTimeUs;
+    // A topic with one partition is renamed when it grows.
+    const hasName = entry?.name === name || entry?.name === partitionName(name, 0);
+    const isSame = hasName && entry.createTimeUs === createTimeUs;
     if (entry === undefined ? isDiverged || id >= later.nextTopicId : !isSame)
       return `the creation of topic "${name}"`;
     if (entry !== undefined && entry.placementVersion < placementVersion)

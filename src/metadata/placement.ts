@@ -24,7 +24,7 @@ export function planTopic(layout: ClusterLayout, replicationFactor: number): Wan
 }
 
 /**
- * As {@link planTopic}, for each partition of a new partitioned topic. The servers get equal shares of it, whatever else
+ * As {@link planTopic}, for each new partition of a partitioned topic. The servers get equal shares of it, whatever else
  * they hold. Its partitions use many combinations of servers, so that all others can take over from one that leaves.
  */
 export function planPartitions(

@@ -162,6 +162,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.GetTopicRequest": { topic: TOPIC },
   "proglog.v1.ListTopicsRequest": { page_token: PAGE_TOKEN },
   "proglog.v1.UpdateTopicRequest": { topic: TOPIC },
+  "proglog.v1.AddPartitionsRequest": { topic: TOPIC },
   "proglog.v1.DeleteTopicRequest": { topic: TOPIC },
   "proglog.v1.TrimTopicRequest": { topic: TOPIC, before_offset: ANY },
   "proglog.v1.GetSchemaRequest": { topic: TOPIC },

@@ -24,6 +24,7 @@ import {
   GROUP_FIELDS,
   type Json,
   LIMIT_FIELDS,
+  TOPIC_FIELDS,
   timeOf,
 } from "./admin/json.ts";
 import type { Admin, DeadLetterRef, Limits, ListOptions, Position } from "./admin/types.ts";
@@ -68,6 +69,7 @@ const PARAMETER_COUNTS: {
   getTopic: 1,
   listTopics: 1,
   updateTopic: 2,
+  addPartitions: 3,
   deleteTopic: 1,
   trimTopic: 3,
   createGroup: 3,
@@ -98,7 +100,7 @@ const PARAMETER_COUNTS: {
 
 type Methods<Suffix extends string> = Pick<Admin, keyof Admin & `${string}${Suffix}`>;
 
-function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics"> {
+function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics" | "Partitions"> {
   return {
     createTopic: (name, options = {}) => createTopic(calls, name, options),
     getTopic: async (name) => decodeTopicDetails(await getTopic(calls, name)),
@@ -108,6 +110,15 @@ function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics"> {
       return (await calls.list("TopicService/ListTopics", request, "topics")).map(decodeTopic);
     },
     updateTopic: (name, changes) => updateTopic(calls, name, changes),
+    async addPartitions(name, total, options = {}) {
+      checkKnown(options, { partitioning: 1 });
+      const request = {
+        ...topicOf(name),
+        ...encodeFields(TOPIC_FIELDS, options),
+        partitions: toCount(total, "the number of partitions"),
+      };
+      await calls.repeatable("TopicService/AddPartitions", request);
+    },
     async deleteTopic(name) {
       await calls.once("TopicService/DeleteTopic", topicOf(name));
     },

@@ -141,19 +141,18 @@ export class OpenTopic implements Topic, TopicInternals {
     // A cursor begins with "c". Such a read is not tried as a plain one.
     let isPlain = partition === undefined && (from as string)?.[0] !== "c";
     let required: LogError | undefined;
+    const progress = { ...options };
     for (;;) {
       try {
         const messages = isPlain
-          ? logRecords({ ...reading, start: readStart(from) })
+          ? logRecords({ ...reading, start: readStart(from) }, progress)
           : (await import("./read/partitioned-read.ts")).readPartitions(
               log,
               reading,
-              options,
+              progress,
               required,
             );
         for await (const received of messages) {
-          // If the topic is replaced by a partitioned one from here on, the read fails.
-          isPlain = false;
           for (const one of received) {
             stopping.throwIfAborted();
             yield one;

@@ -28,6 +28,7 @@ import type { NodeSource } from "./node-source.ts";
 import type { Operation, PageRequest, Rule, TopicRequest } from "./operation.ts";
 import { FROM_LEADER, operation, TO_ALL_LEADERS, TO_LEADER, withUse } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
+import { unlessGrowing } from "./routing/partition-router.ts";
 
 /** Records that are ready are delivered within this time. A call that waits longer holds no memory. */
 const RESERVED_MS = 100;
@@ -67,10 +68,12 @@ export const CREATE_GROUP = operation(
   TO_CREATE,
   async (node, request: CreateRequest, caller, need) => {
     const topic = node.topicOf(request);
-    if (topic.partition !== undefined && request.settings.order === ORDER_TOTAL)
-      throw noTotalOrder(topic.partition.topic);
+    const { partition } = topic;
+    if (partition !== undefined && request.settings.order === ORDER_TOTAL)
+      throw noTotalOrder(partition.topic);
     const offset = await resolveStart(topic, request, caller, need);
-    return await topic.groups.create(request.group, offset, request.settings);
+    const { groups } = unlessGrowing(topic, { partition });
+    return await groups.create(request.group, offset, request.settings);
   },
 );
 
@@ -129,7 +132,7 @@ export interface UpdateRequest extends GroupRequest {
 
 export const UPDATE_GROUP = operation(TO_ALL_LEADERS, async (node, request: UpdateRequest) => {
   const { group, changes, cleared } = request;
-  const { groups } = node.topicOf(request);
+  const { groups } = unlessGrowing(node.topicOf(request));
   if (changes.order === undefined && !cleared.includes("order"))
     return await groups.update(group, changes, cleared);
   throw new ProglogError(
@@ -140,13 +143,20 @@ export const UPDATE_GROUP = operation(TO_ALL_LEADERS, async (node, request: Upda
 });
 
 export const DELETE_GROUP = operation(TO_ALL_LEADERS, (node, request: GroupRequest) =>
-  node.topicOf(request).groups.delete(request.group),
+  unlessGrowing(node.topicOf(request)).groups.delete(request.group),
 );
 
 /** The offsets of a settlement may be in any order, and may repeat. */
 export type SettleRequest = TopicRequest & MemberCall;
 
-export const SETTLE = operation(OF_MEMBER, async (node, request: SettleRequest) => {
+/** A member can finish the records that it received while its topic had one partition. */
+const TO_SETTLE: Rule<GroupRequest> = {
+  ...OF_MEMBER,
+  partitionOf: (_request, { generations }) =>
+    generations?.[0]?.partitionCount === 1 ? 0 : undefined,
+};
+
+export const SETTLE = operation(TO_SETTLE, async (node, request: SettleRequest) => {
   const settlements = checkSettlements(request.settlements);
   return await node.topicOf(request).groups.settle({ ...request, settlements });
 });

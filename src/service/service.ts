@@ -5,6 +5,7 @@ import { KIB } from "../base/units.ts";
 import { RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { topicNotFound } from "../topics/errors.ts";
 import {
+  checkNotGrown,
   type Partition,
   type PartitionedTopic,
   partitionRequired,
@@ -20,6 +21,7 @@ import {
   checkNotReplaced,
   checkWholeTopic,
   mayBeMisrouted,
+  mayHaveGrown,
   PartitionRouter,
   toPartition,
 } from "./routing/partition-router.ts";
@@ -181,6 +183,9 @@ export class Service {
       cluster.partitioned(target.topic) !== undefined
     ) {
       outcome = await this.#route({ operation, request, context, forward, span }, target);
+    } else if (context.forwardedPartitionId !== undefined) {
+      // Only the forwarding server takes the topic for a partitioned one. It tries again until the two agree.
+      throw notLeader(target.topic, undefined);
     } else {
       // Nearly all requests are served here at the first attempt, without the cost of a search.
       try {
@@ -196,7 +201,7 @@ export class Service {
 
   /**
    * Finds the partition of a request, and then its server. It starts again if the search has shown that the topic was
-   * created, or created again, with other partitions than this server knew.
+   * created, created again or grown, and has other partitions than this server knew.
    * @param failed the error of an attempt on this server
    */
   async #route<Request, Result, Other>(
@@ -206,6 +211,8 @@ export class Service {
   ): Promise<Result | Other> {
     const node = this.#node;
     await node.get(call.context);
+    if (mayHaveGrown(call.request as TopicRequest, node.view.partitioned(target.topic)))
+      await node.view.confirmCatalogue({ caller: call.context });
     const topic = failed === undefined ? node.view.partitioned(target.topic) : undefined;
     try {
       if (topic === undefined) return await this.#search(call, target, { failed });
@@ -261,9 +268,13 @@ export class Service {
         return { partition, error: context.toError(thrown, addressOf(partition)) };
       }
     };
-    const serveAll = () => {
+    const serveAll = async () => {
       const waitEndMs = sharedWaitEndMs(context);
-      return onAllPartitions(topic, (partition) => settle(partition, waitEndMs));
+      const outcomes = await onAllPartitions(topic, (partition) => settle(partition, waitEndMs));
+      // If the topic has grown meanwhile, `#route` starts again.
+      if (outcomes.some(({ error }) => mayBeMisrouted(error)))
+        checkNotGrown(this.#node.view.partitioned(topic.name), topic.id);
+      return outcomes;
     };
     const items = context.entrance.reservesOnce === true ? undefined : context.items;
     const reserved = items?.reserve(topic.partitionCount * SPANNED_PARTITION_BYTES);

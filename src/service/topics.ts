@@ -1,5 +1,6 @@
 import { mayKnow } from "../access/caller.ts";
 import type { StoredSettingName, TopicSettings } from "../topics/settings.ts";
+import type { Growth } from "../topics/topics.ts";
 import { ANY_PART } from "./access/topic-use.ts";
 import type { StartRequest } from "./log/selection.ts";
 import { resolveStart, toOffset } from "./log/selection.ts";
@@ -13,6 +14,7 @@ import {
   TOPIC_TO_CATALOGUE,
   withUse,
 } from "./operation.ts";
+import { unlessGrowing } from "./routing/partition-router.ts";
 
 export interface CreateRequest extends TopicRequest {
   readonly settings: TopicSettings;
@@ -84,8 +86,21 @@ export interface UpdateRequest extends TopicRequest {
 
 export const UPDATE_TOPIC = operation(
   TO_ALL_LEADERS,
-  (node, { topic, changes, cleared }: UpdateRequest) =>
-    node.present.update(topic, changes, cleared),
+  (node, { topic, changes, cleared }: UpdateRequest) => {
+    unlessGrowing(node.topicOf({ topic }));
+    return node.present.update(topic, changes, cleared);
+  },
+);
+
+export type GrowRequest = TopicRequest & Growth;
+
+/** The leader of the first partition serves it, because the new ones get its settings and consumer groups. */
+export const ADD_PARTITIONS = operation(
+  { ...TO_ALL_LEADERS, partitionOf: () => 0 },
+  (node, request: GrowRequest, caller) => {
+    unlessGrowing(node.topicOf(request));
+    return node.present.grow(request.topic, request, { caller });
+  },
 );
 
 export const DELETE_TOPIC = operation(

@@ -1,4 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
+
 import {
   ByteWriter,
   concat,
@@ -10,6 +11,7 @@ import {
   type Varint,
   writeU32,
 } from "../base/bytes.ts";
+import type { Generations } from "../base/generations.ts";
 import { KIB, MIB, type Offset } from "../base/units.ts";
 import { decompressStandard } from "../platform/codecs/decompress.ts";
 import { compressZstd } from "../platform/codecs/zstd.ts";
@@ -25,6 +27,8 @@ export interface CapturedTopic {
   readonly createTimeUs?: number | undefined;
   /** Set for a partition of a partitioned topic. */
   readonly partitionCount?: number | undefined;
+  /** Set if partitions have been added to the topic. */
+  readonly generations?: Generations;
   /** By the clock of the topic's leader, and not before the last record's append time. */
   readonly timeUs: number;
   readonly startOffset: number;

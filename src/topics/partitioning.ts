@@ -2,14 +2,17 @@
 
 import type { RecordSpans } from "../base/bytes.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
+import type { Generations } from "../base/generations.ts";
 import { parsePartitionName, partitionOfKey } from "../base/partitions.ts";
 import { findKey, type RecordKey } from "./keys/hash.ts";
 import { PARTITIONED_BY_CLIENT, type TopicSettings } from "./settings.ts";
 
-/** A topic with several partitions. Partition `n` has the ID `id + 1 + n`. */
+/** A topic with several partitions. */
 export interface PartitionedTopic {
   readonly name: string;
+  /** It changes when the topic grows. */
   readonly id: number;
+  readonly generations?: Generations;
   readonly partitionCount: number;
   /** The hash of a key determines its partition. Otherwise clients choose the partitions. */
   readonly isByKey: boolean;
@@ -25,6 +28,7 @@ interface Entry {
   readonly name: string;
   readonly id: number;
   readonly settings: TopicSettings;
+  readonly generations?: Generations;
 }
 
 /** The ID of the topic whose partition `index` has the ID `partitionId`. */
@@ -33,16 +37,51 @@ export function topicIdOf(partitionId: number, index: number): number {
 }
 
 /** Returns undefined for a topic that is not partitioned. */
-export function partitionOf({ id, name, settings }: Entry): Partition | undefined {
+export function partitionOf({ id, name, settings, generations }: Entry): Partition | undefined {
   const parsed = parsePartitionName(name);
   if (parsed === undefined) return undefined;
+  const present = generations?.at(-1);
   const topic = {
     name: parsed.topic,
     id: topicIdOf(id, parsed.partition),
     partitionCount: settings.partitions ?? 1,
     isByKey: settings.partitioning !== PARTITIONED_BY_CLIENT,
+    ...(present && {
+      id: present.id,
+      partitionCount: present.partitionCount,
+      isByKey: false,
+      generations,
+    }),
   };
   return { topic, index: parsed.partition };
+}
+
+/** The ID with which a topic was created. */
+export function firstIdOf({ id, generations }: Pick<Entry, "id" | "generations">): number {
+  return generations?.[0]?.id ?? id;
+}
+
+/** A partition stores the layout with which it was created. This returns its settings with the present one. */
+export function withLayout<Settings extends TopicSettings>(
+  settings: Settings,
+  generations: Generations,
+): Settings {
+  const partitions = generations?.at(-1)?.partitionCount;
+  return partitions === undefined
+    ? settings
+    : { ...settings, partitions, partitioning: PARTITIONED_BY_CLIENT };
+}
+
+/** @throws PARTITION_REQUIRED if the topic had this ID before it grew, because the caller would miss partitions */
+export function checkNotGrown(topic: PartitionedTopic | undefined, topicId: number): void {
+  const earlier = topic?.generations?.find(({ id }) => id === topicId);
+  if (topic === undefined || earlier === undefined || topicId === topic.id) return;
+  throw new ProglogError(
+    "PARTITION_REQUIRED",
+    `Cannot continue with topic "${topic.name}": it has grown from ${earlier.partitionCount} to ${topic.partitionCount} partitions. ` +
+      "Start again, or use a client of version 0.10.0 or later",
+    { metadata: { ...metadataOf(topic), grownFrom: topicId } },
+  );
 }
 
 /** @throws WRONG_PARTITION if the key belongs to another partition, where its records would be missed */

@@ -3,6 +3,7 @@
 import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
 import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
+import type { Generations } from "../base/generations.ts";
 import { MIB } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
 import { KeptBatch } from "../storage/batches/kept-batch.ts";
@@ -27,6 +28,7 @@ import {
   checkRecordsBelong,
   type Partition,
   partitionOf,
+  withLayout,
 } from "./partitioning.ts";
 import { ownedId } from "./producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers.ts";
@@ -72,8 +74,10 @@ export const REPLICATED_BATCH_BYTES_MAX = 120 * MIB;
 const PROPOSAL_BYTES = 256;
 const RECORD_OVERHEAD_BYTES = 64;
 
+type Entry = Omit<TopicInfo, "effectiveSettings"> & { readonly generations?: Generations };
+
 interface TopicHandleOptions {
-  readonly entry: Pick<TopicInfo, "name" | "id" | "createTimeUs" | "settings">;
+  readonly entry: Entry;
   readonly replica: TopicReplica;
   readonly raft: Replica<TopicOutcome, ProposedCommand>;
   /** Whether records are synced before they are acknowledged: see `--sync`. */
@@ -94,8 +98,9 @@ export class TopicHandle implements Topic {
   readonly groups: GroupsHandle;
   /** See `id-base.ts`. */
   readonly idBase: number;
-  readonly partition: Partition | undefined;
-  readonly #entry: Pick<TopicInfo, "name" | "id" | "createTimeUs">;
+  partition: Partition | undefined;
+  isGrowing = false;
+  #entry: Entry;
   readonly #replica: TopicReplica;
   readonly #raft: Replica<TopicOutcome, ProposedCommand>;
   readonly #isSynced: boolean;
@@ -140,13 +145,22 @@ export class TopicHandle implements Topic {
   }
 
   get info(): TopicInfo {
+    const { name, id, createTimeUs, generations } = this.#entry;
     return {
-      name: this.#entry.name,
-      id: this.#entry.id,
-      createTimeUs: this.#entry.createTimeUs,
-      settings: this.#replica.state.settings,
-      effectiveSettings: this.#replica.effectiveSettings,
+      name,
+      id,
+      createTimeUs,
+      settings: withLayout(this.#replica.state.settings, generations),
+      effectiveSettings: withLayout(this.#replica.effectiveSettings, generations),
     };
+  }
+
+  /** The topic has got more partitions. The readers and members that wait here may have to use those too. */
+  grown(entry: Entry): void {
+    if (this.partition === undefined) this.groups.endPolls();
+    this.#entry = entry;
+    this.partition = partitionOf(entry);
+    for (const tail of this.usage.tails) tail.checkTopic();
   }
 
   get marks(): DeletionMarks {

@@ -243,6 +243,14 @@ export interface Appending extends Waiting {
   readonly owner?: string | undefined;
 }
 
+/** See `AddPartitionsRequest` in topic_service.proto. */
+export interface Growth {
+  readonly partitionCount: number;
+  /** The caller has chosen partitioning by client. */
+  readonly isByClient: boolean;
+  readonly validateOnly: boolean;
+}
+
 /** All topics of this server. */
 export interface Topics {
   /**
@@ -264,6 +272,12 @@ export interface Topics {
     changes: TopicSettings,
     cleared: readonly StoredSettingName[],
   ): Promise<TopicInfo>;
+  /**
+   * Raises the number of a topic's partitions. To be called at the leader of its first partition, with that one's name.
+   * @returns the number that it had before
+   * @throws TOPIC_NOT_FOUND, TOPIC_RESERVED, SETTING_INVALID, TOPIC_LIMIT, FEATURE_LEVEL_LOW, NOT_LEADER, NO_QUORUM
+   */
+  grow(name: string, growth: Growth, waiting: Waiting): Promise<number>;
   /**
    * Deletes a topic with its records; resolves when that is durable and the name is free.
    * @param uploadMsMax the longest wait for the topic's last upload to the continuous archive
@@ -320,6 +334,8 @@ export interface BegunRestore {
 export interface BackupReader {
   /** If false, it gets uncompressed blocks, and a state without the setting `compression`. */
   readonly acceptsCompression?: boolean;
+  /** If false, it cannot capture a topic that has grown. */
+  readonly acceptsGenerations?: boolean;
 }
 
 /** A piece of an archived state; see `topics/commands.ts`. */
@@ -430,6 +446,8 @@ export interface Topic extends RecordSource {
   readonly info: TopicInfo;
   /** Undefined unless it is a partition of a partitioned topic. */
   readonly partition?: Partition | undefined;
+  /** Its settings and consumer groups are being copied to new partitions, and must not change meanwhile. */
+  readonly isGrowing?: boolean;
   readonly marks: DeletionMarks;
   /** Undefined: compaction was never on. */
   readonly compaction: CompactionProgress | undefined;

@@ -4,6 +4,8 @@ import { Histogram } from "../base/environment.ts";
 interface TailPlace {
   /** The next one that it gets. */
   readonly offset: number;
+  /** Ends the tail if its request no longer fits the topic. */
+  checkTopic(): void;
 }
 
 /** What clients have done with a topic on this server since it was opened, and who follows it. */

@@ -35,7 +35,7 @@ test("a wrong word gets a suggestion", () => {
   assert.equal(refusal("topic creat x"), 'Unknown command "topic creat". Did you mean "create"?');
   assert.equal(
     refusal("topic zzzzzz"),
-    'Unknown command "topic zzzzzz": create, list, get, describe, update, delete, trim',
+    'Unknown command "topic zzzzzz": create, list, get, describe, update, delete, trim, add-partitions',
   );
   assert.match(refusal("topic"), /^"proglog topic" needs a subcommand: create, /);
   assert.equal(refusal("consume x --formt json"), 'Unknown flag --formt. Did you mean "--format"?');
@@ -175,7 +175,7 @@ async function completed(line: string): Promise<string[]> {
 
 test("nouns, verbs, flags and choices are completed", async () => {
   assert.deepEqual(await completed("proglog con"), ["consume", "config"]);
-  const verbs = ["create", "list", "get", "describe", "update", "delete", "trim"];
+  const verbs = ["create", "list", "get", "describe", "update", "delete", "trim", "add-partitions"];
   assert.deepEqual(await completed("proglog topic "), verbs);
   assert.deepEqual(await completed("proglog help topic "), verbs);
   assert.deepEqual(await completed("proglog topic cr"), ["create"]);

@@ -754,6 +754,20 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     }
   });
 
+  test("partitions are added, but not to a topic that is partitioned by key", async () => {
+    await visit(`#/topics/${WIDE}/settings`);
+    await page.getByText("This topic cannot grow").waitFor();
+    const { topics } = server.clients();
+    await topics.createTopic({ topic: "growing" });
+    await visit("#/topics/growing/settings");
+    await button("Add partitions…").click();
+    await page.getByText("will be partitioned by client").waitFor();
+    await page.getByLabel("Total number of partitions").fill("3");
+    await dialogButton("Add partitions").click();
+    await page.getByText("3, by client").waitFor();
+    await topics.deleteTopic({ topic: "growing" });
+  });
+
   const article = (name: string) => page.getByRole("article", { name, exact: true });
   const MAILER = { topic: "shop.mails", group: "mailer" };
   const TIMEOUT = "TimeoutError: The mail server did not respond";

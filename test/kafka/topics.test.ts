@@ -6,7 +6,6 @@ import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { DESCRIBED_TOPICS_MAX } from "../../src/kafka/apis/topics.ts";
 import {
   CREATE_ACLS,
-  CREATE_PARTITIONS,
   CREATE_TOPICS,
   DELETE_ACLS,
   DELETE_TOPICS,
@@ -158,13 +157,11 @@ test("topics are administered on one server", async (t) => {
   });
 
   await t.test("what is not supported is refused with a code and a message", async () => {
-    const grown = await client.call(CREATE_PARTITIONS, { topics: [{ name: "plain", count: 2 }] });
     const created = await client.call(CREATE_ACLS, { creations: [{}] });
     const deleted = await client.call(DELETE_ACLS, { filters: [{}] });
     const found = async (keyType: number) =>
       (await client.call(FIND_COORDINATOR, { keyType, coordinatorKeys: ["k"] })).coordinators[0];
     const cases = [
-      [grown.results[0], "POLICY_VIOLATION", /cannot add partitions/],
       [await client.call(DESCRIBE_ACLS, {}), "SECURITY_DISABLED", /no Kafka ACLs/],
       [created.results[0], "SECURITY_DISABLED", /no Kafka ACLs/],
       [deleted.filterResults[0], "SECURITY_DISABLED", /no Kafka ACLs/],

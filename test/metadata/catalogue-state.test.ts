@@ -10,6 +10,7 @@ import {
   encodeCatalogueCommand,
 } from "../../src/metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../../src/metadata/catalogue-topics.ts";
+import { lostChange } from "../../src/metadata/lost-changes.ts";
 import type { WantedPlace } from "../../src/metadata/members.ts";
 import fc from "../support/fast-check.ts";
 import { runGolden } from "../support/golden.ts";
@@ -259,7 +260,7 @@ test("a snapshot that is cut, longer, or of an unknown version is malformed", ()
     assert.throws(() => CatalogueState.decode(bytes.subarray(0, cut)), MalformedBytesError);
   }
   assert.throws(() => CatalogueState.decode(Uint8Array.of(...bytes, 0)), /trailing bytes/);
-  for (const version of [1, 8]) {
+  for (const version of [1, 9]) {
     const other = Uint8Array.of(version, ...bytes.subarray(1));
     assert.throws(() => CatalogueState.decode(other), new RegExp(`version ${version}`));
   }
@@ -308,4 +309,30 @@ test("a snapshot has the version of its feature level", () => {
     return state.encode()[0];
   });
   assert.deepEqual(versions, [2, 3, 4, 4, 5]);
+});
+
+test("a topic that grows keeps the IDs of its partitions, also in a snapshot", () => {
+  const state = new CatalogueState();
+  const places = placesOf("n1");
+  const topic = { clockUs: 2, name: "a", topicCountMax: 9, settings: {} };
+  const groups = [{ name: "g", createTimeUs: 1, settings: {} }];
+  const grow = (topicId: number) =>
+    state.apply({ kind: "grow", ...topic, topicId, groups, partitions: [places] }).kind;
+  state.apply({ ...found, server: serverOf("n1", { featureLevel: 14 }) });
+  for (const name of ["default", "a"]) state.apply({ kind: "create", ...topic, name, places });
+  const before = CatalogueState.decode(state.encode());
+  assert.deepEqual([grow(2), grow(2), grow(3)], ["grown", "refused", "grown"]);
+
+  const copy = CatalogueState.decode(state.encode());
+  assert.deepEqual(copy.entries(), state.entries());
+  assert.equal(state.encodedBytes, copy.encode().length);
+  assert.deepEqual(
+    copy.partitionsOf("a").map(({ id }) => id),
+    [2, 5, 9],
+  );
+  assert.equal(lostChange(before, copy, true), undefined);
+  const ids = [2, 3, 5, 6, 9];
+  assert.ok(!ids.some((id) => copy.wasDeleted(id)));
+  copy.apply({ kind: "delete", ...topic, topicId: 2 });
+  assert.ok(ids.every((id) => copy.wasDeleted(id)));
 });

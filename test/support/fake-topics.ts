@@ -53,6 +53,10 @@ export class FakeTopics implements Topics {
     return topic.info;
   }
 
+  async grow(): Promise<number> {
+    throw new ProglogError("UNIMPLEMENTED", "Topics in memory have one partition");
+  }
+
   async delete(name: string, topicId?: number): Promise<void> {
     const topic = this.topic(name, topicId);
     if (name === "default") {

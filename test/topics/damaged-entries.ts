@@ -170,6 +170,16 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
   },
   archive: { kind: "archive", clockUs: 1, nodeId: "a", archiveId: "b", location: "/c", visit: 1 },
   kafkaAddress: { kind: "kafkaAddress", clockUs: 1, nodeId: "a", address: "localhost:9092" },
+  grow: {
+    kind: "grow",
+    clockUs: 15,
+    name: "a",
+    topicId: 2,
+    topicCountMax: 9,
+    settings: {},
+    groups: [{ name: "g", createTimeUs: 3, settings: {} }],
+    partitions: [placesOf("n1")],
+  },
   createPartitioned: {
     kind: "createPartitioned",
     clockUs: 14,

@@ -411,6 +411,8 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
         case "getTopic":
             info = await resolve(topic.info())
             return {**from_settings(info.settings), "partitions": len(info.partitions)}
+        case "addPartitions":
+            await resolve(topic.add_partitions(request["total"], partitioning="client"))
         case "deleteTopic":
             await resolve(topic.delete())
         case "createGroup":

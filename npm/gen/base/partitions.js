@@ -35,7 +35,7 @@ export function namePartitions(partitions) {
 export function allPartitions(partitionCount) {
     return Array.from({ length: partitionCount }, (_, partition) => partition);
 }
-/** The IDs of a topic's partitions follow its own. */
+/** The IDs of a topic's partitions follow the ID that it had when they were added. See `generations.ts`. */
 export function partitionIdOf(topicId, partition) {
     return topicId + 1 + partition;
 }

@@ -30,6 +30,14 @@ const RECORD_OVERHEAD_BYTES = 128;
 const HELD_BYTES_MAX = 48 * 2 ** 20;
 const PREFETCH_BYTES_MAX = 16 * 2 ** 20;
 const RETRY_MS_MAX = 30_000;
+/** Ends the feeds of a topic that has grown. The reader then begins new ones. */
+export class TopicGrown extends Error {
+    metadata;
+    constructor({ message, metadata }) {
+        super(message);
+        this.metadata = metadata;
+    }
+}
 /** The records of one partition that wait for the reader. */
 export class Feed {
     partition;
@@ -139,6 +147,10 @@ export class PartitionFeeds {
                 if (signal.aborted)
                     return;
                 const failure = calls.failureOf(thrown);
+                if (failure.metadata?.["grownFrom"] !== undefined) {
+                    this.failed ??= { error: new TopicGrown(failure) };
+                    return this.#onChange();
+                }
                 if (!feed.isLost)
                     [tries, lostMs] = [0, clock.monotonicMs()];
                 tries += 1;

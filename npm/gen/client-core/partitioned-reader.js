@@ -5,8 +5,8 @@
  */
 import { onAbort } from "../base/abortable.js";
 import { deferred } from "../base/deferred.js";
-import { CursorTracker } from "./cursor.js";
-import { PartitionFeeds, startAt, } from "./partition-feeds.js";
+import { afterGrowth, CursorTracker } from "./cursor.js";
+import { PartitionFeeds, startAt, TopicGrown, } from "./partition-feeds.js";
 export { layoutOf } from "./partition-layout.js";
 /** If no awaited page arrives for this time, the records of the other partitions are delivered without them. */
 const PATIENCE_MS = 1_000;
@@ -33,18 +33,35 @@ export class PartitionedReader {
     }
     /**
      * Reads, once. A partition that cannot be read ends a finite read, while a follower retries it and reads the others.
+     * Partitions that are added meanwhile are read too.
      * @throws what `calls.inPartition` returns, or the signal's reason
      */
     async *messages() {
-        const options = this.#options;
-        const { start, selection } = options;
-        const { lastRecords } = "positions" in start ? {} : start;
-        const starts = lastRecords && !selection?.isNewestFirst
-            ? await this.#findLast(lastRecords)
-            : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
-        // An empty topic leaves no partition to read.
-        if (starts.length > 0)
-            yield* merge(options, starts, this.#tracker);
+        const { start, selection } = this.#options;
+        let { lastRecords } = "positions" in start ? {} : start;
+        for (;;) {
+            try {
+                const starts = lastRecords && !selection?.isNewestFirst
+                    ? await this.#findLast(lastRecords)
+                    : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
+                lastRecords = undefined;
+                // An empty topic leaves no partition to read.
+                if (starts.length > 0)
+                    yield* merge(this.#options, starts, this.#tracker);
+                return;
+            }
+            catch (thrown) {
+                const cursor = thrown instanceof TopicGrown && afterGrowth(this.#tracker.cursor, thrown.metadata);
+                if (!cursor)
+                    throw thrown;
+                this.#tracker = new CursorTracker(cursor);
+                this.#options = {
+                    ...this.#options,
+                    topicId: cursor.topicId,
+                    partitionCount: cursor.positions.length,
+                };
+            }
+        }
     }
     /** Reads newest first to find where the last `count` records begin in each partition. */
     async #findLast(count) {

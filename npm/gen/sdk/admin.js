@@ -8,7 +8,7 @@ import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin/calls.js";
 import { decodeDelayed, decodeLetter, decodeRetrying, listJobs } from "./admin/job-lists.js";
-import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, timeOf, } from "./admin/json.js";
+import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, TOPIC_FIELDS, timeOf, } from "./admin/json.js";
 import { readStart } from "./arguments.js";
 import { checkKnown, invalid, toCount, toName } from "./input.js";
 import { partitionRequired } from "./partition-errors.js";
@@ -39,6 +39,7 @@ const PARAMETER_COUNTS = {
     getTopic: 1,
     listTopics: 1,
     updateTopic: 2,
+    addPartitions: 3,
     deleteTopic: 1,
     trimTopic: 3,
     createGroup: 3,
@@ -76,6 +77,15 @@ function topicMethods(calls) {
             return (await calls.list("TopicService/ListTopics", request, "topics")).map(decodeTopic);
         },
         updateTopic: (name, changes) => updateTopic(calls, name, changes),
+        async addPartitions(name, total, options = {}) {
+            checkKnown(options, { partitioning: 1 });
+            const request = {
+                ...topicOf(name),
+                ...encodeFields(TOPIC_FIELDS, options),
+                partitions: toCount(total, "the number of partitions"),
+            };
+            await calls.repeatable("TopicService/AddPartitions", request);
+        },
         async deleteTopic(name) {
             await calls.once("TopicService/DeleteTopic", topicOf(name));
         },

@@ -89,14 +89,13 @@ export class OpenTopic {
         // A cursor begins with "c". Such a read is not tried as a plain one.
         let isPlain = partition === undefined && from?.[0] !== "c";
         let required;
+        const progress = { ...options };
         for (;;) {
             try {
                 const messages = isPlain
-                    ? logRecords({ ...reading, start: readStart(from) })
-                    : (await import("./read/partitioned-read.js")).readPartitions(log, reading, options, required);
+                    ? logRecords({ ...reading, start: readStart(from) }, progress)
+                    : (await import("./read/partitioned-read.js")).readPartitions(log, reading, progress, required);
                 for await (const received of messages) {
-                    // If the topic is replaced by a partitioned one from here on, the read fails.
-                    isPlain = false;
                     for (const one of received) {
                         stopping.throwIfAborted();
                         yield one;

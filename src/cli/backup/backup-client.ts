@@ -84,15 +84,21 @@ export function remoteTopic(
   };
   return {
     async capture() {
-      const request = { topic, topicId, acceptCompression: true };
+      const request = { topic, topicId, acceptCompression: true, acceptGenerations: true };
       const captured = await repeat((client) => client.captureTopic(request));
       topicId = captured.topicId;
+      const generations = captured.generations.map((one) => ({
+        id: Number(one.topicId),
+        partitionCount: one.partitionCount,
+        createTimeUs: Number(one.createTimeUnixUs),
+      }));
       return {
         clusterId: captured.clusterId,
         topicId: Number(captured.topicId),
         name: topic,
         createTimeUs: Number(captured.createTimeUnixUs) || undefined,
         partitionCount: captured.partitionCount || undefined,
+        generations: generations.length > 0 ? generations : undefined,
         timeUs: Number(captured.captureTimeUnixUs),
         startOffset: Number(captured.firstOffset),
         nextOffset: Number(captured.nextOffset),

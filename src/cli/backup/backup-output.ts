@@ -11,7 +11,8 @@ import type { RecordCheck } from "../../archive/restore-check.ts";
 import type { RestoredPartition } from "../../archive/restore-partitions.ts";
 import type { ArchivedTopic } from "../../archive/topic-archive.ts";
 import type { BackedUpTopic } from "../../archive/upload.ts";
-import { parsePartitionName, partitionIdOf } from "../../base/partitions.ts";
+import { ownIdOf } from "../../base/generations.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
 import type { CommandContext } from "../context.ts";
 import { type Cell, countRecords, printSizeRoughly, progressOf, table } from "../results.ts";
 import { printTime } from "../time.ts";
@@ -235,7 +236,7 @@ function linesOf(whole: WholeTopic): string[] {
   if (partitions === undefined) return [toJson({ topic, clusterId, topicId, ...placeOf(whole) })];
   if (partitions.length === 0) return [toJson({ topic, clusterId, topicId })];
   return partitions.map((archived, partition) => {
-    const ids = { clusterId, topicId: partitionIdOf(topicId, partition) };
+    const ids = { clusterId, topicId: ownIdOf(topicId, whole.generations, partition) };
     return toJson({ topic, partition, partitionCount, ...ids, ...placeOf(archived) });
   });
 }

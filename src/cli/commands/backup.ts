@@ -111,18 +111,19 @@ async function backUpRunning(
   const names = given.length === 0 ? topics.map(({ name }) => name) : given;
   let clusterId = "";
   await each(names, context, async (topic) => {
-    const saved: BackedUpTopic[] = [];
+    const byId = new Map<number, BackedUpTopic>();
     try {
       await withPartitions(topic, server, context, async (name, topicId) => {
         const source = remoteTopic(server.transport, name, server.callOptions, topicId);
-        saved.push(await saveTopic(store, name, source, options, context));
+        const done = await saveTopic(store, name, source, options, context);
+        byId.set(done.topicId, done);
       });
     } catch (thrown) {
       if (given.length > 0 || !isGone(thrown)) throw thrown;
       context.say(`Topic ${topic} was deleted during the backup`);
     } finally {
+      const saved = [...byId.values()].sort((left, right) => left.topicId - right.topicId);
       clusterId = saved[0]?.clusterId ?? clusterId;
-      saved.sort((left, right) => left.topicId - right.topicId);
       printSaved(topic, saved, context);
     }
   });
@@ -161,12 +162,14 @@ async function withPartitions(
   let ending: ReturnType<typeof endingOf> | undefined;
   // After one partition has waited for a leader in vain, the others without one do not each wait again.
   let leaderless = new Set<number>();
+  let hasGrown = false;
   const savePartition = async (partition: number) => {
     if (leaderless.has(partition)) return void failed.push(partition);
     try {
       await save(partitionName(topic, partition), BigInt(metadata["topicId"] ?? 0));
     } catch (thrown) {
       if (isGone(thrown) || context.interrupted.aborted) throw thrown;
+      hasGrown ||= failureOf(thrown).reason === "PARTITION_REQUIRED";
       failed.push(partition);
       ending ??= endingOf(thrown);
       if (failureOf(thrown).reason === "NO_QUORUM")
@@ -177,6 +180,7 @@ async function withPartitions(
   await forEachOf([...Array(last).keys()], CONCURRENT_PARTITIONS_MAX, savePartition);
   // After all others, because its time stands for the whole backup (`RestorePlanner.planPartition`).
   await savePartition(last);
+  if (hasGrown) return await withPartitions(topic, server, context, save);
   failed.sort((left, right) => left - right);
   if (ending === undefined) return;
   const lines = [`Cannot back up ${printPartitions(failed)} of topic "${topic}"`, ...ending.lines];

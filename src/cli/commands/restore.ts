@@ -24,6 +24,7 @@ import {
   unlistedEnd,
   unreadableTopics,
 } from "../../archive/unreadable-topics.ts";
+import { topicIdsOf } from "../../base/generations.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import { ARCHIVE_HELP, each, withStore } from "../backup/archive-commands.ts";
@@ -380,7 +381,7 @@ async function list(
         `The newest list of topics, tokens and grants of cluster ${clusterId} is damaged. ${damage.message}`,
       );
     const unreadable = await unreadableTopics(store, clusterId, topics);
-    const readable = new Set(topics.map(({ topicId }) => topicId));
+    const readable = new Set(topics.flatMap((one) => topicIdsOf(one.topicId, one.generations)));
     for (const { name, topicId } of cluster?.topics ?? []) {
       if (!readable.has(topicId))
         problems.push(notArchived(name, topicId, unreadable, store).message);

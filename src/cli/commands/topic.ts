@@ -51,6 +51,7 @@ import {
 } from "../status/partition-reports.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printRole } from "./cluster.ts";
+import { addPartitionsCommand } from "./topic-add-partitions.ts";
 import { trimCommand } from "./topic-trim.ts";
 
 /** Longest wait for the leader, where the command can go on without it. */
@@ -89,8 +90,9 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       const partitions = count > 1 ? ` with ${count} partitions` : "";
       context.say(`Created topic ${name}${partitions}, id ${topic?.id}`);
       context.print(protoJson(TopicSchema, topic));
-      // One partition is the default, which servers do not store.
+      // One partition is the default, which servers do not store. It has no partitioning until it grows.
       if (settings.partitions === 1) delete settings.partitions;
+      if (settings.partitions === undefined) delete settings.partitioning;
       refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
     },
   }),
@@ -250,6 +252,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     },
   }),
   trimCommand,
+  addPartitionsCommand,
 ];
 
 /** The name of the topic, or of the partition that the command selects. */

@@ -1,6 +1,6 @@
 import { partitionName, partitionOfKey, partitionWithId } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { type Cursor, formatCursor } from "../../client-core/cursor.ts";
+import { afterGrowth, type Cursor, formatCursor, parseCursor } from "../../client-core/cursor.ts";
 import {
   type MergedMessage,
   PartitionedReader,
@@ -64,11 +64,29 @@ export async function openReader(
     // For a topic with one partition, this costs no further call.
     const reader = await openPartition(server, context, wanted, undefined);
     checkPartition(topic, undefined, wanted.partition);
-    return reader;
+    return throughGrowth(reader, (cursor) =>
+      openReader(server, context, { ...wanted, start: cursor }),
+    );
   } catch (thrown) {
     layout = layoutIn(thrown);
   }
   checkPartition(topic, layout, wanted.partition);
+  if ("positions" in start && !layout.isByKey && start.topicId !== layout.topicId) {
+    // Only the server knows the IDs that the topic had before it grew. It always refuses this request.
+    const request = { topic, topicId: BigInt(start.topicId), key: selection.key };
+    const refusal = await server.log.consume(request).catch((thrown: unknown) => thrown);
+    const { isRetryable, metadata } = failureOf(refusal);
+    if (isRetryable) throw refusal;
+    const cursor = afterGrowth(start, metadata) ?? start;
+    if (metadata["topicId"] === `${cursor.topicId}`)
+      return mergePartitions(
+        server,
+        context,
+        { ...wanted, start: cursor },
+        layoutIn(refusal),
+        wanted.partition,
+      );
+  }
   const hasKey = layout.isByKey && selection.key.length > 0;
   const partition =
     wanted.partition ?? (hasKey ? partitionOfKey(selection.key, layout.partitionCount) : undefined);
@@ -83,6 +101,27 @@ export async function openReader(
   throw new UsageError(
     `Cannot read all of topic ${topic} from this cursor: it covers only one partition. Add --partition ${own}`,
   );
+}
+
+/** Continues the read of a topic that had one partition with another reader, if the topic grows. */
+function throughGrowth(
+  first: TopicReader,
+  reopen: (cursor: Cursor) => Promise<TopicReader>,
+): TopicReader {
+  let reader = first;
+  return {
+    recordCount: first.recordCount,
+    async *messages() {
+      try {
+        yield* first.messages();
+      } catch (thrown) {
+        if (failureOf(thrown).metadata["grownFrom"] === undefined) throw thrown;
+        reader = await reopen(parseCursor(first.mark()()) as Cursor);
+        yield* reader.messages();
+      }
+    },
+    mark: () => reader.mark(),
+  };
 }
 
 /** @param partition undefined for a topic with one partition */
@@ -162,7 +201,9 @@ function mergePartitions(
   const { topicId, partitionCount } = layout;
   const lost = new Set<number>();
   const streams = [server.transport];
-  if (isFollowing && partitionCount > STREAMS_PER_CONNECTION) streams.push(server.connectAgain());
+  // A topic that is partitioned by client may grow.
+  if (isFollowing && (partitionCount > STREAMS_PER_CONNECTION || !layout.isByKey))
+    streams.push(server.connectAgain());
   const timeoutMs = Math.min(server.callOptions.timeoutMs || PAGE_MS_MAX, PAGE_MS_MAX);
   const reader = new PartitionedReader({
     ...commonOptions(server),

@@ -140,7 +140,7 @@ async function refreshed(
   const [before, now] = [layoutOfFound(first), layoutOfFound(found)];
   const isAlike = now.partitionCount === before.partitionCount && now.isByKey === before.isByKey;
   if (now.topicId !== before.topicId && !(isAlike && followsReplacement)) {
-    const how = isAlike ? "" : " with other partitions";
+    const how = isAlike ? "" : " with other partitions, or has grown";
     const message = `Cannot produce to ${topic}: the topic was restored or created again${how}. Run the command again with the remaining lines`;
     throw new CommandError(message, { exitCode: EXIT.notFound });
   }

@@ -48,7 +48,7 @@ import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import { hasCancellation, hasDelayed } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
-import { checkRecordsBelong, partitionOf } from "../../topics/partitioning.ts";
+import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
 import { type RestoredOutcome, STATE_BYTES_MAX, wholeState } from "../../topics/restore.ts";
 import {
   checkRestoredBlock,
@@ -116,8 +116,15 @@ export class ClusterBackups implements TopicBackups {
     { caller }: Waiting,
     reader?: BackupReader,
   ): Promise<CapturedTopic> {
+    await this.#node.replicas.find(topic, topicId).partition.raft.readIndex(caller);
+    // The topic may have grown meanwhile.
     const open = this.#node.replicas.find(topic, topicId);
-    await open.partition.raft.readIndex(caller);
+    if (open.entry.generations !== undefined && reader?.acceptsGenerations === false) {
+      const message = `Cannot back up "${topic}": partitions have been added to the topic. Use proglog backup of version 0.10.0 or later`;
+      throw new ProglogError("FIELD_INVALID", message, {
+        metadata: { field: "accept_generations" },
+      });
+    }
     return captureTopic(this.#node, open, reader);
   }
 
@@ -371,12 +378,18 @@ export function captureTopic(
   const { startOffset, nextOffset, lastAppendTimeUs = 0 } = state;
   const nowUs = clock.wallUs();
   const omitted = acceptsCompression ? [] : (["compression"] as const);
+  const settings = withLayout(state.settings, entry.generations);
   return {
     clusterId: catalogue.clusterId,
     topicId: entry.id,
     name: entry.name,
     createTimeUs: entry.createTimeUs,
-    partitionCount: entry.settings.partitions,
+    partitionCount: partitionOf(entry)?.topic.partitionCount,
+    generations: entry.generations?.map(({ id, partitionCount, createTimeUs }) => ({
+      id,
+      partitionCount,
+      createTimeUs,
+    })),
     // While the clock is behind, later records get the time of the last one. A restore to that time must include them,
     // so it must not be the time of this snapshot.
     timeUs: nowUs < lastAppendTimeUs ? lastAppendTimeUs + 1 : nowUs,
@@ -388,7 +401,7 @@ export function captureTopic(
         ? status.diskBytes
         : status.decodedBytes,
     topicsMade: catalogue.topicsMade,
-    state: state.encode("backup", TOPIC_SETTING_TABLE.change(state.settings, {}, omitted)),
+    state: state.encode("backup", TOPIC_SETTING_TABLE.change(settings, {}, omitted)),
     hasPartLists: hasLevel(PART_LISTS_LEVEL),
     hasStateObjects: hasLevel(STATE_OBJECTS_LEVEL),
   };

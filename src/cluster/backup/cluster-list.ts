@@ -101,7 +101,9 @@ export class ClusterList {
 
   #list(): Omit<ArchivedCluster, "timeUs"> {
     const { state } = this.#session.node.catalogue;
-    const topics = listedTopics(state.entries().map(({ name, id }) => ({ name, topicId: id })));
+    const topics = listedTopics(
+      state.entries().map(({ name, id, generations }) => ({ name, topicId: id, generations })),
+    );
     const writer = new ByteWriter();
     if (state.access.isGuarded) state.access.write(writer);
     const access = Buffer.from(writer.bytes).toString("base64");

@@ -57,6 +57,8 @@ export class LedArchive {
   #doubts = 0;
   /** Entry of the last change that is in the archive; -1: not known yet. */
   #savedIndex = -1;
+  /** A growth changes the head of a partition without an entry in its log. */
+  #savedGenerationCount: number | undefined;
   #saving: Promise<boolean> | undefined;
   /** When the upload in progress began, or last completed a part. */
   #activeMs = 0;
@@ -82,7 +84,11 @@ export class LedArchive {
 
   /** True if the topic may have changed since its last upload. */
   get isChanged(): boolean {
-    return this.open.partition.machine.changedIndex > this.#savedIndex;
+    const { entry, partition } = this.open;
+    return (
+      partition.machine.changedIndex > this.#savedIndex ||
+      entry.generations?.length !== this.#savedGenerationCount
+    );
   }
 
   /** True if this leader has completed an upload, and the topic has changed since. */
@@ -214,6 +220,7 @@ export class LedArchive {
       this.#setEnd(archivedEndOf(archive));
       if (!isDone) continue;
       this.#savedIndex = changedIndex;
+      this.#savedGenerationCount = captured.generations?.length;
       this.savedMs = savedMs;
       this.isTidy = false;
       this.isDue = typeof this.renewal === "object" || archive.postponed.size > 0;

@@ -31,6 +31,8 @@ export function checkExisting(
 ): void {
   checkSameLayout(entry, archived);
   if ((entry.restoreSource ?? "") !== source) throw notCreatedForRestore(entry);
+  if (source === "" && entry.generations !== undefined)
+    throw refusal(entry, "it has grown, and the archived topic has one partition");
 }
 
 /** @throws TOPIC_NOT_EMPTY if the archived topic assigned keys to partitions in another way */

@@ -4,6 +4,7 @@ import type { TopicSource } from "../../archive/topic-source.ts";
 import { BufferPool } from "../../base/buffer-pool.ts";
 import { ByteWriter } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import type { Generations } from "../../base/generations.ts";
 import { MIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { OverlayFileSystem } from "../../platform/overlay-file-system.ts";
@@ -24,6 +25,7 @@ const SUFFIX_DIGITS = 8;
 export type StoppedTopic = {
   readonly name: string;
   readonly topicId: number;
+  readonly generations?: Generations;
   /** The journal has its deletion, but the server did not know whether that was committed. */
   readonly isDeleted: boolean;
 } & (
@@ -140,7 +142,7 @@ async function recoverTopic(
 ): Promise<StoppedTopic> {
   const { journal, replicas, catalogue } = node;
   const isDeleted = catalogue.state.byId(entry.id) === undefined;
-  const topic = { name: entry.name, topicId: entry.id, isDeleted };
+  const topic = { name: entry.name, topicId: entry.id, generations: entry.generations, isDeleted };
   const open = replicas.topic(entry.id);
   if (open === undefined) {
     const damage = replicas.damage(entry.id);

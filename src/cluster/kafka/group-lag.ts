@@ -83,12 +83,11 @@ export async function readLagHistory(
 ): Promise<(number | undefined)[]> {
   if (partitionCount === 0) return [];
   const { state } = node.catalogue;
-  const { id: topicId } = state.partitioned(topic.name) ?? topic;
   const holders = new Set(state.partitionsOf(topic.name).flatMap(holdersOf));
   const running = [...holders].filter((nodeId) => node.directory.isUp(nodeId) !== false);
   const histories = await Promise.all(
     running.map(async (nodeId) => {
-      const samples = await callServer(node, nodeId, "lagSamples", { topicId, group });
+      const samples = await callServer(node, nodeId, "lagSamples", { topicId: topic.id, group });
       return samples instanceof ProglogError ? [] : samples;
     }),
   );

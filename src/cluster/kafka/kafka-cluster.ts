@@ -1,5 +1,6 @@
 import type { Abortable } from "../../base/abortable.ts";
 import type { Random } from "../../base/environment.ts";
+import type { Generations } from "../../base/generations.ts";
 import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
@@ -18,7 +19,9 @@ export interface KafkaBroker {
 /** A whole topic, whether it is partitioned or not. */
 export interface KafkaTopic {
   readonly name: string;
+  /** The ID with which the topic was created, so that its UUID does not change when it grows. */
   readonly id: number;
+  readonly generations?: Generations;
   readonly partitionCount: number;
 }
 

@@ -3,7 +3,7 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { COMPRESSION_LEVEL, KAFKA_SETTINGS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { GroupParts } from "../../metadata/kafka-groups.ts";
 import type { Member } from "../../metadata/members.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
 import { configuredGroups, readGroupConfigs } from "./group-configs.ts";
@@ -87,11 +87,12 @@ export class KafkaView implements KafkaCluster {
 
   topic(key: string | number): KafkaTopic | undefined {
     const { state } = this.#node.catalogue;
-    if (typeof key === "string") return state.partitioned(key) ?? unpartitioned(state.get(key));
-    // The ID of a partitioned topic has no entry. It precedes that of the first partition.
-    const next = state.byId(key + 1);
-    const partition = next && partitionOf(next);
-    return partition?.index === 0 ? partition.topic : unpartitioned(state.byId(key));
+    const isName = typeof key === "string";
+    const topic = isName ? state.partitioned(key) : state.partitionedById(key);
+    if (topic === undefined) return unpartitioned(isName ? state.get(key) : state.byId(key));
+    if (topic.generations === undefined) return topic;
+    const id = firstIdOf(topic);
+    return isName || id === key ? { ...topic, id } : undefined;
   }
 
   get partitionCount(): number {

@@ -1,6 +1,6 @@
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { TopicState } from "../../topics/topic-state.ts";
 import { HISTORY_LENGTH } from "../cluster-view.ts";
 import { intervalAt, Recent } from "../status/recent.ts";
@@ -69,7 +69,7 @@ export class KafkaLagSamples {
     for (const { entry, partition } of this.#replicas()) {
       const { state } = partition.machine;
       if (!partition.raft.isLeaderReady || state.kafkaOffsets.count === 0) continue;
-      const topicId = partitionOf(entry)?.topic.id ?? entry.id;
+      const topicId = firstIdOf(partitionOf(entry)?.topic ?? entry);
       for (const { group, offset } of state.kafkaOffsets.all()) {
         const series = this.#open(keyOf(topicId, group));
         if (series === undefined) continue;

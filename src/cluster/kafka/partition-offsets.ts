@@ -1,11 +1,11 @@
 import { assert, ProglogError } from "../../base/errors.ts";
-import { partitionIdOf } from "../../base/partitions.ts";
+import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { KIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { topicNotFound, topicRestoring } from "../../topics/errors.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../topics/kafka-offsets.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import type {
   CommitStamp,
@@ -181,7 +181,7 @@ export class PartitionOffsets implements CommittedOffsets {
   #entryOf({ topic, topicId, partition }: TopicPartition): CatalogueEntry | undefined {
     const { state } = this.#node.catalogue;
     const isPartitioned = state.partitioned(topic) !== undefined;
-    const entry = state.byId(isPartitioned ? partitionIdOf(topicId, partition) : topicId);
+    const entry = state.get(isPartitioned ? partitionName(topic, partition) : topic);
     const found = entry && topicPartitionOf(entry);
     return found?.topicId === topicId && found.partition === partition ? entry : undefined;
   }
@@ -221,8 +221,8 @@ async function sendAll<Item extends TopicPartition & Partial<OffsetChange>>(
 
 function topicPartitionOf(entry: CatalogueEntry): TopicPartition {
   const partition = partitionOf(entry);
-  const { name, id } = partition?.topic ?? entry;
-  return { topic: name, topicId: id, partition: partition?.index ?? 0 };
+  const topic = partition?.topic ?? entry;
+  return { topic: topic.name, topicId: firstIdOf(topic), partition: partition?.index ?? 0 };
 }
 
 function committedOf({ offset, metadata, commitTimeUs }: CommittedOffset): CommittedOffset {

@@ -3,7 +3,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { printSize } from "../../base/units.ts";
 import { type HasLevel, KAFKA_IDLE_PRODUCERS_LEVEL } from "../../metadata/feature-levels.ts";
 import { KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalTopic, TopicPartition } from "../replicas/topic-partition.ts";
 
 /** When memory is short, a producer is forgotten after this time without a batch. Clients stop retrying much sooner. */
@@ -155,5 +155,6 @@ export class KafkaStateMemory {
 }
 
 function topicOf({ entry }: LocalReplica): { readonly id: number; readonly name: string } {
-  return partitionOf(entry)?.topic ?? entry;
+  const topic = partitionOf(entry)?.topic ?? entry;
+  return { name: topic.name, id: firstIdOf(topic) };
 }

@@ -16,7 +16,7 @@ import type { LogContradictedError } from "../../raft/errors.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
 import { checkKnownTopicName } from "../../topics/names.ts";
-import { partitionOf, partitionRequired } from "../../topics/partitioning.ts";
+import { checkNotGrown, partitionOf, partitionRequired } from "../../topics/partitioning.ts";
 import { TopicHandle } from "../../topics/topic.ts";
 import type { NodeContext } from "../context.ts";
 import type { KafkaLagSamples } from "../kafka/lag-samples.ts";
@@ -57,7 +57,8 @@ export interface DamagedReplica {
 }
 
 export interface OpenTopic {
-  readonly entry: LocalTopic;
+  /** As it was when the replica was opened, but with the present name and generations. */
+  entry: LocalTopic;
   readonly partition: TopicPartition;
   readonly handle: TopicHandle;
 }
@@ -122,16 +123,32 @@ export class Reconciler {
     if (entry === undefined) {
       checkKnownTopicName(name);
       const partitioned = this.#catalogue.state.partitioned(name);
+      checkNotGrown(partitioned, topicId);
       throw partitioned === undefined ? topicNotFound(name) : partitionRequired(partitioned);
     }
-    if (topicId !== 0 && topicId !== entry.id && topicId !== partitionOf(entry)?.topic.id)
-      throw topicReplaced(name, entry.id, topicId);
+    if (topicId !== 0 && topicId !== entry.id) {
+      const topic = partitionOf(entry)?.topic;
+      checkNotGrown(topic, topicId);
+      if (topicId !== topic?.id) throw topicReplaced(name, entry.id, topicId);
+    }
     const open = this.#topics.get(entry.id);
     if (open !== undefined) return open;
     // A call a moment later, or to another server, finds it.
     const message = `Cannot use topic "${name}" on this server yet: its replica is still being created`;
     const metadata = { topic: name, outcome: "none" };
     throw this.damage(entry.id) ?? new ProglogError("NOT_LEADER", message, { metadata });
+  }
+
+  /** Tells these open replicas if their topics have grown. It must follow the change of the catalogue without a pause. */
+  noteGrowth(partitionIds: Iterable<number> = this.#topics.keys()): void {
+    for (const id of partitionIds) {
+      const open = this.#topics.get(id);
+      const { name = "", generations } = this.#catalogue.state.byId(id) ?? {};
+      if (open === undefined || generations === undefined) continue;
+      if (generations.length === open.entry.generations?.length) continue;
+      open.entry = { ...open.entry, name, generations };
+      open.handle.grown(open.entry);
+    }
   }
 
   /** Why the topic's replica cannot be opened; undefined when it is not damaged. */
@@ -534,6 +551,7 @@ export class Reconciler {
       delayHost: delayHostOf(this.#context, entry.name),
     });
     this.#topics.set(entry.id, { entry, partition, handle });
+    this.noteGrowth([entry.id]);
     // Calls that wait for the topic continue now.
     this.#context.listener.partitionChanged(entry.id);
   }

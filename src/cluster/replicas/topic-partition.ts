@@ -1,5 +1,6 @@
 import { isMalformed } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { generationOf } from "../../base/generations.ts";
 import { toOffset } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { DOUBTED_CLOCK_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
@@ -30,7 +31,10 @@ import { emptyExtent, type LogExtent, type LogOptions } from "../../storage/log-
 import { lastRecordBehind } from "../../storage/recovery.ts";
 import { decodeEntry, type ProposedCommand, type TopicCommand } from "../../topics/commands.ts";
 import { ForgottenState } from "../../topics/forgotten.ts";
+import { NO_CLOCK } from "../../topics/groups/table.ts";
+import { idBaseOf } from "../../topics/id-base.ts";
 import { KeyFiles } from "../../topics/keys/key-files.ts";
+import { partitionOf } from "../../topics/partitioning.ts";
 import { rebuildExtent } from "../../topics/rebuild.ts";
 import { RecentRecords } from "../../topics/recent-records.ts";
 import { type LogGap, TopicReplica } from "../../topics/replica.ts";
@@ -178,10 +182,24 @@ interface FoundTopic extends ReplicaBeginning {
   readonly isUnsaved: boolean;
 }
 
-function firstStateOf({ settings, restoreSource }: LocalTopic): TopicState {
-  return restoreSource === undefined
-    ? TopicState.empty(settings)
-    : TopicState.awaitingRestore(settings);
+/** It depends only on what the catalogue had when the partition was created, so all replicas get the same. */
+function firstStateOf(entry: LocalTopic): TopicState {
+  if (entry.restoreSource !== undefined) return TopicState.awaitingRestore(entry.settings);
+  const state = TopicState.empty(entry.settings);
+  const generation = generationOf(entry.generations, partitionOf(entry)?.index ?? 0);
+  if (generation === undefined) return state;
+  const topicsBefore = generation.topicsBefore + entry.id - generation.id;
+  const idBase = idBaseOf(entry.createTimeUs, topicsBefore);
+  const shared = {
+    kind: "create-group",
+    offset: 0,
+    topicsBefore,
+    idBase,
+    mayOversubscribe: true,
+  } as const;
+  for (const { name, settings, createTimeUs } of generation.groups)
+    state.groups.apply({ ...shared, group: name, settings }, NO_CLOCK, createTimeUs);
+  return state;
 }
 
 /** A replica without any applied entry in its files. */

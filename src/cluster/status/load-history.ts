@@ -1,3 +1,4 @@
+import { topicIdsOf } from "../../base/generations.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { History, Rates } from "../cluster-view.ts";
 import type { NodeView } from "../node-view.ts";
@@ -67,10 +68,19 @@ export class LoadHistory {
 
   /** The load on this server. @param topicId 0 selects all topics */
   here(topicId: number): History<Rates> {
+    const { state } = this.#node.catalogue;
     const kind = this.#topicOfPartition(topicId) === undefined ? "topics" : "partitions";
+    const ids = topicIdsOf(
+      topicId,
+      kind === "topics" ? state.partitionedById(topicId)?.generations : undefined,
+    );
     return this.#intervals().map((one) => {
       if (one === undefined || topicId === 0) return one?.total;
-      return one[kind].rates.get(topicId) ?? (one[kind].isCut ? undefined : IDLE);
+      // The topic may have grown since. Its first partition may then have been the whole topic.
+      const [rates] = ids.flatMap(
+        (id) => one[kind].rates.get(id) ?? one.topics.rates.get(id) ?? [],
+      );
+      return rates ?? (one[kind].isCut ? undefined : IDLE);
     });
   }
 

@@ -9,7 +9,7 @@ import { topicOfName } from "../../base/partitions.ts";
 import { toOffset } from "../../base/units.ts";
 import { type Lag, lagOf, oldestLaggingOf } from "../../topics/groups/lag.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ClusterStatus, ClusterView } from "../cluster-view.ts";
 import type { Retention } from "../maintenance/retention.ts";
@@ -632,7 +632,7 @@ export class TopicMetrics implements MetricSource<number> {
         byId.set(part.entry.id, value);
       }
       if (kind === "counter") {
-        const series = `${name} ${topic.id} ${labels["group"] ?? ""}`;
+        const series = `${name} ${firstIdOf(topic)} ${labels["group"] ?? ""}`;
         return [{ name, value: this.#sums.sum(series, byId), labels }];
       }
       const values = [...byId.values()];

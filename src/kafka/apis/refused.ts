@@ -2,7 +2,7 @@ import { KafkaError } from "../../base/kafka-errors.ts";
 import { type Api, api, SMALL_REQUEST_BYTES } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import type { ErrorCodes, ErrorFields } from "../errors.ts";
-import { CREATE_ACLS, CREATE_PARTITIONS, DELETE_ACLS, DESCRIBE_ACLS } from "../gen/messages.ts";
+import { CREATE_ACLS, DELETE_ACLS, DESCRIBE_ACLS } from "../gen/messages.ts";
 
 const CODES: ErrorCodes = { byReason: {}, otherwise: "UNKNOWN_SERVER_ERROR" };
 
@@ -12,17 +12,6 @@ const OPTIONS = { bytesMax: SMALL_REQUEST_BYTES };
 /** The APIs that are listed only so that their callers learn why they fail. The answer depends on no state. */
 export function refusedApis(): Api[] {
   return [
-    api(
-      CREATE_PARTITIONS,
-      async ({ topics }, call) => {
-        // MirrorMaker takes INVALID_PARTITIONS to mean that the partitions exist already.
-        const message = "proglog cannot add partitions to a topic; create a new topic instead";
-        const error = new KafkaError("POLICY_VIOLATION", "UNIMPLEMENTED", message);
-        const fields = call.report(error, CODES);
-        return { results: topics.map(({ name }) => ({ name, ...fields })) };
-      },
-      OPTIONS,
-    ),
     api(DESCRIBE_ACLS, async (_request, call) => noAcls(call), OPTIONS),
     api(
       CREATE_ACLS,

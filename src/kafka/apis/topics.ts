@@ -5,6 +5,7 @@ import { DELETE_TOPIC } from "../../service/topics.ts";
 import { resolvePartition, resolveTopic, unknownTopicId } from "../addressing.ts";
 import { SETTINGS_ITEMS } from "../admin/config-descriptions.ts";
 import { createTopic } from "../admin/creation.ts";
+import { addPartitions } from "../admin/growth.ts";
 import {
   ADMIN_CODES,
   type AdminOptions,
@@ -17,7 +18,9 @@ import { type Api, api } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { CLUSTER_CODES, type ErrorCodes, OF_PARTITIONS } from "../errors.ts";
 import {
+  CREATE_PARTITIONS,
   CREATE_TOPICS,
+  type CreatePartitionsRequest,
   type CreateTopicsRequest,
   DELETE_RECORDS,
   DELETE_TOPICS,
@@ -59,6 +62,7 @@ export function topicApis(options: AdminOptions): Api[] {
       describedItems: ({ topics }) =>
         SETTINGS_ITEMS * Math.min(topics.length, DESCRIBED_TOPICS_MAX),
     }),
+    api(CREATE_PARTITIONS, (request, call) => createPartitions(request, call, options)),
     api(DELETE_TOPICS, (request, call) => deleteTopics(request, call, options)),
     api(DELETE_RECORDS, deleteRecords),
     api(LIST_PARTITION_REASSIGNMENTS, listReassignments),
@@ -77,6 +81,21 @@ async function createTopics(request: CreateTopicsRequest, call: KafkaCall, optio
     return createdCount > DESCRIBED_TOPICS_MAX ? { ...fields, ...UNDESCRIBED } : fields;
   });
   return { topics };
+}
+
+async function createPartitions(
+  request: CreatePartitionsRequest,
+  call: KafkaCall,
+  options: AdminOptions,
+) {
+  call.limitTime(request.timeoutMs);
+  const items = distinct(request.topics, ({ name }) => name);
+  const results = await serveItems(call, items, CATALOGUE_CODES, async (item) => {
+    refuseRepeated(item);
+    await addPartitions(call, item, options, request.validateOnly);
+    return {};
+  });
+  return { results };
 }
 
 async function deleteTopics(request: DeleteTopicsRequest, call: KafkaCall, options: AdminOptions) {

@@ -1,9 +1,9 @@
-import { type Topic, TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning, type Topic, TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
 import type { ConsistentRead, TopicRequest } from "../../service/operation.ts";
 import type { RemoteTopics } from "../../service/remote-topics.ts";
 import { AttemptError } from "../../service/routing/errors.ts";
 import type { Attempt } from "../../service/service.ts";
-import type { CreateRequest, UpdateRequest } from "../../service/topics.ts";
+import type { CreateRequest, GrowRequest, UpdateRequest } from "../../service/topics.ts";
 import { DEFAULT_TOPIC_SETTINGS, effectiveSettings } from "../../topics/settings.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import { readKafkaConfigs, toKafkaConfigsField } from "../services/kafka-configs-field.ts";
@@ -41,6 +41,18 @@ export class GrpcRemoteTopics implements RemoteTopics {
     const kafkaConfigs = toKafkaConfigsField(changes, cleared);
     const fields = { topic, settings: TOPIC_FIELDS.toMessage(changes), updateMask, kafkaConfigs };
     return toInfo(await callMethod(this.#client, attempt, METHODS.updateTopic, fields));
+  }
+
+  async grow(attempt: Attempt, request: GrowRequest): Promise<number> {
+    const { topic, partitionCount: partitions, validateOnly } = request;
+    const fields = {
+      topic,
+      partitions,
+      validateOnly,
+      ...(request.isByClient && { partitioning: Partitioning.CLIENT }),
+    };
+    return (await callMethod(this.#client, attempt, METHODS.addPartitions, fields))
+      .previousPartitions;
   }
 
   async delete(attempt: Attempt, { topic, topicId = 0 }: TopicRequest): Promise<void> {

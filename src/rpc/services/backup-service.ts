@@ -32,11 +32,15 @@ function toBackupRequest(message: CaptureTopicRequest | ReadBlockRequest) {
   return { ...toTopicRequest(message), acceptsCompression: message.acceptCompression };
 }
 
+function toCaptureRequest(message: CaptureTopicRequest) {
+  return { ...toBackupRequest(message), acceptsGenerations: message.acceptGenerations };
+}
+
 /** `proglog.v1.BackupService`, by the local names of its methods. */
 export function backupService(): Readonly<Record<string, Method>> {
   const { method } = BackupService;
   return {
-    captureTopic: messages(method.captureTopic, CAPTURE_TOPIC, toBackupRequest, (captured) => ({
+    captureTopic: messages(method.captureTopic, CAPTURE_TOPIC, toCaptureRequest, (captured) => ({
       clusterId: captured.clusterId,
       topicId: BigInt(captured.topicId),
       captureTimeUnixUs: BigInt(captured.timeUs),
@@ -49,6 +53,11 @@ export function backupService(): Readonly<Record<string, Method>> {
       stateObjects: captured.hasStateObjects === true,
       createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
       partitionCount: captured.partitionCount ?? 0,
+      generations: (captured.generations ?? []).map(({ id, partitionCount, createTimeUs }) => ({
+        topicId: BigInt(id),
+        partitionCount,
+        createTimeUnixUs: BigInt(createTimeUs),
+      })),
     })),
 
     readBlock: {

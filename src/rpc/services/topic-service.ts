@@ -1,6 +1,8 @@
 import type { ArchiveStatus, PartitionRoute } from "../../cluster/cluster-view.ts";
-import { TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning, TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
+import { fieldError } from "../../service/request-errors.ts";
 import {
+  ADD_PARTITIONS,
   CREATE_TOPIC,
   DELETE_TOPIC,
   FIND_OFFSET,
@@ -124,6 +126,22 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
         method.updateTopic.output,
         updatePartitionedTopic,
       ),
+    ),
+
+    addPartitions: messages(
+      method.addPartitions,
+      ADD_PARTITIONS,
+      ({ topic, partitions, partitioning, validateOnly }) => {
+        if (partitioning === Partitioning.KEY)
+          throw fieldError("partitioning", "a topic that grows is partitioned by client");
+        return {
+          topic,
+          partitionCount: partitions,
+          isByClient: partitioning === Partitioning.CLIENT,
+          validateOnly,
+        };
+      },
+      (previousPartitions) => ({ previousPartitions }),
     ),
 
     deleteTopic: messages(method.deleteTopic, DELETE_TOPIC, toTopicRequest, () => ({})),

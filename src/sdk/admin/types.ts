@@ -282,6 +282,16 @@ export interface Admin {
     name: string,
     changes: Changes<Omit<TopicSettings, "partitions" | "partitioning">>,
   ): Promise<TopicInfo>;
+  /**
+   * Raises the number of a topic's partitions to `total`, unless it has that many. A topic that is partitioned by key cannot
+   * grow. Later records of a key may go to another partition than its earlier ones.
+   * @param options a topic with one partition needs `partitioning: "client"`, which it has from then on
+   */
+  addPartitions(
+    name: string,
+    total: number,
+    options?: { readonly partitioning?: "client" },
+  ): Promise<void>;
   /** Permanently deletes a topic with its records and consumer groups. */
   deleteTopic(name: string): Promise<void>;
   /**

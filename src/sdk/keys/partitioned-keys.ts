@@ -48,8 +48,14 @@ export async function searchAll(
       }
     }
   };
-  await Promise.all(Array.from({ length: CALLS_MAX }, search));
-  return records;
+  try {
+    await Promise.all(Array.from({ length: CALLS_MAX }, search));
+    return records;
+  } catch (thrown) {
+    const error = thrown as LogError | undefined;
+    if (error?.metadata?.["grownFrom"] === undefined) throw thrown;
+    return await searchAll(sender, keys, signal, error);
+  }
 }
 
 /** The error for keys that a server has found in several partitions only in a later request of one read. */
@@ -74,7 +80,9 @@ export async function senderFor(
 ): Promise<BatchSender> {
   const layouts = await appender.layouts();
   let layout = await layouts.current();
-  if (partitionIdOf(layout.topicId, partition) !== topicId) {
+  // A partition keeps its ID when its topic grows and gets a higher one.
+  const mayBeOlder = !layout.isByKey && topicId < layout.topicId;
+  if (!mayBeOlder && partitionIdOf(layout.topicId, partition) !== topicId) {
     appender.router.retire(layout);
     layout = await layouts.current();
   }

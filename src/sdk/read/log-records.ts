@@ -2,8 +2,15 @@ import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type ReadOptions, read } from "../../client-core/reader.ts";
 import { Received } from "../values/values.ts";
 
-/** Reads a topic with one partition, or one partition. @returns the records of each message */
-export async function* logRecords(options: ReadOptions): AsyncGenerator<Received[]> {
+/**
+ * Reads a topic with one partition, or one partition.
+ * @param progress gets the cursor at which the read continues if the topic grows
+ * @returns the records of each message
+ */
+export async function* logRecords(
+  options: ReadOptions,
+  progress: { from?: unknown },
+): AsyncGenerator<Received[]> {
   const record = new ConsumedRecord();
   for await (const message of read(options)) {
     const { cleanOffset, topicId, partition } = message;
@@ -15,6 +22,7 @@ export async function* logRecords(options: ReadOptions): AsyncGenerator<Received
       record,
       () => received.push(new Received(record, partition, cursorAt)) > 0,
     );
+    progress.from = cursorAt(message.resumeOffset);
     yield received;
   }
 }

@@ -1,7 +1,7 @@
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
 
-import { partitionIdOf, partitionName, partitionWithId } from "../../base/partitions.ts";
-import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
+import { partitionName, partitionWithId } from "../../base/partitions.ts";
+import { afterGrowth, type Cursor, formatCursor, parseCursor } from "../../client-core/cursor.ts";
 import { startAt } from "../../client-core/partition-feeds.ts";
 import {
   layoutOf,
@@ -31,16 +31,36 @@ export type Reading = Omit<LogReadOptions, "start">;
 export async function* readPartitions(
   log: Session,
   reading: Reading,
-  { from = "start", partition }: ReadOptions,
+  options: ReadOptions,
+  required?: LogError,
+): AsyncGenerator<Received[]> {
+  const progress = { ...options };
+  try {
+    yield* readFrom(log, reading, progress, required);
+  } catch (thrown) {
+    const cursor = typeof progress.from === "string" && parseCursor(progress.from);
+    const grown = cursor && thrown instanceof LogError && afterGrowth(cursor, thrown.metadata);
+    if (!grown) throw thrown;
+    yield* readPartitions(log, reading, { ...options, from: formatCursor(grown) });
+  }
+}
+
+/** @param progress the options of the read; see {@link logRecords} */
+async function* readFrom(
+  log: Session,
+  reading: Reading,
+  progress: ReadOptions,
   required: LogError | undefined,
 ): AsyncGenerator<Received[]> {
+  const { from = "start", partition } = progress;
   const { topic } = reading;
   if (partition !== undefined) toCount(partition, "partition");
   const start = typeof from === "string" && from[0] === "c" ? toCursor(from) : readStart(from);
   const cursor = "positions" in start ? start : undefined;
   if (cursor === undefined || cursor.positions.length === 1) {
     const one = { ...reading, ...("positions" in start ? resumed(start) : { start }) };
-    if (required === undefined) return yield* readOne(one, partition);
+    if (required === undefined || cursor !== undefined)
+      return yield* readOne(one, partition, progress);
     const layout = layoutOf(required.metadata);
     if (one.start.offset === undefined) return yield* merged(log, reading, layout, { start });
     const advice = "pass a cursor, or the option partition";
@@ -72,12 +92,13 @@ function resumed({ topicId, timeUs, positions: [position] }: Cursor) {
 async function* readOne(
   options: LogReadOptions,
   partition: number | undefined,
+  progress: ReadOptions,
 ): AsyncGenerator<Received[]> {
   const { topic } = options;
   let hasBegun = false;
   try {
     const name = partition === undefined ? topic : partitionName(topic, partition);
-    for await (const received of logRecords({ ...options, topic: name })) {
+    for await (const received of logRecords({ ...options, topic: name }, progress)) {
       hasBegun = true;
       yield received;
     }
@@ -85,13 +106,14 @@ async function* readOne(
     if (hasBegun || !(thrown instanceof LogError)) throw thrown;
     // The only partition of a topic has the topic's own name.
     if (partition === 0 && thrown.reason === "TOPIC_NOT_FOUND") {
-      return yield* readOne(options, undefined);
+      return yield* readOne(options, undefined, progress);
     }
-    if (thrown.reason !== "PARTITION_REQUIRED") throw thrown;
+    if (!hasLayout(thrown)) throw thrown;
     const layout = layoutOf(thrown.metadata);
     const own = partitionWithId(options.topicId, layout.topicId, layout.partitionCount);
-    if (own === undefined) throw replaced(topic);
-    const advice = `the cursor covers only one, so pass { partition: ${own} }`;
+    // The ID of a partition is below that of its topic if the topic has grown since.
+    if (own === undefined && options.topicId >= layout.topicId) throw replaced(topic);
+    const advice = `the cursor covers only one, so pass { partition: ${own ?? "N"} }`;
     throw partitionRequired(topic, layout, "resume the read", advice);
   }
 }
@@ -101,18 +123,25 @@ async function* readOne(
  * @returns the partition of the read's key, if the server has selected one
  */
 async function checkCursor(reading: Reading, cursor: Cursor): Promise<number | undefined> {
+  const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
   try {
-    for await (const { partition, topicId } of read({ ...reading, start: { lastRecords: 0 } })) {
-      const isCovered = partition !== undefined && partition < cursor.positions.length;
-      if (isCovered && topicId === partitionIdOf(cursor.topicId, partition)) return partition;
+    for await (const { partition } of read(probe)) {
+      if (partition !== undefined && partition < cursor.positions.length) return partition;
       break;
     }
   } catch (thrown) {
-    if (!(thrown instanceof LogError) || thrown.reason !== "PARTITION_REQUIRED") throw thrown;
+    if (!(thrown instanceof LogError)) throw thrown;
+    if (!hasLayout(thrown))
+      throw thrown.reason === "TOPIC_REPLACED" ? replaced(reading.topic) : thrown;
     const { topicId, partitionCount } = layoutOf(thrown.metadata);
     if (topicId === cursor.topicId && partitionCount === cursor.positions.length) return undefined;
   }
   throw replaced(reading.topic);
+}
+
+/** True if the server asks for a partition, and not because the topic has grown. */
+function hasLayout({ reason, metadata }: LogError): boolean {
+  return reason === "PARTITION_REQUIRED" && metadata["grownFrom"] === undefined;
 }
 
 async function* merged(

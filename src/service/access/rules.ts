@@ -133,6 +133,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.TopicService/GetTopic": SIGHT,
   "proglog.v1.TopicService/ListTopics": SOME_SIGHT,
   "proglog.v1.TopicService/UpdateTopic": MANAGE,
+  "proglog.v1.TopicService/AddPartitions": MANAGE,
   "proglog.v1.TopicService/DeleteTopic": MANAGE,
   "proglog.v1.TopicService/TrimTopic": MANAGE,
   "proglog.v1.TopicService/FindOffset": READ,
@@ -237,6 +238,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/UpdateGroup": MANAGE,
   "kafka/DeleteGroup": MANAGE,
   "kafka/CreateTopics": MANAGE,
+  "kafka/CreatePartitions": MANAGE,
   "kafka/DeleteTopics": MANAGE,
   "kafka/DeleteRecords": MANAGE,
   "kafka/AlterConfigs": MANAGE,
@@ -246,7 +248,6 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/DescribeBrokerConfigs": SOME_SIGHT,
   "kafka/ListPartitionReassignments": SOME_SIGHT,
   // Always refused.
-  "kafka/CreatePartitions": IDENTITY,
   "kafka/DescribeAcls": IDENTITY,
   "kafka/CreateAcls": IDENTITY,
   "kafka/DeleteAcls": IDENTITY,

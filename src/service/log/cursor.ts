@@ -26,6 +26,8 @@ export interface CursorOptions {
   readonly sharesTail: boolean;
   /** Called when records were read from disk, where some may have been removed. Absent: the caller does that. */
   readonly deletions?: DeletionWatch;
+  /** Called when the topic has grown. What it throws ends the tail. */
+  readonly checkTopic?: () => void;
   /** Ends the tail when it is aborted, as a drain of the server does. */
   readonly context: ReadingContext;
 }
@@ -122,6 +124,14 @@ export class ReadCursor implements WaitingReader {
   fail(error: ProglogError): void {
     this.#isWaiting = false;
     this.#stop(error);
+  }
+
+  checkTopic(): void {
+    try {
+      this.#options.checkTopic?.();
+    } catch (thrown) {
+      this.#stop(thrown);
+    }
   }
 
   async #nextLater(): Promise<RecordSlice | undefined> {

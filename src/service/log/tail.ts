@@ -72,6 +72,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       const close = () => void slices.return(undefined).catch(() => {});
       return { ...position, slices: { next: async () => (await slices.next()).value, close } };
     }
+    const address = { topic: request.topic, topicId: request.topicId || position.topicId };
     const cursor = new ReadCursor(source, {
       offset,
       limits: { ...limits, givesBack },
@@ -82,8 +83,11 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       keepsLast: request.keepsLast,
       deletions,
       context,
+      // A read that began before the growth, and that has an end, misses nothing.
+      ...(endOffset === undefined && { checkTopic: () => node.topicOf(address) }),
     });
     topic.usage.tails.add(cursor);
+    cursor.checkTopic();
     return { ...position, slices: new OldestFirst(cursor, context) };
   },
 

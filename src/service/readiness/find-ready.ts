@@ -1,12 +1,13 @@
 import { allPartitions, parsePartitionName } from "../../base/partitions.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
+import { checkNotGrown } from "../../topics/partitioning.ts";
 import type { RequestContext } from "../context.ts";
 import { type GroupRequest, groupRefusal, useOfGroup } from "../groups.ts";
 import { CONSUME_WAIT_MS_MAX } from "../limits.ts";
 import type { NodeSource } from "../node-source.ts";
 import { ANYWHERE, type Operation, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
-import type { ReadinessQuery, ReadinessReport } from "./local-partitions.ts";
+import { hasGrown, type ReadinessQuery, type ReadinessReport } from "./local-partitions.ts";
 import { type AskServer, PartitionSearch } from "./partition-search.ts";
 import { SharedPolls } from "./shared-polls.ts";
 
@@ -33,16 +34,16 @@ export function findReadyOperation(): Operation<FindReadyRequest, ReadyPartition
 
     async serve(node, request, context) {
       await node.get(context);
-      const query = await toQuery(node, request, context);
-      const refusal = context.retain(query.partitions.length * PARTITION_BYTES);
-      if (refusal !== undefined) throw refusal;
-      const report = await new PartitionSearch(
-        node,
-        query,
-        context,
-        polls,
-        request.askServer,
-      ).run();
+      let { waitMs } = request;
+      let query: ReadinessQuery;
+      let report: ReadinessReport;
+      do {
+        query = await toQuery(node, { ...request, waitMs }, context);
+        const refusal = context.retain(query.partitions.length * PARTITION_BYTES);
+        if (refusal !== undefined) throw refusal;
+        report = await new PartitionSearch(node, query, context, polls, request.askServer).run();
+        waitMs = 0;
+      } while (hasGrown(node, query));
       const { group, partitionCount, partitions, topic, topicId } = query;
       if (report.unavailable.length === partitions.length && !context.origin.isForwarded) {
         // The topic may have been deleted meanwhile.
@@ -88,6 +89,7 @@ async function findTopic(node: NodeSource, name: string, topicId: number, caller
     topic = node.view.partitioned(name) ?? find();
   }
   if (topic === undefined) throw topicNotFound(name);
+  checkNotGrown(node.view.partitioned(name), topicId);
   if (!isWanted(topic.id)) throw topicReplaced(name, topic.id, topicId);
   return { id: topic.id, partitionCount: "partitionCount" in topic ? topic.partitionCount : 1 };
 }

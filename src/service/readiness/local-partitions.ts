@@ -35,6 +35,12 @@ export function nameOf(
   return partitionCount === 1 ? topic : partitionName(topic, partition);
 }
 
+/** Whether partitions have been added since the query was made. */
+export function hasGrown({ view }: NodeSource, { topic, topicId }: ReadinessQuery): boolean {
+  const { id, generations = [] } = view.partitioned(topic) ?? {};
+  return id !== topicId && generations.some((earlier) => earlier.id === topicId);
+}
+
 /** Waits until one of the partitions is ready on this server, or is unavailable here, or the wait is over. */
 export async function watchLocalPartitions(
   node: NodeSource,

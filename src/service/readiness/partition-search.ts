@@ -5,6 +5,7 @@ import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import { AttemptError, noQuorum } from "../routing/errors.ts";
 import {
+  hasGrown,
   nameOf,
   type ReadinessQuery,
   type ReadinessReport,
@@ -124,6 +125,7 @@ export class PartitionSearch {
   }
 
   #recheck(): void {
+    if (hasGrown(this.#node, this.#query)) this.#done.resolve();
     this.#route(this.#sought);
     this.#after(RECHECK_MS, () => this.#recheck());
     this.#endIfDone();

@@ -2,7 +2,8 @@ import { hasReason, ProglogError } from "../../base/errors.ts";
 import { parsePartitionName, partitionName, partitionWithId } from "../../base/partitions.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import { topicReplaced } from "../../topics/errors.ts";
-import type { PartitionedTopic } from "../../topics/partitioning.ts";
+import { checkNotGrown, firstIdOf, type PartitionedTopic } from "../../topics/partitioning.ts";
+import type { Topic } from "../../topics/topics.ts";
 import type { TopicRequest } from "../operation.ts";
 import { notLeader } from "./errors.ts";
 import { ANY_PARTITION, type ChosenPartition } from "./partition-choice.ts";
@@ -13,7 +14,7 @@ export class PartitionRouter {
   readonly #last = new WeakMap<PartitionedTopic, number>();
 
   /**
-   * @param forwardedId the ID of the partition that a forwarding server has selected
+   * @param forwardedId `partitionIdOf` the partition that a forwarding server has selected, from the topic's present ID
    * @param choose finds the partition from the content of the request
    * @returns undefined if the request has to name its partition
    * @throws what `choose` throws; NOT_LEADER if another server has selected a partition of another topic of this name
@@ -54,10 +55,28 @@ export class PartitionRouter {
 /**
  * Tells a caller that has the ID of a deleted topic so, before it is told to name a partition. A higher ID may be that
  * of a topic which this server does not know yet.
- * @throws TOPIC_REPLACED
+ * @throws TOPIC_REPLACED; as {@link checkNotGrown}
  */
 export function checkNotReplaced({ topicId = 0 }: TopicRequest, topic: PartitionedTopic): void {
-  if (topicId !== 0 && topicId < topic.id) throw topicReplaced(topic.name, topic.id, topicId);
+  checkNotGrown(topic, topicId);
+  if (topicId !== 0 && topicId < firstIdOf(topic))
+    throw topicReplaced(topic.name, topic.id, topicId);
+}
+
+/** True if the request's ID may be that of a generation which this server does not know yet. */
+export function mayHaveGrown(request: TopicRequest, topic: PartitionedTopic | undefined): boolean {
+  return topic?.isByKey === false && (request.topicId ?? 0) > topic.id + topic.partitionCount;
+}
+
+/**
+ * Must directly precede a change that all partitions share, which would otherwise miss partitions that are being added.
+ * @param routed the topic as it was when the request was routed, if the request has waited since
+ * @throws NOT_LEADER, after which the request is routed again
+ */
+export function unlessGrowing(topic: Topic, routed: Pick<Topic, "partition"> = topic): Topic {
+  if (topic.isGrowing || topic.partition !== routed.partition)
+    throw notLeader(topic.info.name, undefined);
+  return topic;
 }
 
 /** The request for one partition of the topic that it names. */

@@ -326,6 +326,13 @@ export class GroupsHandle implements TopicGroups {
     this.#watched.set(draining, onAbort(draining, drain));
   }
 
+  /** Answers the waiting calls of {@link receive} without records. */
+  endPolls(): void {
+    for (const dispatcher of this.#dispatchers.values()) {
+      for (const poll of dispatcher.polls) dispatcher.giveUp(poll);
+    }
+  }
+
   hasNothingFor(call: ReceiveCall): boolean {
     return !this.isReady(call.group) && !this.#isRepeated(call);
   }

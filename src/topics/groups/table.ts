@@ -29,6 +29,9 @@ export interface LeaderClock {
   readonly atMs: number;
 }
 
+/** For commands that build the first state of a partition, before it has a leader. */
+export const NO_CLOCK: LeaderClock = { term: 0, atMs: 0 };
+
 /** The outcome of a {@link GroupCommand}. */
 export type GroupOutcome =
   | { readonly kind: "group-changed"; readonly group: Group }

@@ -347,6 +347,10 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
       validateOnly ? { variant: "that only validates" } : { changes: true },
     ),
   ),
+  // Only a caller that may manage the topic learns that it is partitioned by key.
+  of(APIS.CREATE_PARTITIONS, "manage", ({ name }) => ({ topics: [{ name, count: 9 }] }), {
+    allowed: "POLICY_VIOLATION",
+  }),
   of(APIS.DELETE_TOPICS, "manage", ({ name }) => ({ topics: [{ name }] }), { changes: true }),
   of(APIS.DELETE_TOPICS, "manage", ({ topicId }) => ({ topics: [{ name: null, topicId }] }), {
     changes: true,
@@ -377,9 +381,6 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   ...GROUP_CASES,
   ...SHARE_CASES,
 
-  of(APIS.CREATE_PARTITIONS, "identity", ({ name }) => ({ topics: [{ name, count: 9 }] }), {
-    allowed: "POLICY_VIOLATION",
-  }),
   of(APIS.DESCRIBE_ACLS, "identity", () => ({}), { allowed: "SECURITY_DISABLED" }),
   of(APIS.CREATE_ACLS, "identity", () => ({ creations: [{}] }), { allowed: "SECURITY_DISABLED" }),
   of(APIS.DELETE_ACLS, "identity", () => ({ filters: [{}] }), { allowed: "SECURITY_DISABLED" }),

@@ -8,7 +8,7 @@ import { BackupService } from "../../../src/gen/proglog/v1/backup_service_pb.ts"
 import { ClusterService } from "../../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { GroupOrder, GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import type { GuardedCluster } from "./cluster.ts";
 
 /** The value of every stored record. Its length is a multiple of three, so that its base64 is found too. */
@@ -174,6 +174,18 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     settings: scene.settings,
   }),
   UpdateTopic: () => ({ settings: { maxRecordBytes: 4_096 } }),
+  AddPartitions: async (scene) => {
+    const topic = scene.newTopicName();
+    const partitioning = Partitioning.CLIENT;
+    await scene.cluster
+      .admin(TopicService)
+      .createTopic({ topic, settings: { ...scene.settings, partitioning } });
+    return {
+      topic: scene.addressOf(topic),
+      partitions: (scene.settings.partitions ?? 1) + 1,
+      partitioning,
+    };
+  },
   DeleteTopic: async (scene) => {
     const topic = scene.newTopicName();
     await scene.cluster.admin(TopicService).createTopic({ topic, settings: scene.settings });

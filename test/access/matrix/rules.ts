@@ -94,12 +94,12 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|GetLatest|GetSchema|CreateTicket|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],
   [/\/FindReadyPartitions$/, "FIELD_INVALID"],
-  [/\/(?:(?:Update|Delete)Topic|(?:Create|Update|Delete)Group)$/, "FIELD_INVALID"],
+  [/\/(?:AddPartitions|(?:Update|Delete)Topic|(?:Create|Update|Delete)Group)$/, "FIELD_INVALID"],
 ];
 
 /** A method that nobody has listed must name a partition. Undefined: its requests have no topic. */

@@ -252,6 +252,8 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
 async function administer(log: Log, request: Json): Promise<unknown> {
   const { op, topic, group } = request;
   const admin = createAdmin(log);
+  if (op === "addPartitions")
+    return await admin.addPartitions(topic, request.total, { partitioning: "client" });
   if (op === "getTopic") {
     const { settings, partitions } = await admin.getTopic(topic);
     return {

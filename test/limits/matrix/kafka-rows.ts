@@ -264,6 +264,10 @@ const TOPIC_ROWS: readonly Row[] = [
     topicNames: names(items >> 4),
     timeoutMs: 600_000,
   })),
+  row(APIS.CREATE_PARTITIONS, NO_TOPIC, ({ items }) => ({
+    topics: names(items >> 4).map((name) => ({ name, count: 2 })),
+    timeoutMs: 600_000,
+  })),
   row(APIS.DELETE_RECORDS, NO_TOPIC, ({ items }) => ({
     topics: [{ name: WIDE, partitions: list(items, (at) => ({ partitionIndex: 1_000 + at })) }],
     timeoutMs: 600_000,
@@ -487,9 +491,6 @@ const SMALL_ROWS: readonly Row[] = [
     },
     () => ({ authBytes: Buffer.from(`\0\0${SMALL.text}${SMALL.text}`) }),
   ),
-  row(APIS.CREATE_PARTITIONS, { expected: /^POLICY_VIOLATION$/ }, ({ items }) => ({
-    topics: Array(Math.min(items, SMALL.items)).fill({ name: "t" }),
-  })),
   row(APIS.DESCRIBE_ACLS, NO_ACLS, () => ({ resourceNameFilter: SMALL.text })),
   row(APIS.CREATE_ACLS, NO_ACLS, ({ items }) => ({
     creations: Array(Math.min(items, SMALL.items)).fill({}),

@@ -13,7 +13,7 @@ import { FollowService } from "../../../src/gen/proglog/v1/follow_service_pb.ts"
 import { GroupOrder, GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { ReadDirection, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
-import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { SETTLED_OFFSETS_MAX, SUBSCRIPTIONS_MAX } from "../../../src/service/limits.ts";
 import {
   COMPRESSED_CONTENT_BYTES_MAX,
@@ -225,6 +225,11 @@ const TOPIC_ROWS = [
   rpc(topics.updateTopic, async (scene) => ({
     topic: (await wide(scene)).topic,
     settings: { maxRecordBytes: 4_096 },
+  })),
+  rpc(topics.addPartitions, async (scene) => ({
+    topic: await scene.topic(),
+    partitions: 4,
+    partitioning: Partitioning.CLIENT,
   })),
   rpc(topics.deleteTopic, async (scene) => ({ topic: await scene.topic() }), {
     expected: /^(?:ok|TOPIC_NOT_FOUND)$/,

@@ -7,6 +7,7 @@ import { DELAYS } from "./actors/delays.ts";
 import { EXPIRY } from "./actors/expiry.ts";
 import { FAULTS } from "./actors/faults.ts";
 import { GROUPS } from "./actors/groups.ts";
+import { GROWTH } from "./actors/growth.ts";
 import { IMPORTS } from "./actors/imports.ts";
 import { KAFKA_CONSUMERS } from "./actors/kafka-consumers.ts";
 import { KAFKA_FAIL_OVERS } from "./actors/kafka-fail-overs.ts";
@@ -61,3 +62,6 @@ export const KAFKA_FEATURES: readonly Feature[] = [
   ...KAFKA,
   KAFKA_OPERATOR,
 ];
+
+/** The features of a run in which topics grow. The checks of the others rely on a fixed number of partitions. */
+export const GROWTH_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, GROWTH];

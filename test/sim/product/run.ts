@@ -9,7 +9,7 @@ import { Violations } from "../violation.ts";
 import { ActorContext } from "./actor-context.ts";
 import { VERIFY_INTERVAL_MS } from "./actors/archive-attacks.ts";
 import { Cluster } from "./cluster.ts";
-import { archiveFeatures, FEATURES, KAFKA_FEATURES } from "./features.ts";
+import { archiveFeatures, FEATURES, GROWTH_FEATURES, KAFKA_FEATURES } from "./features.ts";
 import { simulateProcess } from "./process.ts";
 
 /** The simulated time for which the actors work under faults. */
@@ -36,6 +36,8 @@ const LAZY_MODULES = [
 export interface ProductOptions {
   /** Runs only {@link KAFKA_FEATURES}, on three servers. */
   readonly isKafkaOnly?: boolean;
+  /** Runs only {@link GROWTH_FEATURES}. */
+  readonly isGrowthOnly?: boolean;
   /** Runs only {@link archiveFeatures}, with these attacks. */
   readonly attacks?: readonly string[] | undefined;
   /** A file that gets every command, fault and violation. */
@@ -113,8 +115,11 @@ export async function runProduct(
   return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
 }
 
-async function play(world: ActorContext, { isKafkaOnly, attacks }: ProductOptions): Promise<void> {
-  const usual = isKafkaOnly === true ? KAFKA_FEATURES : FEATURES;
+async function play(
+  world: ActorContext,
+  { isKafkaOnly, isGrowthOnly, attacks }: ProductOptions,
+): Promise<void> {
+  const usual = isKafkaOnly ? KAFKA_FEATURES : isGrowthOnly ? GROWTH_FEATURES : FEATURES;
   const features = attacks === undefined ? usual : archiveFeatures(attacks);
   const { machines } = world.cluster;
   for (const machine of machines) machine.start();

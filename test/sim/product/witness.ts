@@ -76,10 +76,11 @@ export class Witness {
     return isReading;
   }
 
-  /** Adds all partitions of the topic, because they are created together. */
+  /** Adds all partitions of the topic, because they are created together. One that is added later stands alone. */
   #add({ entry, partition }: OpenTopic): Watched {
     const { id, name } = entry;
-    const whole = partitionOf(entry)?.topic ?? { id, name, partitionCount: 1, isByKey: true };
+    const partitioned = entry.generations === undefined ? partitionOf(entry)?.topic : undefined;
+    const whole = partitioned ?? { id, name, partitionCount: 1, isByKey: true };
     for (const topic of TopicHistory.allOf(whole, this.#cluster.clock.wallUs())) {
       topic.isRestoring = partition.machine.state.isRestoring;
       this.#watched.set(topic.id, { topic, index: -1, isReading: false });

@@ -37,7 +37,7 @@ type request struct {
 	Record                                               newRecord
 	Records                                              []newRecord
 	Partition                                            *int
-	Limit, Concurrency                                   int
+	Limit, Concurrency, Total                            int
 	Settings                                             settings
 	jobFields
 }
@@ -201,7 +201,7 @@ func (r *request) perform(ctx context.Context) (object, error) {
 		_, err := c.CreateQueue(ctx, r.Topic, r.Group, options)
 		return object{}, err
 	}
-	if strings.HasSuffix(r.Op, "Topic") || strings.HasSuffix(r.Op, "Group") {
+	if strings.HasSuffix(r.Op, "Topic") || strings.HasSuffix(r.Op, "Group") || r.Op == "addPartitions" {
 		return r.administer(ctx, topic)
 	}
 	return r.useRecords(ctx, topic)

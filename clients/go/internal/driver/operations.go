@@ -227,6 +227,8 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 		err = topic.Ensure(ctx, ofTopic)
 	case "updateTopic":
 		_, err = topic.Update(ctx, ofTopic)
+	case "addPartitions":
+		err = topic.AddPartitions(ctx, r.Total, proglog.PartitionByClient)
 	case "deleteTopic":
 		err = topic.Delete(ctx)
 	case "getTopic":

@@ -1225,6 +1225,118 @@ func (x *UpdateTopicResponse) GetTopic() *Topic {
 	return nil
 }
 
+type AddPartitionsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Partitions    uint32                 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitioning  Partitioning           `protobuf:"varint,3,opt,name=partitioning,proto3,enum=proglog_go.Partitioning" json:"partitioning,omitempty"`
+	ValidateOnly  bool                   `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddPartitionsRequest) Reset() {
+	*x = AddPartitionsRequest{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddPartitionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddPartitionsRequest) ProtoMessage() {}
+
+func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
+func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *AddPartitionsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *AddPartitionsRequest) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *AddPartitionsRequest) GetPartitioning() Partitioning {
+	if x != nil {
+		return x.Partitioning
+	}
+	return Partitioning_PARTITIONING_UNSPECIFIED
+}
+
+func (x *AddPartitionsRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+type AddPartitionsResponse struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	PreviousPartitions uint32                 `protobuf:"varint,1,opt,name=previous_partitions,json=previousPartitions,proto3" json:"previous_partitions,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *AddPartitionsResponse) Reset() {
+	*x = AddPartitionsResponse{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddPartitionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddPartitionsResponse) ProtoMessage() {}
+
+func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
+func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *AddPartitionsResponse) GetPreviousPartitions() uint32 {
+	if x != nil {
+		return x.PreviousPartitions
+	}
+	return 0
+}
+
 type DeleteTopicRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1235,7 +1347,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1359,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1372,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1285,7 +1397,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1297,7 +1409,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1310,7 +1422,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
 }
 
 type TrimTopicRequest struct {
@@ -1324,7 +1436,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1448,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1461,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1382,7 +1494,7 @@ type TrimTopicResponse struct {
 
 func (x *TrimTopicResponse) Reset() {
 	*x = TrimTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1394,7 +1506,7 @@ func (x *TrimTopicResponse) String() string {
 func (*TrimTopicResponse) ProtoMessage() {}
 
 func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1407,7 +1519,7 @@ func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicResponse.ProtoReflect.Descriptor instead.
 func (*TrimTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TrimTopicResponse) GetFirstOffset() uint64 {
@@ -1432,7 +1544,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1556,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1569,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FindOffsetRequest) GetTopic() string {
@@ -1528,7 +1640,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1652,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1665,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FindOffsetResponse) GetOffset() uint64 {
@@ -1601,7 +1713,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1725,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +1738,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetSchemaRequest) GetTopic() string {
@@ -1652,7 +1764,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1776,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1789,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetSchemaResponse) GetSchema() *RegistryEntry {
@@ -1698,7 +1810,7 @@ type RegistryEntry struct {
 
 func (x *RegistryEntry) Reset() {
 	*x = RegistryEntry{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +1822,7 @@ func (x *RegistryEntry) String() string {
 func (*RegistryEntry) ProtoMessage() {}
 
 func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +1835,7 @@ func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryEntry.ProtoReflect.Descriptor instead.
 func (*RegistryEntry) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RegistryEntry) GetType() string {
@@ -1871,7 +1983,16 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"updateMask\x12#\n" +
 	"\rkafka_configs\x18\x04 \x03(\tR\fkafkaConfigs\">\n" +
 	"\x13UpdateTopicResponse\x12'\n" +
-	"\x05topic\x18\x01 \x01(\v2\x11.proglog_go.TopicR\x05topic\"E\n" +
+	"\x05topic\x18\x01 \x01(\v2\x11.proglog_go.TopicR\x05topic\"\xaf\x01\n" +
+	"\x14AddPartitionsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x01(\rR\n" +
+	"partitions\x12<\n" +
+	"\fpartitioning\x18\x03 \x01(\x0e2\x18.proglog_go.PartitioningR\fpartitioning\x12#\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"H\n" +
+	"\x15AddPartitionsResponse\x12/\n" +
+	"\x13previous_partitions\x18\x01 \x01(\rR\x12previousPartitions\"E\n" +
 	"\x12DeleteTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\x15\n" +
@@ -1909,13 +2030,14 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\fPartitioning\x12\x1c\n" +
 	"\x18PARTITIONING_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10PARTITIONING_KEY\x10\x01\x12\x17\n" +
-	"\x13PARTITIONING_CLIENT\x10\x022\x8c\x05\n" +
+	"\x13PARTITIONING_CLIENT\x10\x022\xe7\x05\n" +
 	"\fTopicService\x12N\n" +
 	"\vCreateTopic\x12\x1e.proglog_go.CreateTopicRequest\x1a\x1f.proglog_go.CreateTopicResponse\x12J\n" +
 	"\bGetTopic\x12\x1b.proglog_go.GetTopicRequest\x1a\x1c.proglog_go.GetTopicResponse\"\x03\x90\x02\x01\x12P\n" +
 	"\n" +
 	"ListTopics\x12\x1d.proglog_go.ListTopicsRequest\x1a\x1e.proglog_go.ListTopicsResponse\"\x03\x90\x02\x01\x12N\n" +
-	"\vUpdateTopic\x12\x1e.proglog_go.UpdateTopicRequest\x1a\x1f.proglog_go.UpdateTopicResponse\x12N\n" +
+	"\vUpdateTopic\x12\x1e.proglog_go.UpdateTopicRequest\x1a\x1f.proglog_go.UpdateTopicResponse\x12Y\n" +
+	"\rAddPartitions\x12 .proglog_go.AddPartitionsRequest\x1a!.proglog_go.AddPartitionsResponse\"\x03\x90\x02\x02\x12N\n" +
 	"\vDeleteTopic\x12\x1e.proglog_go.DeleteTopicRequest\x1a\x1f.proglog_go.DeleteTopicResponse\x12M\n" +
 	"\tTrimTopic\x12\x1c.proglog_go.TrimTopicRequest\x1a\x1d.proglog_go.TrimTopicResponse\"\x03\x90\x02\x02\x12P\n" +
 	"\n" +
@@ -1935,7 +2057,7 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_proglog_go_topic_service_proto_goTypes = []any{
 	(Partitioning)(0),             // 0: proglog_go.Partitioning
 	(*Topic)(nil),                 // 1: proglog_go.Topic
@@ -1954,72 +2076,77 @@ var file_proglog_go_topic_service_proto_goTypes = []any{
 	(*ListTopicsResponse)(nil),    // 14: proglog_go.ListTopicsResponse
 	(*UpdateTopicRequest)(nil),    // 15: proglog_go.UpdateTopicRequest
 	(*UpdateTopicResponse)(nil),   // 16: proglog_go.UpdateTopicResponse
-	(*DeleteTopicRequest)(nil),    // 17: proglog_go.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),   // 18: proglog_go.DeleteTopicResponse
-	(*TrimTopicRequest)(nil),      // 19: proglog_go.TrimTopicRequest
-	(*TrimTopicResponse)(nil),     // 20: proglog_go.TrimTopicResponse
-	(*FindOffsetRequest)(nil),     // 21: proglog_go.FindOffsetRequest
-	(*FindOffsetResponse)(nil),    // 22: proglog_go.FindOffsetResponse
-	(*GetSchemaRequest)(nil),      // 23: proglog_go.GetSchemaRequest
-	(*GetSchemaResponse)(nil),     // 24: proglog_go.GetSchemaResponse
-	(*RegistryEntry)(nil),         // 25: proglog_go.RegistryEntry
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 27: google.protobuf.Duration
-	(*LeaderHint)(nil),            // 28: proglog_go.LeaderHint
-	(ReadConsistency)(0),          // 29: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil), // 30: google.protobuf.FieldMask
+	(*AddPartitionsRequest)(nil),  // 17: proglog_go.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil), // 18: proglog_go.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),    // 19: proglog_go.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),   // 20: proglog_go.DeleteTopicResponse
+	(*TrimTopicRequest)(nil),      // 21: proglog_go.TrimTopicRequest
+	(*TrimTopicResponse)(nil),     // 22: proglog_go.TrimTopicResponse
+	(*FindOffsetRequest)(nil),     // 23: proglog_go.FindOffsetRequest
+	(*FindOffsetResponse)(nil),    // 24: proglog_go.FindOffsetResponse
+	(*GetSchemaRequest)(nil),      // 25: proglog_go.GetSchemaRequest
+	(*GetSchemaResponse)(nil),     // 26: proglog_go.GetSchemaResponse
+	(*RegistryEntry)(nil),         // 27: proglog_go.RegistryEntry
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 29: google.protobuf.Duration
+	(*LeaderHint)(nil),            // 30: proglog_go.LeaderHint
+	(ReadConsistency)(0),          // 31: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil), // 32: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	26, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	28, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
 	2,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
 	2,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	27, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	27, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	27, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	27, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	27, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	27, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	29, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	29, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	29, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	29, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	29, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	29, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	0,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	4,  // 10: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	28, // 11: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	30, // 11: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
 	8,  // 12: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
 	7,  // 13: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
 	5,  // 14: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
 	6,  // 15: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	27, // 16: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	29, // 16: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
 	2,  // 17: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
 	1,  // 18: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	29, // 19: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	31, // 19: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
 	1,  // 20: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
 	4,  // 21: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
 	3,  // 22: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
 	1,  // 23: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
 	2,  // 24: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	30, // 25: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	32, // 25: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
 	1,  // 26: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	29, // 27: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	25, // 28: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
-	9,  // 29: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	11, // 30: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	13, // 31: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	15, // 32: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	17, // 33: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	19, // 34: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	21, // 35: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	23, // 36: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
-	10, // 37: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	12, // 38: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	14, // 39: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	16, // 40: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	18, // 41: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	20, // 42: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	22, // 43: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	24, // 44: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
-	37, // [37:45] is the sub-list for method output_type
-	29, // [29:37] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	0,  // 27: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
+	31, // 28: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	27, // 29: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	9,  // 30: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	11, // 31: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	13, // 32: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	15, // 33: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	17, // 34: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
+	19, // 35: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	21, // 36: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	23, // 37: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	25, // 38: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	10, // 39: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	12, // 40: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	14, // 41: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	16, // 42: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	18, // 43: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
+	20, // 44: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	22, // 45: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	24, // 46: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	26, // 47: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	39, // [39:48] is the sub-list for method output_type
+	30, // [30:39] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }
@@ -2031,7 +2158,7 @@ func file_proglog_go_topic_service_proto_init() {
 	file_proglog_go_topic_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[3].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[4].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[20].OneofWrappers = []any{
+	file_proglog_go_topic_service_proto_msgTypes[22].OneofWrappers = []any{
 		(*FindOffsetRequest_LastRecords)(nil),
 		(*FindOffsetRequest_AppendTimeUnixUs)(nil),
 	}
@@ -2041,7 +2168,7 @@ func file_proglog_go_topic_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

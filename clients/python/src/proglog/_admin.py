@@ -262,6 +262,17 @@ class TopicAdmin:
             method = "TopicService/UpdateTopic"
             await self._transport.call(method, request, topics.UpdateTopicResponse)
 
+    async def add_partitions(self, total: int, partitioning: Literal["client"] | None) -> None:
+        if partitioning not in ("client", None):
+            raise ValueError(f'partitioning must be "client" or None, not {partitioning!r}')
+        request = topics.AddPartitionsRequest(
+            topic=self.name,
+            partitions=to_count(total, "total", 1),
+            partitioning=topics.PARTITIONING_CLIENT if partitioning else None,
+        )
+        method = "TopicService/AddPartitions"
+        await self._transport.call(method, request, topics.AddPartitionsResponse)
+
     async def delete(self) -> None:
         await self._transport.call(
             "TopicService/DeleteTopic",

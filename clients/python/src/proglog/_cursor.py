@@ -26,6 +26,11 @@ class Cursor(NamedTuple):
     time_us: int = 0
     """Where the partitions without a position start. 0 selects their first records."""
 
+    def extended(self, topic_id: int, count: int) -> Cursor:
+        """Return the cursor for a topic that has grown to this number of partitions."""
+        positions = [*self.positions, *[None] * count][:count]
+        return Cursor(topic_id, positions, self.time_us if None in self.positions else 0)
+
 
 def format_cursor(cursor: Cursor) -> str:
     parts = list(map(_format_position, cursor.positions))

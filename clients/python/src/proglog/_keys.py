@@ -8,7 +8,7 @@ from time import monotonic
 
 from ._errors import LogError, in_partition
 from ._gen.log_service_pb2 import GetLatestRequest, GetLatestResponse
-from ._partitions import Layout, call_partition, partition_name
+from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._producer import Producer
 from ._reasons import IS_FAILED_CONDITION
 from ._records import AppendedAll, NewRecord, Record, encode_batch
@@ -144,5 +144,10 @@ class Keys:
                     if new and (not old or (new.time, partition) > (old.time, old.partition)):
                         latest[at] = new
 
-        await gather(search() for _ in range(_SEARCHES_MAX))
+        try:
+            await gather(search() for _ in range(_SEARCHES_MAX))
+        except LogError as error:
+            if not has_grown(error):
+                raise
+            return await self._search(Layout.of(self._topic, error), keys)
         return latest

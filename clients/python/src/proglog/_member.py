@@ -152,6 +152,13 @@ class Member:
             self._settlements = []
             self._report_late(response.lost_count)
 
+    async def leave(self) -> None:
+        """Report the outcomes that a refused Receive has carried."""
+        if self._unanswered is not None:
+            self._settlements[:0] = self._unanswered.settlements
+            self._unanswered = None
+        await self.drain()
+
     async def close(self, deadline: float) -> None:
         """Report the outcomes, and release whatever an interrupted Receive has got."""
         request = self._unanswered

@@ -77,6 +77,11 @@ class Layout:
         return LogError(message, "invalid_argument", "WRONG_PARTITION", metadata)
 
 
+def has_grown(error: LogError) -> bool:
+    """Whether a request was refused because partitions were added since its topic had that ID."""
+    return error.reason == "PARTITION_REQUIRED" and "grownFrom" in error.metadata
+
+
 def partition_name(topic: str, partition: int) -> str:
     return f"{topic}~{partition}"
 

@@ -25,7 +25,7 @@ from ._gen.record_pb2 import (
     READ_DIRECTION_NEWEST_FIRST,
     ConsumedRecord,
 )
-from ._partitions import Layout, call_partition, partition_name
+from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._records import Record
 from ._tasks import Tasks, gather
 from ._transport import Outage, Transport
@@ -93,6 +93,25 @@ class Read:
 
     async def next_page(self) -> list[Record]:
         """Return the next records, or none at the end."""
+        while True:
+            try:
+                return await self._next_page()
+            except LogError as error:
+                if not has_grown(error):
+                    raise
+                self._prepare_for(Layout.of(self._topic, error))
+
+    def _prepare_for(self, grown: Layout) -> None:
+        """Extend the position of the read by the partitions that were added."""
+        if self.is_open:
+            cursor = Cursor(self._topic_id, self._positions, self._time_us)
+            self._start_at(cursor.extended(grown.topic_id, grown.count), self._partition)
+        elif self._cursor is not None:
+            self._cursor = self._cursor.extended(grown.topic_id, grown.count)
+        self._failure = None
+        self._awaited.clear()
+
+    async def _next_page(self) -> list[Record]:
         try:
             if not self.is_open:
                 await self._open()
@@ -132,13 +151,15 @@ class Read:
         try:
             return await self._open_one(cursor)
         except LogError as error:
+            if has_grown(error):
+                raise
             layout = Layout.of(self._topic, error)
         if cursor is not None:
-            # The IDs of a topic's partitions follow its own.
+            # The IDs of a topic's partitions follow its own, unless the topic has grown since.
             own = cursor.topic_id - layout.topic_id - 1
-            if not 0 <= own < layout.count:
+            if own == -1 or own >= layout.count:
                 raise self._replaced()
-            advice = f"the cursor covers only one, so pass partition={own}"
+            advice = f"the cursor covers only one, so pass partition={own if own >= 0 else 'N'}"
             raise layout.required("resume the read", advice)
         if "offset" in self._start:
             raise layout.required("read from an offset", "pass a cursor, or the argument partition")
@@ -174,19 +195,25 @@ class Read:
         self._receive(feed, response)
 
     async def _resume_all(self, cursor: Cursor) -> None:
-        layout = Layout(self._topic, cursor.topic_id, len(cursor.positions))
         only = self._partition
         try:
             probe = ConsumeRequest(topic=self._topic, key=self._key, last_records=0)
+            probe.topic_id = cursor.topic_id
             response = await self._first_call(probe)
             is_own = response.topic_id == cursor.topic_id + 1 + response.partition
             is_same = response.HasField("partition") and is_own
             only = response.partition if only is None else only
         except LogError as error:
+            if has_grown(error):
+                raise
             found = Layout.of(self._topic, error)
-            is_same = (found.topic_id, found.count) == (layout.topic_id, layout.count)
+            is_same = (found.topic_id, found.count) == (cursor.topic_id, len(cursor.positions))
         if not is_same:
             raise self._replaced()
+        self._start_at(cursor, only)
+
+    def _start_at(self, cursor: Cursor, only: int | None) -> None:
+        layout = Layout(self._topic, cursor.topic_id, len(cursor.positions))
         layout.check(only or 0)
         self._topic_id, self._time_us = cursor.topic_id, cursor.time_us
         self._positions = list(cursor.positions)

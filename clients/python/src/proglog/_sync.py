@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from datetime import datetime
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any, Generic, Literal
 
 from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._arguments import (
@@ -408,6 +408,14 @@ class Topic(TopicHandle[V]):
     def update(self, **settings: Unpack[TopicSettings]) -> None:
         """Change the given settings. None resets one to its default."""
         self._client.call(self._admin.update(settings)).result()
+
+    def add_partitions(self, total: int, *, partitioning: Literal["client"] | None = None) -> None:
+        """Raise the number of partitions to `total`, unless the topic has that many.
+
+        A topic with one partition needs `partitioning="client"`, and one that is partitioned by key
+        cannot grow. Later records of a key may go to another partition than its earlier ones.
+        """
+        self._client.call(self._admin.add_partitions(total, partitioning)).result()
 
     def delete(self) -> None:
         """Delete the topic with its records and groups."""

@@ -125,6 +125,7 @@ class Worker:
         self._failure: Exception | None = None
         self._id = new_worker_id()
         self._members: list[Member] = []
+        self._left_count = 0
         # For each handler in progress, a function that cancels it with an error.
         self._cancels: set[Callable[[Exception], None]] = set()
         self._at_once = 1
@@ -221,10 +222,23 @@ class Worker:
             if permits.may_wait:
                 await until(self._stopped, member.drain())
             wanted = await self._reserve(permits, self._batch_size or self._at_once)
-            lease = await until(self._stopped, member.receive(wanted, _WAIT_SECONDS))
+            try:
+                lease = await until(self._stopped, member.receive(wanted, _WAIT_SECONDS))
+            except LogError as error:
+                if error.reason != "PARTITION_REQUIRED":
+                    raise
+                permits.keep(0)
+                return await self._leave(member)
             if lease is not None:
                 with member.renewing(lease):
                     await self._work(member, lease, 0, permits)
+
+    async def _leave(self, member: Member) -> None:
+        """The topic has grown from one partition. The last member to leave starts the polls."""
+        await until(self._stopped, member.leave())
+        self._left_count += 1
+        if self._left_count == self._concurrency:
+            await self._poll(pb.FindReadyPartitionsResponse())
 
     def _reserve(self, permits: Permits, count: int) -> Awaitable[int]:
         reserving = permits.reserve(count)

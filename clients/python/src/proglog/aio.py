@@ -21,7 +21,7 @@ from collections.abc import (
 from concurrent.futures import Future
 from datetime import datetime
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._aio_group import Group
@@ -401,6 +401,16 @@ class Topic(TopicHandle[V]):
     async def update(self, **settings: Unpack[TopicSettings]) -> None:
         """Change the given settings. None resets one to its default."""
         await self._client.call_async(self._admin.update(settings))
+
+    async def add_partitions(
+        self, total: int, *, partitioning: Literal["client"] | None = None
+    ) -> None:
+        """Raise the number of partitions to `total`, unless the topic has that many.
+
+        A topic with one partition needs `partitioning="client"`, and one that is partitioned by key
+        cannot grow. Later records of a key may go to another partition than its earlier ones.
+        """
+        await self._client.call_async(self._admin.add_partitions(total, partitioning))
 
     async def delete(self) -> None:
         """Delete the topic with its records and groups."""

@@ -38,8 +38,16 @@ export async function searchAll(sender, keys, signal, required) {
             }
         }
     };
-    await Promise.all(Array.from({ length: CALLS_MAX }, search));
-    return records;
+    try {
+        await Promise.all(Array.from({ length: CALLS_MAX }, search));
+        return records;
+    }
+    catch (thrown) {
+        const error = thrown;
+        if (error?.metadata?.["grownFrom"] === undefined)
+            throw thrown;
+        return await searchAll(sender, keys, signal, error);
+    }
 }
 /** The error for keys that a server has found in several partitions only in a later request of one read. */
 export function spanError(topic, keys, wrong) {
@@ -56,7 +64,9 @@ export function spanError(topic, keys, wrong) {
 export async function senderFor(appender, { partition = 0, topicId }, keys, records, isNamed) {
     const layouts = await appender.layouts();
     let layout = await layouts.current();
-    if (partitionIdOf(layout.topicId, partition) !== topicId) {
+    // A partition keeps its ID when its topic grows and gets a higher one.
+    const mayBeOlder = !layout.isByKey && topicId < layout.topicId;
+    if (!mayBeOlder && partitionIdOf(layout.topicId, partition) !== topicId) {
         appender.router.retire(layout);
         layout = await layouts.current();
     }

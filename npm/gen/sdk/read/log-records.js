@@ -2,8 +2,12 @@
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { read } from "../../client-core/reader.js";
 import { Received } from "../values/values.js";
-/** Reads a topic with one partition, or one partition. @returns the records of each message */
-export async function* logRecords(options) {
+/**
+ * Reads a topic with one partition, or one partition.
+ * @param progress gets the cursor at which the read continues if the topic grows
+ * @returns the records of each message
+ */
+export async function* logRecords(options, progress) {
     const record = new ConsumedRecord();
     for await (const message of read(options)) {
         const { cleanOffset, topicId, partition } = message;
@@ -11,6 +15,7 @@ export async function* logRecords(options) {
         const cursorAt = (offset) => `c${offset.toString(36)}_${cleanOffset.toString(36)}-${topicId.toString(36)}`;
         const received = [];
         message.forEachRecord(record, () => received.push(new Received(record, partition, cursorAt)) > 0);
+        progress.from = cursorAt(message.resumeOffset);
         yield received;
     }
 }

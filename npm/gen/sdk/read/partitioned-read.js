@@ -1,7 +1,7 @@
 // Generated from src/sdk/read/partitioned-read.ts by "npm run generate". Do not edit.
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
-import { partitionIdOf, partitionName, partitionWithId } from "../../base/partitions.js";
-import { parseCursor } from "../../client-core/cursor.js";
+import { partitionName, partitionWithId } from "../../base/partitions.js";
+import { afterGrowth, formatCursor, parseCursor } from "../../client-core/cursor.js";
 import { startAt } from "../../client-core/partition-feeds.js";
 import { layoutOf, PartitionedReader, } from "../../client-core/partitioned-reader.js";
 import { read } from "../../client-core/reader.js";
@@ -15,7 +15,22 @@ import { Received } from "../values/values.js";
 import { logRecords } from "./log-records.js";
 const SHOWN_CHARACTERS_MAX = 40;
 /** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
-export async function* readPartitions(log, reading, { from = "start", partition }, required) {
+export async function* readPartitions(log, reading, options, required) {
+    const progress = { ...options };
+    try {
+        yield* readFrom(log, reading, progress, required);
+    }
+    catch (thrown) {
+        const cursor = typeof progress.from === "string" && parseCursor(progress.from);
+        const grown = cursor && thrown instanceof LogError && afterGrowth(cursor, thrown.metadata);
+        if (!grown)
+            throw thrown;
+        yield* readPartitions(log, reading, { ...options, from: formatCursor(grown) });
+    }
+}
+/** @param progress the options of the read; see {@link logRecords} */
+async function* readFrom(log, reading, progress, required) {
+    const { from = "start", partition } = progress;
     const { topic } = reading;
     if (partition !== undefined)
         toCount(partition, "partition");
@@ -23,8 +38,8 @@ export async function* readPartitions(log, reading, { from = "start", partition 
     const cursor = "positions" in start ? start : undefined;
     if (cursor === undefined || cursor.positions.length === 1) {
         const one = { ...reading, ...("positions" in start ? resumed(start) : { start }) };
-        if (required === undefined)
-            return yield* readOne(one, partition);
+        if (required === undefined || cursor !== undefined)
+            return yield* readOne(one, partition, progress);
         const layout = layoutOf(required.metadata);
         if (one.start.offset === undefined)
             return yield* merged(log, reading, layout, { start });
@@ -52,12 +67,12 @@ function resumed({ topicId, timeUs, positions: [position] }) {
     return { topicId, start, cleanOffset: position?.cleanOffset ?? 0 };
 }
 /** Reads one partition, or from the cursor of one. */
-async function* readOne(options, partition) {
+async function* readOne(options, partition, progress) {
     const { topic } = options;
     let hasBegun = false;
     try {
         const name = partition === undefined ? topic : partitionName(topic, partition);
-        for await (const received of logRecords({ ...options, topic: name })) {
+        for await (const received of logRecords({ ...options, topic: name }, progress)) {
             hasBegun = true;
             yield received;
         }
@@ -67,15 +82,16 @@ async function* readOne(options, partition) {
             throw thrown;
         // The only partition of a topic has the topic's own name.
         if (partition === 0 && thrown.reason === "TOPIC_NOT_FOUND") {
-            return yield* readOne(options, undefined);
+            return yield* readOne(options, undefined, progress);
         }
-        if (thrown.reason !== "PARTITION_REQUIRED")
+        if (!hasLayout(thrown))
             throw thrown;
         const layout = layoutOf(thrown.metadata);
         const own = partitionWithId(options.topicId, layout.topicId, layout.partitionCount);
-        if (own === undefined)
+        // The ID of a partition is below that of its topic if the topic has grown since.
+        if (own === undefined && options.topicId >= layout.topicId)
             throw replaced(topic);
-        const advice = `the cursor covers only one, so pass { partition: ${own} }`;
+        const advice = `the cursor covers only one, so pass { partition: ${own ?? "N"} }`;
         throw partitionRequired(topic, layout, "resume the read", advice);
     }
 }
@@ -84,22 +100,28 @@ async function* readOne(options, partition) {
  * @returns the partition of the read's key, if the server has selected one
  */
 async function checkCursor(reading, cursor) {
+    const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
     try {
-        for await (const { partition, topicId } of read({ ...reading, start: { lastRecords: 0 } })) {
-            const isCovered = partition !== undefined && partition < cursor.positions.length;
-            if (isCovered && topicId === partitionIdOf(cursor.topicId, partition))
+        for await (const { partition } of read(probe)) {
+            if (partition !== undefined && partition < cursor.positions.length)
                 return partition;
             break;
         }
     }
     catch (thrown) {
-        if (!(thrown instanceof LogError) || thrown.reason !== "PARTITION_REQUIRED")
+        if (!(thrown instanceof LogError))
             throw thrown;
+        if (!hasLayout(thrown))
+            throw thrown.reason === "TOPIC_REPLACED" ? replaced(reading.topic) : thrown;
         const { topicId, partitionCount } = layoutOf(thrown.metadata);
         if (topicId === cursor.topicId && partitionCount === cursor.positions.length)
             return undefined;
     }
     throw replaced(reading.topic);
+}
+/** True if the server asks for a partition, and not because the topic has grown. */
+function hasLayout({ reason, metadata }) {
+    return reason === "PARTITION_REQUIRED" && metadata["grownFrom"] === undefined;
 }
 async function* merged({ calls }, reading, { topicId, partitionCount }, selected) {
     const { clock, random, topic, selection, signal, triesMax = 0 } = reading;

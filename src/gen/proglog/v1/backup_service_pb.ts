@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/backup_service.proto.
  */
 export const file_proglog_v1_backup_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIlIKE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSGgoSYWNjZXB0X2NvbXByZXNzaW9uGAMgASgIIp4CChRDYXB0dXJlVG9waWNSZXNwb25zZRISCgpjbHVzdGVyX2lkGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhwKFGNhcHR1cmVfdGltZV91bml4X3VzGAMgASgDEhQKDGZpcnN0X29mZnNldBgEIAEoBBITCgtuZXh0X29mZnNldBgFIAEoBBITCgt0b3BpY3NfbWFkZRgGIAEoBBINCgVzdGF0ZRgHIAEoDBISCgpkaXNrX2J5dGVzGAggASgEEhIKCnBhcnRfbGlzdHMYCSABKAgSGwoTY3JlYXRlX3RpbWVfdW5peF91cxgKIAEoAxIXCg9wYXJ0aXRpb25fY291bnQYCyABKA0SFQoNc3RhdGVfb2JqZWN0cxgMIAEoCCJ5ChBSZWFkQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhoKEmFjY2VwdF9jb21wcmVzc2lvbhgFIAEoCCJ4ChFSZWFkQmxvY2tSZXNwb25zZRINCgVibG9jaxgBIAEoDBISCgplbmRfb2Zmc2V0GAIgASgEEhQKDG1hcmtzX2JlZm9yZRgDIAEoBBIZCgxjbGVhbl9vZmZzZXQYBCABKARIAIgBAUIPCg1fY2xlYW5fb2Zmc2V0IkEKGEZpbmREZWxldGVkVG9waWNzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhEKCXRvcGljX2lkcxgCIAMoBCIuChlGaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlEhEKCXRvcGljX2lkcxgBIAMoBCJYChNCZWdpblJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBXN0YXRlGAIgASgMEhMKC3RvcGljc19tYWRlGAMgASgEEg4KBnNvdXJjZRgEIAEoCSJZChRCZWdpblJlc3RvcmVSZXNwb25zZRIQCgh0b3BpY19pZBgBIAEoBBIUCgxzdGF0ZV9waWVjZXMYAiABKAgSGQoRY29tcHJlc3NlZF9ibG9ja3MYAyABKAgiVQoTUmVzdG9yZUJsb2NrUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSDQoFYmxvY2sYBCABKAwiPAoUUmVzdG9yZUJsb2NrUmVzcG9uc2USEwoLbmV4dF9vZmZzZXQYASABKAQSDwoHaXNfZG9uZRgCIAEoCCKOAQoTUmVzdG9yZVN0YXRlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEAoIc3RhdGVfaWQYBCABKAkSEwoLdG90YWxfYnl0ZXMYBSABKAQSEAoIcG9zaXRpb24YBiABKAQSDQoFcGllY2UYByABKAwiLQoUUmVzdG9yZVN0YXRlUmVzcG9uc2USFQoNbmV4dF9wb3NpdGlvbhgBIAEoBCKTAQoTQ2hlY2tSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhIKCmVuZF9vZmZzZXQYBSABKAQSEAoIY2hlY2tzdW0YBiABKAcSDwoHaWdub3JlZBgHIAEoDCJ4ChRDaGVja1Jlc3RvcmVSZXNwb25zZRIPCgdpc19kb25lGAEgASgIEhAKCGlzX2VxdWFsGAIgASgIEhQKDHJlY29yZF9jb3VudBgDIAEoDRIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEQoJZXhhY3RfZW5kGAUgASgIIpMBChFFbmRSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEgoKZW5kX29mZnNldBgEIAEoBBINCgVzdGF0ZRgFIAEoDBIUCgxrZWVwX3JlY29yZHMYBiABKAgSFAoMZmlyc3Rfb2Zmc2V0GAcgASgEIhQKEkVuZFJlc3RvcmVSZXNwb25zZTLPBQoNQmFja3VwU2VydmljZRJWCgxDYXB0dXJlVG9waWMSHy5wcm9nbG9nLnYxLkNhcHR1cmVUb3BpY1JlcXVlc3QaIC5wcm9nbG9nLnYxLkNhcHR1cmVUb3BpY1Jlc3BvbnNlIgOQAgESTQoJUmVhZEJsb2NrEhwucHJvZ2xvZy52MS5SZWFkQmxvY2tSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5SZWFkQmxvY2tSZXNwb25zZSIDkAIBEmUKEUZpbmREZWxldGVkVG9waWNzEiQucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QaJS5wcm9nbG9nLnYxLkZpbmREZWxldGVkVG9waWNzUmVzcG9uc2UiA5ACARJWCgxCZWdpblJlc3RvcmUSHy5wcm9nbG9nLnYxLkJlZ2luUmVzdG9yZVJlcXVlc3QaIC5wcm9nbG9nLnYxLkJlZ2luUmVzdG9yZVJlc3BvbnNlIgOQAgISVgoMUmVzdG9yZUJsb2NrEh8ucHJvZ2xvZy52MS5SZXN0b3JlQmxvY2tSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZXN0b3JlQmxvY2tSZXNwb25zZSIDkAICElYKDFJlc3RvcmVTdGF0ZRIfLnByb2dsb2cudjEuUmVzdG9yZVN0YXRlUmVxdWVzdBogLnByb2dsb2cudjEuUmVzdG9yZVN0YXRlUmVzcG9uc2UiA5ACAhJWCgxDaGVja1Jlc3RvcmUSHy5wcm9nbG9nLnYxLkNoZWNrUmVzdG9yZVJlcXVlc3QaIC5wcm9nbG9nLnYxLkNoZWNrUmVzdG9yZVJlc3BvbnNlIgOQAgISUAoKRW5kUmVzdG9yZRIdLnByb2dsb2cudjEuRW5kUmVzdG9yZVJlcXVlc3QaHi5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXNwb25zZSIDkAICQgJQAWIGcHJvdG8z");
+  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIm4KE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSGgoSYWNjZXB0X2NvbXByZXNzaW9uGAMgASgIEhoKEmFjY2VwdF9nZW5lcmF0aW9ucxgEIAEoCCLQAgoUQ2FwdHVyZVRvcGljUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIcChRjYXB0dXJlX3RpbWVfdW5peF91cxgDIAEoAxIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEwoLbmV4dF9vZmZzZXQYBSABKAQSEwoLdG9waWNzX21hZGUYBiABKAQSDQoFc3RhdGUYByABKAwSEgoKZGlza19ieXRlcxgIIAEoBBISCgpwYXJ0X2xpc3RzGAkgASgIEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYCiABKAMSFwoPcGFydGl0aW9uX2NvdW50GAsgASgNEhUKDXN0YXRlX29iamVjdHMYDCABKAgSMAoLZ2VuZXJhdGlvbnMYDSADKAsyGy5wcm9nbG9nLnYxLlRvcGljR2VuZXJhdGlvbiJZCg9Ub3BpY0dlbmVyYXRpb24SEAoIdG9waWNfaWQYASABKAQSFwoPcGFydGl0aW9uX2NvdW50GAIgASgNEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYAyABKAMieQoQUmVhZEJsb2NrUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIaChJhY2NlcHRfY29tcHJlc3Npb24YBSABKAgieAoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQFCDwoNX2NsZWFuX29mZnNldCJBChhGaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCgl0b3BpY19pZHMYAiADKAQiLgoZRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZRIRCgl0b3BpY19pZHMYASADKAQiWAoTQmVnaW5SZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVzdGF0ZRgCIAEoDBITCgt0b3BpY3NfbWFkZRgDIAEoBBIOCgZzb3VyY2UYBCABKAkiWQoUQmVnaW5SZXN0b3JlUmVzcG9uc2USEAoIdG9waWNfaWQYASABKAQSFAoMc3RhdGVfcGllY2VzGAIgASgIEhkKEWNvbXByZXNzZWRfYmxvY2tzGAMgASgIIlUKE1Jlc3RvcmVCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEg0KBWJsb2NrGAQgASgMIjwKFFJlc3RvcmVCbG9ja1Jlc3BvbnNlEhMKC25leHRfb2Zmc2V0GAEgASgEEg8KB2lzX2RvbmUYAiABKAgijgEKE1Jlc3RvcmVTdGF0ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhAKCHN0YXRlX2lkGAQgASgJEhMKC3RvdGFsX2J5dGVzGAUgASgEEhAKCHBvc2l0aW9uGAYgASgEEg0KBXBpZWNlGAcgASgMIi0KFFJlc3RvcmVTdGF0ZVJlc3BvbnNlEhUKDW5leHRfcG9zaXRpb24YASABKAQikwEKE0NoZWNrUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhQKDGZpcnN0X29mZnNldBgEIAEoBBISCgplbmRfb2Zmc2V0GAUgASgEEhAKCGNoZWNrc3VtGAYgASgHEg8KB2lnbm9yZWQYByABKAwieAoUQ2hlY2tSZXN0b3JlUmVzcG9uc2USDwoHaXNfZG9uZRgBIAEoCBIQCghpc19lcXVhbBgCIAEoCBIUCgxyZWNvcmRfY291bnQYAyABKA0SFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhEKCWV4YWN0X2VuZBgFIAEoCCKTAQoRRW5kUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhIKCmVuZF9vZmZzZXQYBCABKAQSDQoFc3RhdGUYBSABKAwSFAoMa2VlcF9yZWNvcmRzGAYgASgIEhQKDGZpcnN0X29mZnNldBgHIAEoBCIUChJFbmRSZXN0b3JlUmVzcG9uc2UyzwUKDUJhY2t1cFNlcnZpY2USVgoMQ2FwdHVyZVRvcGljEh8ucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXF1ZXN0GiAucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXNwb25zZSIDkAIBEk0KCVJlYWRCbG9jaxIcLnByb2dsb2cudjEuUmVhZEJsb2NrUmVxdWVzdBodLnByb2dsb2cudjEuUmVhZEJsb2NrUmVzcG9uc2UiA5ACARJlChFGaW5kRGVsZXRlZFRvcGljcxIkLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0GiUucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlIgOQAgESVgoMQmVnaW5SZXN0b3JlEh8ucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXNwb25zZSIDkAICElYKDFJlc3RvcmVCbG9jaxIfLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVxdWVzdBogLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlU3RhdGUSHy5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlc3BvbnNlIgOQAgISVgoMQ2hlY2tSZXN0b3JlEh8ucHJvZ2xvZy52MS5DaGVja1Jlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5DaGVja1Jlc3RvcmVSZXNwb25zZSIDkAICElAKCkVuZFJlc3RvcmUSHS5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVzcG9uc2UiA5ACAkICUAFiBnByb3RvMw");
 
 /**
  * Request message for BackupService.CaptureTopic.
@@ -39,6 +39,13 @@ export type CaptureTopicRequest = Message<"proglog.v1.CaptureTopicRequest"> & {
    * @generated from field: bool accept_compression = 3;
    */
   acceptCompression: boolean;
+
+  /**
+   * True if the caller stores `generations`. Otherwise a topic that has grown is refused.
+   *
+   * @generated from field: bool accept_generations = 4;
+   */
+  acceptGenerations: boolean;
 };
 
 /**
@@ -138,6 +145,13 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
    * @generated from field: bool state_objects = 12;
    */
   stateObjects: boolean;
+
+  /**
+   * If partitions have been added to the topic: its generations, oldest first.
+   *
+   * @generated from field: repeated proglog.v1.TopicGeneration generations = 13;
+   */
+  generations: TopicGeneration[];
 };
 
 /**
@@ -146,6 +160,42 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
  */
 export const CaptureTopicResponseSchema: GenMessage<CaptureTopicResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_backup_service, 1);
+
+/**
+ * TopicGeneration describes a topic from its creation, or from an addition of partitions,
+ * until the next addition.
+ *
+ * @generated from message proglog.v1.TopicGeneration
+ */
+export type TopicGeneration = Message<"proglog.v1.TopicGeneration"> & {
+  /**
+   * ID of the topic during that time.
+   *
+   * @generated from field: uint64 topic_id = 1;
+   */
+  topicId: bigint;
+
+  /**
+   * Number of partitions.
+   *
+   * @generated from field: uint32 partition_count = 2;
+   */
+  partitionCount: number;
+
+  /**
+   * Time at which the generation began.
+   *
+   * @generated from field: int64 create_time_unix_us = 3;
+   */
+  createTimeUnixUs: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.TopicGeneration.
+ * Use `create(TopicGenerationSchema)` to create a new message.
+ */
+export const TopicGenerationSchema: GenMessage<TopicGeneration> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 2);
 
 /**
  * Request message for BackupService.ReadBlock.
@@ -196,7 +246,7 @@ export type ReadBlockRequest = Message<"proglog.v1.ReadBlockRequest"> & {
  * Use `create(ReadBlockRequestSchema)` to create a new message.
  */
 export const ReadBlockRequestSchema: GenMessage<ReadBlockRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 2);
+  messageDesc(file_proglog_v1_backup_service, 3);
 
 /**
  * Response message for BackupService.ReadBlock.
@@ -239,7 +289,7 @@ export type ReadBlockResponse = Message<"proglog.v1.ReadBlockResponse"> & {
  * Use `create(ReadBlockResponseSchema)` to create a new message.
  */
 export const ReadBlockResponseSchema: GenMessage<ReadBlockResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 3);
+  messageDesc(file_proglog_v1_backup_service, 4);
 
 /**
  * Request message for BackupService.FindDeletedTopics.
@@ -267,7 +317,7 @@ export type FindDeletedTopicsRequest = Message<"proglog.v1.FindDeletedTopicsRequ
  * Use `create(FindDeletedTopicsRequestSchema)` to create a new message.
  */
 export const FindDeletedTopicsRequestSchema: GenMessage<FindDeletedTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 4);
+  messageDesc(file_proglog_v1_backup_service, 5);
 
 /**
  * Response message for BackupService.FindDeletedTopics.
@@ -288,7 +338,7 @@ export type FindDeletedTopicsResponse = Message<"proglog.v1.FindDeletedTopicsRes
  * Use `create(FindDeletedTopicsResponseSchema)` to create a new message.
  */
 export const FindDeletedTopicsResponseSchema: GenMessage<FindDeletedTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 5);
+  messageDesc(file_proglog_v1_backup_service, 6);
 
 /**
  * Request message for BackupService.BeginRestore.
@@ -334,7 +384,7 @@ export type BeginRestoreRequest = Message<"proglog.v1.BeginRestoreRequest"> & {
  * Use `create(BeginRestoreRequestSchema)` to create a new message.
  */
 export const BeginRestoreRequestSchema: GenMessage<BeginRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 6);
+  messageDesc(file_proglog_v1_backup_service, 7);
 
 /**
  * Response message for BackupService.BeginRestore.
@@ -369,7 +419,7 @@ export type BeginRestoreResponse = Message<"proglog.v1.BeginRestoreResponse"> & 
  * Use `create(BeginRestoreResponseSchema)` to create a new message.
  */
 export const BeginRestoreResponseSchema: GenMessage<BeginRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 7);
+  messageDesc(file_proglog_v1_backup_service, 8);
 
 /**
  * Request message for BackupService.RestoreBlock.
@@ -415,7 +465,7 @@ export type RestoreBlockRequest = Message<"proglog.v1.RestoreBlockRequest"> & {
  * Use `create(RestoreBlockRequestSchema)` to create a new message.
  */
 export const RestoreBlockRequestSchema: GenMessage<RestoreBlockRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 8);
+  messageDesc(file_proglog_v1_backup_service, 9);
 
 /**
  * Response message for BackupService.RestoreBlock.
@@ -443,7 +493,7 @@ export type RestoreBlockResponse = Message<"proglog.v1.RestoreBlockResponse"> & 
  * Use `create(RestoreBlockResponseSchema)` to create a new message.
  */
 export const RestoreBlockResponseSchema: GenMessage<RestoreBlockResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 9);
+  messageDesc(file_proglog_v1_backup_service, 10);
 
 /**
  * Request message for BackupService.RestoreState.
@@ -507,7 +557,7 @@ export type RestoreStateRequest = Message<"proglog.v1.RestoreStateRequest"> & {
  * Use `create(RestoreStateRequestSchema)` to create a new message.
  */
 export const RestoreStateRequestSchema: GenMessage<RestoreStateRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 10);
+  messageDesc(file_proglog_v1_backup_service, 11);
 
 /**
  * Response message for BackupService.RestoreState.
@@ -528,7 +578,7 @@ export type RestoreStateResponse = Message<"proglog.v1.RestoreStateResponse"> & 
  * Use `create(RestoreStateResponseSchema)` to create a new message.
  */
 export const RestoreStateResponseSchema: GenMessage<RestoreStateResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 11);
+  messageDesc(file_proglog_v1_backup_service, 12);
 
 /**
  * Request message for BackupService.CheckRestore.
@@ -592,7 +642,7 @@ export type CheckRestoreRequest = Message<"proglog.v1.CheckRestoreRequest"> & {
  * Use `create(CheckRestoreRequestSchema)` to create a new message.
  */
 export const CheckRestoreRequestSchema: GenMessage<CheckRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 12);
+  messageDesc(file_proglog_v1_backup_service, 13);
 
 /**
  * Response message for BackupService.CheckRestore.
@@ -642,7 +692,7 @@ export type CheckRestoreResponse = Message<"proglog.v1.CheckRestoreResponse"> & 
  * Use `create(CheckRestoreResponseSchema)` to create a new message.
  */
 export const CheckRestoreResponseSchema: GenMessage<CheckRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 13);
+  messageDesc(file_proglog_v1_backup_service, 14);
 
 /**
  * Request message for BackupService.EndRestore.
@@ -707,7 +757,7 @@ export type EndRestoreRequest = Message<"proglog.v1.EndRestoreRequest"> & {
  * Use `create(EndRestoreRequestSchema)` to create a new message.
  */
 export const EndRestoreRequestSchema: GenMessage<EndRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 14);
+  messageDesc(file_proglog_v1_backup_service, 15);
 
 /**
  * Response message for BackupService.EndRestore.
@@ -722,7 +772,7 @@ export type EndRestoreResponse = Message<"proglog.v1.EndRestoreResponse"> & {
  * Use `create(EndRestoreResponseSchema)` to create a new message.
  */
 export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 15);
+  messageDesc(file_proglog_v1_backup_service, 16);
 
 /**
  * BackupService is the API behind `proglog backup` and `proglog restore`. Applications that

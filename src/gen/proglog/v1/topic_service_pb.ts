@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/topic_service.proto.
  */
 export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIokHCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBQhMKEV9tYXhfcmVjb3JkX2J5dGVzQhQKEl9tYXhfc2VnbWVudF9ieXRlc0IWChRfbWF4X3NlZ21lbnRfcmVjb3Jkc0ISChBfcmV0ZW50aW9uX2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCGgoYX2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzQg0KC19jb21wYWN0aW9uQg8KDV9zdGFtcF93cml0ZXJCDQoLX3BhcnRpdGlvbnNCDwoNX3BhcnRpdGlvbmluZ0IOCgxfY29tcHJlc3Npb24idQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCL8AgoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCBI9ChRhcmNoaXZlX3ZlcmlmaWNhdGlvbhgJIAEoCzIfLnByb2dsb2cudjEuQXJjaGl2ZVZlcmlmaWNhdGlvbkIbChlfbGFzdF9hcHBlbmRfdGltZV91bml4X3VzIsEBChNBcmNoaXZlVmVyaWZpY2F0aW9uEg0KBWtub3duGAEgASgIEiAKE3ZlcmlmeV90aW1lX3VuaXhfdXMYAiABKANIAIgBARIXCg9kYW1hZ2VkX29iamVjdHMYAyABKA0SFgoOYWZmZWN0c19sYXRlc3QYBCABKAgSMAoOZGFtYWdlZF9yYW5nZXMYBSADKAsyGC5wcm9nbG9nLnYxLkRhbWFnZWRSYW5nZUIWChRfdmVyaWZ5X3RpbWVfdW5peF91cyI4CgxEYW1hZ2VkUmFuZ2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhIKCmVuZF9vZmZzZXQYAiABKAQifQoTRGVkdXBsaWNhdGlvblN0YXR1cxILCgNpZHMYASABKAQSDwoHbWF4X2lkcxgCIAEoBBITCgtldmljdGVkX2lkcxgDIAEoBBIzChBzaG9ydGVuZWRfd2luZG93GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIoUBChBDb21wYWN0aW9uU3RhdHVzEhQKDGNsZWFuX29mZnNldBgBIAEoBBIVCg1wZW5kaW5nX2J5dGVzGAIgASgEEhcKD3JlbW92ZWRfcmVjb3JkcxgDIAEoBBITCgtmcmVlZF9ieXRlcxgEIAEoBBIWCg5kZWxldGlvbl9tYXJrcxgFIAEoBCJnChJDcmVhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSFQoNa2Fma2FfY29uZmlncxgDIAMoCSI3ChNDcmVhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyJuCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSMAoLY29uc2lzdGVuY3kYAiABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIaChJpbmNsdWRlX3BhcnRpdGlvbnMYAyABKAgijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKYAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg1rYWZrYV9jb25maWdzGAQgAygJIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIjUKEkRlbGV0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBCIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIkoKEFRyaW1Ub3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoNYmVmb3JlX29mZnNldBgCIAEoBBIQCgh0b3BpY19pZBgDIAEoBCIpChFUcmltVG9waWNSZXNwb25zZRIUCgxmaXJzdF9vZmZzZXQYASABKAQilAEKEUZpbmRPZmZzZXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5QgcKBXN0YXJ0IncKEkZpbmRPZmZzZXRSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSFAoMZmlyc3Rfb2Zmc2V0GAIgASgEEhMKC25leHRfb2Zmc2V0GAMgASgEEhAKCHRvcGljX2lkGAQgASgEEhQKDGNsZWFuX29mZnNldBgFIAEoBCI0ChBHZXRTY2hlbWFSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXNjaGVtYV9pZBgCIAEoBSI+ChFHZXRTY2hlbWFSZXNwb25zZRIpCgZzY2hlbWEYASABKAsyGS5wcm9nbG9nLnYxLlJlZ2lzdHJ5RW50cnkiPwoNUmVnaXN0cnlFbnRyeRIMCgR0eXBlGAEgASgJEgwKBHRleHQYAiABKAkSEgoKcmVmZXJlbmNlcxgDIAMoCSpbCgxQYXJ0aXRpb25pbmcSHAoYUEFSVElUSU9OSU5HX1VOU1BFQ0lGSUVEEAASFAoQUEFSVElUSU9OSU5HX0tFWRABEhcKE1BBUlRJVElPTklOR19DTElFTlQQAjKMBQoMVG9waWNTZXJ2aWNlEk4KC0NyZWF0ZVRvcGljEh4ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USSgoIR2V0VG9waWMSGy5wcm9nbG9nLnYxLkdldFRvcGljUmVxdWVzdBocLnByb2dsb2cudjEuR2V0VG9waWNSZXNwb25zZSIDkAIBElAKCkxpc3RUb3BpY3MSHS5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVUb3BpYxIeLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlEk4KC0RlbGV0ZVRvcGljEh4ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USTQoJVHJpbVRvcGljEhwucHJvZ2xvZy52MS5UcmltVG9waWNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5UcmltVG9waWNSZXNwb25zZSIDkAICElAKCkZpbmRPZmZzZXQSHS5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVzcG9uc2UiA5ACARJNCglHZXRTY2hlbWESHC5wcm9nbG9nLnYxLkdldFNjaGVtYVJlcXVlc3QaHS5wcm9nbG9nLnYxLkdldFNjaGVtYVJlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIokHCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBQhMKEV9tYXhfcmVjb3JkX2J5dGVzQhQKEl9tYXhfc2VnbWVudF9ieXRlc0IWChRfbWF4X3NlZ21lbnRfcmVjb3Jkc0ISChBfcmV0ZW50aW9uX2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCGgoYX2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzQg0KC19jb21wYWN0aW9uQg8KDV9zdGFtcF93cml0ZXJCDQoLX3BhcnRpdGlvbnNCDwoNX3BhcnRpdGlvbmluZ0IOCgxfY29tcHJlc3Npb24idQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCL8AgoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCBI9ChRhcmNoaXZlX3ZlcmlmaWNhdGlvbhgJIAEoCzIfLnByb2dsb2cudjEuQXJjaGl2ZVZlcmlmaWNhdGlvbkIbChlfbGFzdF9hcHBlbmRfdGltZV91bml4X3VzIsEBChNBcmNoaXZlVmVyaWZpY2F0aW9uEg0KBWtub3duGAEgASgIEiAKE3ZlcmlmeV90aW1lX3VuaXhfdXMYAiABKANIAIgBARIXCg9kYW1hZ2VkX29iamVjdHMYAyABKA0SFgoOYWZmZWN0c19sYXRlc3QYBCABKAgSMAoOZGFtYWdlZF9yYW5nZXMYBSADKAsyGC5wcm9nbG9nLnYxLkRhbWFnZWRSYW5nZUIWChRfdmVyaWZ5X3RpbWVfdW5peF91cyI4CgxEYW1hZ2VkUmFuZ2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhIKCmVuZF9vZmZzZXQYAiABKAQifQoTRGVkdXBsaWNhdGlvblN0YXR1cxILCgNpZHMYASABKAQSDwoHbWF4X2lkcxgCIAEoBBITCgtldmljdGVkX2lkcxgDIAEoBBIzChBzaG9ydGVuZWRfd2luZG93GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIoUBChBDb21wYWN0aW9uU3RhdHVzEhQKDGNsZWFuX29mZnNldBgBIAEoBBIVCg1wZW5kaW5nX2J5dGVzGAIgASgEEhcKD3JlbW92ZWRfcmVjb3JkcxgDIAEoBBITCgtmcmVlZF9ieXRlcxgEIAEoBBIWCg5kZWxldGlvbl9tYXJrcxgFIAEoBCJnChJDcmVhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSFQoNa2Fma2FfY29uZmlncxgDIAMoCSI3ChNDcmVhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyJuCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSMAoLY29uc2lzdGVuY3kYAiABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIaChJpbmNsdWRlX3BhcnRpdGlvbnMYAyABKAgijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKYAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg1rYWZrYV9jb25maWdzGAQgAygJIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIoABChRBZGRQYXJ0aXRpb25zUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEi4KDHBhcnRpdGlvbmluZxgDIAEoDjIYLnByb2dsb2cudjEuUGFydGl0aW9uaW5nEhUKDXZhbGlkYXRlX29ubHkYBCABKAgiNAoVQWRkUGFydGl0aW9uc1Jlc3BvbnNlEhsKE3ByZXZpb3VzX3BhcnRpdGlvbnMYASABKA0iNQoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEIhUKE0RlbGV0ZVRvcGljUmVzcG9uc2UiSgoQVHJpbVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCg1iZWZvcmVfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAMgASgEIikKEVRyaW1Ub3BpY1Jlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBCKUAQoRRmluZE9mZnNldFJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoMbGFzdF9yZWNvcmRzGAMgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3lCBwoFc3RhcnQidwoSRmluZE9mZnNldFJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIUCgxmaXJzdF9vZmZzZXQYAiABKAQSEwoLbmV4dF9vZmZzZXQYAyABKAQSEAoIdG9waWNfaWQYBCABKAQSFAoMY2xlYW5fb2Zmc2V0GAUgASgEIjQKEEdldFNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJc2NoZW1hX2lkGAIgASgFIj4KEUdldFNjaGVtYVJlc3BvbnNlEikKBnNjaGVtYRgBIAEoCzIZLnByb2dsb2cudjEuUmVnaXN0cnlFbnRyeSI/Cg1SZWdpc3RyeUVudHJ5EgwKBHR5cGUYASABKAkSDAoEdGV4dBgCIAEoCRISCgpyZWZlcmVuY2VzGAMgAygJKlsKDFBhcnRpdGlvbmluZxIcChhQQVJUSVRJT05JTkdfVU5TUEVDSUZJRUQQABIUChBQQVJUSVRJT05JTkdfS0VZEAESFwoTUEFSVElUSU9OSU5HX0NMSUVOVBACMucFCgxUb3BpY1NlcnZpY2USTgoLQ3JlYXRlVG9waWMSHi5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuQ3JlYXRlVG9waWNSZXNwb25zZRJKCghHZXRUb3BpYxIbLnByb2dsb2cudjEuR2V0VG9waWNSZXF1ZXN0GhwucHJvZ2xvZy52MS5HZXRUb3BpY1Jlc3BvbnNlIgOQAgESUAoKTGlzdFRvcGljcxIdLnByb2dsb2cudjEuTGlzdFRvcGljc1JlcXVlc3QaHi5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXNwb25zZSIDkAIBEk4KC1VwZGF0ZVRvcGljEh4ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLlVwZGF0ZVRvcGljUmVzcG9uc2USWQoNQWRkUGFydGl0aW9ucxIgLnByb2dsb2cudjEuQWRkUGFydGl0aW9uc1JlcXVlc3QaIS5wcm9nbG9nLnYxLkFkZFBhcnRpdGlvbnNSZXNwb25zZSIDkAICEk4KC0RlbGV0ZVRvcGljEh4ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USTQoJVHJpbVRvcGljEhwucHJvZ2xvZy52MS5UcmltVG9waWNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5UcmltVG9waWNSZXNwb25zZSIDkAICElAKCkZpbmRPZmZzZXQSHS5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVzcG9uc2UiA5ACARJNCglHZXRTY2hlbWESHC5wcm9nbG9nLnYxLkdldFNjaGVtYVJlcXVlc3QaHS5wcm9nbG9nLnYxLkdldFNjaGVtYVJlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Topic describes a topic as recorded in the cluster metadata.
@@ -32,7 +32,8 @@ export type Topic = Message<"proglog.v1.Topic"> & {
   name: string;
 
   /**
-   * ID assigned when the topic is created. It is at least 1 and is never reused.
+   * ID assigned when the topic is created, and again when partitions are added. It is at
+   * least 1 and is never reused.
    *
    * @generated from field: uint64 id = 2;
    */
@@ -210,8 +211,8 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
   maxDelay?: Duration | undefined;
 
   /**
-   * Number of partitions: 1 to 1,024. The default is 1. It cannot be changed after the topic
-   * is created. The other settings, including `retention_bytes`, apply to each partition.
+   * Number of partitions: 1 to 1,024. The default is 1. Only AddPartitions can change
+   * it. The other settings, including `retention_bytes`, apply to each partition.
    *
    * @generated from field: optional uint32 partitions = 20;
    */
@@ -798,6 +799,71 @@ export const UpdateTopicResponseSchema: GenMessage<UpdateTopicResponse> = /*@__P
   messageDesc(file_proglog_v1_topic_service, 15);
 
 /**
+ * Request message for TopicService.AddPartitions.
+ *
+ * @generated from message proglog.v1.AddPartitionsRequest
+ */
+export type AddPartitionsRequest = Message<"proglog.v1.AddPartitionsRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Total number of partitions that the topic should have. If it has that many already,
+   * nothing changes.
+   *
+   * @generated from field: uint32 partitions = 2;
+   */
+  partitions: number;
+
+  /**
+   * Must be CLIENT if the topic has one partition, to confirm that the server will no longer
+   * find the partition of a key.
+   *
+   * @generated from field: proglog.v1.Partitioning partitioning = 3;
+   */
+  partitioning: Partitioning;
+
+  /**
+   * Checks the request without adding partitions.
+   *
+   * @generated from field: bool validate_only = 4;
+   */
+  validateOnly: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.AddPartitionsRequest.
+ * Use `create(AddPartitionsRequestSchema)` to create a new message.
+ */
+export const AddPartitionsRequestSchema: GenMessage<AddPartitionsRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 16);
+
+/**
+ * Response message for TopicService.AddPartitions.
+ *
+ * @generated from message proglog.v1.AddPartitionsResponse
+ */
+export type AddPartitionsResponse = Message<"proglog.v1.AddPartitionsResponse"> & {
+  /**
+   * Number of partitions that the topic had before this call.
+   *
+   * @generated from field: uint32 previous_partitions = 1;
+   */
+  previousPartitions: number;
+};
+
+/**
+ * Describes the message proglog.v1.AddPartitionsResponse.
+ * Use `create(AddPartitionsResponseSchema)` to create a new message.
+ */
+export const AddPartitionsResponseSchema: GenMessage<AddPartitionsResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 17);
+
+/**
  * Request message for TopicService.DeleteTopic.
  *
  * @generated from message proglog.v1.DeleteTopicRequest
@@ -824,7 +890,7 @@ export type DeleteTopicRequest = Message<"proglog.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 16);
+  messageDesc(file_proglog_v1_topic_service, 18);
 
 /**
  * Response message for TopicService.DeleteTopic.
@@ -839,7 +905,7 @@ export type DeleteTopicResponse = Message<"proglog.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 17);
+  messageDesc(file_proglog_v1_topic_service, 19);
 
 /**
  * Request message for TopicService.TrimTopic.
@@ -875,7 +941,7 @@ export type TrimTopicRequest = Message<"proglog.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 18);
+  messageDesc(file_proglog_v1_topic_service, 20);
 
 /**
  * Response message for TopicService.TrimTopic.
@@ -896,7 +962,7 @@ export type TrimTopicResponse = Message<"proglog.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 19);
+  messageDesc(file_proglog_v1_topic_service, 21);
 
 /**
  * Request message for TopicService.FindOffset. Its field numbers match those of
@@ -949,7 +1015,7 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
  * Use `create(FindOffsetRequestSchema)` to create a new message.
  */
 export const FindOffsetRequestSchema: GenMessage<FindOffsetRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 20);
+  messageDesc(file_proglog_v1_topic_service, 22);
 
 /**
  * Response message for TopicService.FindOffset.
@@ -999,7 +1065,7 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
  * Use `create(FindOffsetResponseSchema)` to create a new message.
  */
 export const FindOffsetResponseSchema: GenMessage<FindOffsetResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 21);
+  messageDesc(file_proglog_v1_topic_service, 23);
 
 /**
  * Request message for TopicService.GetSchema.
@@ -1027,7 +1093,7 @@ export type GetSchemaRequest = Message<"proglog.v1.GetSchemaRequest"> & {
  * Use `create(GetSchemaRequestSchema)` to create a new message.
  */
 export const GetSchemaRequestSchema: GenMessage<GetSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 22);
+  messageDesc(file_proglog_v1_topic_service, 24);
 
 /**
  * Response message for TopicService.GetSchema.
@@ -1048,7 +1114,7 @@ export type GetSchemaResponse = Message<"proglog.v1.GetSchemaResponse"> & {
  * Use `create(GetSchemaResponseSchema)` to create a new message.
  */
 export const GetSchemaResponseSchema: GenMessage<GetSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 23);
+  messageDesc(file_proglog_v1_topic_service, 25);
 
 /**
  * RegistryEntry is a schema with everything that is needed to decode its data.
@@ -1084,7 +1150,7 @@ export type RegistryEntry = Message<"proglog.v1.RegistryEntry"> & {
  * Use `create(RegistryEntrySchema)` to create a new message.
  */
 export const RegistryEntrySchema: GenMessage<RegistryEntry> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 24);
+  messageDesc(file_proglog_v1_topic_service, 26);
 
 /**
  * Partitioning determines which partition a record with a key belongs to.
@@ -1200,6 +1266,25 @@ export const TopicService: GenService<{
     methodKind: "unary";
     input: typeof UpdateTopicRequestSchema;
     output: typeof UpdateTopicResponseSchema;
+  },
+  /**
+   * AddPartitions raises the number of partitions of a topic that is partitioned by client
+   * or has one partition. The new partitions have the topic's settings and consumer groups.
+   * The topic gets a new ID, and its existing partitions keep theirs. Requests with an earlier
+   * ID of the topic then fail with PARTITION_REQUIRED, whose metadata has that ID as
+   * `grownFrom`. It is safe to retry.
+   *
+   * Errors:
+   * - INVALID_ARGUMENT (SETTING_INVALID): the topic has more partitions, is partitioned by
+   *   key, or has a consumer group with total order.
+   * - FAILED_PRECONDITION (TOPIC_RESERVED): `default` cannot grow.
+   *
+   * @generated from rpc proglog.v1.TopicService.AddPartitions
+   */
+  addPartitions: {
+    methodKind: "unary";
+    input: typeof AddPartitionsRequestSchema;
+    output: typeof AddPartitionsResponseSchema;
   },
   /**
    * DeleteTopic permanently deletes a topic and its records.

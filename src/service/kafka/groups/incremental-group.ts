@@ -174,7 +174,10 @@ export class IncrementalGroup extends Group<Member> {
     const owned = request.owned && keysOf(request.owned);
     const member =
       epoch === JOIN_EPOCH ? this.#join(request, requester) : this.#update(request, requester);
-    const isNew = (name: string) => this.#topics?.get(name)?.id !== this.#findTopic(name)?.id;
+    const isNew = (name: string) => {
+      const [known, present] = [this.#topics?.get(name), this.#findTopic(name)];
+      return known?.id !== present?.id || known?.partitionCount !== present?.partitionCount;
+    };
     if (this.#topics === undefined || member.topics.some(isNew)) {
       this.#reservePartitions(member);
       this.#topics = undefined;
@@ -420,7 +423,7 @@ export class IncrementalGroup extends Group<Member> {
   #computeTargets(): void {
     if (this.#topics !== undefined || this.nowMs < this.#nextAssignmentMs) return;
     const count = this.#partitionCountOf(this.topics());
-    // A topic has been created. The next heartbeat reserves room for it.
+    // A topic has been created, or has grown. The next heartbeat reserves room for it.
     if (count > this.#reserved.count) return;
     this.#chargePartitions(Math.max(count, this.#held.size), this.#reserved.owner);
     const topics = new Map(Array.from(this.topics(), (name) => [name, this.#findTopic(name)]));

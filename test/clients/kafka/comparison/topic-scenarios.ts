@@ -122,15 +122,22 @@ async function createAndDelete(server: ServerUnderTest): Promise<void> {
     outcome(await server.describe("LIFE.CYCLE")),
   );
   server.note("Metadata of an invalid name", outcome(await server.describe("a b")));
-  const more = {
-    topics: [{ name, count: 2, assignments: null }],
-    timeoutMs: 30_000,
-    validateOnly: true,
+  const grow = async (fields: object, validateOnly = false) => {
+    const topics = [{ name, count: 3, assignments: null, ...fields }];
+    const request = { topics, timeoutMs: 30_000, validateOnly };
+    return outcome((await server.call(CREATE_PARTITIONS, request, 3)).results[0]);
   };
-  server.note(
-    "Adding partitions",
-    outcome((await server.call(CREATE_PARTITIONS, more, 3)).results[0]),
-  );
+  const growths = {
+    "Validating more partitions": {},
+    "Adding no partitions": { count: 1 },
+    "Removing partitions": { count: 0 },
+    "Adding partitions to a missing topic": { name: "missing" },
+    "Growing a topic to 2,000 partitions": { count: 2_000 },
+    "Adding partitions with chosen replicas": { count: 2, assignments: [{ brokerIds }] },
+  };
+  for (const [what, fields] of Object.entries(growths)) server.note(what, await grow(fields, true));
+  server.note("Adding partitions", await grow({}));
+  server.note("Adding the same partitions again", await grow({}));
 
   const remove = async () => {
     const response = await server.call(DELETE_TOPICS, { topicNames: [name], timeoutMs: 30_000 }, 5);

@@ -3,6 +3,7 @@ import { ADMINISTRATION } from "./administration.ts";
 import { APPENDS } from "./appends.ts";
 import { CONNECTIONS } from "./connections.ts";
 import { FAILOVERS } from "./failovers.ts";
+import { GROWTH } from "./growth.ts";
 import { JOBS } from "./jobs.ts";
 import { PARTITIONS } from "./partitions.ts";
 import { READS } from "./reads.ts";
@@ -15,6 +16,7 @@ export const SCENARIOS: readonly Scenario[] = [
   CONNECTIONS,
   READS,
   PARTITIONS,
+  GROWTH,
   ADMINISTRATION,
   FAILOVERS,
 ].flat();

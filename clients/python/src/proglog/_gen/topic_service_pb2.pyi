@@ -227,6 +227,24 @@ class UpdateTopicResponse(_message.Message):
     topic: Topic
     def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ...) -> None: ...
 
+class AddPartitionsRequest(_message.Message):
+    __slots__ = ("topic", "partitions", "partitioning", "validate_only")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONING_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partitions: int
+    partitioning: Partitioning
+    validate_only: bool
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., validate_only: bool = ...) -> None: ...
+
+class AddPartitionsResponse(_message.Message):
+    __slots__ = ("previous_partitions",)
+    PREVIOUS_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    previous_partitions: int
+    def __init__(self, previous_partitions: _Optional[int] = ...) -> None: ...
+
 class DeleteTopicRequest(_message.Message):
     __slots__ = ("topic", "topic_id")
     TOPIC_FIELD_NUMBER: _ClassVar[int]

@@ -1,0 +1,33 @@
+/* The IDs of a topic that has grown, and of its partitions (ADR 73). */
+
+import { partitionIdOf } from "./partitions.ts";
+
+/** A topic from its creation, or from an addition of partitions, until the next addition. */
+export interface Generation {
+  /** The topic's ID during that time. */
+  readonly id: number;
+  readonly partitionCount: number;
+  readonly createTimeUs: number;
+}
+
+/** Oldest first. Undefined for a topic that has never grown. */
+export type Generations = readonly Generation[] | undefined;
+
+/** The generation that added a partition. */
+export function generationOf<G extends Generation>(
+  generations: readonly G[] | undefined,
+  partition: number,
+): G | undefined {
+  return generations?.find(({ partitionCount }) => partition < partitionCount);
+}
+
+/** The ID of a partition of a partitioned topic that may have grown. */
+export function ownIdOf(topicId: number, generations: Generations, partition: number): number {
+  const { id = topicId, partitionCount } = generationOf(generations, partition) ?? {};
+  return partitionCount === 1 ? id : partitionIdOf(id, partition);
+}
+
+/** All IDs that a topic has had. */
+export function topicIdsOf(topicId: number, generations: Generations): number[] {
+  return generations?.map(({ id }) => id) ?? [topicId];
+}

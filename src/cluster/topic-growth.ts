@@ -1,0 +1,64 @@
+import { ProglogError } from "../base/errors.ts";
+import { PARTITION_COUNT_MAX, topicOfName } from "../base/partitions.ts";
+import { GROWTH_LEVEL, needLevel } from "../metadata/feature-levels.ts";
+import { isReserved } from "../metadata/topic-commands.ts";
+import { ORDER_TOTAL } from "../topics/settings.ts";
+import type { Growth } from "../topics/topics.ts";
+import type { LocalNode, OpenTopic } from "./replicas/reconciler.ts";
+
+/**
+ * Checks that a topic can get another number of partitions than it has.
+ * @param first the topic's first partition
+ * @throws SETTING_INVALID, TOPIC_RESERVED, TOPIC_LIMIT, FEATURE_LEVEL_LOW
+ */
+export function checkGrowth(
+  node: LocalNode,
+  first: OpenTopic,
+  { partitionCount, isByClient }: Growth,
+): void {
+  const topic = topicOfName(first.entry.name);
+  const { partitionCount: present = 1, isByKey } = first.handle.partition?.topic ?? {};
+  const what = `change the number of partitions of topic "${topic}" to ${partitionCount}`;
+  const invalid = (field: string, why: string) =>
+    new ProglogError("SETTING_INVALID", `Cannot ${what}: ${why}`, {
+      metadata: { field, partitionCount: present },
+    });
+  if (partitionCount < present)
+    throw invalid("partitions", `it has ${present}, and partitions cannot be removed`);
+  if (partitionCount > PARTITION_COUNT_MAX)
+    throw invalid("partitions", `the limit is ${PARTITION_COUNT_MAX}`);
+  if (isReserved(topic)) {
+    throw new ProglogError(
+      "TOPIC_RESERVED",
+      `Cannot ${what}: the topic is reserved by the server`,
+      { metadata: { topic } },
+    );
+  }
+  if (isByKey) {
+    throw invalid(
+      "partitions",
+      "it is partitioned by key, and a key must keep its partition. Create a topic with more partitions, and copy the records to it",
+    );
+  }
+  if (present === 1 && !isByClient) {
+    throw invalid(
+      "partitioning",
+      "a key could then have records in several partitions, and requests with a key would have to name one. To accept this, set partitioning to client",
+    );
+  }
+  for (const { name, settings } of first.partition.machine.state.groups.all()) {
+    if (settings.order !== ORDER_TOTAL) continue;
+    throw invalid(
+      "partitions",
+      `its consumer group "${name}" has total order, which needs a single partition. Delete that group first`,
+    );
+  }
+  needLevel(node.hasLevel, GROWTH_LEVEL, what);
+  const { topicCountMax } = node.settings;
+  if (node.catalogue.state.partitionCount + partitionCount - present <= topicCountMax) return;
+  throw new ProglogError(
+    "TOPIC_LIMIT",
+    `Cannot ${what}: the cluster would exceed its limit of ${topicCountMax} topics, in which each partition counts as one`,
+    { metadata: { topicCountMax } },
+  );
+}

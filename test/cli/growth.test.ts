@@ -1,0 +1,111 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { EXIT } from "../../src/cli/errors.ts";
+import { eventually } from "../support/eventually.ts";
+import { runCli } from "../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+
+// Goal: cursors, data directories and backups continue across the growth of a topic from one partition to two and to three.
+
+test("a topic grows twice", async (t) => {
+  const dir = makeFolder();
+  let server = await LocalServer.start(join(dir, "data"));
+  t.after(async () => {
+    await server.stop();
+    removeFolder(dir);
+  });
+  const wordsOf = (line: string) => line.split(" ").map((word) => word.replace(/^@/, `${dir}/`));
+  const run = async (line: string, code = 0) => {
+    const result = await server.run(wordsOf(line));
+    assert.equal(result.code, code, `${line}: ${result.stderr}`);
+    return code === 0 ? `${result.stdout}` : result.stderr;
+  };
+  const read = async (words: string) =>
+    (await run(`consume ${words} --format %p%v,`)).split(",").sort().join(" ").trim();
+  const append = async (topic: string, value: string) => {
+    const { code, stderr } = await server.run(["produce", topic], `${value}\n`);
+    assert.equal(code, 0, stderr);
+  };
+  /** A time after everything so far, and before everything later. */
+  const mark = async () => {
+    const timeMs = Date.now() + 5;
+    await eventually("the clock has advanced", () => Date.now() > timeMs + 5);
+    return new Date(timeMs).toISOString();
+  };
+
+  await run("topic create events --partitioning client");
+  await run("topic update events --max-record-bytes 2KiB");
+  await run("group create events workers");
+  await append("events", "a");
+  await read("events --cursor-file @one");
+  await run("backup @each");
+  await run("backup @partial");
+  const ofOne = await mark();
+  assert.match(
+    await run("topic add-partitions events --total 2", EXIT.usage),
+    /add --partitioning client/,
+  );
+  await run("topic add-partitions events --total 2 --partitioning client");
+  await append("events~1", "b");
+  await read("events --cursor-file @two");
+  await read("events --partition 1 --cursor-file @own");
+  const ofTwo = await mark();
+  await run("topic add-partitions events --total 3");
+  await append("events~1", "c");
+  await append("events~2", "d");
+  await run("backup @each");
+  await server.stop();
+  for (const line of [
+    "log verify @data",
+    "backup @stopped --from-dir @data",
+    "archive verify @each",
+    "archive verify @stopped",
+  ]) {
+    const { code, stderr } = await runCli(wordsOf(line));
+    assert.equal(code, 0, `${line}: ${stderr}`);
+  }
+  server = await LocalServer.start(join(dir, "data"));
+
+  await t.test("saved cursors get the new partitions", async () => {
+    assert.equal(await read("events --cursor-file @one"), "1b 1c 2d");
+    assert.equal(await read("events --cursor-file @one"), "");
+    assert.equal(await read("events --cursor-file @two"), "1c 2d");
+    assert.equal(await read("events --partition 1 --cursor-file @own"), "1c");
+  });
+
+  await t.test("the new partitions have the settings and the consumer groups", async () => {
+    const { topic, partitions } = JSON.parse(await run("topic get events -o json"));
+    assert.deepEqual([topic.settings.partitions, topic.settings.maxRecordBytes], [3, 2_048]);
+    assert.doesNotMatch(JSON.stringify(partitions), /"settingsDiffer":true/);
+    assert.equal(await read("events --group workers"), "0a 1b 1c 2d");
+  });
+
+  await t.test("a restore has the partitions of its time", async () => {
+    for (const archive of ["each", "stopped"]) {
+      for (const [count, until, records] of [
+        [1, ` --until ${ofOne}`, "0a"],
+        [2, ` --until ${ofTwo}`, "0a 1b"],
+        [3, "", "0a 1b 1c 2d"],
+      ] as const) {
+        const name = archive + count;
+        await run(`restore @${archive} events --as ${name}${until}`);
+        const { topic } = JSON.parse(await run(`topic get ${name} -o json`));
+        assert.equal(topic.effectiveSettings.partitions, count);
+        assert.equal(await read(`${name} --group workers`), records);
+      }
+    }
+  });
+
+  await t.test("a restore names the added partitions that the archive lacks", async () => {
+    await run("backup @partial events~2");
+    assert.match(
+      await run("restore @partial events --as partial", EXIT.refused),
+      /no complete backup of partition 1 /,
+    );
+    await run("restore @partial events --as partial --allow-missing");
+    assert.equal(await read("partial"), "0a 2d");
+  });
+});

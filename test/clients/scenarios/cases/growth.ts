@@ -1,0 +1,43 @@
+import { numbered, type Scenario } from "../scenario.ts";
+
+/** Each record has its own key, because a growth does not keep the order of a key. */
+const keyed = (prefix: string, count: number) =>
+  numbered(prefix, count).map(({ value = "" }) => ({ key: value, value }));
+
+const BEFORE = keyed("before", 2);
+const BETWEEN = keyed("between", 12);
+const LAST = { key: "last", value: "last" };
+const ADDED = [...BETWEEN, LAST];
+
+export const GROWTH: readonly Scenario[] = [1, 2].map((partitions) => ({
+  name: `readers, cursors, appenders and workers continue when a topic grows from ${partitions} to 5 partitions`,
+  topic: { partitions, partitioning: "client" },
+  // A lost settlement would keep the group from finishing.
+  group: { lease: "1h" },
+  steps: [
+    { op: "appendAll", records: BEFORE, partition: 0 },
+    { op: "read", as: "saved", byKey: BEFORE },
+    { op: "read", follow: true, start: "tail" },
+    { receive: "tail", byKey: BEFORE },
+    { op: "read", follow: true, partition: 0, start: "first" },
+    { receive: "first", byKey: BEFORE },
+    { op: "work", concurrency: 3, start: "worker" },
+    { next: "worker" },
+
+    { op: "addPartitions", total: 4 },
+    { op: "appendAll", records: BETWEEN.slice(0, 1), partition: 3 },
+    { op: "appendAll", records: BETWEEN.slice(1, 2), partition: 0 },
+    { receive: "first", byKey: BETWEEN.slice(1, 2) },
+    { op: "addPartitions", total: 5 },
+    { op: "appendAll", records: BETWEEN.slice(2) },
+    { op: "append", record: LAST, partition: 4, ok: { partition: 4 } },
+    { op: "addPartitions", total: 5 },
+    { op: "addPartitions", total: 4, error: { reason: "SETTING_INVALID" } },
+
+    { receive: "tail", byKey: ADDED },
+    { op: "read", from: { cursor: "$saved.events.1.record.cursor" }, byKey: ADDED },
+    { op: "latest", keys: ["before0", "last"], ok: { records: [BEFORE[0], LAST] } },
+    { serve: ["worker"] },
+    { handled: [...BEFORE, ...ADDED] },
+  ],
+}));
