@@ -24,8 +24,17 @@ import { GUIDE_SUITE } from "../test/clients/kafka/guide-suite.ts";
 import type { Suite, SuiteRun } from "../test/clients/kafka/suite.ts";
 import { COMMANDS_SUITE } from "../test/clients/kafka/tools/commands-suite.ts";
 import { CONNECT_SUITE } from "../test/clients/kafka/tools/connect-suite.ts";
+import { DEBEZIUM_SUITE } from "../test/clients/kafka/tools/debezium-suite.ts";
 import { KGO_SUITE } from "../test/clients/kafka/tools/kgo-suite.ts";
 import { MIRROR_SUITE } from "../test/clients/kafka/tools/mirror-suite.ts";
+import {
+  KAFDROP_SUITE,
+  KAFKACTL_SUITE,
+  KARAPACE_SUITE,
+  KMINION_SUITE,
+} from "../test/clients/kafka/tools/operator-suites.ts";
+import { FLINK_SUITE, SPARK_SUITE } from "../test/clients/kafka/tools/processor-suites.ts";
+import { SPRING_SUITE } from "../test/clients/kafka/tools/spring-suite.ts";
 import { STREAMS_SUITE } from "../test/clients/kafka/tools/streams-suite.ts";
 import { VERIFIABLE_SUITE } from "../test/clients/kafka/tools/verifiable-suite.ts";
 import { skipWithout } from "../test/clients/support/test-client.ts";
@@ -42,6 +51,14 @@ const SUITES: readonly Suite[] = [
   CONNECT_SUITE,
   STREAMS_SUITE,
   MIRROR_SUITE,
+  KAFKACTL_SUITE,
+  KAFDROP_SUITE,
+  KMINION_SUITE,
+  KARAPACE_SUITE,
+  DEBEZIUM_SUITE,
+  SPRING_SUITE,
+  FLINK_SUITE,
+  SPARK_SUITE,
   VERIFIABLE_SUITE,
 ];
 

@@ -63,6 +63,15 @@ const RELEASE_STEPS = [
     count: countOptional("kafka-comparison"),
     minutesMax: 20,
   },
+  {
+    name: "kafka-recipes",
+    command: [
+      ...["node", "scripts/kafka-suite.ts", "--optional"],
+      ...["kafkactl", "kminion", "kafdrop", "karapace", "debezium", "spring", "flink", "spark"],
+    ],
+    count: countOptional("kafka-recipes"),
+    minutesMax: 30,
+  },
   // Each of about 150 rows starts a server, and floods it for several seconds.
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
   ...testSteps("clients:go-jobs", "e2e:released-growth"),

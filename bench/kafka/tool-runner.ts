@@ -12,6 +12,7 @@ const CLASSES = {
   "kafka-console-consumer": "consumer.ConsoleConsumer",
   "kafka-delete-records": "DeleteRecordsCommand",
   "kafka-get-offsets": "GetOffsetShell",
+  "kafka-log-dirs": "LogDirsCommand",
   "kafka-producer-perf-test": "ProducerPerformance",
   "kafka-consumer-perf-test": "ConsumerPerformance",
   ClientCompatibilityTest: "ClientCompatibilityTest",

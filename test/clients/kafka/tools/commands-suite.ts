@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Tool, ToolRunner } from "../../../../bench/kafka/tool-runner.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
 import { installTools, JAVA_TOOLS } from "./java.ts";
@@ -62,6 +63,24 @@ const CHECKS: Readonly<Record<string, (context: Context) => Promise<void>>> = {
     await assert.rejects(
       configs("--alter --add-config no.such=1"),
       /InvalidConfigurationException/,
+    );
+  },
+
+  async "kafka-configs for a group that has only configs"({ run }) {
+    await run("kafka-configs", "--group planned --alter --add-config proglog.order=none");
+    const describe = () => run("kafka-configs", "--entity-type groups --describe");
+    await eventually("the group's config", async () =>
+      /planned.*proglog\.order=none/s.test(await describe()),
+    );
+  },
+
+  async "kafka-log-dirs"({ run, size }) {
+    await createWithRecords(run, "measured");
+    const describe = () => run("kafka-log-dirs", "--describe --topic-list measured");
+    await eventually(
+      "the size of each replica",
+      async () => (await describe()).match(/"size":[1-9]/g)?.length,
+      { is: size },
     );
   },
 

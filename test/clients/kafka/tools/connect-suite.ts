@@ -9,7 +9,7 @@ import { installFrameworks, JAVA_TOOLS, JavaPrograms } from "./java.ts";
 import { type Places, recipe, writeRecipe } from "./recipes.ts";
 import { numbered } from "./records.ts";
 
-const CLI = "org.apache.kafka.connect.cli";
+export const CLI = "org.apache.kafka.connect.cli";
 const LINE_COUNT = 1_000;
 /** Skips the scan of all jars for plugins, which takes most of a worker's start-up time. */
 const QUICK_START = "plugin.discovery=service_load\n";
@@ -44,22 +44,30 @@ async function distributed(): Promise<void> {
   await withConnect({ size: 3 }, async (programs, places) => {
     const config = workerConfig("distributed.properties", places);
     const worker = programs.start("worker", java, [`${CLI}.ConnectDistributed`, config]);
-    for (const name of ["source", "sink"]) {
-      await programs.eventually(`the creation of the ${name}`, async () => {
-        const response = await fetch(`http://${places.connect}/connectors/${name}/config`, {
-          method: "PUT",
-          headers: { "content-type": "application/json" },
-          body: recipe(`${name}.json`, places),
-        });
-        assert.ok(response.ok, await response.text());
-      });
-    }
+    for (const name of ["source", "sink"]) await addConnector(programs, places, name);
     await copyLines(programs, places, "first");
 
     // A worker has no files of its own. If the servers lost a configuration or an offset, lines are missing or repeated.
     await worker.kill("SIGTERM");
     worker.launch();
     await copyLines(programs, places, "second");
+  });
+}
+
+/** Adds the connector of the recipe `NAME.json` to a distributed worker. */
+export function addConnector(
+  programs: JavaPrograms,
+  places: Places,
+  name: string,
+  overrides: Readonly<Record<string, string>> = {},
+): Promise<void> {
+  return programs.eventually(`the creation of the connector ${name}`, async () => {
+    const response = await fetch(`http://${places.connect}/connectors/${name}/config`, {
+      method: "PUT",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ ...JSON.parse(recipe(`${name}.json`, places)), ...overrides }),
+    });
+    assert.ok(response.ok, await response.text());
   });
 }
 
@@ -73,7 +81,7 @@ function withConnect(
   });
 }
 
-function workerConfig(name: string, places: Places): string {
+export function workerConfig(name: string, places: Places): string {
   const path = writeRecipe(name, places);
   appendFileSync(path, QUICK_START);
   return path;

@@ -1,11 +1,11 @@
 /** Installs and starts Kafka's own programs. */
 import { mkdirSync } from "node:fs";
-import { join } from "node:path";
+import { delimiter, join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Program } from "../../../../bench/compare/install.ts";
 import { ServerProcess } from "../../../../bench/compare/server-process.ts";
 import { eventually, succeeds } from "../../../support/eventually.ts";
-import { installJars, JVM_FLAGS, KAFKA_VERSION } from "../install.ts";
+import { compileJava, installJars, JVM_FLAGS, KAFKA_VERSION } from "../install.ts";
 
 /** The file connectors, MirrorMaker 2 and the examples of Streams come from this release. */
 const FRAMEWORKS_VERSION = "4.3.0";
@@ -37,6 +37,18 @@ async function install(name: string, version: string, artifacts: string[]): Prom
     command: ["java", ...JVM_FLAGS, "-Xmx512m", ...logging, "-cp", join(jars, "*")],
     version,
   };
+}
+
+/** A JVM with an application that is compiled from `files`. @param artifacts its dependencies, as for `installJars` */
+export async function buildApplication(
+  name: string,
+  artifacts: readonly string[],
+  files: readonly string[],
+): Promise<Program> {
+  const jars = await installJars(`${name}-jars`, artifacts);
+  const classes = await compileJava(`${name}-classes`, files, jars);
+  const classPath = [classes, join(jars, "*")].join(delimiter);
+  return { command: ["java", ...JVM_FLAGS, "-Xmx1g", "-cp", classPath], version: "" };
 }
 
 /** The long-running programs of one check. */
