@@ -130,7 +130,7 @@ test("each group command works on a Kafka group, or says why not", async (t) => 
   assert.match(await run("create", "billing", "--kafka"), /^0 .*3 partitions/);
   await joinAlone(await connectKafka(admin), "billing", ["events"]);
   assert.match(await run("members", "billing"), /^0 MEMBER.*\n.* test .*unknown\n$/);
-  assert.match(await run("move", "billing", ...toEnd), /^4 .*stop its consumers/);
+  assert.match(await run("move", "billing", ...toEnd), /^4 .*it has members/);
   assert.equal(
     lines.filter(({ message, group }) => message === "Made a change" && group === "billing").length,
     2,

@@ -8,7 +8,7 @@ import { failureOf } from "../../../src/cli/client/failure.ts";
 import { ClusterService } from "../../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { GroupService } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { CONSUMER_GROUP_HEARTBEAT, SYNC_GROUP } from "../../../src/kafka/gen/messages.ts";
 import { GuardedCluster } from "../../access/matrix/cluster.ts";
 import { encodeAssignment } from "../../sim/product/kafka/consumer-protocol.ts";
@@ -125,6 +125,39 @@ describe("the RPCs for Kafka's groups", () => {
       assert.equal(await outcomeOf(groups.getKafkaGroup(names)), "GROUP_NOT_FOUND");
     });
   }
+
+  test("a group keeps its offset when its topic grows, and is reset in all partitions", async () => {
+    const names = { topic: "growing", group: "g" };
+    const topics = cluster.admin(TopicService);
+    await topics.createTopic({
+      topic: names.topic,
+      settings: { partitioning: Partitioning.CLIENT },
+    });
+    await cluster.admin(LogService).produce({ topic: names.topic, records: [{}, {}] });
+    await cluster.admin(GroupService).resetKafkaOffsets(names);
+    await topics.addPartitions({
+      topic: names.topic,
+      partitions: 2,
+      partitioning: Partitioning.CLIENT,
+    });
+    await cluster.settle();
+    // Unlike GetKafkaGroup, this waits for the leaders.
+    for (const name of ["growing~0", "growing~1"]) await topics.findOffset({ topic: name });
+    for (const server of [0, 1]) {
+      const groups = cluster.admin(GroupService, server);
+      const { partitions, topicId } = await groups.getKafkaGroup(names);
+      assert.deepEqual(
+        partitions.map(({ status }) => status?.committedOffset),
+        server === 0 ? [0n, undefined] : [2n, 0n],
+      );
+      await groups.resetKafkaOffsets({
+        ...names,
+        topicId,
+        start: { case: "lastRecords", value: 0n },
+      });
+    }
+    assert.deepEqual(await committed(kafka, names.group, names.topic), [0, 2]);
+  });
 
   async function subscribe(groupId: string, name: string): Promise<void> {
     const request = {

@@ -18,7 +18,7 @@ import type { KafkaGroupProgress, KafkaTopic } from "../../../cluster/kafka/kafk
 import { KAFKA_LEVEL, needLevel } from "../../../metadata/feature-levels.ts";
 import { topicNotFound, topicReplaced } from "../../../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../../../topics/names.ts";
-import { partitionRequired } from "../../../topics/partitioning.ts";
+import { checkNotGrown, partitionRequired } from "../../../topics/partitioning.ts";
 import { topicResource } from "../../access/rules.ts";
 import type { RequestContext } from "../../context.ts";
 import { resolveStart, type Start } from "../../log/selection.ts";
@@ -180,6 +180,7 @@ function inTopic<Own extends Request, Result>(
         found = locate(node, request.topic);
       }
       if (found === undefined) throw topicNotFound(request.topic);
+      checkNotGrown(view.partitioned(found.topic.name), topicId);
       if (topicId !== 0 && topicId !== found.id)
         throw topicReplaced(found.topic.name, found.id, topicId);
       const name = { topic: request.topic, topicId: found.id, group };
@@ -342,7 +343,7 @@ function restated(thrown: unknown, { context, name: { topic, group }, node }: Sc
   const what = `Cannot change the offsets of Kafka group "${visibleLine(group)}"`;
   if (thrown instanceof KafkaError && IN_USE.has(thrown.code)) {
     const isShare = groupCall(node.view, context).coordinator.group(group)?.type === "share";
-    const why = isShare ? "it is a share group" : "it has members; stop its consumers first";
+    const why = isShare ? "it is a share group" : "it has members";
     return new ProglogError("GROUP_IN_USE", `${what}: ${why}`, { metadata: { topic, group } });
   }
   if (!hasReason(thrown, "FENCED")) return context.toError(thrown);
