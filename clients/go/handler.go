@@ -68,6 +68,7 @@ type BatchHandler func(ctx context.Context, deliveries []Delivery) error
 
 // BatchError holds the results of single records, by their index in the batch. A record without an error is
 // acknowledged, unless an earlier record of its key has one. It is then delivered again, without using an attempt.
+// If the handler has reordered its slice, the indexes are ambiguous, and all records fail.
 type BatchError map[int]error
 
 func (b BatchError) Error() string {
@@ -77,6 +78,26 @@ func (b BatchError) Error() string {
 		}
 	}
 	return "no record of the batch has failed"
+}
+
+func (d Delivery) stored() *StoredRecord { return d.StoredRecord }
+
+// checkingIndexes keeps a handler that sorts or filters its batch in place from acknowledging a record that has failed.
+func checkingIndexes[T interface{ stored() *StoredRecord }](
+	handle func(context.Context, []T) error,
+) func(context.Context, []T) error {
+	return func(ctx context.Context, batch []T) error {
+		given := slices.Clone(batch)
+		err := handle(ctx, given)
+		results, _ := errors.AsType[BatchError](err)
+		isUnchanged := slices.EqualFunc(given, batch, func(one, other T) bool { return one.stored() == other.stored() })
+		for _, result := range results {
+			if result != nil && !isUnchanged {
+				return invalid("cannot fail single records of a batch that the handler has reordered: %v", err)
+			}
+		}
+		return err
+	}
 }
 
 // errorsOf returns the result of each of count records, given that of their handler.

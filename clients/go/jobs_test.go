@@ -141,6 +141,21 @@ func TestABatchKeepsTheTotalOrder(t *testing.T) {
 	}
 }
 
+func TestABatchErrorOfAReorderedBatchAcknowledgesNothing(t *testing.T) {
+	_, topic := newTopic(t)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	group := newGroup(t, topic, OrderPerKey, "2", "1")
+	must(t, Typed[int](topic).Group(group.name).RunBatch(ctx, 2, func(_ context.Context, jobs []Job[int]) error {
+		stop()
+		slices.Reverse(jobs)
+		return BatchError{0: errors.New("failed")}
+	}, RunOptions{}))
+	if info, err := group.Info(t.Context()); err != nil || info.Lag != 2 {
+		t.Errorf("Info returned %+v, %v", info, err)
+	}
+}
+
 type amount int
 
 func (a amount) Validate() error {

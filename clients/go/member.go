@@ -227,13 +227,15 @@ func (m *member) settleInOrder(l *lease, received []*pb.ReceivedRecord, results 
 	blocked := map[string]bool{}
 	for at, result := range results {
 		key := received[at].Record.GetRecord().GetKey()
-		if len(key) > 0 && blocked[string(key)] || l.isTotal && len(blocked) > 0 {
+		isBehind := len(key) > 0 && blocked[string(key)] || l.isTotal && len(blocked) > 0
+		// Its failure is still reported. The server counts it only if the group has no order.
+		if isBehind && (result.kind == pb.Outcome_OUTCOME_DONE || result.kind == pb.Outcome_OUTCOME_SET_ASIDE) {
 			result = released
 		}
 		if result.kind != pb.Outcome_OUTCOME_DONE {
 			blocked[string(key)] = true
 		}
-		if result.err != nil {
+		if result.err != nil && !isBehind {
 			m.logFailure(l, received[at], result)
 		}
 		m.settle(l, received[at:at+1], result)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 	"unicode/utf8"
 )
@@ -18,6 +19,9 @@ const (
 	// An occurrence is appended this long before it is due.
 	scheduleLead = time.Minute
 )
+
+// passingReasons are final for a call, but not for a schedule.
+var passingReasons = []Reason{ReasonTopicReplaced, ReasonPartitionRequired, ReasonDelayedRecordsFull}
 
 // Recurrence defines the times of a recurring job. The package example.com/proglog/cron makes one from a cron
 // expression.
@@ -48,10 +52,13 @@ func (t *Topic) Schedule(ctx context.Context, name string, times Recurrence, val
 	ctx, done := until(ctx, t.client.stopping)
 	defer done()
 	s := &schedule{name: name, key: []byte(scheduleKeyPrefix + name), times: times, value: value, start: time.Now()}
+	decide := func(latest []*StoredRecord) ([]Record, error) { return s.decide(latest[0], time.Now()) }
 	for delays := (backoff{}); ; {
-		appended, err := t.Transact(ctx, [][]byte{s.key}, func(latest []*StoredRecord) ([]Record, error) {
-			return s.decide(latest[0], time.Now())
-		})
+		appended, err := t.Transact(ctx, [][]byte{s.key}, decide)
+		if errors.Is(err, ReasonPartitionRequired) {
+			// Clients choose the partitions of this topic. A hash would select another one when partitions are added.
+			appended, err = t.Partition(0).Transact(ctx, [][]byte{s.key}, decide)
+		}
 		failure, _ := errors.AsType[*Error](err)
 		switch {
 		case ctx.Err() != nil || t.client.stopping.Err() != nil || err == nil && s.next.IsZero():
@@ -61,9 +68,7 @@ func (t *Topic) Schedule(ctx context.Context, name string, times Recurrence, val
 		case err == nil:
 			// Timers do not follow the wall clock when it is set, or while the machine is suspended.
 			sleep(ctx, min(time.Until(s.next)-scheduleLead, scheduleLead))
-		case layoutOf(failure) != nil && t.partition == anyPartition:
-			t = t.Partition(partitionOf(s.key, "", layoutOf(failure).count))
-		case failure.Retryable || failure.MayBeDone || failure.Reason == ReasonTopicReplaced:
+		case failure.Retryable || failure.MayBeDone || slices.Contains(passingReasons, failure.Reason):
 			t.client.logger.Warn("proglog: a schedule cannot append, and is being retried",
 				"topic", t.name, "schedule", name, "error", err)
 			sleep(ctx, delays.next())

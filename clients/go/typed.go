@@ -131,6 +131,7 @@ func (g TypedGroup[T]) RunBatch(
 	if handle == nil {
 		return invalid("the handler is nil")
 	}
+	handle = checkingIndexes(handle)
 	return g.Group.RunBatch(ctx, size, func(ctx context.Context, deliveries []Delivery) error {
 		var jobs []Job[T]
 		results := BatchError{}

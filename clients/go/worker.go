@@ -96,7 +96,7 @@ func (g *Group) RunBatch(ctx context.Context, size int, handle BatchHandler, opt
 	if size < 1 || size > batchSizeMax {
 		return invalid("cannot use %d as the size of a batch: expected 1 to %d", size, batchSizeMax)
 	}
-	return g.run(ctx, size, handle, options)
+	return g.run(ctx, size, checkingIndexes(handle), options)
 }
 
 func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, options RunOptions) error {

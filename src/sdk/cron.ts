@@ -1,9 +1,7 @@
 /** Recurring jobs. It needs the package `croner`. docs/guides/jobs.md has the rules, which all libraries share. */
 import { Backoff } from "../base/backoff.ts";
 import { encodeText } from "../base/bytes.ts";
-import { partitionOfKey } from "../base/partitions.ts";
 import { pause } from "../base/pause.ts";
-import { layoutOf } from "../client-core/partition-layout.ts";
 import { CronTimes } from "./cron-times.ts";
 import { checkKnown, invalid, toName } from "./input.ts";
 import type { LogError } from "./log-error.ts";
@@ -20,6 +18,12 @@ const PAUSE_MS_MAX = 30_000;
 /** The name is a part of the record's ID. */
 const NAME_BYTES_MAX = 200;
 const TIME_HEADER = "scheduled-time";
+/** These errors are final for a call, but not for a schedule. */
+const PASSING_REASONS = new Set<unknown>([
+  "TOPIC_REPLACED",
+  "PARTITION_REQUIRED",
+  "DELAYED_RECORDS_FULL",
+]);
 
 export interface ScheduleOptions<Input = Value> {
   /** Identifies the schedule within its topic. All processes that use this name share one schedule. */
@@ -76,16 +80,15 @@ export async function schedule(
     let dueMs = 0;
     let isNear = false;
     const decide = ([latest]: readonly (LogRecord | undefined)[]) => {
-      lastMs = Math.max(lastMs, scheduledMsOf(latest));
+      if (latest) lastMs = Math.max(lastMs, scheduledMsOf(latest));
       dueMs = times.due(lastMs || startMs, nowMs());
       isNear = dueMs - AHEAD_MS <= nowMs();
       return isNear ? [{ key, value: parts.value, ...occurrence(name, dueMs) }] : [];
     };
     await plain.transact([key], decide, { signal }).catch((error: LogError) => {
       if (error?.reason !== "PARTITION_REQUIRED") throw error;
-      // Clients choose the partitions of this topic, and all schedulers must choose the same one.
-      const partition = partitionOfKey(encodeText(key), layoutOf(error.metadata).partitionCount);
-      return plain.transact([key], decide, { signal, partition });
+      // Clients choose the partitions of this topic. A hash would select another one when partitions are added.
+      return plain.transact([key], decide, { signal, partition: 0 });
     });
     if (isNear) lastMs = dueMs;
     const wakeMs = (isNear ? times.after(dueMs) : dueMs) - AHEAD_MS;
@@ -101,7 +104,7 @@ export async function schedule(
     } catch (error) {
       if (signal.aborted) return;
       const { isRetryable, mayBeDone, reason, message } = Object(error) as LogError;
-      if (!isRetryable && !mayBeDone && reason !== "TOPIC_REPLACED") throw error;
+      if (!isRetryable && !mayBeDone && !PASSING_REASONS.has(reason)) throw error;
       const text = `the schedule ${JSON.stringify(name)} of topic ${topic.name} is retrying: ${message}`;
       if (!backoff) report(log, "warn", text, { topic: topic.name, error });
       backoff ??= new Backoff(random);
@@ -115,7 +118,7 @@ function occurrence(name: string, timeMs: number): Omit<NewRecord, "value"> {
   return { id: `${name}@${timeMs / 1_000}`, notBefore, headers };
 }
 
-/** @returns 0 unless the record is an occurrence */
-function scheduledMsOf(record: LogRecord | undefined): number {
-  return Date.parse(new TextDecoder().decode(record?.headers[TIME_HEADER])) || 0;
+/** A record that is not an occurrence counts as one at its append time. */
+function scheduledMsOf(record: LogRecord): number {
+  return Date.parse(new TextDecoder().decode(record.headers[TIME_HEADER])) || record.time.getTime();
 }

@@ -35,7 +35,7 @@ export class OpenTopic implements Topic, TopicInternals {
   readonly #log: Session;
   readonly #schema: Schema | undefined;
   readonly #appender: Appender;
-  readonly #runs: Set<Promise<void>>;
+  readonly #runs: Set<Promise<unknown>>;
 
   /** @param plain the handle without a schema, whose workers this one shares */
   constructor(log: Session, name: string, appender?: Appender, schema?: Schema, plain?: OpenTopic) {
@@ -64,19 +64,19 @@ export class OpenTopic implements Topic, TopicInternals {
   append(record: AnyRecord, options: AppendOptions = {}): Promise<Appended> {
     // Not an async function, whose frame would take more memory than a short record.
     try {
-      return handled(
-        this.#log.host.aroundAppend?.(this.name, (change) =>
-          this.#append(change(record), options),
-        ) ?? this.#append(record, options),
-      );
+      this.#log.closing.throwIfAborted();
+      const send = (one: AnyRecord) => this.#appender.append(one, options, this.#schema);
+      const wrapped = this.#log.host.aroundAppend?.(this.name, (change) => send(change(record)));
+      return handled(wrapped ? this.#track(wrapped) : send(record));
     } catch (thrown) {
       return handled(Promise.reject(thrown));
     }
   }
 
-  #append(record: AnyRecord, options: AppendOptions): Promise<Appended> {
-    this.#log.closing.throwIfAborted();
-    return this.#appender.append(record, options, this.#schema);
+  /** Makes `close` wait for it. The result has no handler, so that a failure that nobody awaits is reported. */
+  #track<T>(running: Promise<T>): Promise<T> {
+    this.#runs.add(running);
+    return running.finally(() => this.#runs.delete(running));
   }
 
   appendAll(
@@ -175,12 +175,9 @@ export class OpenTopic implements Topic, TopicInternals {
       (isBatch: boolean) =>
       (handle: Handler | BatchHandler, options: RunOptions = {}) => {
         const load = () => import("./groups/group.ts");
-        const running = this.#later(load, options, (group, call) =>
-          group.run(call, name, handle, isBatch),
+        return this.#track(
+          this.#later(load, options, (group, call) => group.run(call, name, handle, isBatch)),
         );
-        this.#runs.add(running);
-        // The caller's promise has no handler here, so that a failure that nobody awaits is reported.
-        return running.finally(() => this.#runs.delete(running));
       };
     return { name, run: runner(false), runBatches: runner(true) };
   }

@@ -5,6 +5,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { examplesOf, runUntilPrinted } from "./examples.ts";
 import { ServerForTests } from "./support.ts";
 
@@ -49,7 +50,7 @@ test("the examples run", () => {
   assert.deepEqual(lines.slice(3), ["true", "10000 10001"]);
 });
 
-test("the examples of job queues run", async (t) => {
+test("the examples of job queues run", FULL_RUN_ONLY, async (t) => {
   const server = await ServerForTests.start();
   t.after(() => server.stop());
   const env = { PROGLOG_BIN: "bin/proglog", ...process.env, PROGLOG_SERVER: server.address };

@@ -82,7 +82,7 @@ simulated(
 simulated(
   "a batch ends before an invalid value, and a failure keeps the total order",
   async (sim) => {
-    const { log } = connectLogged(sim);
+    const { log, logged } = connectLogged(sim);
     await (await log.createTopic("jobs")).appendAll(["1", "2", "3", "invalid", "5"]);
     await createAdmin(log).createGroup("jobs", "workers", { order: "total" });
     const batches: number[][] = [];
@@ -99,6 +99,7 @@ simulated(
       letters.map(({ offset }) => offset),
       [3],
     );
+    assert.equal(logged.filter((line) => line.includes("dead letter")).length, 1);
     await Promise.all([log.close(), running]);
   },
 );
@@ -131,6 +132,20 @@ simulated("schedulers append each occurrence once, and the latest after an outag
     logged.filter((line) => line.includes('"tick" of topic jobs is retrying')).length,
     1,
   );
+});
+
+simulated("a record that was appended by hand does not hide a missed occurrence", async (sim) => {
+  const log = sim.connect();
+  const topic = await log.createQueue("jobs", "workers");
+  await topic.append({ key: "schedule:tick", value: "by hand" });
+  await sim.sleep(61_000);
+  const start = sim.now();
+  const running = schedule(topic, { name: "tick", cron: "* * * * *", timeZone: "UTC", value: "" });
+  await sim.sleep(1_000);
+  const ids: unknown[] = [];
+  for await (const { id } of topic.read()) ids.push(id);
+  assert.equal(ids[1], `tick@${Math.floor(start.getTime() / 60_000) * 60}`);
+  await Promise.all([log.close(), running]);
 });
 
 test("cron expressions have the times of the shared vectors, from wherever the search starts", () => {

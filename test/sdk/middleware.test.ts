@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { SpanKind, SpanStatusCode } from "@opentelemetry/api";
 import {
   InMemorySpanExporter,
@@ -10,6 +11,7 @@ import {
   TracerProvider,
 } from "@opentelemetry/sdk-trace";
 import { addMiddleware, connect, type Log, PermanentError } from "proglog";
+import { createAdmin } from "proglog/admin";
 import { tracing } from "proglog/opentelemetry";
 import { textsOf, useServer } from "./support.ts";
 
@@ -57,6 +59,34 @@ test("middleware runs in the caller's context, keeps IDs, and can refuse a recor
   for (const name of ["ben", "cy"]) void user.run(name, () => topic.append(""));
   await client.close();
   assert.deepEqual(await textsOf(log.topic("changed").read()), ["ann", "ben", "cy"]);
+});
+
+test("close waits for an append that is still in its middleware", async () => {
+  const client = addMiddleware(connect(address), {
+    append: (_, next) => setImmediate().then(() => next()),
+  });
+  const topic = await client.createTopic("closing");
+  void topic.append("last");
+  await client.close();
+  assert.deepEqual(await textsOf(log.topic("closing").read()), ["last"]);
+  await assert.rejects(topic.append("late"), /closed/);
+});
+
+test("middleware that does not await next hides no failure, and a logger may reject", async () => {
+  const forgetful = async (_: unknown, next: () => unknown) => void next() as never;
+  const reject = () => Promise.reject(new Error("The log service is down"));
+  const client = connect(address, { logger: { warn: reject, error: reject } });
+  addMiddleware(client, { append: forgetful, handle: forgetful });
+  await assert.rejects(client.topic("missing").append(""), { reason: "TOPIC_NOT_FOUND" });
+  const topic = await client.createQueue("forgotten", "workers");
+  await topic.append("");
+  await topic.group("workers").run(() => {
+    void client.close();
+    throw new PermanentError("refused");
+  });
+  assert.equal((await createAdmin(log).getGroup("forgotten", "workers")).deadLetters, 1);
+  const dropping = addMiddleware(connect(address), { append: async () => undefined as never });
+  await assert.rejects(dropping.topic("forgotten").append(""), /without calling next/);
 });
 
 test("the span of a batch is linked to the appends of its records, and has its error", async () => {

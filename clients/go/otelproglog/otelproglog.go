@@ -51,12 +51,15 @@ func (t tracing) start(
 func (t tracing) send(ctx context.Context, topic string, record *proglog.Record) (proglog.AppendDone, error) {
 	ctx, span := t.start(ctx, "send", topic, trace.WithSpanKind(trace.SpanKindProducer))
 	headers := propagation.MapCarrier{}
-	propagator.Inject(ctx, headers)
+	// The conventions let a record keep the context in which it was created.
+	if !slices.ContainsFunc(record.Headers, func(h proglog.Header) bool { return h.Name == "traceparent" }) {
+		propagator.Inject(ctx, headers)
+	}
 	for _, name := range propagator.Fields() {
 		if value, ok := headers[name]; ok {
 			record.SetHeader(name, []byte(value))
 		} else if len(headers) > 0 {
-			// A copy of a record must not keep the state of its earlier trace.
+			// A tracestate without a traceparent belongs to another trace.
 			record.Headers = slices.DeleteFunc(record.Headers, func(h proglog.Header) bool { return h.Name == name })
 		}
 	}
@@ -83,7 +86,7 @@ func (t tracing) process(ctx context.Context, deliveries []proglog.Delivery, nex
 	}
 	first := deliveries[0]
 	ctx, span := t.start(ctx, "process", first.Topic,
-		trace.WithSpanKind(trace.SpanKindConsumer), trace.WithLinks(links...),
+		trace.WithSpanKind(trace.SpanKindConsumer), trace.WithNewRoot(), trace.WithLinks(links...),
 		trace.WithAttributes(attribute.String("messaging.consumer.group.name", first.Group), partition(first.Partition)))
 	defer span.End()
 	if len(deliveries) > 1 {

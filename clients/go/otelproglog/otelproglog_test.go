@@ -27,7 +27,7 @@ func TestAJobIsLinkedToTheRequestThatAppendedIt(t *testing.T) {
 	if _, err := orders.Append(ctx, proglog.Record{Headers: stale}); err != nil {
 		t.Fatal(err)
 	}
-	ctx, stop := context.WithCancel(t.Context())
+	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var current trace.SpanContext
 	err = orders.Group("mailer").Run(ctx, func(ctx context.Context, _ proglog.Delivery) error {
@@ -45,6 +45,19 @@ func TestAJobIsLinkedToTheRequestThatAppendedIt(t *testing.T) {
 	isLinked := process.Links()[0].SpanContext.Equal(send.SpanContext().WithRemote(true))
 	if !isLinked || !process.SpanContext().Equal(current) || process.SpanKind() != trace.SpanKindConsumer {
 		t.Errorf("the consumer span is %+v", process)
+	}
+	if process.Parent().IsValid() {
+		t.Error("the job has joined the trace of its worker")
+	}
+}
+
+func TestARecordKeepsTheContextInWhichItWasCreated(t *testing.T) {
+	const parent = "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01"
+	var record proglog.Record
+	record.SetHeader("traceparent", []byte(parent))
+	Middleware(sdk.NewTracerProvider()).Append(t.Context(), "orders", &record)
+	if len(record.Headers) != 1 || string(record.Headers[0].Value) != parent {
+		t.Errorf("the headers are %q", record.Headers)
 	}
 }
 

@@ -34,7 +34,12 @@ func StartServer(t testing.TB, flags ...string) string {
 		t.Fatalf("proglogtest: cannot create the server's log: %v", err)
 	}
 	defer output.Close()
-	args := append([]string{"serve", "--listen", "127.0.0.1:0", "--data-dir", filepath.Join(dir, "data")}, flags...)
+	// The machine's own settings could make the server join a real cluster.
+	config, data := filepath.Join(dir, "empty.toml"), filepath.Join(dir, "data")
+	if err := os.WriteFile(config, nil, 0o600); err != nil {
+		t.Fatalf("proglogtest: cannot create the server's configuration: %v", err)
+	}
+	args := append([]string{"serve", "--listen", "127.0.0.1:0", "--config", config, "--data-dir", data}, flags...)
 	server := exec.Command(cmp.Or(os.Getenv("PROGLOG_BIN"), "proglog"), args...)
 	server.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "PROGLOG_") })
 	server.Stderr = output

@@ -7,11 +7,15 @@ import threading
 import time
 import uuid
 from collections.abc import AsyncIterator, Iterator
+from contextvars import Context
+from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
+from opentelemetry import propagate
+from opentelemetry.propagators.composite import CompositePropagator
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -29,6 +33,7 @@ from proglog import (
     connect,
     testing,
 )
+from proglog._attempt import Attempt, OnLoop
 from proglog._cron import Cron
 from proglog._keys import Keys
 from proglog.otel import Tracing
@@ -48,11 +53,14 @@ def test_occurrences_are_those_of_the_shared_vectors() -> None:
         assert cron.due(times[0], times[-1]) == cron.due(times[0], times[-1] + 59) == times[-1]
 
 
-def test_a_schedule_outlasts_a_lost_response(log: Log, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_schedule_outlasts_errors(log: Log, monkeypatch: pytest.MonkeyPatch) -> None:
     topic = log.create_topic(uuid.uuid4().hex, partitions=2, partitioning="client")
     commit, stop, clock = Keys.commit, threading.Event(), [3_570, 7_170, 18_001]
+    refusals = ["TOPIC_REPLACED", "PARTITION_REQUIRED", "DELAYED_RECORDS_FULL"]
 
     async def lose_response(*arguments: Any) -> None:
+        if refusals:
+            raise LogError("refused", "failed_precondition", refusals.pop())
         await commit(*arguments)
         del clock[0]
         if not clock:
@@ -92,6 +100,29 @@ def test_a_handler_that_ignores_its_time_limit_holds_nothing(topic: Topic) -> No
     work(group, 1, lambda _: end.wait(), handler_timeout=0.01)
     end.set()
     assert ["time limit of 0.01 s" in one.reason for one in group.list_dead_letters()] == [True]
+
+
+def test_a_handler_begins_even_if_its_time_limit_has_passed() -> None:
+    async def main() -> None:
+        attempt = Attempt([testing.delivery("work")], False)
+        call = OnLoop(len, [], Context(), lambda: False).start(attempt)
+        attempt.cancel()
+        assert await call == 1
+
+    asyncio.run(main())
+
+
+def test_a_validator_that_cannot_decide_makes_no_dead_letter(log: Log, topic: Topic) -> None:
+    @dataclass
+    class Checked:
+        def __post_init__(self) -> None:
+            stop.set()
+            raise ConnectionError("the database is down")
+
+    stop, group = threading.Event(), topic.create_group("g", retry_delay=600)
+    topic.append("{}")
+    log.topic(topic.name, value_type=Checked).group("g").run(print, stop=stop)
+    assert ["is down" in one.reason for one in group.list_retrying()] == [True]
 
 
 def test_a_rate_limit_spans_partitions(partitioned: Topic) -> None:
@@ -144,15 +175,16 @@ def test_middleware_cannot_hide_a_failed_append(url: str) -> None:
 
 
 def test_the_span_of_a_job_links_to_its_request(url: str, topic: Topic) -> None:
+    propagate.set_global_textmap(CompositePropagator([]))
     provider, exporter = TracerProvider(), InMemorySpanExporter()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     with connect(url, middleware=[Tracing(provider)]) as log:
         queue = log.create_queue(topic.name, "g")
         with provider.get_tracer("test").start_as_current_span("request"):
             queue.append("work", headers={"binary": b"\xff"})
-        work(queue.group("g"), 1, lambda _: 1 / 0)
-    send, request, process = exporter.get_finished_spans()
-    assert send.parent == request.context
+            work(queue.group("g"), 1, lambda _: 1 / 0)
+    send, process, request = exporter.get_finished_spans()
+    assert (send.parent, process.parent) == (request.context, None)
     assert send.context and [link.context.span_id for link in process.links] == [
         send.context.span_id
     ]
@@ -170,4 +202,10 @@ def test_the_fixture_has_an_empty_server(request: Any, monkeypatch: pytest.Monke
     monkeypatch.setenv("PROGLOG_SYNC", "not for this server")
     assert request.getfixturevalue("proglog_log").list_topics() == ["default"]
     with pytest.raises(RuntimeError, match="--no-such-flag"), testing.server("--no-such-flag"):
+        pass
+
+
+def test_a_test_server_ignores_the_configuration_of_its_machine(monkeypatch: Any) -> None:
+    monkeypatch.setenv("PROGLOG_BIN", "echo")
+    with pytest.raises(RuntimeError, match=r"--config \S+empty\.toml"), testing.server():
         pass

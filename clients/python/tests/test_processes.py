@@ -1,6 +1,7 @@
 """Forks, gevent, and clients that the program drops."""
 
 import gc
+import os
 import threading
 
 import pytest
@@ -9,6 +10,9 @@ from test_lifecycle import start
 
 from proglog import Topic, connect
 
+FULL_RUN_ONLY = pytest.mark.skipif(
+    os.environ.get("TEST_SCOPE") == "short", reason="runs in npm run test:release"
+)
 PATCH = "from gevent import monkey; monkey.patch_all()\n"
 FORK = """
 import os, proglog
@@ -37,7 +41,9 @@ with proglog.connect(URL) as one, proglog.connect(URL) as other:
 """
 
 
-@pytest.mark.parametrize("patch", ["", PATCH], ids=["threads", "gevent"])
+@pytest.mark.parametrize(
+    "patch", ["", pytest.param(PATCH, marks=FULL_RUN_ONLY)], ids=["threads", "gevent"]
+)
 def test_a_client_works_after_a_fork(topic: Topic, patch: str) -> None:
     _, errors = start(patch + FORK, topic).communicate(timeout=60)
     assert [one.text() for one in topic.read()] == ["unused", "parent", "used", "parent"], errors

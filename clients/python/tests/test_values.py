@@ -76,3 +76,12 @@ def test_a_pydantic_model_is_validated() -> None:
     with pytest.raises(ValueError, match=r"value\.userId") as caught:
         codec.decode(b'{"userId": "secret"}')
     assert "secret" not in str(caught.value)
+
+
+def test_a_secret_is_not_stored_as_its_mask() -> None:
+    pydantic = import_module("pydantic")
+    model = pydantic.create_model("Reset", token=(pydantic.SecretStr, ...))
+    with pytest.raises(TypeError, match="field_serializer"):
+        Codec(model).encode(model(token="secret"))
+    note = pydantic.create_model("Note", text=(str, ...))
+    assert Codec(note).encode(note(text="**********")) == b'{"text":"**********"}'

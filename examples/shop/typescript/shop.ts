@@ -27,10 +27,12 @@ if (import.meta.main) {
       span.end();
     });
   } else {
-    process.once("SIGTERM", () => log.close());
+    const stop = new AbortController();
+    process.once("SIGTERM", () => stop.abort());
     const value = { id: 0, email: "staff@example.com" };
     void schedule(orders, { name: "nightly", cron: "0 3 * * *", timeZone: "Europe/Berlin", value });
     const options = { concurrency: 8, handlerTimeout: "1m", shutdownTimeout: "10s" };
-    await orders.group("mailer").run(mail, options);
+    await orders.group("mailer").run(mail, { ...options, signal: stop.signal });
+    await log.close();
   }
 }

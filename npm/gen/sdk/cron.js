@@ -2,9 +2,7 @@
 /** Recurring jobs. It needs the package `croner`. docs/guides/jobs.md has the rules, which all libraries share. */
 import { Backoff } from "../base/backoff.js";
 import { encodeText } from "../base/bytes.js";
-import { partitionOfKey } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
-import { layoutOf } from "../client-core/partition-layout.js";
 import { CronTimes } from "./cron-times.js";
 import { checkKnown, invalid, toName } from "./input.js";
 import { report } from "./logging.js";
@@ -17,6 +15,12 @@ const PAUSE_MS_MAX = 30_000;
 /** The name is a part of the record's ID. */
 const NAME_BYTES_MAX = 200;
 const TIME_HEADER = "scheduled-time";
+/** These errors are final for a call, but not for a schedule. */
+const PASSING_REASONS = new Set([
+    "TOPIC_REPLACED",
+    "PARTITION_REQUIRED",
+    "DELAYED_RECORDS_FULL",
+]);
 export async function schedule(topic, options) {
     const [log, schema] = topic?.internals?.() ?? [];
     if (log === undefined)
@@ -45,7 +49,8 @@ export async function schedule(topic, options) {
         let dueMs = 0;
         let isNear = false;
         const decide = ([latest]) => {
-            lastMs = Math.max(lastMs, scheduledMsOf(latest));
+            if (latest)
+                lastMs = Math.max(lastMs, scheduledMsOf(latest));
             dueMs = times.due(lastMs || startMs, nowMs());
             isNear = dueMs - AHEAD_MS <= nowMs();
             return isNear ? [{ key, value: parts.value, ...occurrence(name, dueMs) }] : [];
@@ -53,9 +58,8 @@ export async function schedule(topic, options) {
         await plain.transact([key], decide, { signal }).catch((error) => {
             if (error?.reason !== "PARTITION_REQUIRED")
                 throw error;
-            // Clients choose the partitions of this topic, and all schedulers must choose the same one.
-            const partition = partitionOfKey(encodeText(key), layoutOf(error.metadata).partitionCount);
-            return plain.transact([key], decide, { signal, partition });
+            // Clients choose the partitions of this topic. A hash would select another one when partitions are added.
+            return plain.transact([key], decide, { signal, partition: 0 });
         });
         if (isNear)
             lastMs = dueMs;
@@ -75,7 +79,7 @@ export async function schedule(topic, options) {
             if (signal.aborted)
                 return;
             const { isRetryable, mayBeDone, reason, message } = Object(error);
-            if (!isRetryable && !mayBeDone && reason !== "TOPIC_REPLACED")
+            if (!isRetryable && !mayBeDone && !PASSING_REASONS.has(reason))
                 throw error;
             const text = `the schedule ${JSON.stringify(name)} of topic ${topic.name} is retrying: ${message}`;
             if (!backoff)
@@ -89,7 +93,7 @@ function occurrence(name, timeMs) {
     const headers = { [TIME_HEADER]: notBefore.toISOString().replace(".000", "") };
     return { id: `${name}@${timeMs / 1_000}`, notBefore, headers };
 }
-/** @returns 0 unless the record is an occurrence */
+/** A record that is not an occurrence counts as one at its append time. */
 function scheduledMsOf(record) {
-    return Date.parse(new TextDecoder().decode(record?.headers[TIME_HEADER])) || 0;
+    return Date.parse(new TextDecoder().decode(record.headers[TIME_HEADER])) || record.time.getTime();
 }

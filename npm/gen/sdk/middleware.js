@@ -22,10 +22,33 @@ export function addMiddleware(log, ...all) {
         const append = middleware.append?.bind(middleware);
         const handle = middleware.handle?.bind(middleware);
         if (append) {
-            host.aroundAppend = (topic, work) => aroundAppend(topic, async (outer) => append({ topic }, async (change) => work(change ? (record) => change(toOutgoing(outer(record))) : outer)));
+            host.aroundAppend = (topic, work) => aroundAppend(topic, async (outer) => {
+                let result;
+                const start = async (change) => work(change ? (record) => change(toOutgoing(outer(record))) : outer);
+                await append({ topic }, (change) => {
+                    result = start(change);
+                    return result;
+                });
+                // Whatever the middleware has returned, the caller gets the real result.
+                if (result)
+                    return result;
+                throw new TypeError("Cannot append: middleware has returned without calling next");
+            });
         }
         if (handle) {
-            host.aroundHandler = (call, work) => aroundHandler(call, () => handle(call, async () => work()));
+            host.aroundHandler = (call, work) => aroundHandler(call, async () => {
+                let running;
+                await handle(call, () => {
+                    running = Promise.resolve()
+                        .then(work)
+                        .finally(() => {
+                        running = undefined;
+                    });
+                    return running;
+                });
+                // Middleware that does not await `next` must not acknowledge a job that is still running.
+                await running;
+            });
         }
     }
     return log;

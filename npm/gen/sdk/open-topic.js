@@ -37,15 +37,19 @@ export class OpenTopic {
     append(record, options = {}) {
         // Not an async function, whose frame would take more memory than a short record.
         try {
-            return handled(this.#log.host.aroundAppend?.(this.name, (change) => this.#append(change(record), options)) ?? this.#append(record, options));
+            this.#log.closing.throwIfAborted();
+            const send = (one) => this.#appender.append(one, options, this.#schema);
+            const wrapped = this.#log.host.aroundAppend?.(this.name, (change) => send(change(record)));
+            return handled(wrapped ? this.#track(wrapped) : send(record));
         }
         catch (thrown) {
             return handled(Promise.reject(thrown));
         }
     }
-    #append(record, options) {
-        this.#log.closing.throwIfAborted();
-        return this.#appender.append(record, options, this.#schema);
+    /** Makes `close` wait for it. The result has no handler, so that a failure that nobody awaits is reported. */
+    #track(running) {
+        this.#runs.add(running);
+        return running.finally(() => this.#runs.delete(running));
     }
     appendAll(records, options = {}) {
         const load = () => import("./append/bulk.js");
@@ -118,10 +122,7 @@ export class OpenTopic {
         checkGroup(name, extra);
         const runner = (isBatch) => (handle, options = {}) => {
             const load = () => import("./groups/group.js");
-            const running = this.#later(load, options, (group, call) => group.run(call, name, handle, isBatch));
-            this.#runs.add(running);
-            // The caller's promise has no handler here, so that a failure that nobody awaits is reported.
-            return running.finally(() => this.#runs.delete(running));
+            return this.#track(this.#later(load, options, (group, call) => group.run(call, name, handle, isBatch)));
         };
         return { name, run: runner(false), runBatches: runner(true) };
     }

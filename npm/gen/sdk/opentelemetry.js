@@ -65,7 +65,7 @@ function injector(span) {
         // The conventions let a record keep the context in which it was created.
         if (record.headers.some(([name]) => name === "traceparent"))
             return record;
-        const headers = [...record.headers];
+        const headers = record.headers.filter(([name]) => name !== "tracestate");
         headers.push(["traceparent", `00-${context.traceId}-${context.spanId}-${flags}`]);
         if (state)
             headers.push(["tracestate", state]);

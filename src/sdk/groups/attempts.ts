@@ -80,10 +80,13 @@ export class Attempts {
     if (results.every((result) => result === DONE)) return results;
     const waitingKeys = new Set<string>();
     return records.map((one, at) => {
-      const [key, result = RELEASED] = [one.received.key.join(), results[at]];
-      if (waitingKeys.has(key)) return RELEASED;
+      const key = one.hasTotalOrder ? "all" : one.received.key.join();
+      const result = results[at] ?? RELEASED;
+      const isBehind = waitingKeys.has(key);
+      // Its failure is still reported. The server counts it only if the group has no order.
+      if (isBehind && (result === DONE || result.outcome === OUTCOME.setAside)) return RELEASED;
       if (result !== DONE && key !== "") waitingKeys.add(key);
-      return "error" in result ? this.#explain(one, result) : result;
+      return "error" in result ? this.#explain(one, result, isBehind) : result;
     });
   }
 
@@ -160,11 +163,12 @@ export class Attempts {
     return results;
   }
 
-  /** Logs a failure. @returns it with its reason */
-  #explain(one: GroupRecord, { outcome, error }: Result): Result {
+  /** Logs a failure, unless its record is behind another one. @returns it with its reason */
+  #explain(one: GroupRecord, { outcome, error }: Result, isBehind: boolean): Result {
     const isOldServer = one.attemptsMax === 0;
     const reason = failureReason(error, isOldServer);
     const [summary = ""] = reason.split("\n");
+    if (isBehind) return { outcome, reason: summary };
     if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= one.attemptsMax)) {
       this.#log("error", one, `failed, and the record becomes a dead letter: ${reason}`, error);
     } else this.#log("warn", one, `failed: ${summary}`, error);

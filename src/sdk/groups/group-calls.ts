@@ -36,6 +36,7 @@ import {
   RECEIVE_REQUEST_MAX_RECORDS_TAG,
   RECEIVE_REQUEST_WAIT_TAG,
   RECEIVE_RESPONSE_DELIVERY_ID_TAG,
+  RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
   RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   RECEIVE_RESPONSE_LOST_COUNT_TAG,
   RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
@@ -66,6 +67,7 @@ interface ResponseTags {
   readonly records?: number;
   readonly deliveryId?: number;
   readonly attemptsMax?: number;
+  readonly fencingScope?: number;
   readonly lease: number;
   readonly lostCount: number;
 }
@@ -74,6 +76,7 @@ const RECEIVED: ResponseTags = {
   records: RECEIVE_RESPONSE_RECORDS_TAG,
   deliveryId: RECEIVE_RESPONSE_DELIVERY_ID_TAG,
   attemptsMax: RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
+  fencingScope: RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
   lease: RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   lostCount: RECEIVE_RESPONSE_LOST_COUNT_TAG,
 };
@@ -88,6 +91,7 @@ export interface GroupRecord {
   readonly attempt: number;
   /** The group's number of attempts, or 0 from a server before 0.10.0. */
   attemptsMax: number;
+  hasTotalOrder: boolean;
   readonly idempotencyKey: string;
 }
 
@@ -184,6 +188,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
   let lostCount = 0;
   let attemptsMax = 0;
+  let hasTotalOrder = false;
   const field = new FieldCursor();
   field.reset(answer);
   while (field.next()) {
@@ -193,8 +198,12 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
     else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
     else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
     else if (field.tag === tags.attemptsMax) attemptsMax = field.safeInteger();
+    else if (field.tag === tags.fencingScope) hasTotalOrder = true;
   }
-  for (const one of records) one.attemptsMax = attemptsMax;
+  for (const one of records) {
+    one.attemptsMax = attemptsMax;
+    one.hasTotalOrder = hasTotalOrder;
+  }
   return { records, deliveryId, leaseEndsAfter, lostCount };
 }
 
@@ -216,6 +225,7 @@ function decodeRecord(
     received: new Received(record, partition),
     attempt,
     attemptsMax: 0,
+    hasTotalOrder: false,
     idempotencyKey: idempotencyKeyOf(topic, record),
   };
 }

@@ -32,6 +32,8 @@ class Outcome(NamedTuple):
 
 _DONE = Outcome(pb.OUTCOME_DONE)
 _RELEASED = Outcome(pb.OUTCOME_RELEASED)
+# Any other exception of a validator, such as a lost connection, says nothing about the value.
+_INVALID = (ValueError, TypeError, AssertionError, RecursionError, PermanentError)
 
 
 def _failure(error: BaseException) -> Outcome:
@@ -70,7 +72,8 @@ class Attempt:
                 _ = record.data
             except Exception as error:
                 reason = f"Cannot decode the record: {failure_reason(error)}"
-                self._withheld[record] = Outcome(pb.OUTCOME_SET_ASIDE, reason)
+                kind = pb.OUTCOME_SET_ASIDE if isinstance(error, _INVALID) else pb.OUTCOME_FAILED
+                self._withheld[record] = Outcome(kind, reason)
                 blocked.add(self._lane(record))
         return [record for record in self._records if record not in self._withheld]
 
@@ -166,7 +169,8 @@ class OnLoop:
 
         def cancel() -> None:
             if attempt in self._tasks:
-                self._tasks[attempt].cancel()
+                # If the loop was busy, the task has not begun, and would not call the handler.
+                self._loop.call_soon(self._tasks[attempt].cancel)
 
         attempt.cancel = lambda: self._post(cancel)
         if not self._post(begin):

@@ -6,6 +6,7 @@ proglog's libraries must agree on them when the clocks change.
 
 from __future__ import annotations
 
+import re
 import time
 from datetime import datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
@@ -30,7 +31,9 @@ class Cron:
         except (KeyError, ValueError, OSError):
             message = f'time_zone must be a name such as "Europe/Berlin", not {time_zone!r}'
             raise ValueError(message) from None
-        self._expression, self._matches = expression, CronSim
+        # cronsim reads SUN as 0, so it would refuse SAT-SUN.
+        fields[4] = re.sub(r"(?<!SUN)(?<!0)-SUN", "-7", fields[4].upper())
+        self._expression, self._matches = " ".join(fields), CronSim
         self._is_fixed = not any(field.startswith("*") for field in fields[:2])
         try:
             self.after(int(time.time()))

@@ -19,7 +19,6 @@ from ._client import Client
 from ._cron import Cron
 from ._errors import LogError
 from ._keys import Snapshot
-from ._partitions import Layout
 from ._records import NewRecord, Record
 from ._tasks import Stopped, poll, until
 from ._transport import Outage
@@ -30,6 +29,8 @@ _HEADER = "scheduled-time"
 _AHEAD_SECONDS = 60
 # The wall clock can jump, for example after a suspension.
 _SLEEP_SECONDS = 1
+# These errors are final for a call, but not for a schedule.
+_PASSING_REASONS = ("TOPIC_REPLACED", "PARTITION_REQUIRED", "DELAYED_RECORDS_FULL")
 
 
 def _time_of(record: Record) -> int:
@@ -50,7 +51,6 @@ class Scheduler:
         self._name = to_name(name, "schedule", 200)
         self._key = f"schedule:{self._name}".encode()
         self._client, self._keys = client, client.appender(topic).keys
-        self._topic = topic
         self._cron, self._job, self._stop = cron, job, stop
         self._began_at = int(time())
         # Retention may remove the record that names it.
@@ -70,7 +70,8 @@ class Scheduler:
         except Stopped:
             pass
         except LogError as error:
-            if not (error.is_retryable or error.may_be_done or self.is_stopping()):
+            may_pass = error.is_retryable or error.may_be_done or error.reason in _PASSING_REASONS
+            if not (may_pass or self.is_stopping()):
                 raise
             self._outage = self._outage or Outage(f'schedule "{self._name}"', error)
             self._outage.error = error
@@ -98,9 +99,10 @@ class Scheduler:
         try:
             return await self._keys.begin([self._key], None)
         except LogError as error:
-            # If clients choose the topic's partitions, all schedulers must choose the same one.
-            partition = Layout.of(self._topic, error).partition_of(self._key, None)
-            return await self._keys.begin([self._key], partition)
+            if error.reason != "PARTITION_REQUIRED":
+                raise
+            # Clients choose the partitions. A hash would select another one when some are added.
+            return await self._keys.begin([self._key], 0)
 
     async def _next(self) -> NewRecord:
         if self._outage is not None:

@@ -10,7 +10,7 @@ import json
 import re
 import types
 import typing
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import date, datetime
 from decimal import Decimal
 from importlib import import_module
@@ -88,10 +88,25 @@ def _adapter(kind: Any) -> Any:
     return import_module("pydantic").TypeAdapter(kind)
 
 
+def _is_masked(stored: Any, given: Any) -> bool:
+    if isinstance(stored, dict) and isinstance(given, Mapping):
+        return any(map(_is_masked, stored.values(), given.values()))
+    if isinstance(stored, list) and isinstance(given, Collection):
+        return any(map(_is_masked, stored, given))
+    return hasattr(given, "get_secret_value") and stored == "**********"
+
+
 def _to_json(value: Any) -> object:
     kind: Any = type(value)
     if _is_pydantic(kind):
-        return _adapter(kind).dump_python(value, mode="json", by_alias=True, round_trip=True)
+        dump = functools.partial(_adapter(kind).dump_python, value, by_alias=True, round_trip=True)
+        stored = dump(mode="json")
+        if _is_masked(stored, dump()):
+            raise TypeError(
+                f"pydantic would store a secret of {kind.__name__} as asterisks; "
+                "give its field a field_serializer"
+            )
+        return stored
     if dataclasses.is_dataclass(kind):
         return {one.name: getattr(value, one.name) for one in dataclasses.fields(kind) if one.init}
     if isinstance(value, enum.Enum):

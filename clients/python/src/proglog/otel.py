@@ -5,14 +5,18 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 
-from opentelemetry import propagate, trace
+from opentelemetry import trace
 from opentelemetry.trace import Link, Span, SpanKind, StatusCode, TracerProvider
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from ._delivery import Delivery
 from ._middleware import Middleware
 from ._records import NewRecord
 
 __all__ = ["Tracing"]
+
+# All of proglog's libraries use these headers, whatever the global propagator is.
+_W3C = TraceContextTextMapPropagator()
 
 
 class Tracing(Middleware):
@@ -28,7 +32,7 @@ class Tracing(Middleware):
     def append(self, topic: str, records: list[NewRecord]) -> Iterator[None]:
         with self._span("send", SpanKind.PRODUCER, topic, records, {}):
             headers: dict[str, str] = {}
-            propagate.inject(headers)
+            _W3C.inject(headers)
             # A record that is forwarded keeps the context in which it was created.
             records[:] = [
                 one if "traceparent" in one.headers else one.replace(headers=headers)
@@ -69,8 +73,10 @@ class Tracing(Middleware):
         if len(records) > 1:
             attributes["messaging.batch.message_count"] = len(records)
         links = [Link(origin) for origin in map(_origin, records) if origin.is_valid]
+        # Otherwise all jobs would join the trace in which their worker was started.
+        parent = trace.set_span_in_context(trace.INVALID_SPAN) if operation == "process" else None
         with self._tracer.start_as_current_span(
-            f"{operation} {topic}", kind=kind, attributes=attributes, links=links
+            f"{operation} {topic}", parent, kind=kind, attributes=attributes, links=links
         ) as span:
             try:
                 yield span
@@ -82,4 +88,4 @@ class Tracing(Middleware):
 
 def _origin(record: NewRecord | Delivery) -> trace.SpanContext:
     headers = {name: value.decode(errors="replace") for name, value in record.headers.items()}
-    return trace.get_current_span(propagate.extract(headers)).get_span_context()
+    return trace.get_current_span(_W3C.extract(headers)).get_span_context()

@@ -39,7 +39,10 @@ def server(*flags: str) -> Iterator[str]:
     env = {name: value for name, value in os.environ.items() if not name.startswith("PROGLOG_")}
     with tempfile.TemporaryDirectory(prefix="proglog-") as directory:
         log, data = Path(directory, "log"), os.path.join(directory, "data")
-        command = [program, "serve", "--listen", "127.0.0.1:0", "--data-dir", data, *flags]
+        command = [program, "serve", "--listen", "127.0.0.1:0", "--data-dir", data]
+        config = Path(directory, "empty.toml")
+        config.touch()
+        command += ["--config", str(config), *flags]
         with log.open("wb") as file:
             process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=env

@@ -62,12 +62,15 @@ export class Attempts {
             return results;
         const waitingKeys = new Set();
         return records.map((one, at) => {
-            const [key, result = RELEASED] = [one.received.key.join(), results[at]];
-            if (waitingKeys.has(key))
+            const key = one.hasTotalOrder ? "all" : one.received.key.join();
+            const result = results[at] ?? RELEASED;
+            const isBehind = waitingKeys.has(key);
+            // Its failure is still reported. The server counts it only if the group has no order.
+            if (isBehind && (result === DONE || result.outcome === OUTCOME.setAside))
                 return RELEASED;
             if (result !== DONE && key !== "")
                 waitingKeys.add(key);
-            return "error" in result ? this.#explain(one, result) : result;
+            return "error" in result ? this.#explain(one, result, isBehind) : result;
         });
     }
     /** What a handler does after it was canceled does not count, because it may return with its work unfinished. */
@@ -143,11 +146,13 @@ export class Attempts {
         }
         return results;
     }
-    /** Logs a failure. @returns it with its reason */
-    #explain(one, { outcome, error }) {
+    /** Logs a failure, unless its record is behind another one. @returns it with its reason */
+    #explain(one, { outcome, error }, isBehind) {
         const isOldServer = one.attemptsMax === 0;
         const reason = failureReason(error, isOldServer);
         const [summary = ""] = reason.split("\n");
+        if (isBehind)
+            return { outcome, reason: summary };
         if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= one.attemptsMax)) {
             this.#log("error", one, `failed, and the record becomes a dead letter: ${reason}`, error);
         }

@@ -10,6 +10,7 @@ const RECEIVED = {
     records: /* RECEIVE_RESPONSE_RECORDS_TAG */ 0x0a,
     deliveryId: /* RECEIVE_RESPONSE_DELIVERY_ID_TAG */ 0x10,
     attemptsMax: /* RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG */ 0x58,
+    fencingScope: /* RECEIVE_RESPONSE_FENCING_SCOPE_TAG */ 0x2a,
     lease: /* RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x1a,
     lostCount: /* RECEIVE_RESPONSE_LOST_COUNT_TAG */ 0x38,
 };
@@ -101,6 +102,7 @@ function decodeAnswer(answer, tags, topic) {
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
     let lostCount = 0;
     let attemptsMax = 0;
+    let hasTotalOrder = false;
     const field = new FieldCursor();
     field.reset(answer);
     while (field.next()) {
@@ -115,9 +117,13 @@ function decodeAnswer(answer, tags, topic) {
             lostCount = field.safeInteger();
         else if (field.tag === tags.attemptsMax)
             attemptsMax = field.safeInteger();
+        else if (field.tag === tags.fencingScope)
+            hasTotalOrder = true;
     }
-    for (const one of records)
+    for (const one of records) {
         one.attemptsMax = attemptsMax;
+        one.hasTotalOrder = hasTotalOrder;
+    }
     return { records, deliveryId, leaseEndsAfter, lostCount };
 }
 function decodeRecord(message, topic, partition) {
@@ -136,6 +142,7 @@ function decodeRecord(message, topic, partition) {
         received: new Received(record, partition),
         attempt,
         attemptsMax: 0,
+        hasTotalOrder: false,
         idempotencyKey: idempotencyKeyOf(topic, record),
     };
 }

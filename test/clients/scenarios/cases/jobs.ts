@@ -93,7 +93,7 @@ export const JOBS: readonly Scenario[] = [
     group: { lease: "1h", maxAttempts: 1 },
     steps: [
       { given: plain("slow", "next") },
-      { op: "work", handlerTimeoutMs: 500, start: "worker" },
+      { op: "work", handlerTimeoutMs: 1, start: "worker" },
       { next: "worker" },
       { reply: "worker", with: { awaitsCancel: true } },
       { next: "worker", event: job("next", 1) },
@@ -167,6 +167,21 @@ export const JOBS: readonly Scenario[] = [
     ],
   },
   {
+    name: "jobs: in a group without order, all records of a failed batch await their retry",
+    group: { lease: "1h", retryDelay: "10m", order: "none" },
+    steps: [
+      { given: keyed("a1", "a2") },
+      { op: "work", batchSize: 2, start: "worker" },
+      { next: "worker", event: { batch: [job("a1", 1), job("a2", 1)] } },
+      { reply: "worker", with: { fail: "outage" } },
+      {
+        op: "listRetrying",
+        ok: { jobs: Array(2).fill({ reason: { contains: "outage" } }) },
+        repeats: true,
+      },
+    ],
+  },
+  {
     name: "jobs: a worker at its rate limit holds no records, and uses no attempts",
     group: { lease: "1h", maxAttempts: 1 },
     steps: [
@@ -199,6 +214,25 @@ export const JOBS: readonly Scenario[] = [
       { cancel: "one" },
       { cancel: "other" },
       { op: "read", events: [{}, { record: { ...occurrence(0), value: "due" } }] },
+    ],
+  },
+  {
+    name: "jobs: if clients choose the partitions, a schedule is in partition 0, where growth leaves it",
+    topic: { partitions: 2, partitioning: "client" },
+    steps: [
+      {
+        op: "append",
+        record: {
+          key: "schedule:report",
+          value: "old",
+          headers: Object.entries(occurrence(1).headers),
+        },
+        partition: 0,
+      },
+      { ...YEARLY, start: "scheduler" },
+      { storedAtLeast: 2 },
+      { cancel: "scheduler" },
+      { op: "read", events: [{}, { record: { ...occurrence(0), partition: 0 } }] },
     ],
   },
   {
