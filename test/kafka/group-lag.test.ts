@@ -108,7 +108,7 @@ test("each group command works on a Kafka group, or says why not", async (t) => 
     return `${code} ${stdout}${stderr}`;
   };
   assert.match(
-    await run("get", STRANGE),
+    await run("get", STRANGE, "--kafka"),
     /^0 Kafka group +<b>\\u001b.*at least 1.*Empty.*\n1 +up to 3 +- +4 /s,
   );
   assert.match(
@@ -129,7 +129,8 @@ test("each group command works on a Kafka group, or says why not", async (t) => 
   assert.match(await run("create", "billing", "--kafka", "--lease", "1m"), /^2 /);
   assert.match(await run("create", "billing", "--kafka"), /^0 .*3 partitions/);
   await joinAlone(await connectKafka(admin), "billing", ["events"]);
-  assert.match(await run("members", "billing"), /^0 MEMBER.*\n.* test .*unknown\n$/);
+  assert.match(await run("get", "billing"), /^3 .*add --kafka/s);
+  assert.match(await run("members", "billing", "--kafka"), /^0 MEMBER.*\n.* test .*unknown\n$/);
   assert.match(await run("move", "billing", ...toEnd), /^4 .*it has members/);
   assert.equal(
     lines.filter(({ message, group }) => message === "Made a change" && group === "billing").length,

@@ -29,7 +29,7 @@ interface KafkaCall {
 }
 
 type KafkaVariant =
-  | { readonly help: string; readonly isRead?: true; run(call: KafkaCall): Promise<void> }
+  | { readonly help: string; run(call: KafkaCall): Promise<void> }
   | { readonly whyNot: string };
 
 const NO_DEAD_LETTERS = {
@@ -43,13 +43,11 @@ const KAFKA_VARIANTS = {
     run: create,
   },
   get: {
-    help: "Show the group of Kafka's clients with this ID. Without -o json, that is the default if no other group has the name.",
-    isRead: true,
+    help: "Show the group of Kafka's clients with this ID.",
     run: get,
   },
   members: {
-    help: "List the members of the group of Kafka's clients with this ID, as for `group get`.",
-    isRead: true,
+    help: "List the members of the group of Kafka's clients with this ID.",
     run: members,
   },
   update: {
@@ -70,8 +68,8 @@ const KAFKA_VARIANTS = {
 } as const satisfies Record<string, KafkaVariant>;
 
 /**
- * A command for one group of either kind. Both kinds can have the same name, so a change and JSON output need `--kafka`:
- * a script that is run twice must not go on to delete the other group.
+ * A command for one group of either kind. Both kinds can have the same name, so only `--kafka` selects Kafka's. Scripts
+ * use the exit code of `group get` to decide whether to create a group, and a repeated deletion must not reach the other one.
  */
 export function groupCommand(
   command: Parameters<typeof serverCommand>[0] & {
@@ -100,7 +98,6 @@ export function groupCommand(
         if (reason !== "GROUP_NOT_FOUND" && !isInvalid) throw thrown;
         const call = await kafkaCall(server, input, context);
         if (!(await exists(call).catch(() => false))) throw thrown;
-        if ("run" in variant && variant.isRead && !context.isJson) return await variant.run(call);
         const advice = "whyNot" in variant ? variant.whyNot : "To select it, add --kafka";
         const message = `${visibleLine(call.names.group)} is a group of Kafka's clients. ${advice}`;
         throw new CommandError(message, { exitCode: EXIT.notFound });

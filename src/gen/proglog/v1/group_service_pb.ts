@@ -164,7 +164,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * Number of failed attempts, including expired leases, after which a record is
-   * dead-lettered: 1 to 10,000 (100 before version 0.10.0). The default is 5. The last
+   * dead-lettered: 1 to 10,000 (100 below feature level 14). The default is 5. The last
    * attempt is delivered on its own, so that a record is never dead-lettered because of
    * another record. If the previous attempt's lease expired, the last attempt also waits until
    * no member holds another such record.
