@@ -88,7 +88,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
       const count = Math.max(1, group.partitions.length);
       if (count !== (topicSettings.partitions ?? count)) {
         context.say(
-          `Warning: the topic has ${plural(count, "partition")}, which cannot be changed`,
+          `Warning: the topic has ${plural(count, "partition")}, which this command does not change`,
         );
       }
       context.print(protoJson(GroupSchema, group));

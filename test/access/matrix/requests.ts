@@ -208,6 +208,11 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
   ResetKafkaOffsets: () => ({ group: newName() }),
   DeleteKafkaOffsets: existingKafkaGroup,
   RetryAside: ({ isPartitioned }) => (isPartitioned ? { offsets: [] } : {}),
+  CancelDelayed: async ({ cluster, name: topic }) => {
+    const recordOptions = [{ due: { case: "delay", value: { seconds: 3_600n } } as const }];
+    const request = { topic, records: RECORDS, recordOptions };
+    return { offsets: [(await cluster.admin(LogService).produce(request)).firstOffset] };
+  },
 
   AddServer: ({ cluster }) => ({ address: cluster.servers[1]?.address }),
   UpdateServer: async (scene) => ({
