@@ -60,6 +60,7 @@ export class KafkaConnection implements Session {
   readonly fetchOrder = new FetchOrder();
   shares: Session["shares"];
   codecs: Session["codecs"];
+  fetchesInTurn = false;
   readonly ending = new AbortSource();
   readonly #host: ConnectionHost;
   readonly #input: SocketInput;

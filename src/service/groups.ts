@@ -1,9 +1,11 @@
 import type { Abortable } from "../base/abortable.ts";
 import { ProglogError } from "../base/errors.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
+import { needLevel, SHARE_GROUPS_LEVEL } from "../metadata/feature-levels.ts";
 import { refusalError, refuse } from "../topics/errors.ts";
 import type { Settlement } from "../topics/groups/commands.ts";
 import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
+import { isWideGroupName } from "../topics/names.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import { type GroupSettingName, type GroupSettings, ORDER_TOTAL } from "../topics/settings.ts";
 import type {
@@ -68,6 +70,10 @@ export const CREATE_GROUP = operation(
   TO_CREATE,
   async (node, request: CreateRequest, caller, need) => {
     const topic = node.topicOf(request);
+    if (isWideGroupName(request.group)) {
+      const what = "create a consumer group whose name has capitals or more than 64 characters";
+      needLevel((level) => node.view.access.featureLevel >= level, SHARE_GROUPS_LEVEL, what);
+    }
     const { partition } = topic;
     if (partition !== undefined && request.settings.order === ORDER_TOTAL)
       throw noTotalOrder(partition.topic);

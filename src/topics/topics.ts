@@ -595,6 +595,8 @@ export interface ReceiveCall extends MemberCall {
   readonly waitMs: number;
   /** See `WaitingMember`. */
   readonly takesOnePerLane?: boolean;
+  /** The call ends after one round of the dispatcher. Otherwise it outlasts `waitMs` while a backlog may have records for it. */
+  readonly triesOnce?: boolean;
 }
 
 /** What came of settlements. */
@@ -685,6 +687,8 @@ export interface TopicGroups {
   hasNothingFor(call: ReceiveCall): boolean;
   /** Whether records have been delivered to this call, or to the one that it repeats. */
   hasDelivered(call: ReceiveCall): boolean;
+  /** Whether any record is leased to a member. */
+  holdsAny(group: string, member: string): boolean;
   /** The records that are leased to a member. */
   heldBy(group: string, member: string): readonly HeldRecords[];
   /** Whether a call of {@link receive} may get records now, or would report that the consumer group has stopped. */

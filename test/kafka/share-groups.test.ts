@@ -10,6 +10,10 @@ import {
   LIST_GROUPS,
   SHARE_GROUP_DESCRIBE,
 } from "../../src/kafka/gen/messages.ts";
+import { Picker } from "../../src/topics/groups/picker.ts";
+import type { Poll } from "../../src/topics/groups/poll.ts";
+import { Responder } from "../../src/topics/groups/responder.ts";
+import { eventually } from "../support/eventually.ts";
 import { alter, createTopic, describe } from "./support/admin.ts";
 import { batchOf, produce } from "./support/batches.ts";
 import { commit, join } from "./support/groups.ts";
@@ -60,6 +64,37 @@ test("share groups", async (t) => {
     assert.equal(await first.acknowledge({}), CODES.SHARE_SESSION_NOT_FOUND);
     assert.equal(await second.acknowledge({}, 7), CODES.INVALID_SHARE_SESSION_EPOCH);
   });
+
+  await t.test("a fetch does not outlast its wait to search a backlog of busy keys", async (t) => {
+    const member = await memberOf("busy");
+    await append("busy", ...Array(6_000).fill("a"));
+    assert.deepEqual(await member.fetch(), ["0#1"]);
+    const rounds = t.mock.method(Picker.prototype, "finish");
+    assert.deepEqual(await member.fetch(), []);
+    assert.equal(rounds.mock.callCount(), 1);
+  });
+
+  await t.test(
+    "records go back at once if their fetch is canceled during the delivery",
+    async (t) => {
+      const [second, client] = [await memberOf("canceled", "second"), await connect()];
+      const first = new ShareMember(client, "canceled", "first");
+      await first.join("canceled");
+      await append("canceled", "a");
+      const reads = t.mock.method(
+        Responder.prototype,
+        "read",
+        async function (this: Responder, ...args: Parameters<Responder["read"]>) {
+          reads.mock.restore();
+          client.close();
+          await eventually("the cancellation", () => !(args[0] as Poll).hasCaller);
+          return await this.read(...args);
+        },
+      );
+      await assert.rejects(first.fetch());
+      assert.deepEqual(await second.fetch({}, LONG_WAIT), ["0#1"]);
+    },
+  );
 
   await t.test("waiting members get records in turn", async () => {
     const members = await Promise.all(["a", "b", "c"].map((id) => memberOf("turns", id)));

@@ -115,6 +115,11 @@ export interface KafkaCluster {
   groupConfigs(group: string): ReadonlyMap<string, string>;
   /** Changes them through the leader of the catalogue. An empty value deletes a config. */
   configureGroup(group: string, changes: ReadonlyMap<string, string>): Promise<void>;
+  /**
+   * Changes when a member of a consumer group gets records of a partition in which others wait for their keys. It covers
+   * the replicas on this server, also those that it does not lead.
+   */
+  backlogProgress(topic: string, group: string, member: string): number;
   /** The servers that are not known to be down. */
   brokers(): readonly KafkaBroker[];
   /** Finds a topic by its name or its ID, but not by those of a partition. */

@@ -80,6 +80,15 @@ export class KafkaView implements KafkaCluster {
     if (result instanceof ProglogError) throw result;
   }
 
+  backlogProgress(topic: string, group: string, member: string): number {
+    let sum = 0;
+    for (const { id } of this.#node.catalogue.state.partitionsOf(topic)) {
+      const state = this.#node.replicas.topic(id)?.partition.machine.state.groups.get(group)?.state;
+      if (state?.behind && state.members.latest === member) sum += state.revision;
+    }
+    return sum;
+  }
+
   brokers(): readonly KafkaBroker[] {
     const members = this.#node.catalogue.state.members();
     return members.filter(({ nodeId }) => this.#isUp(nodeId)).map((one) => this.#brokerOf(one));

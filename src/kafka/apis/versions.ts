@@ -18,6 +18,7 @@ export function withApiVersions(others: readonly Api[]): readonly Api[] {
     SPEC,
     async ({ clientSoftwareName }, call) => {
       call.session.codecs = codecsOfLibrary(clientSoftwareName);
+      call.session.fetchesInTurn = /rdkafka|^confluent-kafka-/.test(clientSoftwareName);
       return { apiKeys };
     },
     { bytesMax: SMALL_REQUEST_BYTES },

@@ -26,28 +26,34 @@ const PARTITIONS_MAX = 8;
 /**
  * Clients fetch ahead, and cannot acknowledge while their ShareFetch waits, although the next record of a key waits for
  * that acknowledgement. So a member that holds records waits only for this part of the time for which it has had them.
+ * The same applies to a client that asks the servers in turn, after it has got records of a backlog from another one.
  */
 const HOLDING_WAIT_PART = 1 / 4;
 
 /** A request for whose wait there is no memory is answered after this time at most, so that its client polls slowly. */
 const POLL_MS = 500;
 
+/** `share.acquire.mode=record_limit`, with which clients ask one server at a time. */
+const RECORD_LIMIT_MODE = 1;
+
 interface Source {
   readonly partition: SessionPartition;
   readonly state: SharedPartition;
 }
 
-/** Gets the records of one ShareFetch. Each round looks at all partitions of the session, and reads some of those that are ready. */
+/** Gets the records of one ShareFetch. It looks at all partitions of the session once, and later only at those that wake it. */
 export class Acquisition {
   readonly #share: ShareRequest;
   readonly #limits: AcquireLimits;
   readonly #waitMs: number;
+  /** The client asks no other server while this request waits. */
+  readonly #isInTurn: boolean;
   readonly #buffers: BorrowedBuffers;
   readonly #onStopped: (error: ProglogError) => void;
-  /** The partitions that have not failed. */
-  readonly #partitions: Set<SessionPartition>;
+  /** The partitions that have not failed, as they were last inspected. */
+  readonly #states = new Map<SessionPartition, SharedPartition>();
   /** Each passes this member's turn at one partition on. */
-  #turns: (() => void)[] = [];
+  readonly #turns = new Map<SessionPartition, () => void>();
   #byteCount = 0;
   /** The response is sent without waiting any longer. */
   #isDue = false;
@@ -58,7 +64,7 @@ export class Acquisition {
     request: ShareFetchRequest,
     onStopped: (error: ProglogError) => void,
   ) {
-    const { call, session } = share;
+    const { call } = share;
     const recordsMax = Math.min(request.maxRecords, RECEIVE_RECORDS_MAX);
     this.#share = share;
     this.#onStopped = onStopped;
@@ -67,7 +73,7 @@ export class Acquisition {
       bytesMax: Math.max(1, call.responseBytesMax(Math.min(request.maxBytes, CONSUME_BYTES_MAX))),
     };
     this.#waitMs = Math.min(Math.max(request.maxWaitMs, 0), CONSUME_WAIT_MS_MAX);
-    this.#partitions = new Set([...session.partitions()].filter(({ isWanted }) => isWanted));
+    this.#isInTurn = call.session.fetchesInTurn || request.shareAcquireMode === RECORD_LIMIT_MODE;
     this.#buffers = call.borrowBuffers();
     call.responseBuffers = this.#buffers;
   }
@@ -75,40 +81,63 @@ export class Acquisition {
   /** @param acknowledged resolves when the request's acknowledgements are settled */
   async run(acknowledged: Promise<void>): Promise<void> {
     const { call, session } = this.#share;
-    const { clock } = call.server;
+    const wanted = [...session.partitions()].filter(({ isWanted }) => isWanted);
     call.limitTime(this.#waitMs + CONSUME_WAIT_MS_MAX / 2);
     // Acknowledgements that are not applied yet may already free keys.
-    await this.#read((await this.#inspect()).filter(({ state }) => state.isReady || state.isHeld));
+    const promising = (await this.#inspect(wanted)).filter(
+      ({ state }) => state.isReady || state.isHeld,
+    );
+    await this.#read(promising);
     await acknowledged;
     if (this.#isDue || this.#waitMs === 0) return;
-    const sources = await this.#inspect();
-    const holdingMs = Math.ceil((clock.monotonicMs() - session.acquiredMs) * HOLDING_WAIT_PART);
-    const isHolding = sources.some(({ state }) => state.isHeld);
-    const waitMs = isHolding ? Math.min(this.#waitMs, Math.max(1, holdingMs)) : this.#waitMs;
+    const sources = await this.#inspect(
+      promising.map(({ partition }) => partition).filter((one) => this.#states.has(one)),
+    );
+    const waitMs = this.#waitMsFor(sources.some(({ state }) => state.isHeld));
     const refusal = call.items.beginWaiting();
-    if (refusal === undefined) return await this.#wait(sources, waitMs);
+    if (refusal === undefined) return await this.#wait(waitMs);
     call.session.logDelay(refusal);
     call.responseDelayMs = Math.min(waitMs, POLL_MS);
   }
 
-  async #wait(first: readonly Source[], waitMs: number): Promise<void> {
+  #waitMsFor(isHolding: boolean): number {
+    const { call, session } = this.#share;
+    const nowMs = call.server.clock.monotonicMs();
+    if (this.#isInTurn && this.#states.size > 0) {
+      const progress = call.service.kafka.backlogProgress(session.group, session.member);
+      if (progress !== session.backlog.progress) session.backlog = { progress, sinceMs: nowMs };
+    }
+    const { acquiredMs, backlog } = session;
+    const sinceMs = isHolding ? Math.max(acquiredMs, backlog.sinceMs) : backlog.sinceMs;
+    return Math.min(this.#waitMs, Math.max(1, Math.ceil((nowMs - sinceMs) * HOLDING_WAIT_PART)));
+  }
+
+  async #wait(waitMs: number): Promise<void> {
     const { call } = this.#share;
     const { clock, draining } = call.server;
     const wakeup = new Wakeup();
+    const woken = new Set<SessionPartition>();
     const end = () => {
       this.#isDue = true;
       wakeup.wake();
     };
     const cancels = [clock.schedule(waitMs, end), call.whenAborted(end), onAbort(draining, end)];
     try {
-      for (let sources = first; !this.#isDue; ) {
-        const working = sources.filter(({ partition }) => this.#partitions.has(partition));
-        this.#turns = working.map(({ state }) => state.waitInTurn(wakeup.wake));
-        await wakeup.wait();
+      while (!this.#isDue) {
+        for (const [partition, state] of this.#states) {
+          if (this.#turns.has(partition)) continue;
+          const listener = () => {
+            woken.add(partition);
+            wakeup.wake();
+          };
+          this.#turns.set(partition, state.waitInTurn(listener));
+        }
+        if (woken.size === 0) await wakeup.wait();
         if (this.#isDue) break;
-        sources = await this.#inspect();
-        await this.#read(sources.filter(({ state }) => state.isReady));
-        this.#passTurns();
+        const round = [...woken];
+        woken.clear();
+        await this.#read((await this.#inspect(round)).filter(({ state }) => state.isReady));
+        this.#passTurns(round);
         // A round without records needs no I/O, so such rounds must not follow each other directly.
         if (!this.#isDue) await pause(clock, 1);
       }
@@ -118,20 +147,23 @@ export class Acquisition {
     }
   }
 
-  #passTurns(): void {
-    for (const pass of this.#turns.splice(0)) pass();
+  #passTurns(partitions: Iterable<SessionPartition> = this.#turns.keys()): void {
+    for (const partition of partitions) {
+      this.#turns.get(partition)?.();
+      this.#turns.delete(partition);
+    }
   }
 
-  /** Every round authorizes each partition again. */
-  async #inspect(): Promise<Source[]> {
+  async #inspect(partitions: readonly SessionPartition[]): Promise<Source[]> {
     const share = this.#share;
     const sources: Source[] = [];
-    for (const partition of this.#partitions) {
+    for (const partition of partitions) {
       await share.call.pace();
       try {
         const state = await share.call.run(INSPECT, share.address(partition));
         partition.mayBeHeld = state.isHeld;
         share.noteLease(state.leaseMs);
+        this.#states.set(partition, state);
         sources.push({ partition, state });
       } catch (thrown) {
         this.#fail(partition, thrown);
@@ -195,7 +227,7 @@ export class Acquisition {
     if (fields.errorCode === KAFKA_CODES.REQUEST_TIMED_OUT)
       fields = { ...fields, errorCode: KAFKA_CODES.NOT_LEADER_OR_FOLLOWER };
     share.resultOf(partition).fetchError = fields;
-    this.#partitions.delete(partition);
+    this.#states.delete(partition);
     // A client repeats its request at once, so a lasting error does not end the wait.
     if (fields.errorCode === KAFKA_CODES.UNKNOWN_SERVER_ERROR) this.#onStopped(error);
     else this.#isDue = true;

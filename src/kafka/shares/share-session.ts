@@ -32,6 +32,8 @@ export class ShareSession {
   readonly member: string;
   /** When the member last got records, by the monotonic clock. */
   acquiredMs = Number.NEGATIVE_INFINITY;
+  /** The last value of `backlogProgress`, and when it was first seen. */
+  backlog = { progress: 0, sinceMs: Number.NEGATIVE_INFINITY };
   /** In the order of their turns. */
   readonly #partitions = new Map<string, SessionPartition>();
   #nextEpoch = 1;

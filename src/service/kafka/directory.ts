@@ -2,6 +2,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
 import { KAFKA_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
 import type { NodeSource } from "../node-source.ts";
+import { storedShareTopics } from "./groups/share-group.ts";
 
 /**
  * What Kafka's front end may look up without an operation. This authorizes nothing, so no fact about a topic may reach a
@@ -27,6 +28,15 @@ export class KafkaDirectory {
   /** The partitions of all topics together, for estimates of memory. */
   get partitionCount(): number {
     return this.#node.cluster?.kafka.partitionCount ?? 0;
+  }
+
+  /** As `KafkaCluster.backlogProgress`, for all topics of a share group. */
+  backlogProgress(group: string, member: string): number {
+    const { kafka } = this.#node.view;
+    return storedShareTopics(kafka.storedGroup(group)).reduce(
+      (sum, topic) => sum + kafka.backlogProgress(topic, group, member),
+      0,
+    );
   }
 
   /** Waits for a server that is starting. @throws STARTING, FEATURE_LEVEL_LOW; the caller's reason */

@@ -341,6 +341,8 @@ export class Dispatcher implements WaitingReader {
       }
     }
     const picked = picker.finish(this.#name);
+    for (const poll of picker.waiting)
+      if (poll.triesOnce && !picked?.recipients.includes(poll)) this.giveUp(poll);
     const isPaused = picked?.isOptional && this.#groups.clock.monotonicMs() < this.#optionalFromMs;
     if (picked !== undefined && !isPaused) {
       // During a read, a lease may end or a settlement fail. Applying the delivery then passes that lane.

@@ -264,6 +264,7 @@ export class GroupsHandle implements TopicGroups {
       bytesMax,
       waitMs,
       takesOnePerLane,
+      triesOnce,
     }: ReceiveCall,
     startMs: number,
     settling: LaterSettling | undefined,
@@ -286,6 +287,7 @@ export class GroupsHandle implements TopicGroups {
         recordsMax,
         bytesMax,
         takesOnePerLane,
+        triesOnce,
         caller,
         draining,
         settle: settling?.begin,
@@ -340,6 +342,10 @@ export class GroupsHandle implements TopicGroups {
   hasDelivered({ group, member, sequence }: ReceiveCall): boolean {
     const last = this.#led.table.get(group)?.state.members.receivedSequence(member);
     return sequence !== 0 && sequence === last;
+  }
+
+  holdsAny(group: string, member: string): boolean {
+    return (this.#led.group(group).state.members.get(member)?.inFlight ?? 0) > 0;
   }
 
   heldBy(group: string, member: string): readonly HeldRecords[] {

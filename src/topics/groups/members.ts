@@ -31,6 +31,9 @@ export class Members implements Iterable<readonly [string, Member]> {
   /** From this many members on, a new one replaces an idle one if there is any. `SharedLimits` sets it. */
   idleEvictedFrom: number | undefined;
 
+  /** The member that called last. It is only a hint, which snapshots do not store. */
+  latest: string | undefined;
+
   constructor(members: Iterable<readonly [string, Member]> = []) {
     this.#byName = new Map(members);
   }
@@ -95,6 +98,7 @@ export class Members implements Iterable<readonly [string, Member]> {
       settledBySettle: NOTHING_SETTLED,
     };
     this.#byName.set(name, member);
+    this.latest = name;
     return member;
   }
 

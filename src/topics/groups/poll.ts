@@ -4,6 +4,8 @@ import type { WaitingMember } from "./picker.ts";
 
 /** One Receive request. A retry is another request with the same member and sequence number. */
 export interface PollRequest extends WaitingMember {
+  /** See `ReceiveCall`. */
+  readonly triesOnce?: boolean | undefined;
   readonly caller: Abortable;
   /** Is aborted when the server drains, so that no request may wait any longer. */
   readonly draining: AbortSignal;
@@ -24,6 +26,7 @@ export class Poll implements WaitingMember {
   readonly sequence: number;
   readonly canSettleLater: boolean;
   readonly takesOnePerLane: boolean | undefined;
+  readonly triesOnce: boolean | undefined;
   recordsMax: number;
   bytesMax: number;
   /** When the poll gets an empty response, by the monotonic clock. */
@@ -40,6 +43,7 @@ export class Poll implements WaitingMember {
     this.sequence = first.sequence;
     this.canSettleLater = first.canSettleLater;
     this.takesOnePerLane = first.takesOnePerLane;
+    this.triesOnce = first.triesOnce;
     this.recordsMax = first.recordsMax;
     this.bytesMax = first.bytesMax;
     this.settle = first.settle;

@@ -70,16 +70,13 @@ export class ShareMember {
   }
 
   /** @returns the error code */
-  async acknowledge(
-    acknowledgements: Acknowledgements,
-    epoch?: number,
-  ): Promise<number | undefined> {
+  async acknowledge(acknowledgements: Acknowledgements, epoch?: number): Promise<number> {
     const request = this.#request(acknowledgements, epoch);
     const { errorCode, responses } = await this.#client.call(SHARE_ACKNOWLEDGE, {
       ...request,
       isRenewAck: Object.values(acknowledgements).includes("renew"),
     });
-    return errorCode || responses[0]?.partitions[0]?.errorCode;
+    return errorCode || (responses[0]?.partitions[0]?.errorCode ?? 0);
   }
 
   #request(acknowledgements: Acknowledgements, shareSessionEpoch = this.#epoch++) {

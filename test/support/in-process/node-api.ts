@@ -45,6 +45,9 @@ export async function startNodeApi(
     get port() {
       return port;
     },
+    get cluster() {
+      return node.cluster;
+    },
     /** Entries of all topics that were applied since the last start. */
     get appliedEntries() {
       return node.work.raft.counts.appliedEntries;

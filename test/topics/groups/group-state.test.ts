@@ -17,6 +17,7 @@ test("the worlds above had everything in them", () => {
   for (const what of [
     "delivered",
     "again",
+    "one per lane",
     "lost",
     "repeated",
     "moves",

@@ -38,6 +38,7 @@ interface Held {
 
 interface Member {
   readonly name: string;
+  readonly takesOnePerLane: boolean;
   receiveSequence: number;
   settleSequence: number;
   readonly held: Map<number, Held>;
@@ -315,6 +316,11 @@ export class GroupWorld {
   ): void {
     count("delivered", offsets.length);
     if (attempts.some((attempt) => attempt > 1)) count("again");
+    if (this.#members.find(({ name }) => name === member)?.takesOnePerLane) {
+      const lanes = offsets.flatMap((offset) => this.#state.recordAt(offset)?.lane || []);
+      if (new Set(lanes).size < lanes.length) this.#fail(`${member} has two records of a lane`);
+      count("one per lane", lanes.length);
+    }
     for (const offset of offsets) {
       if (offset < this.#firstKept) this.#fail(`${offset} was removed`);
       if (this.#finished.has(offset)) this.#fail(`${offset} is done and delivered`);
@@ -371,8 +377,8 @@ export class GroupWorld {
     });
     if (this.#indexedRevision !== state.revision) this.#index.clear();
     this.#indexedRevision = state.revision;
-    const wanting = waiting.map(({ name: member, receiveSequence: sequence }) => {
-      return { member, sequence, recordsMax: 1 + this.#below(12), bytesMax: 1 };
+    const wanting = waiting.map(({ name: member, receiveSequence: sequence, takesOnePerLane }) => {
+      return { member, sequence, takesOnePerLane, recordsMax: 1 + this.#below(12), bytesMax: 1 };
     });
     const nowMs = this.#table.nowMs({ term: this.#term, atMs: Math.floor(this.#leaderMs) });
     const picker = new Picker(state, this.#index, this.#settling, nowMs, wanting);
@@ -534,6 +540,7 @@ export class GroupWorld {
       this.#memberCount += 1;
       this.#members.push({
         name: `m${this.#memberCount}`,
+        takesOnePerLane: this.#chance(0.4),
         receiveSequence: 0,
         settleSequence: 0,
         held: new Map(),

@@ -117,7 +117,9 @@ export class ShareGroup extends Group<Member> {
     const had = epoch === JOIN_EPOCH ? [] : (before?.assigned ?? []);
     const existing = topics.flatMap((topic) => this.#findTopic(topic) ?? []);
     const ids = new Set(existing.map(({ id }) => id));
-    const assigned = had.filter(({ id }) => ids.has(id));
+    // A deletion of the group's offsets may have overlapped the member's join, so that the consumer group is missing.
+    const used = new Set(this.#used.names);
+    const assigned = had.filter(({ id, name: topic }) => ids.has(id) && used.has(topic));
     const isSame = before !== undefined && assigned.length === before.assigned.length;
     this.#store({
       ...(before ?? { ...name, clientHost, clientId, owner: requester.owner }),

@@ -33,7 +33,7 @@ const EFFECTS: readonly Effect[] = [
 ];
 
 /** Clients release their prefetched records when they close. That must not use up attempts. */
-const GIVEN_BACK: Effect = { outcome: OUTCOME_RELEASED, reason: "" };
+export const GIVEN_BACK: Effect = { outcome: OUTCOME_RELEASED, reason: "" };
 
 /**
  * Finds the deliveries of acknowledged records, which Kafka's protocol does not name. The work depends on the records that
@@ -51,8 +51,16 @@ export function toSettlements(
   const settlements: Settlement[] = [];
   for (const { deliveryId, offsets } of held) {
     const byEffect = new Map<Effect, number[]>();
+    let at = 0;
     for (const offset of offsets) {
-      const type = typeAt(batches, offset);
+      // Most offsets are in the same range as their predecessor.
+      if ((batches[at]?.lastOffset ?? offset) < offset)
+        at = firstNotBefore(
+          at,
+          batches.length,
+          (one) => elementAt(batches, one).lastOffset < offset,
+        );
+      const type = typeAt(batches[at], offset);
       if (type !== undefined && type !== gap) missingCount -= 1;
       const isGivenBack = isClosing && type !== accept && type !== reject;
       const effect = isGivenBack ? GIVEN_BACK : EFFECTS[type ?? EFFECTS.length];
@@ -67,9 +75,7 @@ export function toSettlements(
   return { settlements, isComplete: missingCount === 0 };
 }
 
-function typeAt(batches: readonly AcknowledgementBatch[], offset: number): number | undefined {
-  const batch =
-    batches[firstNotBefore(0, batches.length, (at) => elementAt(batches, at).lastOffset < offset)];
+function typeAt(batch: AcknowledgementBatch | undefined, offset: number): number | undefined {
   if (batch === undefined || offset < batch.firstOffset) return undefined;
   const types = batch.acknowledgeTypes;
   return types[types.length === 1 ? 0 : offset - batch.firstOffset];

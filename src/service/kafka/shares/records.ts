@@ -4,7 +4,7 @@ import { showsAppendTime } from "../../../topics/kafka-configs.ts";
 import type { ReceivedRecords } from "../../../topics/topics.ts";
 import { type GroupRequest, useOfGroup, usualBytes } from "../../groups.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../../operation.ts";
-import { type AcknowledgementBatch, toSettlements } from "./acknowledgements.ts";
+import { type AcknowledgementBatch, GIVEN_BACK, toSettlements } from "./acknowledgements.ts";
 import { waitInTurn } from "./waiting-members.ts";
 
 export interface MemberRequest extends GroupRequest {
@@ -39,7 +39,7 @@ export const INSPECT = operation(
     const { groups } = topic;
     return {
       isReady: groups.isReady(group),
-      isHeld: groups.heldBy(group, member).length > 0,
+      isHeld: groups.holdsAny(group, member),
       leaseMs: groups.settingsOf(group)?.leaseMs,
       usualBytes: (limits) => usualBytes(topic.status(), limits),
       waitInTurn: (listener) => waitInTurn(groups, group, listener),
@@ -90,12 +90,27 @@ export const ACQUIRE: Operation<MemberRequest & AcquireLimits, AcquiredRecords> 
 
   async serve(node, request, context) {
     const { groups, info } = node.topicOf(request);
-    const call = { ...request, sequence: 0, settlements: [], waitMs: 0, takesOnePerLane: true };
+    const call = {
+      ...request,
+      sequence: 0,
+      settlements: [],
+      waitMs: 0,
+      takesOnePerLane: true,
+      triesOnce: true,
+    };
     const { received } = await context.keepingShare(() =>
       groups.receive(call, context, context.server.draining),
     );
-    const { attempts, parts } = received.records;
-    return { attempts, parts, showsAppendTime: showsAppendTime(info.settings) };
+    const { delivered, records } = received;
+    if (context.reason === undefined || delivered === undefined)
+      return { ...records, showsAppendTime: showsAppendTime(info.settings) };
+    // Unlike our own workers, a Kafka client cannot repeat a request to get the records of a lost response.
+    const { deliveryId, offsets } = delivered;
+    await groups.settle({
+      ...call,
+      settlements: [{ ...GIVEN_BACK, deliveryId, offsets, delayMs: undefined }],
+    });
+    throw context.reason;
   },
 
   meterResult(records, meter) {
