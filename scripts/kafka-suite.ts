@@ -18,6 +18,7 @@ import {
   CLIENTS_SUITE,
   END_GAP_SUITE,
   SECURITY_SUITE,
+  SHARES_SUITE,
 } from "../test/clients/kafka/client-suites.ts";
 import { COMPARISON_SUITE } from "../test/clients/kafka/comparison/comparison-suite.ts";
 import { GUIDE_SUITE } from "../test/clients/kafka/guide-suite.ts";
@@ -34,6 +35,7 @@ import {
   KMINION_SUITE,
 } from "../test/clients/kafka/tools/operator-suites.ts";
 import { FLINK_SUITE, SPARK_SUITE } from "../test/clients/kafka/tools/processor-suites.ts";
+import { SHARE_FAULTS_SUITE } from "../test/clients/kafka/tools/share-faults-suite.ts";
 import { SPRING_SUITE } from "../test/clients/kafka/tools/spring-suite.ts";
 import { STREAMS_SUITE } from "../test/clients/kafka/tools/streams-suite.ts";
 import { VERIFIABLE_SUITE } from "../test/clients/kafka/tools/verifiable-suite.ts";
@@ -44,6 +46,8 @@ const SUITES: readonly Suite[] = [
   CLIENTS_SUITE,
   END_GAP_SUITE,
   SECURITY_SUITE,
+  SHARES_SUITE,
+  SHARE_FAULTS_SUITE,
   GUIDE_SUITE,
   COMPARISON_SUITE,
   KGO_SUITE,

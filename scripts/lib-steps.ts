@@ -72,6 +72,12 @@ const RELEASE_STEPS = [
     count: countOptional("kafka-recipes"),
     minutesMax: 30,
   },
+  {
+    name: "kafka-shares",
+    command: ["node", "scripts/kafka-suite.ts", "shares", "share-faults", "--optional"],
+    count: countOptional("kafka-shares"),
+    minutesMax: 20,
+  },
   // Each of about 150 rows starts a server, and floods it for several seconds.
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
   ...testSteps("clients:go-jobs", "e2e:released-growth"),

@@ -10,6 +10,8 @@ const CLASSES = {
   "kafka-configs": "ConfigCommand",
   "kafka-consumer-groups": "consumer.group.ConsumerGroupCommand",
   "kafka-console-consumer": "consumer.ConsoleConsumer",
+  "kafka-share-groups": "consumer.group.ShareGroupCommand",
+  "kafka-console-share-consumer": "consumer.ConsoleShareConsumer",
   "kafka-delete-records": "DeleteRecordsCommand",
   "kafka-get-offsets": "GetOffsetShell",
   "kafka-log-dirs": "LogDirsCommand",

@@ -6,6 +6,7 @@ import { installKcat } from "./install.ts";
 import { Relays } from "./relay.ts";
 import { SECURITY_STEPS, withSecureServer } from "./security-steps.ts";
 import { withServers } from "./servers.ts";
+import { MORE_SHARE_STEPS } from "./share-steps.ts";
 import { Session, type Step, sessionName } from "./step.ts";
 import { Servers, STEPS } from "./steps.ts";
 import type { Suite, SuiteRun } from "./suite.ts";
@@ -18,6 +19,17 @@ export const CLIENTS_SUITE: Suite = {
   async run(run) {
     const plan = await planSteps(run, STEPS);
     await withRelayedServers("clients", run.size, (servers) =>
+      plan.run(servers, servers.relays.addresses),
+    );
+  },
+};
+
+export const SHARES_SUITE: Suite = {
+  name: "shares",
+  sizes: [1, 3],
+  async run(run) {
+    const plan = await planSteps(run, MORE_SHARE_STEPS);
+    await withRelayedServers("shares", run.size, (servers) =>
       plan.run(servers, servers.relays.addresses),
     );
   },

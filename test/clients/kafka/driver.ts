@@ -70,6 +70,8 @@ export type Operation =
       readonly group: string;
       readonly count: number;
       readonly explicit?: true;
+      /** The longest wait of a fetch. */
+      readonly waitMs?: number | undefined;
     };
 
 export type Request = Operation & {

@@ -14,7 +14,11 @@ export const SHARE_STEP: Step<Servers> = {
 
 export const MORE_SHARE_STEPS: readonly Step<Servers>[] = [
   // With one record for each long poll, the driver would not finish within its time limit.
-  { name: "one key", needs, run: (session, servers) => acceptInOrder(session, servers, 1, 200) },
+  {
+    name: "one key",
+    needs,
+    run: (session, servers) => acceptInOrder(session, servers, 1, 40, 3_000),
+  },
   { name: "explicit", needs, run: acknowledge },
 ];
 
@@ -40,6 +44,7 @@ async function acceptInOrder(
   servers: Servers,
   keyCount: number,
   length: number,
+  waitMs?: number,
 ): Promise<void> {
   const count = keyCount * length;
   const sent = Array.from(
@@ -47,7 +52,12 @@ async function acceptInOrder(
     (_, at) => [`key-${Math.floor(at / length)}`, `${at}`] as const,
   );
   const queue = await createQueue(session, servers, sent);
-  const { records = [] } = await session.perform({ operation: "share", group: queue.group, count });
+  const { records = [] } = await session.perform({
+    operation: "share",
+    group: queue.group,
+    count,
+    waitMs,
+  });
   const byKey = records.toSorted((one, other) => `${one.key}`.localeCompare(`${other.key}`));
   assert.deepEqual(
     byKey.map(({ key, value }) => [key, value]),

@@ -19,6 +19,7 @@ import { findMismatches, MANUAL_PAGE, readDifferences } from "./differences.ts";
 import { GROUP_SCENARIOS } from "./group-scenarios.ts";
 import { RECORD_SCENARIOS } from "./record-scenarios.ts";
 import { type Scenario, ServerUnderTest } from "./scenario.ts";
+import { SHARE_SCENARIOS } from "./share-scenarios.ts";
 import { TOOL_SCENARIOS } from "./tool-scenarios.ts";
 import { TOPIC_SCENARIOS } from "./topic-scenarios.ts";
 
@@ -27,6 +28,7 @@ const SCENARIOS = [
   ...TOPIC_SCENARIOS,
   ...TOOL_SCENARIOS,
   ...GROUP_SCENARIOS,
+  ...SHARE_SCENARIOS,
   ...CLIENT_SCENARIOS,
 ];
 
@@ -43,6 +45,9 @@ const KAFKA_SETTINGS = [
   "transaction.state.log.replication.factor=1",
   "transaction.state.log.min.isr=1",
   "transaction.state.log.num.partitions=1",
+  "share.coordinator.state.topic.replication.factor=1",
+  "share.coordinator.state.topic.min.isr=1",
+  "share.coordinator.state.topic.num.partitions=1",
 ];
 
 export const COMPARISON_SUITE: Suite = {

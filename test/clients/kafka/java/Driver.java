@@ -49,6 +49,7 @@ public final class Driver {
       String group,
       String protocol,
       boolean explicit,
+      int waitMs,
       long timestamp) {}
 
   record Security(String ca, String certificate, String key, String mechanism, String token) {}
@@ -200,6 +201,9 @@ public final class Driver {
 
   private static Map<String, ?> readInShareGroup(Map<String, Object> config, Request request) {
     config.put("group.id", request.group());
+    if (request.waitMs() > 0) {
+      config.put("fetch.max.wait.ms", request.waitMs());
+    }
     if (request.explicit()) {
       config.put("share.acknowledgement.mode", "explicit");
     }

@@ -121,6 +121,8 @@ def group(request):
 
 def share(request):
     config = connection_config(request) | {"group.id": request["group"]}
+    if "waitMs" in request:
+        config["fetch.wait.max.ms"] = request["waitMs"]
     if "explicit" in request:
         config["share.acknowledgement.mode"] = "explicit"
     types = {b"release": AcknowledgeType.RELEASE, b"reject": AcknowledgeType.REJECT}

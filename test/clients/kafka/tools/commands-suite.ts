@@ -107,6 +107,34 @@ const CHECKS: Readonly<Record<string, (context: Context) => Promise<void>>> = {
     assert.doesNotMatch(await groups("--list"), /^billing$/m);
   },
 
+  async "kafka-share-groups"({ run }) {
+    await createWithRecords(run, "shared");
+    const configs = (args: string) => run("kafka-configs", `--entity-type groups ${args}`);
+    const groups = (args: string) => run("kafka-share-groups", `--timeout 60000 ${args}`);
+    const consume = (count: number) =>
+      run(
+        "kafka-console-share-consumer",
+        `--topic shared --group Mailer --timeout-ms 60000 --max-messages ${count}`,
+      );
+    await configs("--entity-name Mailer --alter --add-config share.auto.offset.reset=earliest");
+    assert.match(
+      await configs("--entity-name Mailer --describe"),
+      /^\s*share\.auto\.offset\.reset=earliest /m,
+    );
+    assert.match(await consume(4), /^0\n1\n2\n3$/m);
+    assert.match(await configs("--describe"), /share\.auto\.offset\.reset=earliest /);
+    assert.match(await groups("--list"), /^Mailer$/m);
+    assert.match(await groups("--group Mailer --describe"), /^Mailer +shared +0 +4 +6\b/m);
+    assert.match(await groups("--group Mailer --describe --state"), /\bEmpty +0\b/);
+    assert.match(await consume(6), /^4\n5\n6\n7\n8\n9$/m);
+    await groups("--group Mailer --topic shared --reset-offsets --to-earliest --execute");
+    assert.match(await groups("--group Mailer --describe"), /^Mailer +shared +0 +0 +10\b/m);
+    assert.match(await groups("--group Mailer --topic shared --delete-offsets"), /Successful/);
+    assert.match(await consume(1), /^0$/m);
+    assert.match(await groups("--group Mailer --delete"), /was successful/);
+    assert.doesNotMatch(await groups("--list"), /^Mailer$/m);
+  },
+
   async "kafka-delete-records"({ run, dir }) {
     await createWithRecords(run, "trimmed");
     const file = join(dir, "offsets.json");

@@ -8,6 +8,7 @@ import { BUILT, GO_FLAGS, GO_MODULE } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
 import { KNOWN_FAILURES, KNOWN_SKIPS, PASSING, RUN_TWICE } from "./kgo-tests.ts";
+import { createTopic } from "./requests.ts";
 
 const PROGRAM = join(BUILT, "go", "kgo.test");
 const RECORD_COUNT = 2_000;
@@ -26,6 +27,8 @@ export const KGO_SUITE: Suite = {
       env: { CGO_ENABLED: "0" },
     });
     await withServers("kgo", { size: run.size }, async ({ dir }, bootstrap) => {
+      // The tests of patterns need an internal topic to skip. proglog stores offsets with each partition, and has none.
+      await createTopic(bootstrap, "__consumer_offsets", 1);
       const env = {
         KGO_SEEDS: bootstrap,
         KGO_TEST_RF: `${run.size}`,

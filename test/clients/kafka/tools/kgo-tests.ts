@@ -4,9 +4,12 @@
  */
 
 export const PASSING: readonly string[] = [
+  "Test848RegexBrokerResolves",
   "TestAddRemovePartitions",
   "TestClient_Produce",
   "TestClient_ProduceLargeMessages",
+  "TestConsumeRegex",
+  "TestConsumeRegexShareSkipsInternal",
   "TestConsumeTopicRetrieval",
   "TestConsumeTopicRetrieval_Many",
   "TestDirectPartitionPurge",
@@ -28,6 +31,10 @@ export const PASSING: readonly string[] = [
   "TestPauseIssue489",
   "TestPauseIssueOct2023",
   "TestPing",
+  "TestShareGroup",
+  "TestShareGroupAckOnClose",
+  "TestShareGroupETL",
+  "TestShareGroupOffsetsAdmin",
   "TestUnknownGroupOffsetFetchPinned",
 ];
 
@@ -40,19 +47,7 @@ export interface KnownResult {
   readonly prints: RegExp;
 }
 
-const NO_INTERNAL_TOPIC: KnownResult = {
-  reason: "It expects the topic __consumer_offsets. proglog stores offsets with each partition.",
-  prints: /__consumer_offsets is not in metadata/,
-};
-
-const NO_SHARE_GROUPS: KnownResult = {
-  reason: "proglog has no share groups.",
-  prints: /does not support share groups/,
-};
-
 export const KNOWN_FAILURES: Readonly<Record<string, KnownResult>> = {
-  Test848RegexBrokerResolves: NO_INTERNAL_TOPIC,
-  TestConsumeRegex: NO_INTERNAL_TOPIC,
   TestConsumeMaxDecompressBatchBytes: {
     reason:
       "Its records of 1 MiB fit only when compressed. proglog limits and stores them uncompressed.",
@@ -70,11 +65,6 @@ export const KNOWN_FAILURES: Readonly<Record<string, KnownResult>> = {
 
 /** The tests that skip themselves. */
 export const KNOWN_SKIPS: Readonly<Record<string, KnownResult>> = {
-  TestConsumeRegexShareSkipsInternal: NO_SHARE_GROUPS,
-  TestShareGroup: NO_SHARE_GROUPS,
-  TestShareGroupAckOnClose: NO_SHARE_GROUPS,
-  TestShareGroupETL: NO_SHARE_GROUPS,
-  TestShareGroupOffsetsAdmin: NO_SHARE_GROUPS,
   TestIssueProduceBrokerTooOldFailsRecords: {
     reason: "Like Kafka, proglog announces Produce from version 0, which librdkafka needs.",
     prints: /still takes produce v2/,

@@ -118,6 +118,9 @@ func operationOptions(request driver.Request) (options []kgo.Opt) {
 		}
 	case "share":
 		options = append(options, kgo.ConsumeTopics(request.Topic), kgo.ShareGroup(request.Group))
+		if request.WaitMs > 0 {
+			options = append(options, kgo.FetchMaxWait(time.Duration(request.WaitMs)*time.Millisecond))
+		}
 	case "transaction":
 		options = append(options, kgo.TransactionalID(request.ClientID))
 	}

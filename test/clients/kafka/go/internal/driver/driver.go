@@ -29,6 +29,7 @@ type Request struct {
 	Group       string
 	Protocol    string
 	Explicit    bool
+	WaitMs      int
 	Timestamp   int64
 }
 
