@@ -37,6 +37,7 @@ test("a topic grows twice", async (t) => {
   };
 
   await run("topic create events --partitioning client");
+  const { id } = JSON.parse(await run("topic get events -o json")).topic;
   await run("topic update events --max-record-bytes 2KiB");
   await run("group create events workers");
   await append("events", "a");
@@ -68,6 +69,12 @@ test("a topic grows twice", async (t) => {
     assert.equal(code, 0, `${line}: ${stderr}`);
   }
   server = await LocalServer.start(join(dir, "data"));
+
+  await t.test("an import of the first partition mentions the others", async () => {
+    await run("topic create imported");
+    const { stderr } = await server.run(wordsOf(`log import @data/topics/${id} imported`));
+    assert.match(stderr, /one of the 3 partitions/);
+  });
 
   await t.test("saved cursors get the new partitions", async () => {
     assert.equal(await read("events --cursor-file @one"), "1b 1c 2d");

@@ -755,9 +755,10 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
   });
 
   test("partitions are added, but not to a topic that is partitioned by key", async () => {
-    await visit(`#/topics/${WIDE}/settings`);
-    await page.getByText("This topic cannot grow").waitFor();
     const { topics } = server.clients();
+    await topics.createTopic({ topic: "fixed", settings: { partitions: 2 } });
+    await visit("#/topics/fixed/settings");
+    await page.getByText("This topic cannot grow").waitFor();
     await topics.createTopic({ topic: "growing" });
     await visit("#/topics/growing/settings");
     await button("Add partitions…").click();
@@ -765,7 +766,8 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await page.getByLabel("Total number of partitions").fill("3");
     await dialogButton("Add partitions").click();
     await page.getByText("3, by client").waitFor();
-    await topics.deleteTopic({ topic: "growing" });
+    await visit("");
+    for (const topic of ["fixed", "growing"]) await topics.deleteTopic({ topic });
   });
 
   const article = (name: string) => page.getByRole("article", { name, exact: true });

@@ -5,6 +5,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
   makeFolder,
@@ -20,14 +21,14 @@ import { releasedExecutable } from "./released-executable.ts";
 
 /** The last release in which topics cannot grow, 0.9.0. */
 const RELEASE = "4b74c3e2";
+const NO_HISTORY = `the history has no ${RELEASE}: fetch it whole (git fetch --unshallow)`;
 
 for (const count of [1, 2]) {
   test(`the command line of ${RELEASE} works or fails when a topic grows from ${count}`, {
     timeout: 600_000,
   }, async (t) => {
     const released = releasedExecutable(RELEASE);
-    if (released === undefined)
-      return t.skip(`the history has no ${RELEASE}: fetch it whole (git fetch --unshallow)`);
+    if (released === undefined) return t.skip(NO_HISTORY);
     const cwd = makeFolder("released-growth");
     t.after(() => removeFolder(cwd));
     const server = await ServerProcess.start(join(cwd, "data"));
@@ -87,9 +88,34 @@ for (const count of [1, 2]) {
 
     for (const line of ["backup archive events", "backup archive"])
       await checkFails(start(released, line), /version 0\.10\.0 or later/);
+    // The list of topics has the new ID now, and the archive has only the old partitions.
+    await checkFails(start(EXECUTABLE, "restore archive events --as=part"), /no backup of it/);
+    await run(EXECUTABLE, "restore archive events --as=part --inexact");
+    assert.equal(await run(EXECUTABLE, "consume part"), "old\n");
     await run(EXECUTABLE, "backup archive");
     await checkFails(start(released, "restore archive events --as=copy"), /newer version/);
     await run(EXECUTABLE, "restore archive events --as=copy");
     assert.equal(await run(released, "consume copy"), "old\nnew\n");
   });
 }
+
+test(`a topic of ${RELEASE} grows once the feature level is raised`, {
+  timeout: 600_000,
+}, async (t) => {
+  const executable = releasedExecutable(RELEASE);
+  if (executable === undefined) return t.skip(NO_HISTORY);
+  const dir = makeFolder("released-growth");
+  t.after(() => removeFolder(dir));
+  const cluster = await ClusterProcesses.start({ dir, size: 1, executable, hasPings: false });
+  t.after(() => cluster.close());
+  const [node = assert.fail()] = cluster.nodes;
+  await cluster.command("topic", "create", "events");
+  await node.stop();
+  node.executable = EXECUTABLE;
+  await cluster.restart(node);
+  const grow = () =>
+    cluster.command("topic", "add-partitions", "events", "--total=2", "--partitioning=client");
+  assert.match((await grow()).text, /requires feature level 14/);
+  await cluster.command("cluster", "upgrade", "--yes");
+  assert.match((await grow()).text, /Added 1 partition/);
+});

@@ -12,6 +12,7 @@ import { parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
 import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
+import { partitionOf } from "../../topics/partitioning.ts";
 import { TopicState } from "../../topics/topic-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
@@ -23,6 +24,7 @@ import {
   type DataFolder,
   dataFolderOf,
   openFolder,
+  readEntries,
   takeFolder,
   topicIds,
 } from "../offline/data-folder.ts";
@@ -107,6 +109,7 @@ export const logImportCommand: Command = {
       await withServer(input, context, (server) =>
         importTo(server, source, offset, input, context),
       );
+      await warnOfPartitions(data, folder, source, context);
       if (lock === "taken") await refuseGrown(folder, source, input);
     } finally {
       await log?.close();
@@ -151,6 +154,24 @@ async function warnOfCrash(
   if (replica === undefined || replica.lastIndex <= checkpoint.appliedIndex) return;
   context.say(
     `Warning: the server of ${name} was not stopped cleanly, so the last records may be missing. If the server can still start, start and stop it before you import`,
+  );
+}
+
+/** Only the catalogue has the current count. A partition's own settings have the count at its creation. */
+async function warnOfPartitions(
+  data: DataFolder | undefined,
+  { name }: DataFolder,
+  { state }: ImportSource,
+  context: CommandContext,
+): Promise<void> {
+  // This command also recovers topics from servers whose catalogue is unreadable.
+  const entries = data && (await readEntries(data.fs).catch(() => undefined));
+  const entry = entries?.get(Number(basename(await realpath(name))));
+  const listed = entry && partitionOf(entry)?.topic.partitionCount;
+  const count = listed ?? state?.settings.partitions ?? 1;
+  if (count <= 1) return;
+  context.say(
+    `Warning: the source is one of the ${count} partitions of its topic. Import the directories of the others too`,
   );
 }
 
@@ -406,12 +427,6 @@ function warningsOf(
   }
   if (state?.isRestoring === true) {
     warnings.push("the topic was being restored, and has only some of its records");
-  }
-  const { partitions = 1 } = state?.settings ?? {};
-  if (partitions > 1) {
-    warnings.push(
-      `the source is one of the ${partitions} partitions of its topic. Import the directories of the others too`,
-    );
   }
   if (state?.groups.isEmpty === false) warnings.push("consumer groups are not imported");
   if ((state?.kafkaOffsets.count ?? 0) > 0)

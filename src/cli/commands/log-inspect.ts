@@ -2,8 +2,7 @@ import { printPartitions } from "../../archive/partitioned-topics.ts";
 import { hasReason } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { toOffset } from "../../base/units.ts";
-import { CATALOGUE_PARTITION_ID, CatalogueState } from "../../metadata/catalogue-state.ts";
-import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
+import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { readCheckpoint } from "../../storage/checkpoint.ts";
 import { checkFrame } from "../../storage/frame.ts";
@@ -18,6 +17,7 @@ import {
   type DataFolder,
   DIR_ARGUMENT,
   openFolder,
+  readEntries,
   topicIds,
   warnOfHolder,
 } from "../offline/data-folder.ts";
@@ -231,13 +231,6 @@ async function surveyLog(fs: FileSystem, dir: string, check?: typeof checkFrame)
   } finally {
     await log.close();
   }
-}
-
-async function readEntries(fs: FileSystem): Promise<Map<number, CatalogueEntry>> {
-  const checkpoint = await readCheckpoint(fs, topicDir(CATALOGUE_PARTITION_ID));
-  if (checkpoint === undefined || checkpoint === "damaged") return new Map();
-  const topics = CatalogueState.decode(checkpoint.state).entries();
-  return new Map(topics.map((entry) => [entry.id, entry]));
 }
 
 async function orFault<T>(faults: string[], work: () => Promise<T>): Promise<T | undefined> {

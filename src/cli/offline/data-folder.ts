@@ -1,9 +1,12 @@
 import { realpath, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { ifThere, ProglogError } from "../../base/errors.ts";
+import { CATALOGUE_PARTITION_ID, CatalogueState } from "../../metadata/catalogue-state.ts";
+import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { diskFileSystem } from "../../platform/disk-file-system.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { isAlive, processIdentity } from "../../platform/process.ts";
+import { readCheckpoint } from "../../storage/checkpoint.ts";
 import { type FolderLock, holderOf, lockFolder } from "../../storage/folder-lock.ts";
 import {
   JOURNAL_DIR,
@@ -101,4 +104,12 @@ export async function topicIds({ fs }: DataFolder): Promise<readonly number[]> {
 
 function invalid(name: string, state: string): ProglogError {
   return new ProglogError("DATA_DIR_INVALID", `Cannot read "${name}": ${state}`);
+}
+
+/** The catalogue's entries at its checkpoint, by ID. Empty if the checkpoint is missing or damaged. */
+export async function readEntries(fs: FileSystem): Promise<Map<number, CatalogueEntry>> {
+  const checkpoint = await readCheckpoint(fs, topicDir(CATALOGUE_PARTITION_ID));
+  if (checkpoint === undefined || checkpoint === "damaged") return new Map();
+  const topics = CatalogueState.decode(checkpoint.state).entries();
+  return new Map(topics.map((entry) => [entry.id, entry]));
 }

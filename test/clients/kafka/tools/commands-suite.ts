@@ -43,10 +43,8 @@ const CHECKS: Readonly<Record<string, (context: Context) => Promise<void>>> = {
     assert.match(description, new RegExp(`PartitionCount: 2\\s+ReplicationFactor: ${size}\\s`));
     assert.match(description, /retention\.ms=60000/);
     assert.match(description, /Partition: 1\s+Leader: \d+/);
-    await assert.rejects(
-      run("kafka-topics", "--alter --topic listed --partitions 3"),
-      /partitions/,
-    );
+    await run("kafka-topics", "--alter --topic listed --partitions 3");
+    assert.match(await run("kafka-topics", "--describe --topic listed"), /PartitionCount: 3\s/);
     await run("kafka-topics", "--delete --topic listed");
     await assert.rejects(run("kafka-topics", "--describe --topic listed"), /does not exist/);
   },
