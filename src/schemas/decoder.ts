@@ -2,6 +2,7 @@
 import { shortened } from "../base/errors.ts";
 import { avroReader } from "./avro.ts";
 import { type Decoded, FRAME_BYTES, type Schema } from "./framing.ts";
+import { UndecodableError } from "./output-budget.ts";
 import { protobufReader } from "./protobuf.ts";
 
 /** Decodes a framed key or value. It never throws. */
@@ -21,6 +22,8 @@ export function decoderOf(id: number, schema: Schema): Decoder {
     try {
       return { json: read(bytes.subarray(FRAME_BYTES)) };
     } catch (thrown) {
+      if (thrown instanceof UndecodableError)
+        return failure(`Cannot decode the data with schema ${id}`, thrown);
       return failure(`The data does not match schema ${id}`, thrown);
     }
   };

@@ -1,5 +1,7 @@
 import protobuf from "protobufjs-v8";
 import type { Schema } from "./framing.ts";
+import { OutputBudget, UndecodableError } from "./output-budget.ts";
+import { type Reading, readMessage } from "./protobuf-message.ts";
 
 /** Serializers do not register these imports, because registries know them. The library has `google/protobuf/`. */
 const KNOWN_IMPORTS = new Map([
@@ -21,7 +23,8 @@ const KNOWN_IMPORTS = new Map([
   ],
 ]);
 
-const AS_JSON = { longs: String, enums: String, bytes: String, json: true };
+/** A payload is tried as at most this many types. */
+const CANDIDATES_MAX = 16;
 
 /** Returns a function that converts a payload to JSON. Both throw for invalid input. */
 export function protobufReader({ text, references }: Schema): (payload: Uint8Array) => string {
@@ -34,9 +37,36 @@ export function protobufReader({ text, references }: Schema): (payload: Uint8Arr
   for (const name of new Set(imports)) addMissing(root, knownImport(name));
   return (payload) => {
     const reader = protobuf.Reader.create(payload);
-    const type = readMessageType(reader, messages);
-    return JSON.stringify(type.toObject(type.decode(reader), AS_JSON));
+    const types = readCandidates(reader, messages);
+    const budget = new OutputBudget(payload.length);
+    return readAsOneOf(types, (type) => readMessage(type, payload.subarray(reader.pos), budget));
   };
+}
+
+/** Among several types, those that match the data completely must agree on its JSON. */
+function readAsOneOf(
+  types: readonly protobuf.Type[],
+  read: (type: protobuf.Type) => Reading,
+): string {
+  const [first] = types;
+  if (first === undefined) throw new RangeError("the schema has no message with its index");
+  if (types.length === 1) return read(first).json;
+  const matching = (type: protobuf.Type) => {
+    try {
+      const { json, unknownCount } = read(type);
+      return unknownCount === 0 ? json : [];
+    } catch (thrown) {
+      // Neither a limit nor a missing import shows that the data has another type.
+      if (thrown instanceof UndecodableError || `${thrown}`.includes("no such Type")) throw thrown;
+      return [];
+    }
+  };
+  const [json, other] = new Set(types.length > CANDIDATES_MAX ? [] : types.flatMap(matching));
+  if (json !== undefined && other === undefined) return json;
+  const names = types.map(({ name }) => name).join(" or ");
+  throw new UndecodableError(
+    `serializers number the types beside a map differently, so its type could be ${names}`,
+  );
 }
 
 function knownImport(name: string): protobuf.Root {
@@ -59,15 +89,24 @@ function messagesIn(parent: protobuf.NamespaceBase): protobuf.Type[] {
   return parent.nestedArray.filter((part) => part instanceof protobuf.Type);
 }
 
-/** A payload begins with the path of its message in the file: a count and indexes. The count 0 selects the first message. */
-function readMessageType(
+/**
+ * A payload begins with the path of its message in the file: a count and indexes. The count 0 selects the first message.
+ * Some serializers count each map as a nested type, and registries reorder maps and types when they print a schema.
+ * So any number of a message's maps may have been counted.
+ */
+function readCandidates(
   reader: protobuf.Reader,
   messages: readonly protobuf.Type[],
-): protobuf.Type {
+): protobuf.Type[] {
   const count = reader.sint32();
-  let type = count < 0 ? undefined : messages[count === 0 ? 0 : reader.sint32()];
-  for (let depth = 1; depth < count && type !== undefined; depth += 1)
-    type = messagesIn(type)[reader.sint32()];
-  if (type === undefined) throw new RangeError("the schema has no message with its index");
-  return type;
+  const outer = count < 0 ? undefined : messages[count === 0 ? 0 : reader.sint32()];
+  let types = outer === undefined ? [] : [outer];
+  for (let depth = 1; depth < count && types.length > 0; depth += 1) {
+    const index = reader.sint32();
+    types = types.flatMap((parent) => {
+      const mapCount = parent.fieldsArray.filter(({ map }) => map).length;
+      return messagesIn(parent).filter((_, at) => at <= index && at >= index - mapCount);
+    });
+  }
+  return types;
 }

@@ -115,6 +115,7 @@ test("each group command works on a Kafka group, or says why not", async (t) => 
     await run("get", "billing", "--kafka", "-o", "json"),
     /^0 {"group":{"name":"billing","lagRecords":"6"/,
   );
+  assert.match(await run("get", STRANGE), /^2 .*add --kafka/);
   assert.match(await run("retry", "billing"), /^3 .*no dead letters/);
   assert.match(await run("aside", "billing"), /^3 .*no dead letters/);
   assert.match(await run("skip", "billing", "--kafka"), /^2 .*no dead letters/);

@@ -100,7 +100,7 @@ export function groupCommand(
         if (!(await exists(call).catch(() => false))) throw thrown;
         const advice = "whyNot" in variant ? variant.whyNot : "To select it, add --kafka";
         const message = `${visibleLine(call.names.group)} is a group of Kafka's clients. ${advice}`;
-        throw new CommandError(message, { exitCode: EXIT.notFound });
+        throw new CommandError(message, { exitCode: isInvalid ? EXIT.usage : EXIT.notFound });
       }
     },
   });
