@@ -10,6 +10,8 @@ const RUN_MS_MAX = 150_000;
 export interface GeneratorResult {
   readonly records: number;
   readonly recordsPerSecond: number;
+  /** Of the processes in `-pids`, during a drain. */
+  readonly serverCpuSeconds?: number;
   /** From the start of an append until a member has the record. */
   readonly p50Ms?: number;
   readonly p99Ms?: number;

@@ -1,4 +1,4 @@
-// The load generator of bench/groups/run.ts: workers that share a log, on proglog, JetStream and Redis.
+// The load generator of bench/groups: workers that share a log, on proglog, JetStream, Redis and Kafka.
 //
 //	drain    members take and settle everything that is there, as fast as they can
 //	deliver  records come at a fixed rate; measures the appends, and the time from the start of an append until a member
@@ -43,8 +43,21 @@ var settledWait time.Duration
 // JetStream's client fetches ahead by itself.
 var calls = 1
 
-// keys is how many different keys the records have, on proglog. 0: they have none.
+// keys is how many different keys the records have, on proglog and Kafka. 0: they have none.
 var keys = 0
+
+func keyOf(number int64) []byte {
+	if keys == 0 {
+		return nil
+	}
+	return fmt.Appendf(nil, "key-%d", number%int64(keys))
+}
+
+// openMax is the setting max-open-records of the group of proglog's own workers.
+var openMax = 10_000
+
+// servers are the processes whose CPU time a drain measures.
+var servers measure.Processes
 
 // pause is how long a cluster of proglog gets to make the replicas of a new topic, and to choose their leader.
 var pause time.Duration
@@ -64,6 +77,7 @@ var systems = map[string]func(addr string) (system, error){
 	"proglog": newProglog,
 	"nats":    newNats,
 	"redis":   newRedis,
+	"shares":  newShares,
 }
 
 type result struct {
@@ -74,11 +88,12 @@ type result struct {
 	AppendP50Ms      float64 `json:"appendP50Ms,omitempty"`
 	AppendP99Ms      float64 `json:"appendP99Ms,omitempty"`
 	ClientCPUSeconds float64 `json:"clientCpuSeconds"`
+	ServerCPUSeconds float64 `json:"serverCpuSeconds,omitempty"`
 	Error            string  `json:"error,omitempty"`
 }
 
 func main() {
-	name := flag.String("system", "proglog", "proglog, nats or redis")
+	name := flag.String("system", "proglog", "proglog, nats, redis, or shares, which can only drain")
 	addr := flag.String("addr", "127.0.0.1:8400", "server, a loopback address")
 	load := flag.String("load", "drain", "drain or deliver")
 	members := flag.Int("members", 10, "members of the group")
@@ -89,8 +104,10 @@ func main() {
 	size := flag.Int("size", 100, "bytes of a record")
 	flag.IntVar(&receivedMax, "take", receivedMax, "records that a member takes at once")
 	flag.IntVar(&calls, "calls", calls, "calls of a member under way, on proglog and Redis")
-	flag.IntVar(&keys, "keys", keys, "different keys of the records, on proglog")
+	flag.IntVar(&keys, "keys", keys, "different keys of the records, on proglog and Kafka")
 	flag.DurationVar(&pause, "pause", pause, "time for a cluster to place a new topic, on proglog")
+	flag.IntVar(&openMax, "open", openMax, "records that may be open, on proglog")
+	flag.Func("pids", "process IDs of the servers, separated by commas", servers.Add)
 	flag.Parse()
 	if err := measure.CheckLoopback(*addr); err != nil {
 		fail(err)
@@ -184,15 +201,23 @@ func drain(ctx context.Context, target system, members, records, size int) (resu
 			return result{}, err
 		}
 	}
+	if shares, ok := target.(*shareSystem); ok {
+		if err := shares.join(ctx, members); err != nil {
+			return result{}, err
+		}
+	}
+	serversBefore, errBefore := servers.CPUSeconds()
 	count := newCounter(records)
 	cpu, began := measure.CPUSeconds(), time.Now()
 	err := run(ctx, target, members, count.done, func([]byte) {}, count.add)
+	serversAfter, errAfter := servers.CPUSeconds()
 	took := count.ended.Sub(began).Seconds()
 	return result{
 		Records:          count.all.Load(),
 		RecordsPerSecond: float64(count.all.Load()) / took,
 		ClientCPUSeconds: measure.CPUSeconds() - cpu,
-	}, err
+		ServerCPUSeconds: serversAfter - serversBefore,
+	}, errors.Join(err, errBefore, errAfter)
 }
 
 func deliver(ctx context.Context, target system, members, rate, batch, seconds, size int) (result, error) {

@@ -54,7 +54,7 @@ func (s *proglogSystem) prepare(ctx context.Context) error {
 	groups := proglogv1.NewGroupServiceClient(s.conns[0])
 	_, err := groups.CreateGroup(ctx, &proglogv1.CreateGroupRequest{
 		Topic: s.topic, Group: "bench",
-		Settings: &proglogv1.GroupSettings{MaxOpenRecords: new(uint32(10_000))},
+		Settings: &proglogv1.GroupSettings{MaxOpenRecords: new(uint32(openMax))},
 	})
 	return err
 }
@@ -78,10 +78,7 @@ func (s *proglogSystem) append(ctx context.Context, values [][]byte) error {
 	log := proglogv1.NewLogServiceClient(s.conns[s.next.Add(1)%connections])
 	records := make([]*proglogv1.Record, len(values))
 	for at, value := range values {
-		records[at] = &proglogv1.Record{Value: value}
-		if keys > 0 {
-			records[at].Key = fmt.Appendf(nil, "key-%d", s.appended.Add(1)%int64(keys))
-		}
+		records[at] = &proglogv1.Record{Key: keyOf(s.appended.Add(1)), Value: value}
 	}
 	_, err := log.Produce(ctx, &proglogv1.ProduceRequest{Topic: s.topic, Records: records})
 	return err

@@ -1,0 +1,148 @@
+/**
+ * Measures share groups on proglog and on Kafka, and proglog's own workers. docs/reference/benchmarks.md describes the method.
+ *
+ *   node bench/groups/shares.ts [--peers-dir dist/peers] [--publish] [--rounds 3] [--records 200000]
+ *     [--members 1,10,100] [--keys 0,1000] [--systems shares,kafka,workers] [--profile DIR]
+ *
+ * It needs `npm run build`, Go, Java and Maven. `--publish` rewrites its section of that page, and `--profile` runs proglog
+ * from its sources with Bun's CPU profiler.
+ */
+import { readFileSync } from "node:fs";
+import { resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { Comparison } from "../compare/comparison.ts";
+import type { Deployment } from "../compare/deployment.ts";
+import { buildGenerator as buildComparisonGenerator } from "../compare/generator.ts";
+import { fillSections, writeFiles } from "../compare/publish.ts";
+import { formatNumber } from "../compare/results.ts";
+import { select } from "../compare/setup.ts";
+import { configureKafka, KAFKA, proglogSystem, type System } from "../compare/systems.ts";
+import { withBench } from "../rpc/bench-folder.ts";
+import { median } from "../rpc/rounds.ts";
+import { describeMachine } from "../support/banner.ts";
+import { buildGenerator, runGenerator } from "./generator.ts";
+
+const PAGE = "docs/reference/benchmarks.md";
+const WARM_UP_MEMBERS = "10";
+
+const { values: options } = parseArgs({
+  options: {
+    "peers-dir": { type: "string", default: "dist/peers" },
+    publish: { type: "boolean", default: false },
+    rounds: { type: "string", default: "3" },
+    records: { type: "string", default: "200000" },
+    members: { type: "string", default: "1,10,100" },
+    keys: { type: "string", default: "0,1000" },
+    systems: { type: "string", default: "shares,kafka,workers" },
+    profile: { type: "string" },
+  },
+});
+
+function ownSystem(name: string, title: string): System {
+  const system = { ...proglogSystem(name, resolve("dist/proglog")), title };
+  if (options.profile === undefined) return system;
+  const flags = ["--cpu-prof-md", `--cpu-prof-dir=${resolve(options.profile, name)}`];
+  const command = [resolve("node_modules/.bin/bun"), ...flags, resolve("src/main.ts")];
+  return { ...system, install: () => ({ command, version: "from its sources" }) };
+}
+
+const SYSTEMS: readonly System[] = [
+  ownSystem("shares", "proglog, share group"),
+  {
+    ...KAFKA,
+    title: "Kafka, share group",
+    configure: (setup, program) =>
+      configureKafka(setup, program, [
+        "offsets.topic.num.partitions=1",
+        "share.coordinator.state.topic.num.partitions=1",
+        "offsets.topic.replication.factor=1",
+        "share.coordinator.state.topic.replication.factor=1",
+        "share.coordinator.state.topic.min.isr=1",
+        // Members then get their partitions with the first heartbeat. Joining is not measured.
+        "group.share.assignment.interval.ms=0",
+        "group.share.assignor.offload.enable=false",
+      ]),
+  },
+  ownSystem("workers", "proglog, own workers"),
+];
+
+async function drain(deployment: Deployment, members: string, keys: string) {
+  // The workers get the limits of a share group, and also fetch ahead.
+  const client =
+    deployment.system.name === "workers"
+      ? ["-system=proglog", "-take=500", "-open=2000", "-calls=2"]
+      : ["-system=shares"];
+  const {
+    records,
+    recordsPerSecond,
+    serverCpuSeconds = Number.NaN,
+  } = await runGenerator([
+    ...[...client, `-addr=${deployment.clientAddress(0)}`, `-pids=${deployment.pids}`],
+    ...[`-records=${options.records}`, `-members=${members}`, `-keys=${keys}`],
+  ]);
+  return { recordsPerSecond, cpuUs: (serverCpuSeconds * 1e6) / records };
+}
+
+function sectionOf({ measurements, systems }: Comparison): string {
+  const header = ["Keys", "Members", ...systems.map(({ title }) => title)];
+  const rows = Array.from(
+    Map.groupBy(measurements, ({ workload }) => workload),
+    ([workload, own]) => [
+      workload,
+      ...own.map(({ figures }) => {
+        const [rate, cpu] = ["recordsPerSecond", "cpuUs"].map((name) =>
+          formatNumber(median(figures[name] ?? [])),
+        );
+        return `${rate} (${cpu} µs)`;
+      }),
+    ],
+  );
+  const versions = new Set(
+    systems.map(({ program, title }) => `${title.split(",")[0]} ${program.version}`),
+  );
+  return [
+    ...[header, header.map(() => "---"), ...rows].map((cells) => `| ${cells.join(" | ")} |`),
+    "",
+    `- Machine: ${describeMachine("dist")}`,
+    `- Versions: ${[...versions].join(", ")}`,
+    `- Medians of ${options.rounds} rounds with ${formatNumber(Number(options.records))} records each`,
+  ].join("\n");
+}
+
+const systems = select(
+  "system",
+  options.systems,
+  new Map(SYSTEMS.map((one) => [one.name, one])),
+).map((system) => ({ ...system, program: system.install(resolve(options["peers-dir"])) }));
+buildGenerator();
+// A deployment uses this generator to find out when its servers are ready.
+buildComparisonGenerator();
+await withBench("shares", async (bench) => {
+  const comparison = new Comparison(bench, systems, {
+    rounds: Number(options.rounds),
+    seconds: 0,
+    scale: 1,
+  });
+  await comparison.deploy({ serverCount: 1, isSynced: true }, async (deployments) => {
+    for (const keys of options.keys.split(",")) {
+      const warm = await comparison.prepare("warm-up", deployments, async (one) => {
+        for (let round = 0; round < comparison.settings.rounds; round += 1)
+          await drain(one, WARM_UP_MEMBERS, keys);
+      });
+      for (const members of options.members.split(",")) {
+        const workload = `${keys === "0" ? "None" : formatNumber(Number(keys))} | ${members}`;
+        await comparison.measure(workload, warm, (one) => drain(one, members, keys));
+      }
+    }
+    // A profiler writes its output only if the server exits normally.
+    if (options.profile !== undefined)
+      await Promise.all(deployments.map(({ servers }) => servers[0]?.kill("SIGTERM")));
+  });
+  if (comparison.failures.length > 0) throw new Error(comparison.failures.join("\n"));
+  const table = sectionOf(comparison);
+  process.stdout.write(`${table}\n`);
+  if (options.publish)
+    writeFiles(
+      new Map([[PAGE, fillSections(readFileSync(PAGE, "utf8"), { table }, "share-bench")]]),
+    );
+});
