@@ -6,7 +6,7 @@ import { CONDITIONS } from "./actors/conditions.ts";
 import { DELAYS } from "./actors/delays.ts";
 import { EXPIRY } from "./actors/expiry.ts";
 import { FAULTS } from "./actors/faults.ts";
-import { GROUPS } from "./actors/groups.ts";
+import { groups } from "./actors/groups.ts";
 import { GROWTH } from "./actors/growth.ts";
 import { IMPORTS } from "./actors/imports.ts";
 import { KAFKA_CONSUMERS } from "./actors/kafka-consumers.ts";
@@ -40,7 +40,7 @@ export const FEATURES: readonly Feature[] = [
   WEBHOOKS,
   STREAMS,
   DELAYS,
-  GROUPS,
+  groups({ hasShareMember: true }),
   READERS,
   ...KAFKA,
   BACKUPS,
@@ -53,7 +53,7 @@ export const FEATURES: readonly Feature[] = [
 
 /** The features of a run that attacks the archive. @param attacks the names of those to choose from */
 export function archiveFeatures(attacks: readonly string[]): readonly Feature[] {
-  return [archiveAttacks(attacks), PRODUCERS, GROUPS];
+  return [archiveAttacks(attacks), PRODUCERS, groups({ hasShareMember: false })];
 }
 
 /** The features of a run that spends its time on Kafka's clients and on fail-overs. */

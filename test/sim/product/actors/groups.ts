@@ -1,21 +1,24 @@
 import type { LogRecord } from "proglog";
 import type { Feature } from "../actor-context.ts";
 import { isSame } from "../compare.ts";
-import { describe, fromClient, type TopicHistory } from "../history.ts";
+import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
+import { KafkaClient } from "../kafka/client.ts";
+import { ShareMember, startAtOldest } from "../kafka/share-member.ts";
 
 export const GROUP = "workers";
 export const GROUP_TOPICS = ["orders", "accounts"];
 
 /**
- * Members of a consumer group that keep running.
+ * Members of a consumer group that keep running. One of them may use Kafka's protocol for share groups.
  * The group finishes a record, and delivers the next one of its key, only after a member has handled it.
  */
-export const GROUPS: Feature = {
+export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature => ({
   counts: [
     "group record handled",
     "group record retried",
     "group caught up",
     "group record of a partition handled",
+    ...(hasShareMember ? ["group record handled by a share member"] : []),
   ],
   create(world) {
     const host = world.cluster.addHost("worker");
@@ -29,12 +32,13 @@ export const GROUPS: Feature = {
         .filter((entry) => !handled.has(entry.content) && !topic.mayBeCompacted(entry, nextOffset));
     };
 
-    const handle = async (name: string, record: LogRecord, attempt: number) => {
-      const entry = fromClient(record);
-      const isOfTopic = (topic: TopicHistory) =>
-        topic.partition === record.partition &&
-        isSame(entry, topic.deliveredBetween(entry.offset, entry.offset + 1)[0]);
-      const topics = world.witness.named(name).filter(isOfTopic);
+    /** @param topics those that have the record. @returns false if the handler fails */
+    const handle = async (
+      name: string,
+      topics: readonly TopicHistory[],
+      entry: Entry,
+      attempt: number,
+    ) => {
       const isInOrder = (topic: TopicHistory) =>
         entry.key === "" ||
         unhandledBelow(topic, entry.offset).every(({ key }) => key !== entry.key);
@@ -46,10 +50,27 @@ export const GROUPS: Feature = {
         );
       }
       await world.sleep(0, 30);
-      if (attempt === 1 && world.chance(0.05)) throw new Error("The handler fails");
+      if (attempt === 1 && world.chance(0.05)) return false;
       world.count(attempt === 1 ? "group record handled" : "group record retried");
-      if (record.partition !== undefined) world.count("group record of a partition handled");
       handled.add(entry.content);
+      return true;
+    };
+
+    const handleOwn = async (name: string, record: LogRecord, attempt: number) => {
+      const entry = fromClient(record);
+      const isOfTopic = (topic: TopicHistory) =>
+        topic.partition === record.partition &&
+        isSame(entry, topic.deliveredBetween(entry.offset, entry.offset + 1)[0]);
+      if (!(await handle(name, world.witness.named(name).filter(isOfTopic), entry, attempt)))
+        throw new Error("The handler fails");
+      if (record.partition !== undefined) world.count("group record of a partition handled");
+    };
+
+    const handleShared = async (topic: TopicHistory, entry: Entry, attempt: number) => {
+      const [stored] = topic.deliveredBetween(entry.offset, entry.offset + 1);
+      const topics = stored && describe(stored) === describe(entry) ? [topic] : [];
+      world.count("group record handled by a share member");
+      return await handle(topic.name, topics, entry, attempt);
     };
 
     const checkFinished = (topic: TopicHistory) => {
@@ -66,7 +87,7 @@ export const GROUPS: Feature = {
       const options = { from: "start", concurrency: 2, signal: stop.signal } as const;
       while (!stop.signal.aborted) {
         await world.attempt(() =>
-          group.run((record, { attempt }) => handle(name, record, attempt), options),
+          group.run((record, { attempt }) => handleOwn(name, record, attempt), options),
         );
         await world.sleep(100, 1_000);
       }
@@ -74,8 +95,19 @@ export const GROUPS: Feature = {
 
     let working: Promise<unknown> | undefined;
     return {
+      async prepare() {
+        if (hasShareMember)
+          await startAtOldest(
+            new KafkaClient(world, host, world.cluster.administratorToken),
+            GROUP,
+          );
+      },
       async run() {
         working = Promise.all(GROUP_TOPICS.map(work));
+        if (!hasShareMember) return;
+        const client = new KafkaClient(world, host, world.applicationToken, GROUP_TOPICS);
+        const member = new ShareMember(client, GROUP, handleShared);
+        await world.repeat(10, 300, () => member.step(GROUP_TOPICS));
       },
       async finish() {
         for (const topic of GROUP_TOPICS.flatMap((name) => world.witness.usableNamed(name))) {
@@ -94,4 +126,4 @@ export const GROUPS: Feature = {
       },
     };
   },
-};
+});

@@ -1,22 +1,10 @@
 import type { KafkaCodeName } from "../../../../src/base/kafka-errors.ts";
-import {
-  FIND_COORDINATOR,
-  OFFSET_COMMIT,
-  OFFSET_FETCH,
-} from "../../../../src/kafka/gen/messages.ts";
-import type { ApiSpec, Init } from "../../../../src/kafka/wire/schema.ts";
+import { OFFSET_COMMIT, OFFSET_FETCH } from "../../../../src/kafka/gen/messages.ts";
 import type { ActorContext } from "../actor-context.ts";
-import { TIMEOUT_MS } from "../cluster.ts";
-import { codeOf, historyOf, type KafkaClient, type Place } from "./client.ts";
+import { historyOf, type KafkaClient, type Place } from "./client.ts";
 import type { Commits } from "./commits.ts";
+import { CoordinatorClient } from "./coordinator-client.ts";
 import { type Cursor, Reader } from "./reader.ts";
-
-/** After these, a client looks for the coordinator again. */
-const MOVED: readonly KafkaCodeName[] = [
-  "NOT_COORDINATOR",
-  "COORDINATOR_NOT_AVAILABLE",
-  "COORDINATOR_LOAD_IN_PROGRESS",
-];
 
 /** These say that the sender is not a current member, so its request has had no effect. */
 const FENCED: readonly KafkaCodeName[] = [
@@ -58,17 +46,14 @@ interface Position extends Cursor {
 }
 
 /** What both group protocols share: finding the coordinator, and consuming from committed offsets. */
-export class GroupClient {
-  readonly client: KafkaClient;
+export class GroupClient extends CoordinatorClient {
   readonly group: Group;
-  /** The address of the coordinator; undefined if it must be looked up. */
-  coordinator: string | undefined;
   readonly #world: ActorContext;
   readonly #reader: Reader;
   readonly #cursors = new Map<string, Position>();
 
   constructor(client: KafkaClient, group: Group) {
-    this.client = client;
+    super(client, group.id);
     this.group = group;
     this.#world = client.world;
     this.#reader = new Reader(client, "start");
@@ -77,37 +62,6 @@ export class GroupClient {
   /** The partitions of the group's topics. */
   get places(): Place[] {
     return this.group.topics.flatMap((name) => this.client.placesOf(name));
-  }
-
-  /** Sends a request to the coordinator. @returns undefined if no response has arrived */
-  async call<Request, Response>(
-    spec: ApiSpec<Request, Response>,
-    request: NoInfer<Init<Request>>,
-    timeoutMs = TIMEOUT_MS,
-  ): Promise<Response | undefined> {
-    this.coordinator ??= await this.#findCoordinator();
-    if (this.coordinator === undefined) return undefined;
-    const options = { timeoutMs, purpose: "coordinator" };
-    const response = await this.client.call(this.coordinator, spec, request, options);
-    if (response === undefined) this.coordinator = undefined;
-    return response;
-  }
-
-  /** Handles the errors that every group API may have, and reports those that are not `expected`. */
-  judge(
-    what: string,
-    result: { readonly errorCode: number } | undefined,
-    expected: readonly KafkaCodeName[] = [],
-  ): KafkaCodeName | "retry" {
-    if (result === undefined) return "retry";
-    const code = codeOf(result);
-    this.#world.trace(`${what} in group ${this.group.id} at ${this.coordinator}: ${code}`);
-    if (MOVED.includes(code)) {
-      this.coordinator = undefined;
-      return "retry";
-    }
-    if (code !== "NONE") this.client.expect(`${what} in group ${this.group.id}`, code, expected);
-    return code;
   }
 
   /** Forgets the positions in the partitions that it no longer owns. */
@@ -198,17 +152,6 @@ export class GroupClient {
         this.group.commits.fetched(topic, offset, metadata ?? "", sinceUs);
     }
     return offsets;
-  }
-
-  async #findCoordinator(): Promise<string | undefined> {
-    const { address } = this.#world.pick(this.#world.cluster.machines);
-    const request = { coordinatorKeys: [this.group.id] };
-    const response = await this.client.call(address, FIND_COORDINATOR, request, {
-      purpose: "metadata",
-    });
-    const found = response?.coordinators[0];
-    const code = this.judge("FindCoordinator", found);
-    return code === "NONE" ? `${found?.host}:${found?.port}` : undefined;
   }
 }
 

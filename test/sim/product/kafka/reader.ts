@@ -168,7 +168,12 @@ function findDifference(
   return extra && `has ${describe(extra)}, which does not belong there`;
 }
 
-function toEntry({ offset, key, value, headers }: TestRecord & { readonly offset: number }): Entry {
+export function toEntry({
+  offset,
+  key,
+  value,
+  headers,
+}: TestRecord & { readonly offset: number }): Entry {
   const bytes = (text: string | null) => Buffer.from(text ?? "", "latin1");
   return fromWire(offset, 0, {
     key: bytes(key),
