@@ -62,11 +62,16 @@ export function billOfMaterials(time: Date): SpdxDocument {
   ) as SpdxDocument;
   const [product] = packages;
   const added = [spdxPackage("bun", BUN_VERSION, "MIT", `pkg:npm/bun@${BUN_VERSION}`)];
-  for (const name of IN_CONSOLE) {
-    const packageFileName = `node_modules/${name}`;
-    const { version, license } = JSON.parse(
+  for (const packageFileName of [
+    ...IN_CONSOLE.map((name) => `node_modules/${name}`),
+    ...productionPaths(),
+  ]) {
+    const { name, version, license } = JSON.parse(
       readFileSync(`${packageFileName}/package.json`, "utf8"),
-    ) as { readonly version: string; readonly license: string };
+    ) as Readonly<Record<"name" | "version" | "license", string>>;
+    const isSame = (one: SpdxPackage) =>
+      one.packageFileName === packageFileName || (one.name === name && one.versionInfo === version);
+    if (packages.some(isSame) || added.some(isSame)) continue;
     const url = `pkg:npm/${name.replace("@", "%40")}@${version}`;
     added.push({ ...spdxPackage(name, version, license, url), packageFileName });
   }
@@ -92,6 +97,16 @@ export function billOfMaterials(time: Date): SpdxDocument {
       })),
     ],
   };
+}
+
+/** `npm sbom --omit=dev` also omits those of these packages that a development dependency uses. */
+function productionPaths(): string[] {
+  const { packages } = JSON.parse(readFileSync("package-lock.json", "utf8")) as {
+    readonly packages: Record<string, { dev?: true; optional?: true; devOptional?: true }>;
+  };
+  return Object.entries(packages).flatMap(([path, { dev, optional, devOptional }]) =>
+    path === "" || dev || optional || devOptional ? [] : path,
+  );
 }
 
 function spdxPackage(name: string, version: string, license: string, url: string): SpdxPackage {

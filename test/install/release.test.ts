@@ -148,7 +148,15 @@ test("the release names its changes, its parts and the checksum of each file", {
   const sbom = [...sums.keys()].find((name) => name.endsWith(".spdx.json")) ?? "";
   const { packages } = JSON.parse(readFileSync(join(RELEASE, sbom), "utf8"));
   const names = packages.map((part: { name: string }) => part.name);
-  for (const part of ["proglog", "pino", "bun", "go", "go.etcd.io/raft/v3"])
+  for (const part of [
+    "proglog",
+    "pino",
+    "long",
+    "@bufbuild/protobuf",
+    "bun",
+    "go",
+    "go.etcd.io/raft/v3",
+  ])
     assert.ok(names.includes(part), part);
   assert.ok(!names.includes("typescript"));
 });
