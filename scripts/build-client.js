@@ -3,7 +3,15 @@
  * and has no dependencies. The script packs committed files, so it runs in a fresh clone on Node.js 20.
  */
 import { execSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { withOptionalPeers } from "./lib-manifest.js";
@@ -11,7 +19,16 @@ import { withOptionalPeers } from "./lib-manifest.js";
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 const full = withOptionalPeers(JSON.parse(readFileSync("package.json", "utf8")));
 const { "./server": _server, "./testing": _testing, ...exports } = full.exports;
-const kept = ["name", "version", "license", "type", "engines", "sideEffects", "peerDependencies", "peerDependenciesMeta"];
+const kept = [
+  "name",
+  "version",
+  "license",
+  "type",
+  "engines",
+  "sideEffects",
+  "peerDependencies",
+  "peerDependenciesMeta",
+];
 const manifest = {
   ...Object.fromEntries(kept.map((field) => [field, full[field]])),
   description: "The client library of proglog, a durable, replicated commit log.",
