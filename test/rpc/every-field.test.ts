@@ -202,7 +202,9 @@ const METHODS = SERVICES.flatMap(({ methods }) => methods).toSorted(
   (one, other) => turnOf(one) - turnOf(other),
 );
 
-function turnOf({ idempotency, parent }: DescMethod): number {
+function turnOf({ idempotency, name, parent }: DescMethod): number {
+  // It compares the count with the topic's, so no topic may be created or deleted meanwhile.
+  if (name === "AddPartitions") return -1;
   if (idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS) return 0;
   return parent === ClusterService ? 2 : 1;
 }
