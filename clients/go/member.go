@@ -67,6 +67,8 @@ type lease struct {
 	maxAttempts int
 	// isTotal is true if the group processes all records in order, whatever their keys.
 	isTotal bool
+	// source begins the idempotency keys of the records.
+	source string
 }
 
 // receivePermitted is receive for a caller that has taken count permits. They pass to the lease, or are given back.
@@ -117,6 +119,7 @@ func (m *member) receive(count int, wait time.Duration) (*lease, *Error) {
 	return &lease{
 		id: response.DeliveryId, records: response.Records, end: c.sent.Add(response.LeaseEndsAfter.AsDuration()),
 		maxAttempts: int(response.GetMaxAttempts()), isTotal: response.FencingScope != "",
+		source: cmp.Or(response.OriginalName, m.topic),
 	}, nil
 }
 
@@ -212,7 +215,7 @@ func (m *member) deliveries(l *lease, received []*pb.ReceivedRecord) []Delivery 
 	deliveries := make([]Delivery, len(received))
 	for at, one := range received {
 		record := decodeRecord(one.Record, m.partition)
-		record.source = m.topic
+		record.source = l.source
 		deliveries[at] = Delivery{
 			StoredRecord: record, Attempt: int(one.Attempt), MaxAttempts: l.maxAttempts,
 			Topic: m.worker.topic.name, Group: m.worker.name,

@@ -145,6 +145,10 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 		var interrupt context.CancelCauseFunc
 		w.handling, interrupt = context.WithCancelCause(handling)
 		context.AfterFunc(w.ctx, func() {
+			if w.foundLayout() != nil {
+				// The topic has grown. That is no shutdown, so the running handlers may finish.
+				<-ctx.Done()
+			}
 			if options.ShutdownTimeout > 0 && sleep(handling, options.ShutdownTimeout) {
 				interrupt(ErrClosed)
 			}
@@ -159,7 +163,7 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 		members.Go(func() { w.runMember(w.newMember(g.topic.name, 0, number)) })
 	}
 	members.Wait()
-	if layout := layoutOf(w.err); layout != nil {
+	if layout := w.foundLayout(); layout != nil {
 		w = newWorker()
 		defer w.stop()
 		runPartitions(w, layout, concurrency)
@@ -186,6 +190,13 @@ func (w *worker) fail(err *Error) {
 		w.err = err
 	}
 	w.stop()
+}
+
+// foundLayout returns nil unless the worker has stopped because its topic is partitioned.
+func (w *worker) foundLayout() *layout {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return layoutOf(w.err)
 }
 
 func (w *worker) warn(message string, args ...any) {

@@ -82,7 +82,7 @@ export async function restorePartitions(
   const found = await planPartitions(store, topic, options);
   const states = found.flatMap(({ plan }) => plan?.state ?? []);
   const withCount = (state: ArchivedState) =>
-    topic.generations ? withPartitionCount(topic.name, state, topic.partitionCount ?? 1) : state;
+    topic.generations ? withPartitionCount(topic, state, topic.partitionCount ?? 1) : state;
   const shared = new SharedState(
     topic.name,
     (states.length > 0 ? states : [stateOf(store, topic)]).map(withCount),

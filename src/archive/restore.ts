@@ -91,9 +91,7 @@ export async function restoreTopic(
   if (planner === undefined) throw (await headDamageOf(archive)) ?? incomplete(store, topic.name);
   const plan = await planner.plan(untilUs, mayBeInexact);
   const { flaw } = plan;
-  const own = archive.head?.generations
-    ? withPartitionCount(topic.name, plan.state, 1)
-    : plan.state;
+  const own = archive.head?.generations ? withPartitionCount(topic, plan.state, 1) : plan.state;
   const state = name === topic.name ? own : forAnotherName(own);
   if (flaw !== undefined && !mayBeInexact) throw await planner.refusal(flaw, untilUs);
   await target.begin(name, state);

@@ -7,15 +7,15 @@ import { bytesEqual, MalformedBytesError } from "../base/bytes.ts";
 import { madeByNewer } from "../base/errors.ts";
 import type { GroupCommand } from "../topics/groups/commands.ts";
 import { type Group, NO_CLOCK } from "../topics/groups/table.ts";
+import { withLayout } from "../topics/partitioning.ts";
 import {
   effectiveGroupSettings,
   GROUP_SETTING_TABLE,
-  PARTITIONED_BY_CLIENT,
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../topics/settings.ts";
 import { TopicState, UNKNOWN_KEYS } from "../topics/topic-state.ts";
-import type { ArchivedState } from "./heads.ts";
+import type { ArchivedState, ArchiveHead } from "./heads.ts";
 
 type SharedGroup = Pick<Group, "name" | "settings" | "createTimeUs">;
 
@@ -77,15 +77,15 @@ export class SharedState {
 
 /** The state of a partition whose topic has grown, with the layout that the topic had at the time of the restore. */
 export function withPartitionCount(
-  topic: string,
+  { name, generations }: Pick<ArchiveHead, "name" | "generations">,
   archived: ArchivedState,
   partitions: number,
 ): ArchivedState {
-  const state = decode(topic, archived);
+  const state = decode(name, archived);
   const change =
     partitions === 1
-      ? { changes: {}, cleared: ["partitions", "partitioning"] as const }
-      : { changes: { partitions, partitioning: PARTITIONED_BY_CLIENT }, cleared: [] };
+      ? { changes: {}, cleared: ["partitions", "partitioning", "grownFromOne"] as const }
+      : { changes: { ...withLayout({}, generations), partitions }, cleared: [] };
   state.apply({ kind: "settings", ...change, clockUs: 0 }, 0, 0, UNKNOWN_KEYS);
   return { ...archived, bytes: state.encode() };
 }

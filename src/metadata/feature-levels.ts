@@ -35,7 +35,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *     level 14 topics: consumer groups store the details of failures, and retry or skip records that await a retry;
  *              `max_attempts` above 100; cancellations of delayed records; Kafka's `LogAppendTime`
  *              the catalogue: Kafka's share groups and their configs
- *              the catalogue: command `grow`, state version 8. Archives: heads of format 6
+ *              the catalogue: command `grow`, state version 8. Archives: heads of format 6. Topics: `grownFromOne`
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *

@@ -62,15 +62,14 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
         ? positionsOf(name, last).map(([, value]) => value)
         : await Promise.all([store.position(name), store.position(`@${name}`)]);
       const [handle, timeMs] = [log.topic(topic), time as number | undefined];
+      const from =
+        position && typeof position === "number"
+          ? await resumePoint(handle, position, timeMs, options.signal)
+          : position;
       const records =
-        typeof position === "string"
-          ? readFromCursor(handle, options, position, timeMs)
-          : readFrom(
-              log,
-              topic,
-              options,
-              position && (await resumePoint(handle, position, timeMs, options.signal)),
-            );
+        typeof from === "string"
+          ? readFromCursor(handle, options, from, timeMs)
+          : readFrom(log, topic, options, from);
       try {
         for await (const record of records) {
           yield record;

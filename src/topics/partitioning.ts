@@ -67,9 +67,9 @@ export function withLayout<Settings extends TopicSettings>(
   generations: Generations,
 ): Settings {
   const partitions = generations?.at(-1)?.partitionCount;
-  return partitions === undefined
-    ? settings
-    : { ...settings, partitions, partitioning: PARTITIONED_BY_CLIENT };
+  if (partitions === undefined) return settings;
+  const origin = generations?.[0]?.partitionCount === 1 && { grownFromOne: "" };
+  return { ...settings, ...origin, partitions, partitioning: PARTITIONED_BY_CLIENT };
 }
 
 /** @throws PARTITION_REQUIRED if the topic had this ID before it grew, because the caller would miss partitions */

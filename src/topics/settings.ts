@@ -142,11 +142,19 @@ export const PARTITIONED_BY_CLIENT = 1;
 
 export type TopicSettingName = keyof typeof TOPIC_SETTINGS;
 
+/**
+ * Present, with an empty value, if the topic has grown from one partition. Partition 0 then keeps the topic's name in its
+ * idempotency keys. No request can set it. It is a setting so that it survives a restore, which generations do not.
+ */
+const GROWN_FROM_ONE = { tag: 999, lengthMax: 0, level: 14 } as const;
+
+type TextSettingName = KafkaConfigName | "grownFromOne";
+
 /** One of our settings, or a config that a Kafka client has given. */
-export type StoredSettingName = TopicSettingName | KafkaConfigName;
+export type StoredSettingName = TopicSettingName | TextSettingName;
 
 /** Settings of one topic. Absent: the default applies. */
-export type TopicSettings = Values<TopicSettingName, KafkaConfigName>;
+export type TopicSettings = Values<TopicSettingName, TextSettingName>;
 
 /** Settings with all defaults filled in. */
 export type EffectiveSettings = Readonly<Record<TopicSettingName, number>> & KafkaConfigs;
@@ -154,15 +162,18 @@ export type EffectiveSettings = Readonly<Record<TopicSettingName, number>> & Kaf
 /** The tag of the first of {@link KAFKA_CONFIG_NAMES}, and the feature level that all of them need. */
 const KAFKA_CONFIGS = { firstTag: 1_000, level: 11 } as const;
 
-export const TOPIC_SETTING_TABLE = new SettingTable<TopicSettingName, KafkaConfigName>(
+export const TOPIC_SETTING_TABLE = new SettingTable<TopicSettingName, TextSettingName>(
   TOPIC_SETTINGS,
   "topic",
-  Object.fromEntries(
-    KAFKA_CONFIG_NAMES.map((name, index) => [
-      name,
-      { tag: KAFKA_CONFIGS.firstTag + index, lengthMax: kafkaConfigLengthMax(name) },
-    ]),
-  ) as Record<KafkaConfigName, TextRule>,
+  {
+    grownFromOne: GROWN_FROM_ONE,
+    ...(Object.fromEntries(
+      KAFKA_CONFIG_NAMES.map((name, index) => [
+        name,
+        { tag: KAFKA_CONFIGS.firstTag + index, lengthMax: kafkaConfigLengthMax(name) },
+      ]),
+    ) as Record<KafkaConfigName, TextRule>),
+  },
 );
 
 /** What applies where neither the topic nor the server's configuration says otherwise. */
@@ -179,6 +190,7 @@ export function effectiveSettings(
 /** The feature level without which the setting cannot be set. */
 export function levelOfSetting(name: StoredSettingName): number {
   if (isKafkaConfigName(name)) return KAFKA_CONFIGS.level;
+  if (name === "grownFromOne") return GROWN_FROM_ONE.level;
   const rule: SettingDefinition = TOPIC_SETTINGS[name];
   return rule.level ?? 1;
 }

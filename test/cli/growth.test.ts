@@ -106,6 +106,16 @@ test("a topic grows twice", async (t) => {
     }
   });
 
+  await t.test("the first partition keeps the name in its idempotency keys", async () => {
+    const exec = ["--exec", 'echo "$PROGLOG_IDEMPOTENCY_KEY"'];
+    for (const topic of ["events", "each2"]) {
+      await run(`group create ${topic} keys`);
+      const { stdout } = await server.run(["consume", topic, "--group", "keys", ...exec]);
+      const names = `${stdout}`.match(/^[^:\n]+(?=:0:)/gm)?.sort();
+      assert.deepEqual(names?.slice(0, 2), [topic, `${topic}~1`]);
+    }
+  });
+
   await t.test("a restore names the added partitions that the archive lacks", async () => {
     await run("backup @partial events~2");
     assert.match(

@@ -14,8 +14,11 @@ import {
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
 import { BatchSender } from "../../src/sdk/append/batch-sender.ts";
+import type { Connected } from "../../src/sdk/connected.ts";
+import { connect as connectSource } from "../../src/sdk/index.ts";
 import { LogError } from "../../src/sdk/log-error.ts";
-import { resumePoint } from "../../src/sdk/outbox/sender.ts";
+import { resumePoint, startSending, toKept } from "../../src/sdk/outbox/sender.ts";
+import type { KeptBatch, OutboxStore } from "../../src/sdk/outbox/store.ts";
 import type { FetchCalls } from "../../src/sdk/transport/fetch-calls.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
@@ -65,6 +68,45 @@ test("a reader of an outbox continues by time when the topic has other records",
   const from = await resumePoint(topic, 1, timeMs);
   assert.deepEqual(await textsOf(topic.read({ from })), ["a", "b"]);
   assert.equal(await resumePoint(topic, 1, undefined), 1);
+});
+
+const grow = (topic: string) =>
+  run("topic", "add-partitions", topic, "--total=2", "--partitioning=client");
+
+test("a reader of an outbox continues within a batch when the topic has grown", async () => {
+  const topic = await log.createTopic("grown-reader");
+  const [seen] = await Promise.all([topic.append("seen"), topic.append("unseen")]);
+  await grow(topic.name);
+  await topic.append("new", { partition: 1 });
+  const from = await resumePoint(topic, 1, seen.time.getTime());
+  assert.deepEqual((await textsOf(topic.read({ from }))).sort(), ["new", "unseen"]);
+});
+
+test("an outbox finds the batch that it has sent before the topic grew", async () => {
+  const topic = await log.createTopic("grown-outbox");
+  const keys = [..."abcdefgh"];
+  await topic.appendAll(
+    keys.map((key, at) => ({ key, value: "", headers: { "outbox-id": `box-${at}` } })),
+  );
+  await grow(topic.name);
+  const [numbers, records] = [
+    [...keys.keys()],
+    keys.map((key) => toKept(topic.name, { key, value: "" })),
+  ];
+  const found = Promise.withResolvers<readonly number[]>();
+  const store = {
+    id: "box",
+    oldest: async () => ({ topic: topic.name, numbers, records }),
+    lease: async () => "mine",
+    unsure: async () => numbers.at(-1),
+    setUnsure: async () => found.resolve([]),
+    endOf: async () => 0,
+    sent: async (batch: KeptBatch) => found.resolve(batch.numbers),
+    release: async () => {},
+  };
+  const source = connectSource(`http://${server.address}`) as Connected;
+  const sender = startSending(source, store as unknown as OutboxStore, "page", () => false);
+  assert.deepEqual(await found.promise.finally(sender.close), numbers);
 });
 
 test("produce continues with standard input in a topic that was created again", async () => {

@@ -43,3 +43,17 @@ test("settings and consumer groups that change while a topic grows reach all par
       );
     }
   }));
+
+// Clients continue with the partition that a response names, and would then never learn of the others.
+test("a read that began before its topic grew names no partition", () =>
+  simulated(1, 3, async (world) => {
+    const { admin, log, rpc } = world;
+    const topic = "growing";
+    await admin.createTopic(topic);
+    const reading = rpc.log.consume({ topic, wait: { seconds: 30n } }, { timeoutMs: 60_000 });
+    await world.sleep(1_000);
+    await admin.addPartitions(topic, 2, { partitioning: "client" });
+    await log.topic(topic).append("new", { partition: 0 });
+    const { records, partition } = await reading;
+    assert.deepEqual([records.length, partition], [1, undefined]);
+  }));

@@ -6,7 +6,8 @@
  * It has the append time where one might expect the topic ID. Both differ in a topic that was created again, but only the
  * time survives a restore, after which records are delivered again.
  *
- * @param name of the record's partition, such as `jobs~2`, or of its topic if that has only one
+ * @param name of the record's partition, such as `jobs~2`, or of its topic if that has only one. A response to
+ *   Receive may give an `original_name` to use instead
  */
 export function idempotencyKeyOf(name, record) {
     return `${name}:${record.offset}:${record.appendTimeUs}`;

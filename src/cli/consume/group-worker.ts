@@ -79,6 +79,8 @@ class GroupWorker {
   readonly #canceled = new AbortController();
   /** Servers before 0.10.0 do not report it. */
   #attemptsMax = Number.POSITIVE_INFINITY;
+  /** The `original_name` that each partition has last reported. */
+  readonly #originalNames = new Map<string | undefined, string>();
   #count = 0;
   #failedCount = 0;
 
@@ -120,6 +122,7 @@ class GroupWorker {
     const receive: typeof groups.receive = async (request, options) => {
       const response = await groups.receive(request, options);
       if (response.maxAttempts > 0) this.#attemptsMax = response.maxAttempts;
+      this.#originalNames.set(request.topic, response.originalName);
       return response;
     };
     return {
@@ -247,7 +250,7 @@ class GroupWorker {
       topic,
       partition: partition ?? 0,
       attempt,
-      idempotencyKey: idempotencyKeyOf(address, record),
+      idempotencyKey: idempotencyKeyOf(this.#originalNames.get(address) || address, record),
       say: (notice) => this.#context.say(`${place}: ${notice}`),
     };
     const { failure, delayMs, wasLeased } = await member.whileLeased(

@@ -1,7 +1,9 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
+
 import { create, toBinary } from "@bufbuild/protobuf";
 import { concat, VARINT_BYTES_MAX, varintSize, writeVarint } from "../../base/bytes.ts";
 import { hasReason } from "../../base/errors.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
 import {
   CONSUMED_RECORD_APPEND_TIME_UNIX_US_TAG,
   CONSUMED_RECORD_OFFSET_TAG,
@@ -114,13 +116,15 @@ const RECORD_OVERHEAD_BYTES = 4 * 6 + 3 * 9;
 
 export function encodeReceiveResponse(
   result: ReceiveResult,
-  topic: Pick<TopicInfo, "name" | "id">,
+  topic: Pick<TopicInfo, "name" | "id" | "settings">,
   group: string,
   attemptsMax = 0,
 ): Encoded {
   const { settled, received, leaseEndsAfterMs } = result;
   const { delivered, records, allSettled } = received;
   const fencingToken = delivered?.fencingToken ?? 0;
+  const named =
+    topic.settings.grownFromOne === undefined ? undefined : parsePartitionName(topic.name);
   const rest = toBinary(
     ReceiveResponseSchema,
     create(ReceiveResponseSchema, {
@@ -136,6 +140,7 @@ export function encodeReceiveResponse(
       allSettled,
       maxAttempts: delivered === undefined ? 0 : attemptsMax,
       topicId: BigInt(topic.id),
+      originalName: named?.partition === 0 ? named.topic : "",
     }),
   );
   return new EnvelopedBytes(encodeEnveloped(records, rest));

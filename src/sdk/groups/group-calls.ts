@@ -40,6 +40,7 @@ import {
   RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   RECEIVE_RESPONSE_LOST_COUNT_TAG,
   RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
+  RECEIVE_RESPONSE_ORIGINAL_NAME_TAG,
   RECEIVE_RESPONSE_RECORDS_TAG,
   RECEIVED_RECORD_ATTEMPT_TAG,
   RECEIVED_RECORD_RECORD_TAG,
@@ -68,6 +69,7 @@ interface ResponseTags {
   readonly deliveryId?: number;
   readonly attemptsMax?: number;
   readonly fencingScope?: number;
+  readonly originalName?: number;
   readonly lease: number;
   readonly lostCount: number;
 }
@@ -77,6 +79,7 @@ const RECEIVED: ResponseTags = {
   deliveryId: RECEIVE_RESPONSE_DELIVERY_ID_TAG,
   attemptsMax: RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
   fencingScope: RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
+  originalName: RECEIVE_RESPONSE_ORIGINAL_NAME_TAG,
   lease: RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   lostCount: RECEIVE_RESPONSE_LOST_COUNT_TAG,
 };
@@ -183,7 +186,8 @@ function encodeSettlement({
 
 function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
   const partition = parsePartitionName(topic)?.partition;
-  const records: GroupRecord[] = [];
+  const messages: Uint8Array[] = [];
+  let name = topic;
   let deliveryId = 0n;
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
   let lostCount = 0;
@@ -193,13 +197,15 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
   field.reset(answer);
   while (field.next()) {
     const content = () => answer.subarray(field.start, field.end);
-    if (field.tag === tags.records) records.push(decodeRecord(content(), topic, partition));
+    if (field.tag === tags.records) messages.push(content());
     else if (field.tag === tags.deliveryId) deliveryId = int64At(answer, field);
     else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
     else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
     else if (field.tag === tags.attemptsMax) attemptsMax = field.safeInteger();
     else if (field.tag === tags.fencingScope) hasTotalOrder = true;
+    else if (field.tag === tags.originalName) name = new TextDecoder().decode(content());
   }
+  const records = messages.map((message) => decodeRecord(message, name, partition));
   for (const one of records) {
     one.attemptsMax = attemptsMax;
     one.hasTotalOrder = hasTotalOrder;

@@ -1,5 +1,6 @@
 import { Backoff } from "../../base/backoff.ts";
 import { concat } from "../../base/bytes.ts";
+import { formatCursor } from "../../client-core/cursor.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
 import { BatchSender } from "../append/batch-sender.ts";
 import { encodeOptions, optionFields } from "../append/record-options.ts";
@@ -101,18 +102,26 @@ export function startSending(
     }
     return undefined;
   };
-  /** @returns how long to wait */
-  const send = async (batch: KeptBatch, topicId: number) => {
+  /** Forgets the records up to this number, if the topic has them. */
+  const confirm = async (batch: KeptBatch, number: number) => {
+    const end = await findEnd(batch, number);
+    const numbers = batch.numbers.slice(0, batch.numbers.indexOf(number) + 1);
+    if (end !== undefined) await store.sent({ topic: batch.topic, numbers }, end);
+    return end !== undefined;
+  };
+  /** @param batch the first records of `oldest` that belong to one partition @returns how long to wait */
+  const send = async (batch: KeptBatch, oldest: KeptBatch, layout?: PartitionLayout) => {
+    const { topicId = 0, isByKey = true } = layout ?? {};
     const { numbers, topic } = batch;
     const sender = producers.get(topic) ?? open(topic, store.id);
     producers.set(topic, sender);
     const unsure = await store.unsure();
     if (unsure !== undefined) {
       await sender.fence();
-      const end = await findEnd(batch, unsure);
-      const found = numbers.slice(0, numbers.indexOf(unsure) + 1);
-      if (end !== undefined) await store.sent({ topic, numbers: found }, end);
-      else await store.setUnsure(page, undefined);
+      // If the topic has grown since, the records may be in any partition.
+      const isFound =
+        (await confirm(batch, unsure)) || (!isByKey && (await confirm(oldest, unsure)));
+      if (!isFound) await store.setUnsure(page, undefined);
       backoff.reset();
       return 0;
     }
@@ -161,7 +170,7 @@ export function startSending(
     if (lease === "new") producers.clear();
     const renewing = setInterval(() => store.lease(page, LEASE_MS).catch(() => {}), RENEW_MS);
     try {
-      return await send(batch, layout?.topicId ?? 0);
+      return await send(batch, oldest, layout);
     } catch (thrown) {
       producers.clear();
       if (!(thrown instanceof LogError)) throw thrown;
@@ -230,25 +239,45 @@ export async function* readFrom(
  * a restore of an earlier time, or when the topic was created again: then it continues by time.
  *
  * @param timeMs append time of the record before `offset`; version 0.2.0 has not saved it
+ * @returns a cursor if the topic has grown from one partition
  */
 export async function resumePoint(
   topic: Topic,
   offset: number,
   timeMs: number | undefined,
   signal?: AbortSignal,
-): Promise<number | Date> {
+): Promise<number | Date | string> {
   if (timeMs === undefined) return offset;
+  const [options, later] = [signal ? { signal } : {}, new Date(timeMs + 1)];
   try {
-    for await (const record of topic.read({ from: offset - 1, ...(signal && { signal }) })) {
-      // Compaction may have removed the record.
-      if (record.offset >= offset || record.time.getTime() === timeMs) return offset;
-      break;
-    }
-    return new Date(timeMs + 1);
+    return (await mayContinueAt(topic, offset, timeMs, options)) ? offset : later;
   } catch (thrown) {
-    if ((thrown as LogError)?.reason === "PARTITION_REQUIRED") return new Date(timeMs + 1);
+    if ((thrown as LogError)?.reason !== "PARTITION_REQUIRED") throw thrown;
+    const { topicId, partitionCount: length, isByKey } = layoutOf((thrown as LogError).metadata);
+    if (isByKey || !(await mayContinueAt(topic, offset, timeMs, { ...options, partition: 0 })))
+      return later;
+    const positions = Array.from({ length }, (_, at) =>
+      at === 0 ? { offset, cleanOffset: 0 } : undefined,
+    );
+    return formatCursor({ topicId, positions, timeUs: 0 });
+  }
+}
+
+async function mayContinueAt(
+  topic: Topic,
+  offset: number,
+  timeMs: number,
+  options: ReadOptions,
+): Promise<boolean> {
+  try {
+    for await (const record of topic.read({ ...options, from: offset - 1 })) {
+      // Compaction may have removed the record.
+      return record.offset >= offset || record.time.getTime() === timeMs;
+    }
+    return false;
+  } catch (thrown) {
     // The read that follows meets the same error, unless it concerned only the record before the offset.
     if (!(thrown instanceof LogError) || thrown.code !== "out_of_range") throw thrown;
-    return offset;
+    return true;
   }
 }

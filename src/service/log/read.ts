@@ -42,6 +42,8 @@ export const READ: Operation<ReadRequest, ReadResult> = {
 
   async serve(node, request, context, need) {
     const topic = node.topicOf(request);
+    // If the topic grows during the read, its caller must not conclude that the request has selected a partition.
+    const partition = topic.partition?.index;
     const max = context.responseBytesMax(request.sizes.answerBytesMax);
     const recordCounts = { fallback: CONSUME_RECORDS_DEFAULT, max: CONSUME_RECORDS_MAX };
     const limits = {
@@ -71,7 +73,7 @@ export const READ: Operation<ReadRequest, ReadResult> = {
     }
     traceDelivery(context, slice);
     const { cleanOffset } = deletions;
-    return { slice, topicId: topic.info.id, partition: topic.partition?.index, cleanOffset };
+    return { slice, topicId: topic.info.id, partition, cleanOffset };
   },
 
   meterResult(result, meter) {

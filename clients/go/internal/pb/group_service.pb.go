@@ -2599,6 +2599,7 @@ type ReceiveResponse struct {
 	TopicId               uint64                 `protobuf:"varint,9,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	RenewedLeaseEndsAfter *durationpb.Duration   `protobuf:"bytes,10,opt,name=renewed_lease_ends_after,json=renewedLeaseEndsAfter,proto3" json:"renewed_lease_ends_after,omitempty"`
 	MaxAttempts           uint32                 `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	OriginalName          string                 `protobuf:"bytes,12,opt,name=original_name,json=originalName,proto3" json:"original_name,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -2708,6 +2709,13 @@ func (x *ReceiveResponse) GetMaxAttempts() uint32 {
 		return x.MaxAttempts
 	}
 	return 0
+}
+
+func (x *ReceiveResponse) GetOriginalName() string {
+	if x != nil {
+		return x.OriginalName
+	}
+	return ""
 }
 
 type SettleRequest struct {
@@ -4431,7 +4439,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xec\x03\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\x91\x04\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ReceivedRecordR\arecords\x12\x1f\n" +
 	"\vdelivery_id\x18\x02 \x01(\x04R\n" +
@@ -4447,7 +4455,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\btopic_id\x18\t \x01(\x04R\atopicId\x12R\n" +
 	"\x18renewed_lease_ends_after\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x15renewedLeaseEndsAfter\x12!\n" +
-	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\"\xc4\x01\n" +
+	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\x12#\n" +
+	"\roriginal_name\x18\f \x01(\tR\foriginalName\"\xc4\x01\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +

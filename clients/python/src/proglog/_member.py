@@ -41,6 +41,8 @@ class Lease:
     max_attempts: int
     """It is 0 if the server is older than 0.10.0."""
     has_total_order: bool
+    source: str
+    """The name with which the idempotency keys of the records begin."""
     lost: threading.Event = field(default_factory=threading.Event)
 
 
@@ -111,6 +113,7 @@ class Member:
             first,
             response.max_attempts,
             bool(response.fencing_scope),
+            response.original_name or self.topic,
         )
 
     def settle(

@@ -262,7 +262,7 @@ class Worker:
 
         def deliver(one: pb.ReceivedRecord) -> Delivery:
             return Delivery(
-                one.record, partition, one.attempt, lease.lost, member.topic, self._group, canceled
+                one.record, partition, one.attempt, lease.lost, lease.source, self._group, canceled
             )
 
         timer = asyncio.get_running_loop().call_later(_SLOW_SECONDS, on_slow)

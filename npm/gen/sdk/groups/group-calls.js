@@ -11,6 +11,7 @@ const RECEIVED = {
     deliveryId: /* RECEIVE_RESPONSE_DELIVERY_ID_TAG */ 0x10,
     attemptsMax: /* RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG */ 0x58,
     fencingScope: /* RECEIVE_RESPONSE_FENCING_SCOPE_TAG */ 0x2a,
+    originalName: /* RECEIVE_RESPONSE_ORIGINAL_NAME_TAG */ 0x62,
     lease: /* RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x1a,
     lostCount: /* RECEIVE_RESPONSE_LOST_COUNT_TAG */ 0x38,
 };
@@ -97,7 +98,8 @@ function encodeSettlement({ deliveryId, offsets, outcome, reason = "", delay, })
 }
 function decodeAnswer(answer, tags, topic) {
     const partition = parsePartitionName(topic)?.partition;
-    const records = [];
+    const messages = [];
+    let name = topic;
     let deliveryId = 0n;
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
     let lostCount = 0;
@@ -108,7 +110,7 @@ function decodeAnswer(answer, tags, topic) {
     while (field.next()) {
         const content = () => answer.subarray(field.start, field.end);
         if (field.tag === tags.records)
-            records.push(decodeRecord(content(), topic, partition));
+            messages.push(content());
         else if (field.tag === tags.deliveryId)
             deliveryId = int64At(answer, field);
         else if (field.tag === tags.lease)
@@ -119,7 +121,10 @@ function decodeAnswer(answer, tags, topic) {
             attemptsMax = field.safeInteger();
         else if (field.tag === tags.fencingScope)
             hasTotalOrder = true;
+        else if (field.tag === tags.originalName)
+            name = new TextDecoder().decode(content());
     }
+    const records = messages.map((message) => decodeRecord(message, name, partition));
     for (const one of records) {
         one.attemptsMax = attemptsMax;
         one.hasTotalOrder = hasTotalOrder;

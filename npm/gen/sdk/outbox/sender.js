@@ -1,6 +1,7 @@
 // Generated from src/sdk/outbox/sender.ts by "npm run generate". Do not edit.
 import { Backoff } from "../../base/backoff.js";
 import { concat } from "../../base/bytes.js";
+import { formatCursor } from "../../client-core/cursor.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { BatchSender } from "../append/batch-sender.js";
 import { encodeOptions, optionFields } from "../append/record-options.js";
@@ -84,19 +85,26 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
         }
         return undefined;
     };
-    /** @returns how long to wait */
-    const send = async (batch, topicId) => {
+    /** Forgets the records up to this number, if the topic has them. */
+    const confirm = async (batch, number) => {
+        const end = await findEnd(batch, number);
+        const numbers = batch.numbers.slice(0, batch.numbers.indexOf(number) + 1);
+        if (end !== undefined)
+            await store.sent({ topic: batch.topic, numbers }, end);
+        return end !== undefined;
+    };
+    /** @param batch the first records of `oldest` that belong to one partition @returns how long to wait */
+    const send = async (batch, oldest, layout) => {
+        const { topicId = 0, isByKey = true } = layout ?? {};
         const { numbers, topic } = batch;
         const sender = producers.get(topic) ?? open(topic, store.id);
         producers.set(topic, sender);
         const unsure = await store.unsure();
         if (unsure !== undefined) {
             await sender.fence();
-            const end = await findEnd(batch, unsure);
-            const found = numbers.slice(0, numbers.indexOf(unsure) + 1);
-            if (end !== undefined)
-                await store.sent({ topic, numbers: found }, end);
-            else
+            // If the topic has grown since, the records may be in any partition.
+            const isFound = (await confirm(batch, unsure)) || (!isByKey && (await confirm(oldest, unsure)));
+            if (!isFound)
                 await store.setUnsure(page, undefined);
             backoff.reset();
             return 0;
@@ -154,7 +162,7 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
             producers.clear();
         const renewing = setInterval(() => store.lease(page, LEASE_MS).catch(() => { }), RENEW_MS);
         try {
-            return await send(batch, layout?.topicId ?? 0);
+            return await send(batch, oldest, layout);
         }
         catch (thrown) {
             producers.clear();
@@ -223,25 +231,37 @@ export async function* readFrom(log, topic, options, from) {
  * a restore of an earlier time, or when the topic was created again: then it continues by time.
  *
  * @param timeMs append time of the record before `offset`; version 0.2.0 has not saved it
+ * @returns a cursor if the topic has grown from one partition
  */
 export async function resumePoint(topic, offset, timeMs, signal) {
     if (timeMs === undefined)
         return offset;
+    const [options, later] = [signal ? { signal } : {}, new Date(timeMs + 1)];
     try {
-        for await (const record of topic.read({ from: offset - 1, ...(signal && { signal }) })) {
-            // Compaction may have removed the record.
-            if (record.offset >= offset || record.time.getTime() === timeMs)
-                return offset;
-            break;
-        }
-        return new Date(timeMs + 1);
+        return (await mayContinueAt(topic, offset, timeMs, options)) ? offset : later;
     }
     catch (thrown) {
-        if (thrown?.reason === "PARTITION_REQUIRED")
-            return new Date(timeMs + 1);
+        if (thrown?.reason !== "PARTITION_REQUIRED")
+            throw thrown;
+        const { topicId, partitionCount: length, isByKey } = layoutOf(thrown.metadata);
+        if (isByKey || !(await mayContinueAt(topic, offset, timeMs, { ...options, partition: 0 })))
+            return later;
+        const positions = Array.from({ length }, (_, at) => at === 0 ? { offset, cleanOffset: 0 } : undefined);
+        return formatCursor({ topicId, positions, timeUs: 0 });
+    }
+}
+async function mayContinueAt(topic, offset, timeMs, options) {
+    try {
+        for await (const record of topic.read({ ...options, from: offset - 1 })) {
+            // Compaction may have removed the record.
+            return record.offset >= offset || record.time.getTime() === timeMs;
+        }
+        return false;
+    }
+    catch (thrown) {
         // The read that follows meets the same error, unless it concerned only the record before the offset.
         if (!(thrown instanceof LogError) || thrown.code !== "out_of_range")
             throw thrown;
-        return offset;
+        return true;
     }
 }

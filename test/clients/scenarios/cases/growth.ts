@@ -21,7 +21,8 @@ export const GROWTH: readonly Scenario[] = [1, 2].map((partitions) => ({
     { receive: "tail", byKey: BEFORE },
     { op: "read", follow: true, partition: 0, start: "first" },
     { receive: "first", byKey: BEFORE },
-    { op: "work", concurrency: 3, start: "worker" },
+    // A growth is no shutdown, so it must not interrupt the running handler.
+    { op: "work", concurrency: 3, shutdownMs: 1, start: "worker" },
     { next: "worker" },
 
     { op: "addPartitions", total: 4 },

@@ -9,8 +9,12 @@ const PAIR = [
 const SAME_KEY = { idempotencyKey: "$first.idempotencyKey" };
 
 /** Runs a worker for one record. */
-const firstDelivery = (name: string, check: { event?: unknown; as?: string }): Step[] => [
-  { op: "work", from: "start", start: name },
+const firstDelivery = (
+  name: string,
+  check: { event?: unknown; as?: string },
+  group = "workers",
+): Step[] => [
+  { op: "work", group, from: "start", start: name },
   { next: name, ...check },
   { reply: name },
   { cancel: name },
@@ -248,6 +252,20 @@ export const WORKERS: readonly Scenario[] = [
       { admin: "deleteTopic", args: ["$topic"] },
       { together: "restore" },
       ...firstDelivery("restored", { event: SAME_KEY }),
+    ],
+  },
+  {
+    name: "an idempotency key survives the growth of its topic, and a restore after that",
+    group: {},
+    steps: [
+      { given: plain("job") },
+      ...firstDelivery("original", { as: "first" }),
+      { op: "addPartitions", total: 2 },
+      ...firstDelivery("grown", { event: SAME_KEY }, "second"),
+      { together: "backup" },
+      { admin: "deleteTopic", args: ["$topic"] },
+      { together: "restore" },
+      ...firstDelivery("restored", { event: SAME_KEY }, "third"),
     ],
   },
   {

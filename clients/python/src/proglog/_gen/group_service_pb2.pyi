@@ -464,7 +464,7 @@ class ReceivedRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts")
+    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
@@ -476,6 +476,7 @@ class ReceiveResponse(_message.Message):
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     RENEWED_LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    ORIGINAL_NAME_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     delivery_id: int
     lease_ends_after: _duration_pb2.Duration
@@ -487,7 +488,8 @@ class ReceiveResponse(_message.Message):
     topic_id: int
     renewed_lease_ends_after: _duration_pb2.Duration
     max_attempts: int
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ...) -> None: ...
+    original_name: str
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id")
