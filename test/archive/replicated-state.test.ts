@@ -7,6 +7,7 @@ import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { deferred } from "../../src/base/deferred.ts";
 import { pause } from "../../src/base/pause.ts";
 import { KIB } from "../../src/base/units.ts";
+import { PARTITIONED_BY_CLIENT } from "../../src/topics/settings.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import { Several, type StartOptions } from "../support/simulated/cluster.ts";
 import { texts } from "../support/simulated/node.ts";
@@ -443,4 +444,19 @@ test("a topic is deleted although the archive does not respond, and its last rec
   await cluster.until(() => work.archiver.skippedRecords === 3);
   assert.ok(hasLogged(cluster, "a", /^error A topic was deleted with records.*"recordCount":3/));
   await cluster.closeAll();
+});
+
+test("a stop uploads the growth of a topic to partitions that are otherwise unchanged", async () => {
+  const store = new MemoryStore();
+  const cluster = await alone(using(store, NEVER_MS));
+  const { topics, work, identity } = cluster.node("a");
+  await cluster.run(topics.create("t", { partitions: 2, partitioning: PARTITIONED_BY_CLIENT }));
+  const topicId = topics.topic("t~1").info.id;
+  const savedCount = async () => (await headOf(store, identity.clusterId, topicId))?.partitionCount;
+  await cluster.run(work.archiver.lastUploads.beforeHandOver());
+  assert.equal(await savedCount(), 2);
+  const growth = { partitionCount: 3, isByClient: true, validateOnly: false };
+  await cluster.run(topics.grow("t~0", growth, {}));
+  await cluster.stop("a");
+  assert.equal(await savedCount(), 3);
 });

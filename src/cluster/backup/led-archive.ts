@@ -136,10 +136,13 @@ export class LedArchive {
   /** Uploads everything that the topic has now. @returns false if it could not */
   async flush(): Promise<boolean> {
     const { changedIndex } = this.open.partition.machine;
+    const generationCount = this.open.entry.generations?.length ?? 0;
+    const isSaved = () =>
+      this.#savedIndex >= changedIndex && (this.#savedGenerationCount ?? 0) >= generationCount;
     // An upload in progress may have captured the topic earlier.
-    if (this.#savedIndex < changedIndex) await this.#saving;
-    if (this.#savedIndex < changedIndex) await this.save();
-    return this.#savedIndex >= changedIndex;
+    if (!isSaved()) await this.#saving;
+    if (!isSaved()) await this.save();
+    return isSaved();
   }
 
   /** Compares the archive with the topic now, repairs what it can, and writes a new head. */
