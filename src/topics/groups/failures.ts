@@ -1,3 +1,11 @@
+/*
+ * What a consumer group stores about the last failure of a record. From feature level 14, `OpenRecord.reason` ends with
+ * the time and the member:
+ *
+ *     [reason] LF US [microseconds since 1970, in decimal digits] SP [member]
+ *
+ * They are a part of the text, so that every released version can read a backup with dead letters.
+ */
 import type { OpenRecord } from "./open-record.ts";
 
 /** The bytes of a reason that are stored. */

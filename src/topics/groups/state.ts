@@ -16,6 +16,7 @@ import {
   type Settlement,
   type SinglePicks,
 } from "./commands.ts";
+import { fitsLimits } from "./delivery-limits.ts";
 import { type FailureContext, Reasons } from "./failures.ts";
 import type { Lane } from "./lane.ts";
 import { Lanes, type LaneView, ownLane } from "./lanes.ts";
@@ -445,7 +446,7 @@ export class GroupState {
     if (this.isMoving || revision !== this.#revision || this.#aside >= this.settings.asideMax) {
       return undefined;
     }
-    if (!this.#fits(recipients)) return undefined;
+    if (!fitsLimits(this, this.#kept, recipients)) return undefined;
     const result: Delivered[] = [];
     const openBefore = this.#inFlight + this.#waiting;
     for (const { member: name, sequence, picks, singles } of recipients) {
@@ -470,56 +471,6 @@ export class GroupState {
     this.#position = to;
     this.#revision += 1;
     return result;
-  }
-
-  /** Whether the delivery stays within all limits, and serves no call twice. */
-  #fits(recipients: DeliverCommand["recipients"]): boolean {
-    const { openMax, keysBehindMax } = this.settings;
-    let records = 0;
-    let lanes = 0;
-    for (const { member, sequence, picks, singles } of recipients) {
-      const isKnown = sequence !== 0 && sequence <= this.members.receivedSequence(member);
-      if (isKnown || !this.members.hasRoomFor(member)) return false;
-      const singleCount = singles?.lanes.length ?? 0;
-      lanes += picks.length + singleCount;
-      records += singleCount;
-      for (const { run } of picks) records += run.length;
-    }
-    // The exact count is rarely needed: usually there is room even if all records are new.
-    if (this.openCount + records > openMax) {
-      const added = this.#countNew(recipients);
-      if (added > 0 && this.openCount + added > openMax) return false;
-    }
-    if (this.behind + lanes <= keysBehindMax) return true;
-    const newBehind = this.#countNewBehind(recipients);
-    return newBehind === 0 || this.behind + newBehind <= keysBehindMax;
-  }
-
-  #countNew(recipients: DeliverCommand["recipients"]): number {
-    let count = 0;
-    for (const { picks, singles } of recipients) {
-      for (const offset of singles?.offsets ?? []) if (!this.#kept.has(offset)) count += 1;
-      for (const { run } of picks) {
-        for (const offset of run) if (!this.#kept.has(offset)) count += 1;
-      }
-    }
-    return count;
-  }
-
-  /** Counts the lanes that would fall behind if none of them turned out to be free. */
-  #countNewBehind(recipients: DeliverCommand["recipients"]): number {
-    let count = 0;
-    for (const { picks, singles } of recipients) {
-      for (const [at, lane] of singles?.lanes.entries() ?? []) {
-        const isNew = (singles?.offsets[at] ?? -1) >= this.#position;
-        if (isNew && !this.#lanes.isBehind(lane)) count += 1;
-      }
-      for (const { lane, run, next } of picks) {
-        const isNew = lane > 0 && Math.max(next, run.at(-1) ?? -1) >= this.#position;
-        if (isNew && !this.#lanes.isBehind(lane)) count += 1;
-      }
-    }
-    return count;
   }
 
   #begin(
