@@ -80,7 +80,7 @@ test("a topic that is left out for busier ones has an unknown load, not none", (
   const parts = { clock, usage, replicas: { topics: () => topics } };
   const node = {
     ...parts,
-    catalogue: { state: { partitionedById: () => undefined } },
+    catalogue: { state: { byId: () => undefined, partitionedById: () => undefined } },
   } as unknown as LocalNode;
   const meter = new LoadMeter(node, () => 0);
   const history = new LoadHistory(node, { members: () => [] } as unknown as NodeView, meter);
