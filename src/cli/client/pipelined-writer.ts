@@ -8,6 +8,7 @@ import { pauseUnlessAborted } from "../../base/pause.ts";
 import { BatchQueue, isRefusal } from "../../client-core/append/batch-queue.ts";
 import type { ProducerEpoch } from "../../client-core/append/producer-state.ts";
 import type { Leader } from "../../client-core/leaders.ts";
+import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { encodeRequest } from "../../client-core/produce-request.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
@@ -22,10 +23,13 @@ const RAW_PRODUCE_STREAM = { ...LogService.method.produceStream, input: EmptySch
 /** A batch of many MiB may need longer than any wait for an answer: 1 MiB a second is a slow line. */
 const SLOW_LINE_BYTES_PER_MS = 2 ** 20 / 1_000;
 
-export interface PipelinedWriterOptions extends WriteRoute {
+interface WriteAddress extends WriteRoute {
+  readonly topic: string;
+}
+
+export interface PipelinedWriterOptions extends WriteAddress {
   readonly clock: Clock;
   readonly random: JitterSource;
-  readonly topic: string;
   readonly topicId: number;
   /** With a producer a lost batch is sent again, and appended once. */
   readonly producer?: ProducerEpoch & { readonly inFlightMax: number };
@@ -39,6 +43,8 @@ export interface PipelinedWriterOptions extends WriteRoute {
    * fails instead.
    */
   readonly reopen?: () => Promise<WriteTarget | undefined>;
+  /** Called when the topic has grown. Returns the partition's present name and route, or undefined if writing must fail. */
+  readonly onGrown?: (layout: PartitionLayout) => WriteAddress | undefined;
   /** Condition of every batch: for a writer of one. */
   readonly unchanged?: UnchangedKeys | undefined;
   /** Longest wait for the answer to a batch, besides the time of its bytes on a slow line; 0: for ever. */
@@ -113,6 +119,7 @@ export class PipelinedWriter {
   readonly summary: WriteSummary = { records: 0, firstOffset: undefined, lastOffset: 0 };
   readonly #options: PipelinedWriterOptions;
   readonly #queue: BatchQueue<Pending>;
+  #address: WriteAddress;
   #topicId = 0;
   /** The refusal for which the target has to be opened again. */
   #outdated: unknown;
@@ -130,6 +137,7 @@ export class PipelinedWriter {
 
   constructor(options: PipelinedWriterOptions) {
     this.#options = options;
+    this.#address = options;
     const { random, retryMs, producer, open } = options;
     const hasProducer = producer !== undefined || open !== undefined;
     this.#queue = new BatchQueue({ kind: "streaming", random, retryMs, hasProducer });
@@ -185,7 +193,7 @@ export class PipelinedWriter {
       queue.begin(clock.monotonicMs());
       const unopened = queue.needsOpening ? await this.#open() : undefined;
       if (unopened !== undefined && unopened === this.#outdated) return this.#fail(unopened);
-      const stream = { leader: this.#options.leader?.(), isLeft: false, isOver: false };
+      const stream = { leader: this.#address.leader?.(), isLeft: false, isOver: false };
       const thrown = unopened ?? (await this.#runStream(stream));
       const isIdle = this.inFlight === 0;
       if (thrown === undefined) {
@@ -194,6 +202,7 @@ export class PipelinedWriter {
       }
       const failure = failureOf(thrown);
       if (isIdle && (this.#isFinishing || failure.isRetryable)) break;
+      if (this.#followGrowth(failure)) continue;
       // The leader took none of the batches, so they can take the usual route even without a producer.
       const isUnanswered = !isIdle && this.summary.records === answeredBefore;
       const isUntaken = isUnanswered && !failure.mayBeDone && !isRefusal(failure);
@@ -222,9 +231,24 @@ export class PipelinedWriter {
     }
   }
 
+  /**
+   * A server that refuses a topic's earlier ID takes no later batch of the stream, so even a writer without a producer can
+   * send them again. The partition keeps its producers, so the batches keep their numbers, and a retry is still recognized.
+   * @returns true if the topic has grown, and the next stream has its new ID
+   */
+  #followGrowth({ metadata, mayBeDone }: Failure): boolean {
+    if (mayBeDone || metadata["grownFrom"] !== `${this.#topicId}`) return false;
+    const layout = layoutOf(metadata);
+    const address = this.#options.onGrown?.(layout);
+    if (address === undefined) return false;
+    this.#address = address;
+    this.#topicId = layout.topicId;
+    return true;
+  }
+
   /** True when a new stream would go to another server. */
   #hasMoved({ leader }: Stream): boolean {
-    return this.#options.leader?.() !== leader;
+    return this.#address.leader?.() !== leader;
   }
 
   /** @returns what went wrong, or undefined when all is answered and none will follow on this stream. */
@@ -233,7 +257,7 @@ export class PipelinedWriter {
     const { signal: silent } = this.#silence;
     this.#watchAnswer();
     try {
-      const response = await this.#options.transport.stream(
+      const response = await this.#address.transport.stream(
         RAW_PRODUCE_STREAM,
         AbortSignal.any([this.#options.signal, silent]),
         0,
@@ -275,7 +299,8 @@ export class PipelinedWriter {
   }
 
   async *#messages(stream: Stream): AsyncGenerator<Empty> {
-    const { topic, unchanged } = this.#options;
+    const { topic } = this.#address;
+    const { unchanged } = this.#options;
     while (!stream.isOver) {
       if (this.#queue.sentCount < this.inFlight) {
         // The next stream begins only when this one has been answered in full, which keeps the batches in order.

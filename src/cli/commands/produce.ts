@@ -144,6 +144,7 @@ export const produceCommand = serverCommand({
     "Use each --producer-id in only one process at a time: a new process fences the previous one. When several servers are listed and no ID is given, each run generates its own, so that records resent after a failover are not appended twice.",
     "In a partitioned topic, a record goes to the partition of its key, or else to that of its ID. Other records go to the partitions in turn, one batch at a time. Each partition has its own producer, so its records are retried and appended exactly once. If a partition fails, the command stops reading, appends what it has read for the other partitions, and lists the lines that were not appended. To be able to run it again with the same input, set --id.",
     "A condition applies to one partition, so all of its keys and records must belong to the same one. If the topic is partitioned by client, select that partition with --partition.",
+    "If partitions are added to the topic, the command prints a notice at its next append and continues. The lines that it has read by then go to the earlier partitions, and later lines to all of them. A conditional append continues only with --partition.",
     "If the topic is restored, or deleted and created again, while the command is reading standard input, it prints a notice and appends the remaining lines to the new topic. With FILE or --unchanged-since, or if the new topic is partitioned differently, it exits with code 3 instead.",
   ],
   async call(server, input, context) {

@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { allPartitions, partitionName, partitionOfKey } from "../../base/partitions.ts";
+import type { PartitionLayout } from "../../client-core/partition-layout.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
@@ -67,38 +68,57 @@ export async function openTarget(
   const found = await findTopic(server, topic);
   const isPartitioned = "partitionCount" in found;
   checkPartition(topic, isPartitioned ? found : undefined, flags.partition);
-  const layout = layoutOfFound(found);
+  let layout = layoutOfFound(found);
+  let wasReplaced = false;
   const partition = isPartitioned ? partitionOfAll(flags, found) : 0;
   const inspected = isPartitioned ? await inspect(server, topic, partition) : found;
   // A producer of this run's own prevents duplicates when records without an answer are sent again to another server,
   // and keeps a condition from failing because of the run's own records.
+  const producerId = flags.producerId ?? `proglog-cli-${randomUUID()}`;
   const isRepeated = isPartitioned || server.names.length > 1 || unchanged !== undefined;
-  const producerId = flags.producerId ?? (isRepeated ? `proglog-cli-${randomUUID()}` : undefined);
-  const hasProducer = producerId !== undefined;
-  let { topicId } = layout;
+  const hasProducer = isRepeated || flags.producerId !== undefined;
+  const producerOf = (own: number) => (hasProducer || own > 0 ? producerId : undefined);
+  const nameOf = (own: number) => (layout.partitionCount > 1 ? partitionName(topic, own) : topic);
   // The producer of a topic's only partition is opened before any input is read.
-  const opened = isPartitioned ? undefined : await openProducer(server, topic, topicId, producerId);
+  const opened = isPartitioned
+    ? undefined
+    : await openProducer(server, topic, layout.topicId, producerOf(0));
+  /** @returns false if the run cannot continue, because a condition now requires --partition */
+  const grow = (next: PartitionLayout): boolean => {
+    if (unchanged !== undefined && flags.partition === undefined) return false;
+    // Each partition reports the growth.
+    if (next.topicId <= layout.topicId) return true;
+    layout = next;
+    context.say(`Topic ${topic} has grown to ${next.partitionCount} partitions`);
+    writer.grow({ layout, partition: partitionOfAll(flags, next), spread: spreadOf(next) });
+    return true;
+  };
   const optionsOf = (own: number) => {
-    const name = isPartitioned ? partitionName(topic, own) : topic;
     let attempts = 0;
     const open = () => {
       const timeoutMs = Math.min(server.callOptions.timeoutMs, OPEN_MS_MIN * 2 ** attempts++);
       // Without the signal of the interrupt, after which what was read is still appended.
-      return openProducer(server, name, topicId, producerId, { timeoutMs });
+      return openProducer(server, nameOf(own), layout.topicId, producerOf(own), { timeoutMs });
     };
     const reopen = async () => {
       const next = layoutOfFound(await findTopic(server, topic));
       // The records that wait for this partition would belong to others.
       if (next.partitionCount !== layout.partitionCount) return;
-      if (next.topicId !== topicId) {
+      if (next.topicId !== layout.topicId) {
         if (!flags.followsReplacement || next.isByKey !== layout.isByKey) return;
         context.say(`Topic ${topic} was restored or created again: appending to the new one`);
-        topicId = next.topicId;
+        layout = next;
+        wasReplaced = true;
       }
       return await open();
     };
-    const target = opened ?? { topicId, open };
-    return { ...writerOptions(server, flags, name, hasProducer), ...target, reopen };
+    const address = () => ({
+      ...server.toWrite(nameOf(own), producerOf(own) !== undefined),
+      topic: nameOf(own),
+    });
+    const onGrown = (next: PartitionLayout) => (grow(next) ? address() : undefined);
+    const target = (own === 0 && opened) || { topicId: layout.topicId, open };
+    return { ...writerOptions(server, flags), ...address(), ...target, reopen, onGrown };
   };
   const writer = new TopicWriter({
     clock: new SystemClock(),
@@ -114,11 +134,11 @@ export async function openTarget(
   const recordBytesMax = recordBytesMaxOf(inspected);
   // If no server can tell, what was known at the start decides.
   const refresh = () =>
-    refreshed(server, flags, found).catch((thrown: unknown) => {
+    refreshed(server, flags, layout).catch((thrown: unknown) => {
       if (thrown instanceof CommandError) throw thrown;
       return recordBytesMax;
     });
-  const describe = () => describeAppended(topic, writer.summaries, topicId !== layout.topicId);
+  const describe = () => describeAppended(topic, writer.summaries, wasReplaced);
   return { writer, hasProducer, recordBytesMax, refresh, describe };
 }
 
@@ -130,14 +150,14 @@ function partitionLossReport(topic: string, context: CommandContext) {
   };
 }
 
-/** See {@link Target.refresh}. @param first what was found at the start */
+/** See {@link Target.refresh}. @param before the layout in use */
 async function refreshed(
   server: ServerConnection,
   { topic, followsReplacement }: TargetFlags,
-  first: GetTopicResponse | Layout,
+  before: PartitionLayout,
 ): Promise<number> {
   const found = await findTopic(server, topic);
-  const [before, now] = [layoutOfFound(first), layoutOfFound(found)];
+  const now = layoutOfFound(found);
   const isAlike = now.partitionCount === before.partitionCount && now.isByKey === before.isByKey;
   if (now.topicId !== before.topicId && !(isAlike && followsReplacement)) {
     const how = isAlike ? "" : " with other partitions, or has grown";
@@ -147,7 +167,7 @@ async function refreshed(
   return recordBytesMaxOf("partitionCount" in found ? await inspect(server, topic, 0) : found);
 }
 
-function layoutOfFound(found: GetTopicResponse | Layout): Omit<Layout, "topic"> {
+function layoutOfFound(found: GetTopicResponse | Layout): PartitionLayout {
   if ("partitionCount" in found) return found;
   return { topicId: Number(found.topic?.id ?? 0n), partitionCount: 1, isByKey: true };
 }
@@ -160,7 +180,7 @@ function findTopic(
 }
 
 /** The partition that the flags select for all records, if any. @throws {CommandError} if they contradict each other */
-function partitionOfAll(flags: TargetFlags, layout: Layout): number | undefined {
+function partitionOfAll(flags: TargetFlags, layout: PartitionLayout): number | undefined {
   const { topic, key, partition, unchanged } = flags;
   const refused = (why: string) =>
     new CommandError(`Cannot append to topic ${topic}: ${why}`, { exitCode: EXIT.usage });
@@ -203,7 +223,7 @@ async function inspect(
 }
 
 /** The partitions that have a leader, or else all. Short runs must not all begin with the same one. */
-function spreadOf({ partitionCount }: Layout, found: GetTopicResponse | undefined): number[] {
+function spreadOf({ partitionCount }: PartitionLayout, found?: GetTopicResponse): number[] {
   const led = found?.partitions.flatMap((one) => (one.status?.leader ? [one.partition] : [])) ?? [];
   const all = led.length > 0 ? led : allPartitions(partitionCount);
   const first = WEB_RANDOM.safeInteger() % all.length;
@@ -227,15 +247,8 @@ async function openProducer(
   return { topicId, producer: { id, epoch: Number(epoch), inFlightMax: maxInFlight } };
 }
 
-function writerOptions(
-  server: ServerConnection,
-  { unchanged, retryMs }: TargetFlags,
-  topic: string,
-  hasProducer: boolean,
-) {
+function writerOptions(server: ServerConnection, { unchanged, retryMs }: TargetFlags) {
   return {
-    ...server.toWrite(topic, hasProducer),
-    topic,
     unchanged,
     clock: new SystemClock(),
     random: WEB_RANDOM,

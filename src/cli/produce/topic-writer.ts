@@ -48,14 +48,18 @@ export interface InputRecord {
   readonly options: OptionFields | undefined;
 }
 
-export interface TopicWriterOptions {
-  readonly clock: Clock;
+/** Decides which partition takes a record. */
+interface Placement {
   readonly layout: PartitionLayout;
-  readonly limits: BatchLimits;
   /** The partition of all records. Undefined: that of each record's key, else of its ID, else any. */
   readonly partition: number | undefined;
   /** The partitions that take turns at the records without a key and an ID. At least one. */
   readonly spread: readonly number[];
+}
+
+export interface TopicWriterOptions extends Placement {
+  readonly clock: Clock;
+  readonly limits: BatchLimits;
   /** Under a condition, all records are appended or none. Requires `partition`. */
   readonly isOneBatch: boolean;
   /** The options of a partition's writer, which is created for its first record. */
@@ -105,17 +109,18 @@ interface PartitionQueue {
   /** The numbers of the records in `encoder`. The writer of a topic's only partition counts them itself. */
   gathered: number[];
   /** The unacknowledged batches, oldest first. */
-  readonly sent: { readonly numbers: readonly number[]; readonly byteCount: number }[];
+  readonly sent: {
+    numbers: readonly number[];
+    readonly recordCount: number;
+    readonly byteCount: number;
+  }[];
 }
 
 /** Gathers the records of `produce` into batches for the partitions of a topic, each of which has its own producer and stream. */
 export class TopicWriter {
   /** The records that were added. */
   recordCount = 0;
-  /** The topic has one partition. */
-  readonly #isPlain: boolean;
-  readonly #options: TopicWriterOptions;
-  readonly #limits: BatchLimits;
+  #options: TopicWriterOptions;
   /** By partition. */
   readonly #queues: (PartitionQueue | undefined)[];
   /** The queues with gathered records, those that have waited longest first. */
@@ -134,14 +139,14 @@ export class TopicWriter {
   #flushedMs: number;
 
   constructor(options: TopicWriterOptions) {
-    const { layout, limits, partition, clock } = options;
     this.#options = options;
-    this.#isPlain = layout.partitionCount === 1;
-    this.#queues = Array.from({ length: layout.partitionCount });
-    const share = Math.max(BYTES_MAX, limits.bytesMax) / layout.partitionCount;
-    const bytesMax = Math.min(limits.bytesMax, Math.max(BATCH_BYTES_MIN, Math.floor(share)));
-    this.#limits = partition === undefined ? { ...limits, bytesMax } : limits;
-    this.#flushedMs = clock.monotonicMs();
+    this.#queues = Array.from({ length: options.layout.partitionCount });
+    this.#flushedMs = options.clock.monotonicMs();
+  }
+
+  /** The topic has one partition. */
+  get #isPlain(): boolean {
+    return this.#options.layout.partitionCount === 1;
   }
 
   get acknowledgedCount(): number {
@@ -171,6 +176,12 @@ export class TopicWriter {
   async #addToNextBatch(queue: PartitionQueue, record: InputRecord): Promise<void> {
     await this.#sendInTurn(queue);
     await this.add(record);
+  }
+
+  /** Applies the layout of a topic that has grown to later records. Those that were added keep their partitions. */
+  grow(placement: Placement): void {
+    if (this.#isPlain && this.#queues[0] !== undefined) numberRecords(this.#queues[0]);
+    this.#options = { ...this.#options, ...placement };
   }
 
   /** Called when the input has nothing more for now. What was added must not wait for more. */
@@ -254,7 +265,11 @@ export class TopicWriter {
   #send(queue: PartitionQueue): void {
     if (!this.#gathering.delete(queue) || this.#failed.has(queue)) return;
     const batch = queue.batch.take();
-    queue.sent.push({ numbers: queue.gathered, byteCount: batch.bytes.length });
+    queue.sent.push({
+      numbers: queue.gathered,
+      recordCount: batch.recordCount,
+      byteCount: batch.bytes.length,
+    });
     queue.gathered = [];
     this.#inFlightBytes += batch.bytes.length;
     this.#busy.add(queue);
@@ -293,7 +308,7 @@ export class TopicWriter {
         onFailed();
       },
     });
-    const encoder = new BatchEncoder(this.#limits);
+    const encoder = new BatchEncoder(batchLimitsOf(this.#options));
     const batch = new BatchOptions(encoder);
     const queue: PartitionQueue = { partition, writer, encoder, batch, gathered: [], sent: [] };
     this.#queues[partition] = queue;
@@ -305,6 +320,21 @@ export class TopicWriter {
     if (queue.sent.length === 0 || this.#failed.has(queue)) this.#busy.delete(queue);
     this.#room.wake();
   }
+}
+
+function batchLimitsOf({ layout, limits, partition }: TopicWriterOptions): BatchLimits {
+  if (partition !== undefined) return limits;
+  const share = Math.max(BYTES_MAX, limits.bytesMax) / layout.partitionCount;
+  const bytesMax = Math.min(limits.bytesMax, Math.max(BATCH_BYTES_MIN, Math.floor(share)));
+  return { ...limits, bytesMax };
+}
+
+/** Fills in the numbers of the unacknowledged records of a partition that has been its topic's only one. */
+function numberRecords(queue: PartitionQueue): void {
+  let next = queue.writer.summary.records;
+  const take = (length: number) => Array.from({ length }, () => next++);
+  for (const batch of queue.sent) batch.numbers = take(batch.recordCount);
+  queue.gathered = take(queue.encoder.recordCount);
 }
 
 function outcomeOf(
