@@ -80,10 +80,11 @@ const RELEASE_STEPS = [
   },
   // Each of about 150 rows starts a server, and floods it for several seconds.
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
-  ...testSteps("clients:go-jobs", "e2e:released-growth"),
+  ...testSteps("clients:go-jobs", "e2e:released-growth", "e2e:partitions"),
   ...testSteps("e2e:upgrade-first", "e2e:transfers", "kubernetes", "bundlers", "setup"),
   ...testSteps(
     "clients:grpc-go",
+    "clients:java",
     "clients:python-git",
     "clients:python-hosts",
     "clients:rust",
@@ -98,7 +99,6 @@ const RELEASE_STEPS = [
 export const CLUSTER_STEPS: readonly Step[] = testSteps(
   "e2e:upgrade",
   "e2e:cluster",
-  "e2e:partitions",
   "clients:scenarios",
   "clients:pages",
 );
@@ -114,7 +114,7 @@ export const BUILT_STEPS: readonly Step[] = [
     minutesMax: 20,
   },
   ...testSteps("install", "sim", "clients:browser", "clients:proxies", "clients:rest"),
-  ...testSteps("clients:go-race", "clients:java"),
+  ...testSteps("clients:go-race"),
   {
     name: "conformance",
     command: ["node", "scripts/conformance.ts", "--smoke", "--optional"],

@@ -90,10 +90,6 @@ test("every append path accepts the records of every read", async (t) => {
     assert.equal(code, 0, stderr);
     return stdout.toString();
   };
-  const kafka = await Promise.all(servers.map(({ address }) => WireClient.connect(address)));
-  t.after(() => {
-    for (const client of kafka) client.close();
-  });
   /** Only the leader serves Kafka's clients. */
   const atLeader = async <T extends { readonly errorCode: number }>(
     call: (client: WireClient) => Promise<T>,
@@ -101,8 +97,9 @@ test("every append path accepts the records of every read", async (t) => {
     let results: T[] = [];
     await eventually("a response from the leader", async () => {
       results = [];
-      for (const client of kafka) {
-        const result = await call(client);
+      for (const { address } of servers) {
+        const client = await WireClient.connect(address);
+        const result = await call(client).finally(() => client.close());
         if (result.errorCode !== 6) return results.push(result) > 0;
       }
       return false;
