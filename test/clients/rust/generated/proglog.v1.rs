@@ -942,6 +942,24 @@ pub struct UpdateTopicResponse {
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddPartitionsRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    #[prost(enumeration = "Partitioning", tag = "3")]
+    pub partitioning: i32,
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddPartitionsResponse {
+    #[prost(uint32, tag = "1")]
+    pub previous_partitions: u32,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteTopicRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
@@ -1001,6 +1019,30 @@ pub struct FindOffsetResponse {
     pub topic_id: u64,
     #[prost(uint64, tag = "5")]
     pub clean_offset: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub schema_id: i32,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaResponse {
+    #[prost(message, optional, tag = "1")]
+    pub schema: ::core::option::Option<RegistryEntry>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegistryEntry {
+    #[prost(string, tag = "1")]
+    pub r#type: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub references: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1251,6 +1293,40 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "UpdateTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// AddPartitions raises the number of partitions of a topic that is partitioned by client
+        /// or has one partition. The new partitions have the topic's settings and consumer groups.
+        /// The topic gets a new ID, and its existing partitions keep theirs. Requests with an earlier
+        /// ID of the topic then fail with PARTITION_REQUIRED, whose metadata has that ID as
+        /// `grownFrom`. It is safe to retry.
+        ///
+        /// Errors:
+        /// - INVALID_ARGUMENT (SETTING_INVALID): the topic has more partitions, is partitioned by
+        ///   key, or has a consumer group with total order.
+        /// - FAILED_PRECONDITION (TOPIC_RESERVED): `default` cannot grow.
+        pub async fn add_partitions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddPartitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddPartitionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/proglog.v1.TopicService/AddPartitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("proglog.v1.TopicService", "AddPartitions"));
+            self.inner.unary(req, path, codec).await
+        }
         /// DeleteTopic permanently deletes a topic and its records.
         ///
         /// Errors:
@@ -1331,6 +1407,37 @@ pub mod topic_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "FindOffset"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// GetSchema returns a schema from the registry that the server's setting `schema-registry`
+        /// names, so that a web page can decode records. It needs the action `consume` on the topic.
+        /// Servers before 0.10.0 do not have this method.
+        ///
+        /// Errors:
+        /// - NOT_FOUND (SCHEMA_NOT_FOUND): the registry lacks the schema, or one that it refers to.
+        /// - FAILED_PRECONDITION (SCHEMA_REGISTRY_FAILED): the registry gave no usable response.
+        pub async fn get_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/proglog.v1.TopicService/GetSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("proglog.v1.TopicService", "GetSchema"));
             self.inner.unary(req, path, codec).await
         }
     }
