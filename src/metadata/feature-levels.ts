@@ -36,6 +36,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *              `max_attempts` above 100; cancellations of delayed records; Kafka's `LogAppendTime`
  *              the catalogue: Kafka's share groups and their configs
  *              the catalogue: command `grow`, state version 8. Archives: heads of format 6. Topics: `grownFromOne`
+ *     level 15 topics: the commands, sections and setting of transactions
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -50,7 +51,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 14;
+export const FEATURE_LEVEL = 15;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
@@ -104,6 +105,8 @@ export const SHARE_GROUPS_LEVEL = 14;
 export const APPEND_TIME_LEVEL = 14;
 /** Partitions can be added to a topic. */
 export const GROWTH_LEVEL = 14;
+/** Topics have the commands, sections and setting of transactions. */
+export const TRANSACTIONS_LEVEL = 15;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;
