@@ -143,6 +143,30 @@ const ReasonFenced Reason = "FENCED"
 // ReasonKeyChanged: A conditional append failed because one of `unchanged_keys` has a record at or after `unchanged_since`. Nothing was appended.
 const ReasonKeyChanged Reason = "KEY_CHANGED"
 
+// ReasonLeaseLost: A transaction cannot settle a record, because the record is settled already, was delivered again, or follows an unsettled record of its key. The transaction had no effect.
+const ReasonLeaseLost Reason = "LEASE_LOST"
+
+// ReasonCommitUnknown: A transaction was retried after the server may have forgotten its first attempt. The retry had no effect, but the first attempt may have been committed.
+const ReasonCommitUnknown Reason = "COMMIT_UNKNOWN"
+
+// ReasonTransactionPending: The request has to wait for a transaction that is open or is being completed, or for a partition of a transaction that has no leader.
+const ReasonTransactionPending Reason = "TRANSACTION_PENDING"
+
+// ReasonTransactionLimit: There are too many open transactions, aborted ranges or transactional IDs, or they use too much memory.
+const ReasonTransactionLimit Reason = "TRANSACTION_LIMIT"
+
+// ReasonTransactionsDisabled: A transaction appends to a topic whose settings do not allow transactions.
+const ReasonTransactionsDisabled Reason = "TRANSACTIONS_DISABLED"
+
+// ReasonTransactionNotFound: The transactional ID of a Kafka producer does not exist or has expired.
+const ReasonTransactionNotFound Reason = "TRANSACTION_NOT_FOUND"
+
+// ReasonTransactionFenced: A newer Kafka producer has the same transactional ID, or the producer's transaction has timed out or was aborted by an operator.
+const ReasonTransactionFenced Reason = "TRANSACTION_FENCED"
+
+// ReasonTransactionStateInvalid: The request does not fit the state of a Kafka transaction. For example, it aborts one that is not open.
+const ReasonTransactionStateInvalid Reason = "TRANSACTION_STATE_INVALID"
+
 // ReasonConditionExpired: The server cannot check a conditional append because `unchanged_since` is more than `conflict_window_records` or 512 MiB behind the end of the topic, or is past the end. Nothing was appended.
 const ReasonConditionExpired Reason = "CONDITION_EXPIRED"
 
@@ -336,6 +360,7 @@ func (r Reason) code() string {
 		ReasonSchemaNotFound,
 		ReasonServiceNotFound,
 		ReasonOffsetNotFound,
+		ReasonTransactionNotFound,
 		ReasonStreamNotFound,
 		ReasonFollowNotFound,
 		ReasonServerNotFound,
@@ -354,6 +379,9 @@ func (r Reason) code() string {
 		ReasonProducerUnknown,
 		ReasonSequenceGap,
 		ReasonWriterUnknown,
+		ReasonCommitUnknown,
+		ReasonTransactionsDisabled,
+		ReasonTransactionStateInvalid,
 		ReasonStreamClosed,
 		ReasonArchiveRefused,
 		ReasonServerRemoved,
@@ -382,6 +410,7 @@ func (r Reason) code() string {
 		ReasonTokenExists:
 		return "already_exists"
 	case ReasonTopicRestoring,
+		ReasonTransactionPending,
 		ReasonArchiveUnavailable,
 		ReasonStarting,
 		ReasonDraining,
@@ -404,6 +433,7 @@ func (r Reason) code() string {
 		ReasonDelayedRecordsFull,
 		ReasonGroupLimit,
 		ReasonGroupMembersFull,
+		ReasonTransactionLimit,
 		ReasonDiskFull,
 		ReasonRateLimited,
 		ReasonRequestTooLarge,
@@ -414,6 +444,8 @@ func (r Reason) code() string {
 		ReasonProducerFenced,
 		ReasonFenced,
 		ReasonKeyChanged,
+		ReasonLeaseLost,
+		ReasonTransactionFenced,
 		ReasonConditionExpired,
 		ReasonPlacementStale:
 		return "aborted"
@@ -486,6 +518,12 @@ func (r Reason) retry() string {
 		ReasonWriterUnknown,
 		ReasonFenced,
 		ReasonKeyChanged,
+		ReasonLeaseLost,
+		ReasonCommitUnknown,
+		ReasonTransactionsDisabled,
+		ReasonTransactionNotFound,
+		ReasonTransactionFenced,
+		ReasonTransactionStateInvalid,
 		ReasonConditionExpired,
 		ReasonStreamNotFound,
 		ReasonStreamDiffers,
@@ -530,6 +568,8 @@ func (r Reason) retry() string {
 		return "no"
 	case ReasonTopicRestoring,
 		ReasonGroupMembersFull,
+		ReasonTransactionPending,
+		ReasonTransactionLimit,
 		ReasonDiskFull,
 		ReasonArchiveUnavailable,
 		ReasonRateLimited,
@@ -558,6 +598,8 @@ func (r Reason) isRetryable() bool {
 	switch r {
 	case ReasonTopicRestoring,
 		ReasonGroupMembersFull,
+		ReasonTransactionPending,
+		ReasonTransactionLimit,
 		ReasonDiskFull,
 		ReasonArchiveUnavailable,
 		ReasonRateLimited,

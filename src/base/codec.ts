@@ -98,6 +98,13 @@ export function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
   };
 }
 
+/** Returns the codec of a class that encodes itself. */
+export function codecOf<T extends { encode(writer: ByteWriter): void }>(type: {
+  decode(reader: ByteReader): T;
+}): Codec<T> {
+  return { write: (writer, value) => value.encode(writer), read: (reader) => type.decode(reader) };
+}
+
 type Fields = Readonly<Record<string, Codec<unknown>>>;
 
 /** An object: its fields one after the other, in the order in which they stand here. */

@@ -311,6 +311,54 @@ const TABLE = {
     fix: "Read the keys again with GetLatest, then retry if the append is still valid.",
     metadata: ["unchangedSince", "keyNumber", "offset"],
   },
+  LEASE_LOST: {
+    code: "aborted",
+    when: "A transaction cannot settle a record, because the record is settled already, was delivered again, or follows an unsettled record of its key. The transaction had no effect.",
+    fix: "Discard the results of this delivery. If leases often expire, renew them or make them longer.",
+    metadata: ["topic", "group", "offset"],
+  },
+  COMMIT_UNKNOWN: {
+    code: "failed_precondition",
+    when: "A transaction was retried after the server may have forgotten its first attempt. The retry had no effect, but the first attempt may have been committed.",
+    fix: "Read the topics to find out whether the transaction was committed.",
+  },
+  TRANSACTION_PENDING: {
+    code: "unavailable",
+    retry: "after-backoff",
+    when: "The request has to wait for a transaction that is open or is being completed, or for a partition of a transaction that has no leader.",
+    fix: "Retry the request. If the error persists, look for an old open transaction.",
+  },
+  TRANSACTION_LIMIT: {
+    code: "resource_exhausted",
+    retry: "after-backoff",
+    when: "There are too many open transactions, aborted ranges or transactional IDs, or they use too much memory.",
+    fix: "Retry the request. If the error persists, use fewer concurrent transactions, or raise `--memory-limit`.",
+    metadata: ["topic", "limit"],
+  },
+  TRANSACTIONS_DISABLED: {
+    code: "failed_precondition",
+    when: "A transaction appends to a topic whose settings do not allow transactions.",
+    fix: "Append without a transaction, or change the topic's settings.",
+    metadata: ["topic"],
+  },
+  TRANSACTION_NOT_FOUND: {
+    code: "not_found",
+    when: "The transactional ID of a Kafka producer does not exist or has expired.",
+    fix: "Check the ID, or restart the producer.",
+    metadata: ["transactionalId"],
+  },
+  TRANSACTION_FENCED: {
+    code: "aborted",
+    when: "A newer Kafka producer has the same transactional ID, or the producer's transaction has timed out or was aborted by an operator.",
+    fix: "Give each running producer its own `transactional.id`, and a `transaction.timeout.ms` above its longest transaction.",
+    metadata: ["transactionalId"],
+  },
+  TRANSACTION_STATE_INVALID: {
+    code: "failed_precondition",
+    when: "The request does not fit the state of a Kafka transaction. For example, it aborts one that is not open.",
+    fix: "List the transactions to see the present state.",
+    metadata: ["transactionalId"],
+  },
   CONDITION_EXPIRED: {
     code: "aborted",
     when: "The server cannot check a conditional append because `unchanged_since` is more than `conflict_window_records` or 512 MiB behind the end of the topic, or is past the end. Nothing was appended.",
@@ -647,3 +695,8 @@ export type Reason = keyof typeof TABLE;
 export const REASONS = Object.fromEntries(
   Object.entries(TABLE).map(([reason, info]) => [reason, { retry: "no", ...info }]),
 ) as Readonly<Record<Reason, ReasonInfo>>;
+
+/** False for a reason that only a newer version knows. */
+export function isReason(text: string): text is Reason {
+  return Object.hasOwn(REASONS, text);
+}

@@ -5,6 +5,7 @@ import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { Waiting } from "../topics/topics.ts";
 import type { KafkaCluster } from "./kafka/kafka-cluster.ts";
+import type { ClusterTransactions } from "./transactions/cluster-transactions.ts";
 
 export const TOPIC_IDS_MAX = 1_000;
 
@@ -308,6 +309,7 @@ export interface ClusterView {
   /** The archive of a partition, as this server knows it. Undefined: the cluster has no archive. */
   archiveStatusOf(topicId: number): ArchiveStatus | "unknown" | undefined;
   readonly kafka: KafkaCluster;
+  readonly transactions: ClusterTransactions;
   /** True if this server has lost contact with that one. */
   isDown(nodeId: string): boolean;
   /** In id order. */

@@ -43,6 +43,7 @@ import { type CataloguePartition, foreignOutcome } from "./replicas/catalogue-re
 import type { LocalNode } from "./replicas/reconciler.ts";
 import type { TopicPartition } from "./replicas/topic-partition.ts";
 import { isRefusedInvitation } from "./startup/bootstrap.ts";
+import { Transactions } from "./transactions/transactions.ts";
 
 const INVITE_TIMEOUT_MS = 5_000;
 /** Until a server that was asked to join is a member: it may wait for a seed that does not answer. */
@@ -63,6 +64,7 @@ export class NodeView implements ClusterView {
   readonly #removals = new Serial();
   readonly access: KnownAccess;
   readonly kafka: KafkaView;
+  readonly transactions: Transactions;
   /** Concurrent calls share one proposal. */
   #announcing: Promise<void> | undefined;
   /** The node replaces it by one that asks all members. */
@@ -78,6 +80,7 @@ export class NodeView implements ClusterView {
     this.#node = node;
     this.#health = health;
     this.kafka = new KafkaView(node);
+    this.transactions = new Transactions(node, () => this.layout());
     const { catalogue, network, clock } = node;
     this.access = new KnownAccess(catalogue.state, network, clock, () => this.confirmCatalogue({}));
   }

@@ -88,6 +88,7 @@ export class Node implements NodeListener {
   readonly #bootstrap: Bootstrap;
   readonly #throttle: Throttle;
   readonly #scrubber: Scrubber;
+  readonly #transactions: NodeView["transactions"];
   readonly #loop: ControlLoop;
   readonly #health: ReplicaHealth;
   #closing: Promise<void> | undefined;
@@ -246,6 +247,7 @@ export class Node implements NodeListener {
     const retention = new Retention(local, archiver, options.random);
     this.work = { ...local, survey, checkpoints, archiver, retention };
     this.cluster = view;
+    this.#transactions = view.transactions;
     this.topics = new TopicRegistry(local, view, archiver);
     // No append is acknowledged any more.
     failure.onFirst = (reason) => {
@@ -253,7 +255,7 @@ export class Node implements NodeListener {
       for (const { handle } of replicas.topics()) handle.end(reason);
     };
     network.attach({
-      host: new PeerRequestHandler(local, this.#bootstrap, survey, archiver),
+      host: new PeerRequestHandler(local, this.#bootstrap, survey, archiver, view.transactions),
       addressOf: (nodeId) => directory.addressOf(nodeId),
     });
   }
@@ -270,7 +272,7 @@ export class Node implements NodeListener {
     await this.#bootstrap.openCatalogue(firstTopicId, signal);
     await catalogue.replica.raft.recover();
     if (catalogue.state.isRemoved(server.nodeId)) throw server.removedError();
-    for (const part of [checkpoints, archiver, retention]) part.start();
+    for (const part of [checkpoints, archiver, retention, this.#transactions]) part.start();
     this.#scrubber.start();
     // At the same time, since the answer may take a while. Both end before the folder is released.
     const steps = [() => replicas.recover(), () => confirmMembership(this.work, catalogue, signal)];
@@ -371,7 +373,7 @@ export class Node implements NodeListener {
   /** What works by itself, in the order in which it ends. */
   get #background(): readonly { close(): Promise<void> }[] {
     const { archiver, retention, replicas } = this.work;
-    return [this.#loop, archiver, retention, this.#scrubber, replicas];
+    return [this.#loop, this.#transactions, archiver, retention, this.#scrubber, replicas];
   }
 
   async #release(reason: ProglogError): Promise<void> {

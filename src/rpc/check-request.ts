@@ -23,6 +23,7 @@ import { NAME_BYTES_MAX } from "../service/kafka/groups/errors.ts";
 import {
   REQUEST_LIMITS,
   SETTLED_OFFSETS_MAX,
+  TRANSACTION_PARTITIONS_MAX,
   UNCHANGED_KEYS_MAX,
   VALUES_MAX,
 } from "../service/limits.ts";
@@ -197,6 +198,21 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.ListDelayedRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
   "proglog.v1.CancelDelayedRequest": { topic: TOPIC, offsets: { ...SETTLED_OFFSETS, min: 1 } },
 
+  "proglog.v1.CommitRequest": {
+    id: { min: 1, max: RECORD_ID_LENGTH_MAX },
+    appends: { min: 0, max: TRANSACTION_PARTITIONS_MAX },
+  },
+  "proglog.v1.TransactionAppend": {
+    topic: TOPIC,
+    records: { min: 1, max: REQUEST_LIMITS.batchRecordsMax, isCheckedLater: true },
+  },
+  "proglog.v1.KeyCondition": { topic: TOPIC, keys: { min: 1, max: UNCHANGED_KEYS_MAX } },
+  "proglog.v1.TransactionSettlement": { ...IN_GROUP, deliveries: { ...TYPE_LIMITS.list, min: 1 } },
+  "proglog.v1.SettledDelivery": {
+    offsets: { min: 1, max: SETTLED_OFFSETS_MAX },
+    earlier_offsets: { min: 0, max: SETTLED_OFFSETS_MAX },
+  },
+
   "proglog.v1.ListServersRequest": { page_token: PAGE_TOKEN },
   "proglog.v1.ListReplicasRequest": {
     page_token: PAGE_TOKEN,
@@ -266,6 +282,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.internal.v1.Hello": { process_nonce: ANY },
   "proglog.internal.v1.ProposeRequest": { command: ANY },
   "proglog.internal.v1.CallKafkaRequest": { request: ANY },
+  "proglog.internal.v1.CallTransactionsRequest": { request: ANY },
   "proglog.internal.v1.FlushArchiveRequest": { topic_ids: { min: 0, max: PARTITION_COUNT_MAX } },
 };
 

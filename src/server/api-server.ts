@@ -14,6 +14,7 @@ import { FollowService } from "../gen/proglog/v1/follow_service_pb.ts";
 import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
+import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
 import { type ClientTls, type HttpCalls, HttpClient } from "../http/client.ts";
 import type { HttpConnection, HttpStream } from "../http/stream.ts";
 import type { KafkaServer } from "../kafka/kafka-server.ts";
@@ -46,6 +47,7 @@ import { groupService } from "../rpc/services/group-service.ts";
 import { getSchemaMethod } from "../rpc/services/schemas.ts";
 import { healthService, reflectionServices } from "../rpc/services/standard-services.ts";
 import { type ServerSelf, topicService } from "../rpc/services/topic-service.ts";
+import { transactionService } from "../rpc/services/transaction-service.ts";
 import { accessOperations } from "../service/access/administration.ts";
 import { AccessGuard, type PeerTrust } from "../service/access/guard.ts";
 import type { BudgetUse } from "../service/admission/budget-use.ts";
@@ -260,6 +262,7 @@ function servicesOf(
     serve(FollowService, followService(server, log.consumeStream, stats, limits)),
     serve(TopicService, { ...topicService(self), getSchema: getSchemaMethod(schemas) }),
     serve(GroupService, groupService(server.forwarding)),
+    serve(TransactionService, transactionService()),
     serve(ClusterService, clusterService()),
     serve(AccessService, ofAccess),
     serve(BackupService, backupService()),

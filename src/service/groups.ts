@@ -156,7 +156,7 @@ export const DELETE_GROUP = operation(TO_ALL_LEADERS, (node, request: GroupReque
 export type SettleRequest = TopicRequest & MemberCall;
 
 /** A member can finish the records that it received while its topic had one partition. */
-const TO_SETTLE: Rule<GroupRequest> = {
+export const TO_SETTLE: Rule<GroupRequest> = {
   ...OF_MEMBER,
   partitionOf: (_request, { generations }) =>
     generations?.[0]?.partitionCount === 1 ? 0 : undefined,

@@ -118,6 +118,9 @@ const JSON_GROWTH = 1.5;
 
 export const UNCHANGED_KEYS_MAX = 1_000;
 
+/** The partitions that one native transaction appends to or has conditions on. */
+export const TRANSACTION_PARTITIONS_MAX = 256;
+
 /** Records of one Consume response: default and maximum. */
 export const CONSUME_RECORDS_DEFAULT = 1_000;
 export const CONSUME_RECORDS_MAX = 100_000;

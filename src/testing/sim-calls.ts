@@ -66,6 +66,11 @@ export class SimCalls implements PeerCalls {
   readonly callKafka: PeerCalls["callKafka"] = (nodeId, request, options) =>
     this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.callKafka(sent));
 
+  readonly callTransactions: PeerCalls["callTransactions"] = (nodeId, request, options) =>
+    this.#ask(this.#addressOf(nodeId), request, options, (host, sent) =>
+      host.callTransactions(sent),
+    );
+
   readonly flushArchive: PeerCalls["flushArchive"] = (nodeId, request, options) =>
     this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.flushArchive(sent));
 

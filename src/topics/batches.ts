@@ -15,14 +15,17 @@ import {
   varintSize,
   writeVarint,
 } from "../base/bytes.ts";
+import type { Codec } from "../base/codec.ts";
 import { copyBytes } from "../platform/copy-bytes.ts";
 import { readStoredBatch, type StoredBatch } from "../storage/batches/stored-batch.ts";
 import { BATCH_MARKS, type BatchMarks, checkMarks } from "./marks.ts";
 import type { KafkaProducerBatch, ProducerBatch } from "./topics.ts";
+import { ENLISTMENT, type Enlistment } from "./transactions/commands.ts";
 
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [255 u8][transaction: see ENLISTMENT]?
  *     [conditions u8: 1 expected next offset, 2 producer, 4 fencing token, 8 scope of the fencing token,
  *     16 unchanged keys, 32 marks, 64 Kafka's producer, 128 stored batch]
  *     [expected next offset varint]?
@@ -44,6 +47,9 @@ const HAS_UNCHANGED_KEYS = 16;
 const HAS_MARKS = 32;
 const HAS_KAFKA_PRODUCER = 64;
 const HAS_STORED_BATCH = 128;
+/** It has no bit in the entry. A byte that is not a valid set of conditions introduces the transaction instead. */
+const HAS_TRANSACTION = 256;
+const TRANSACTION_PREFIX = 255;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -53,7 +59,9 @@ export const CONDITIONS_OF_MARKS = CONDITIONS_OF_KEYS | HAS_MARKS;
 /** The conditions that are allowed in entries of kind 17. */
 export const CONDITIONS_OF_KAFKA = CONDITIONS_OF_MARKS | HAS_KAFKA_PRODUCER;
 /** The conditions that are allowed in entries of kind 27. */
-export const CONDITIONS_ALL = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
+export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
+/** The conditions that are allowed in entries of kind 28. */
+export const CONDITIONS_ALL = CONDITIONS_OF_STORED | HAS_TRANSACTION;
 
 const NO_CONDITIONS = Uint8Array.of(0);
 const NO_PLACES = new Uint32Array(0);
@@ -74,6 +82,7 @@ interface AppendConditions {
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
   /** The entry has this instead of the records. Such a batch has no marks. */
   readonly stored?: StoredBatch | undefined;
+  readonly transaction?: Enlistment | undefined;
 }
 
 /** No record from `since` on may have a key with one of these hashes. */
@@ -171,7 +180,7 @@ function writeRecords(target: Uint8Array, start: number, records: RecordSpans): 
 
 function encodeConditions(batch: AppendConditions): Uint8Array {
   const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged, marks } = batch;
-  const { kafkaProducer, stored } = batch;
+  const { kafkaProducer, stored, transaction } = batch;
   const conditions =
     (expectedNextOffset === undefined ? 0 : HAS_EXPECTED_OFFSET) |
     (producer === undefined ? 0 : HAS_PRODUCER) |
@@ -181,8 +190,10 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (marks === undefined ? 0 : HAS_MARKS) |
     (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
     (stored === undefined ? 0 : HAS_STORED_BATCH);
-  if (conditions === 0) return NO_CONDITIONS;
-  const writer = new ByteWriter().u8(conditions);
+  if (conditions === 0 && transaction === undefined) return NO_CONDITIONS;
+  const writer = new ByteWriter();
+  if (transaction !== undefined) ENLISTMENT.write(writer.u8(TRANSACTION_PREFIX), transaction);
+  writer.u8(conditions);
   if (expectedNextOffset !== undefined) writer.varint(expectedNextOffset);
   if (producer !== undefined) {
     writeName(writer, producer.id).varint(producer.epoch).varint(producer.sequence);
@@ -252,6 +263,7 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
+    const transaction = this.#conditions & HAS_TRANSACTION ? this.#transaction() : undefined;
     const conditions = this.#byte();
     if ((conditions & ~this.#conditions) !== 0) {
       throw new MalformedBytesError(`An append has the unknown conditions ${conditions}`);
@@ -261,7 +273,7 @@ export class BatchReader {
     const fencingToken = conditions & HAS_FENCING_TOKEN ? this.number() : undefined;
     const fencingScope = conditions & HAS_FENCING_SCOPE ? this.#name() : undefined;
     const unchanged = conditions & HAS_UNCHANGED_KEYS ? this.#unchanged() : undefined;
-    const marks = conditions & HAS_MARKS ? this.#marks() : undefined;
+    const marks = conditions & HAS_MARKS ? this.#decode(BATCH_MARKS) : undefined;
     const kafkaProducer = conditions & HAS_KAFKA_PRODUCER ? this.#kafkaProducer() : undefined;
     const stored = conditions & HAS_STORED_BATCH ? this.#stored(marks) : undefined;
     const recordCount = stored?.count ?? this.number();
@@ -280,6 +292,7 @@ export class BatchReader {
       marks,
       kafkaProducer,
       stored,
+      transaction,
       recordCount,
     };
   }
@@ -346,11 +359,17 @@ export class BatchReader {
     throw new MalformedBytesError("An append has a stored batch that is not a producer's");
   }
 
-  #marks(): BatchMarks {
+  #transaction(): Enlistment | undefined {
+    if (this.#bytes[this.#varint.next] !== TRANSACTION_PREFIX) return undefined;
+    this.#varint.next += 1;
+    return this.#decode(ENLISTMENT);
+  }
+
+  #decode<T>(codec: Codec<T>): T {
     const reader = new ByteReader(this.#bytes, this.#varint.next);
-    const marks = BATCH_MARKS.read(reader);
+    const value = codec.read(reader);
     this.#varint.next = reader.at;
-    return marks;
+    return value;
   }
 
   #byte(): number {

@@ -31,6 +31,7 @@ import {
   CONDITIONS_OF_KAFKA,
   CONDITIONS_OF_KEYS,
   CONDITIONS_OF_MARKS,
+  CONDITIONS_OF_STORED,
   encodeBatches,
   NO_RECORDS,
 } from "./batches.ts";
@@ -38,6 +39,7 @@ import { ERASURE_RANGE } from "./delays/erasure.ts";
 import { type GroupCommand, readGroupCommand, writeGroupCommand } from "./groups/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
 import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
+import { TRANSACTION_COMMAND, type TransactionCommand } from "./transactions/commands.ts";
 
 /**
  * What a topic's Raft entries hold. Each begins
@@ -52,12 +54,14 @@ import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
  *     7 appends   as kind 5, with 1 batch or more, and with the conditions 8 and 16
  *     8 groups    [leader's monotonic clock, ms: varint][command count varint]
  *                 [appends before it varint][length varint][command: see writeGroupCommand] per command
- *                 [entry of kind 1, 5, 7, 15, 17 or 27]? with the appends, if there are any
+ *                 [entry of kind 1, 5, 7, 15, 17, 27 or 28]? with the appends, if there are any
+ *                 From feature level 15 on, a command may also be [64 u8][see TRANSACTION_COMMAND]
  *    15 appends   as kind 7, and with marks (32), from feature level 9 on
  *    17 appends   as kind 15, and with Kafka's producers (64), from feature level 10 on
  *    24 in doubt  [count varint][time varint] per other time that it may be: see `IdClock`
  *                 [entry of another kind], from feature level 12 on
  *    27 appends   as kind 17, and with stored batches (128), whose records are not in the count, from feature level 13 on
+ *    28 appends   as kind 27, and with transactions, from feature level 15 on
  *
  * Kinds 5 and 7 are several commands of kind 1 that came while an entry was being journalled: each is
  * judged by itself, one after the other, as if it had an entry of its own. Kind 7 is used only when a batch
@@ -78,6 +82,10 @@ const KIND_MARKED_APPENDS = 15;
 const KIND_KAFKA_APPENDS = 17;
 const KIND_CLOCK_IN_DOUBT = 24;
 const KIND_STORED_APPENDS = 27;
+const KIND_TRANSACTIONAL_APPENDS = 28;
+
+/** No command of a consumer group begins with this byte. */
+const TRANSACTION_PREFIX = 64;
 
 const OTHER_TIMES = listOf(INTEGER);
 
@@ -88,7 +96,8 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
   [KIND_CONDITIONAL_APPENDS]: CONDITIONS_OF_KEYS,
   [KIND_MARKED_APPENDS]: CONDITIONS_OF_MARKS,
   [KIND_KAFKA_APPENDS]: CONDITIONS_OF_KAFKA,
-  [KIND_STORED_APPENDS]: CONDITIONS_ALL,
+  [KIND_STORED_APPENDS]: CONDITIONS_OF_STORED,
+  [KIND_TRANSACTIONAL_APPENDS]: CONDITIONS_ALL,
 };
 
 const SETTING_NAMES: Codec<readonly StoredSettingName[]> = {
@@ -204,12 +213,19 @@ interface GroupsCommand {
   readonly command: GroupCommand;
 }
 
+interface TransactionChange {
+  readonly kind: "transaction";
+  readonly command: TransactionCommand;
+  /** It gets an entry of its own, which can be written although the disk is full. */
+  readonly isAlone?: boolean;
+}
+
 /** A batch as its caller hands it over. */
 interface ProposedAppend extends AppendBatch {
   readonly kind: "append";
 }
 
-type SharingCommand = ProposedAppend | GroupsCommand;
+type SharingCommand = ProposedAppend | GroupsCommand | TransactionChange;
 
 /** A command before it has its entry, and with that the leader's clock. */
 export type ProposedCommand = SharingCommand | SingleCommand;
@@ -219,7 +235,7 @@ type EntryClocks = Pick<AppendCommand, "clockUs" | "otherTimesUs">;
 export type TopicCommand =
   | AppendCommand
   /** `atMs`: the leader's monotonic clock. */
-  | (GroupsCommand & EntryClocks & { readonly atMs: number })
+  | ((GroupsCommand | TransactionChange) & EntryClocks & { readonly atMs: number })
   | ((Exclude<SingleCommand, { readonly kind: "restore" }> | RestoreCommand) & EntryClocks);
 
 export type CommandOf<K extends TopicCommand["kind"]> = Extract<TopicCommand, { readonly kind: K }>;
@@ -248,7 +264,7 @@ export function encodeEntry(
 ): Uint8Array {
   const before = doubtOf(clockUs, otherTimesUs);
   const [first] = commands;
-  if (first !== undefined && !canShare(first)) {
+  if (first !== undefined && !isSharing(first)) {
     const [tag, fields]: readonly [number, Codec<object>] = SINGLE_COMMANDS[first.kind];
     const writer = head(tag, clockUs, new ByteWriter().raw(before));
     fields.write(writer, first);
@@ -279,8 +295,12 @@ function decodeInDoubt(reader: ByteReader): DecodedEntry {
 }
 
 /** True for commands that may stand in one entry. */
-export function canShare(command: ProposedCommand): command is SharingCommand {
-  return command.kind === "append" || command.kind === "group";
+export function canShare(command: ProposedCommand): boolean {
+  return command.kind === "transaction" ? !command.isAlone : isSharing(command);
+}
+
+function isSharing(command: ProposedCommand): command is SharingCommand {
+  return command.kind === "append" || command.kind === "group" || command.kind === "transaction";
 }
 
 function isAppend(command: ProposedCommand): command is ProposedAppend {
@@ -307,6 +327,9 @@ function encodeGroups(
     if (command.kind === "group") {
       writeGroupCommand(commandWriter.reset(), command.command);
       writer.varint(before).sized(commandWriter.bytes);
+    } else if (command.kind === "transaction") {
+      TRANSACTION_COMMAND.write(commandWriter.reset().u8(TRANSACTION_PREFIX), command.command);
+      writer.varint(before).sized(commandWriter.bytes);
     } else before += 1;
   }
   return appends.length === 0 ? writer.finish() : encodeAppends(writer.bytes, appends, clockUs);
@@ -314,11 +337,11 @@ function encodeGroups(
 
 function decodeGroups(reader: ByteReader, clockUs: number, payload: Uint8Array): DecodedEntry {
   const atMs = reader.varint();
-  const groups: { readonly before: number; readonly command: GroupCommand }[] = [];
+  const groups: { readonly before: number; readonly command: TopicCommand }[] = [];
   for (let left = reader.varint(); left > 0; left -= 1) {
     const before = reader.varint();
     const body = new ByteReader(reader.sized());
-    groups.push({ before, command: readGroupCommand(body) });
+    groups.push({ before, command: readChange(body, clockUs, atMs) });
     refuseRest(body.remaining);
   }
   const appends = reader.remaining === 0 ? undefined : decodeIfAppends(payload.subarray(reader.at));
@@ -334,10 +357,17 @@ function decodeGroups(reader: ByteReader, clockUs: number, payload: Uint8Array):
         );
       commands.push(append);
     }
-    commands.push({ kind: "group", clockUs, atMs, command });
+    commands.push(command);
   }
   commands.push(...(appends?.commands.slice(at) ?? []));
   return { commands, records: appends?.records ?? NO_RECORDS };
+}
+
+function readChange(body: ByteReader, clockUs: number, atMs: number): TopicCommand {
+  if (body.bytes[0] !== TRANSACTION_PREFIX)
+    return { kind: "group", clockUs, atMs, command: readGroupCommand(body) };
+  body.skip(1);
+  return { kind: "transaction", clockUs, atMs, command: TRANSACTION_COMMAND.read(body) };
 }
 
 /** @param before what stands before them in the entry */
@@ -360,9 +390,10 @@ function encodeAppends(
 /** The oldest kind that can hold the batches. */
 function kindOfAppends(batches: readonly ProposedAppend[]): number {
   let kind = KIND_APPENDS;
-  for (const { fencingScope, unchanged, marks, kafkaProducer, stored } of batches) {
-    if (stored !== undefined) return KIND_STORED_APPENDS;
-    if (kafkaProducer !== undefined) kind = KIND_KAFKA_APPENDS;
+  for (const { fencingScope, unchanged, marks, kafkaProducer, stored, transaction } of batches) {
+    if (transaction !== undefined) return KIND_TRANSACTIONAL_APPENDS;
+    if (stored !== undefined) kind = KIND_STORED_APPENDS;
+    else if (kafkaProducer !== undefined) kind = Math.max(kind, KIND_KAFKA_APPENDS);
     else if (marks !== undefined) kind = Math.max(kind, KIND_MARKED_APPENDS);
     else if (fencingScope !== undefined || unchanged !== undefined)
       kind = Math.max(kind, KIND_CONDITIONAL_APPENDS);
@@ -405,7 +436,7 @@ function decodeIfAppends(payload: Uint8Array): DecodedEntry | undefined {
     const recordCount = batches.number();
     if (
       count < (kind === KIND_APPENDS ? 2 : 1) ||
-      (count > recordCount && kind !== KIND_STORED_APPENDS)
+      (count > recordCount && kind < KIND_STORED_APPENDS)
     ) {
       throw new MalformedBytesError(`An entry has ${count} appends of ${recordCount} records`);
     }

@@ -7,7 +7,7 @@
  * | 1 | `topic.ts` | `produce` hashes the keys. If the leader lacks the keys since that offset, as after a restart, appends wait. |
  * | 2 | this file | `read` reads the records since that offset and keeps the hashes of their keys. Then the batch is proposed. |
  * | 3 | `replica.ts` | Before any replica applies the entry, `isReadyFor` checks that it has those keys. If not, `whenReadyFor` reads them. |
- * | 4 | `topic-state.ts` | `#conflict` refuses the batch if one of the keys has a later record, or if the offset is outside the window. |
+ * | 4 | `topic-state.ts` | `conflict` refuses the batch if one of the keys has a later record, or if the offset is outside the window. |
  */
 
 import type { RecordSpans } from "../base/bytes.ts";

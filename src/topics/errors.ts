@@ -32,6 +32,7 @@ export function refusalError({ reason, metadata }: Refusal, topic: string): Prog
 
 const APPEND = 'Cannot append to topic "{topic}"';
 const GROUP = 'consumer group "{group}" of topic "{topic}"';
+const TRANSACTIONAL_ID = 'Cannot use transactional ID "{transactionalId}"';
 const GROUPS_LIMIT =
   'Cannot create another consumer group on topic "{topic}": the limit of {limitMax} consumer groups has been reached';
 
@@ -68,6 +69,15 @@ const REFUSALS: Readonly<Partial<Record<Reason, string>>> = {
   GROUP_ASIDE_FULL: `Cannot receive from ${GROUP}: it has reached its limit of dead letters ({asideCount}, the first at offset {offset}); retry or skip some of them`,
   GROUP_MEMBERS_FULL: `Cannot receive from ${GROUP}: the maximum number of members already hold records`,
   CALL_SUPERSEDED: `Cannot complete call {sequence} of member "{member}" of ${GROUP}: a newer call from the same member has superseded it`,
+
+  LEASE_LOST: `Cannot settle the record at offset {offset} for ${GROUP}: {why}`,
+  TRANSACTION_PENDING: "Cannot continue the transaction yet: {why}; try again",
+  TRANSACTION_LIMIT:
+    'Cannot use topic "{topic}" in a transaction: the limit of {limitMax} {limit} has been reached',
+  TRANSACTIONS_DISABLED: `${APPEND} in a transaction: its settings do not allow transactions`,
+  TRANSACTION_NOT_FOUND: `${TRANSACTIONAL_ID}: it has expired, or this producer has not initialized it`,
+  TRANSACTION_FENCED: `${TRANSACTIONAL_ID}: this producer is fenced, because {why}`,
+  TRANSACTION_STATE_INVALID: `${TRANSACTIONAL_ID} for this request: {why}`,
 
   CLUSTER_FOUNDED:
     'Cannot bootstrap a cluster: this server already belongs to cluster "{clusterId}"',

@@ -2,6 +2,7 @@ import { type ByteReader, type ByteWriter, encodeText } from "../base/bytes.ts";
 import { type Decoded, INTEGER, listOf, optional, struct, TEXT } from "../base/codec.ts";
 import { assert } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
+import type { PendingOffset } from "./transactions/commands.ts";
 
 /** The consumer groups of Kafka's protocol that may have an offset in one partition. */
 export const KAFKA_GROUPS_MAX = 4_096;
@@ -86,27 +87,45 @@ export class KafkaOffsetTable {
     return this.#offsets.values();
   }
 
-  apply(change: KafkaOffsetChange, clockUs: number): KafkaOffsetVerdict {
-    const { group, term, sequence, committed } = change;
+  /** The verdict on a change that must not be stored; undefined for any other. Earlier coordinators are fenced from now on. */
+  judge({ group, term, sequence, committed }: KafkaOffsetChange): KafkaOffsetVerdict | undefined {
     if (term < this.#term) return "fenced";
     if (term > this.#term) this.#beginTerm(term);
     const before = this.#offsets.get(group);
     if (before !== undefined && sequence < before.sequence) return "done";
-    if (committed === undefined) {
-      this.#deletedSequence = Math.max(this.#deletedSequence, sequence);
-      this.#bytes -= bytesOf(before);
-      this.#offsets.delete(group);
-      const isCounted = this.#offsets.size === 0 ? this.#bytes === 0 : this.#bytes >= 0;
-      assert(isCounted, "%s Kafka offsets are counted as %s bytes", this.count, this.#bytes);
-      return "done";
-    }
+    if (committed === undefined) return undefined;
     if (before === undefined && sequence < this.#deletedSequence) return "overtaken";
     if (before === undefined && this.#offsets.size >= KAFKA_GROUPS_MAX) return "full";
-    // The map keeps its first key, so the offset shares that string.
-    const stored = { group: before?.group ?? group, ...committed, commitTimeUs: clockUs, sequence };
-    if (this.#bytes - bytesOf(before) + bytesOf(stored) > KAFKA_OFFSETS_BYTES_MAX) return "full";
-    this.#set(stored);
+    const growth = bytesOf({ group, metadata: committed.metadata }) - bytesOf(before);
+    return growth > 0 && this.#bytes + growth > KAFKA_OFFSETS_BYTES_MAX ? "full" : undefined;
+  }
+
+  apply(change: KafkaOffsetChange, clockUs: number): KafkaOffsetVerdict {
+    const verdict = this.judge(change);
+    if (verdict !== undefined) return verdict;
+    const { group, sequence, committed } = change;
+    if (committed !== undefined) {
+      this.commit({ ...change, ...committed }, clockUs);
+      return "done";
+    }
+    this.#deletedSequence = Math.max(this.#deletedSequence, sequence);
+    this.#bytes -= bytesOf(this.#offsets.get(group));
+    this.#offsets.delete(group);
+    const isCounted = this.#offsets.size === 0 ? this.#bytes === 0 : this.#bytes >= 0;
+    assert(isCounted, "%s Kafka offsets are counted as %s bytes", this.count, this.#bytes);
     return "done";
+  }
+
+  /** Stores an offset that {@link judge} has accepted. That of a transaction may be from an earlier term, and exceed the limits. */
+  commit({ group, term, sequence, offset, metadata }: PendingOffset, commitTimeUs: number): void {
+    // The map keeps its first key, so the offset shares that string.
+    const stored = {
+      group: this.#offsets.get(group)?.group ?? group,
+      offset,
+      metadata,
+      commitTimeUs,
+    };
+    this.#set({ ...stored, sequence: term === this.#term ? sequence : 0 });
   }
 
   /**

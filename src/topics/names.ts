@@ -8,6 +8,9 @@ export const DEFAULT_TOPIC_NAME = "default";
 /** The catalogue's own group. It has a state and no records, so it cannot be read as a topic. */
 export const CLUSTER_TOPIC_NAME = "_cluster";
 
+/** The coordinator of Kafka's transactions. It has a state and no records, and is created when it is first needed. */
+export const TRANSACTIONS_TOPIC_NAME = "_proglog_transactions";
+
 /** Characters of the name of a topic, and of the name of a topic or a partition. */
 export const TOPIC_NAME_LENGTH = { min: 1, max: 249 };
 export const PARTITION_NAME_LENGTH = { min: 1, max: TOPIC_NAME_LENGTH.max + "~1023".length };

@@ -32,7 +32,8 @@ export function restoreBlock(
 ): RestoredOutcome | Refusal {
   const { firstOffset, endOffset, count, appendTimesUs } = block;
   if (data.restore === undefined || data.restore.source === "") {
-    const isUnused = data.producers.count === 0 && data.groups.isUnused;
+    const isUnused =
+      data.producers.count === 0 && data.groups.isUnused && data.transactions.openCount === 0;
     if (data.nextOffset > 0 || !isUnused) return refuse("TOPIC_NOT_EMPTY", {});
     data.restore = { source, isDone: false, epochFloor: 0, gapEnd: 0 };
     data.startOffset = firstOffset;
@@ -147,6 +148,9 @@ function merged(end: RestoreEnd): TopicData {
     kafkaProducers: archived.kafkaProducers.restored(nextOffset),
     kafkaOffsets: archived.kafkaOffsets.restored(nextOffset, clockUs),
     archived: own.archived,
+    transactions: own.transactions,
+    decisions: own.decisions,
+    transactionalIds: own.transactionalIds,
     erasure: isNewer
       ? own.erasure
       : restoredErasure(archived.erasure, startOffset, compaction.endOffset),

@@ -5,7 +5,15 @@
  * `newTopicData`, and its value after a restore in `restore-commands.ts`.
  */
 import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
-import { BYTES, type Codec, type Decoded, INTEGER, listOf, struct } from "../base/codec.ts";
+import {
+  BYTES,
+  type Codec,
+  codecOf,
+  type Decoded,
+  INTEGER,
+  listOf,
+  struct,
+} from "../base/codec.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "./delays/erasure.ts";
 import { DelayTable } from "./delays/table.ts";
 import { ScopedTokens } from "./fencing.ts";
@@ -16,6 +24,9 @@ import { ProducerTable } from "./producers.ts";
 import { RecordIdTable } from "./record-ids.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore.ts";
 import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
+import { DecisionTable } from "./transactions/decisions.ts";
+import { TransactionTable } from "./transactions/table.ts";
+import { TransactionalIdTable } from "./transactions/transactional-ids.ts";
 
 /**
  * How far a topic is to be compacted. This point and the records alone determine which records are removed:
@@ -83,6 +94,10 @@ interface SectionData {
   kafkaOffsets: KafkaOffsetTable;
   archived: ArchivedPoint;
   erasure: Erasure;
+  transactions: TransactionTable;
+  decisions: DecisionTable;
+  /** Only the coordinator of Kafka's transactions has any. */
+  transactionalIds: TransactionalIdTable;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -113,6 +128,9 @@ export function newTopicData(extent: TopicExtent): TopicData {
     kafkaOffsets: new KafkaOffsetTable(),
     archived: NOT_ARCHIVED,
     erasure: NO_ERASURE,
+    transactions: new TransactionTable(),
+    decisions: new DecisionTable(),
+    transactionalIds: new TransactionalIdTable(),
   };
 }
 
@@ -138,6 +156,12 @@ interface Section<T> {
 }
 
 type SectionName = keyof SectionData;
+
+const OF_TRANSACTIONS = {
+  isUsed: (table: { readonly isUnused: boolean }) => !table.isUnused,
+  isLarge: true,
+  isOmittedFromBackups: true,
+} as const;
 
 const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } = {
   // Since feature level 4.
@@ -182,19 +206,16 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     isOmittedFromBackups: true,
   },
   erasure: { tag: 11, codec: ERASURE, isUsed: ({ id }) => id > 0 },
+  // Since feature level 15.
+  transactions: { tag: 12, codec: codecOf(TransactionTable), ...OF_TRANSACTIONS },
+  decisions: { tag: 13, codec: codecOf(DecisionTable), ...OF_TRANSACTIONS },
+  transactionalIds: { tag: 14, codec: codecOf(TransactionalIdTable), ...OF_TRANSACTIONS },
 };
 
 /** By rising tag. */
 const SECTION_NAMES = (Object.keys(SECTIONS) as SectionName[]).sort(
   (left, right) => SECTIONS[left].tag - SECTIONS[right].tag,
 );
-
-/** Returns the codec of a class that encodes itself. */
-function codecOf<T extends { encode(writer: ByteWriter): void }>(type: {
-  decode(reader: ByteReader): T;
-}): Codec<T> {
-  return { write: (writer, value) => value.encode(writer), read: (reader) => type.decode(reader) };
-}
 
 const VERSION_PLAIN = 1;
 /** The version of states with time resets, which exist since feature level 2. */

@@ -9,7 +9,7 @@ import type { GroupCommand } from "./groups/commands.ts";
 import type { GroupOutcome, GroupTable, LeaderClock } from "./groups/table.ts";
 import { expiryInDoubt, latestTimeUs } from "./id-clock.ts";
 import { hasKafkaSchedule } from "./kafka-configs.ts";
-import type { KafkaOffsetTable, KafkaOffsetVerdict } from "./kafka-offsets.ts";
+import type { KafkaOffsetTable } from "./kafka-offsets.ts";
 import { KafkaProducerTable } from "./kafka-producers.ts";
 import type { KeyHash } from "./keys/hash.ts";
 import { forEachAppended } from "./marks.ts";
@@ -31,6 +31,14 @@ import {
   type TopicExtent,
 } from "./topic-data.ts";
 import type { DeduplicationStatus, DuplicateRecord, ProducerBatch } from "./topics.ts";
+import {
+  applyTransactionCommand,
+  refusalOfAppend,
+  type TransactionOutcome,
+} from "./transactions/apply.ts";
+import type { DecisionTable } from "./transactions/decisions.ts";
+import type { TransactionTable } from "./transactions/table.ts";
+import type { TransactionalIdTable } from "./transactions/transactional-ids.ts";
 
 /** The outcome of a command: for its proposer, and for the `TopicReplica` that changes the files. */
 export type TopicOutcome =
@@ -45,7 +53,7 @@ export type TopicOutcome =
   | { readonly kind: "compacted" }
   | { readonly kind: "forgotten" }
   | { readonly kind: "archived" }
-  | { readonly kind: "kafka-offset"; readonly verdict: KafkaOffsetVerdict }
+  | TransactionOutcome
   | RestoredOutcome
   | Refusal;
 
@@ -146,6 +154,24 @@ export class TopicState {
   /** Offset that the next record gets. */
   get nextOffset(): number {
     return this.#data.nextOffset;
+  }
+
+  /** The first offset of an open transaction, or else the next offset. Every record below it is committed or aborted. */
+  get stableOffset(): number {
+    const { startOffset, nextOffset, transactions } = this.#data;
+    return Math.max(startOffset, Math.min(nextOffset, transactions.firstOpenOffset));
+  }
+
+  get transactions(): TransactionTable {
+    return this.#data.transactions;
+  }
+
+  get decisions(): DecisionTable {
+    return this.#data.decisions;
+  }
+
+  get transactionalIds(): TransactionalIdTable {
+    return this.#data.transactionalIds;
   }
 
   /** Append time of the last record, or of the reset after it: the next record has no earlier one. */
@@ -257,7 +283,9 @@ export class TopicState {
   apply(command: TopicCommand, raftIndex: number, term: number, keys: LatestKeys): TopicOutcome {
     const data = this.#data;
     const { startOffset, nextOffset } = data;
+    const { stableOffset } = this;
     const outcome = this.#apply(command, raftIndex, term, keys);
+    assert(this.stableOffset >= stableOffset, "A topic's stable offset went back");
     assert(data.startOffset >= startOffset, "A topic's first offset went back");
     assert(data.nextOffset >= nextOffset, "A topic's next offset went back");
     assert(data.startOffset <= data.nextOffset, "A topic's first offset is beyond its end");
@@ -279,6 +307,8 @@ export class TopicState {
       case "end-restore-above":
       case "end-restore-exact":
         return endRestore(data, command);
+      case "transaction":
+        return applyTransactionCommand(data, command.command, command.clockUs, term);
     }
     if (this.isRestoring) return refuse("TOPIC_RESTORING", {});
     // It changes nothing else, because no upload follows it.
@@ -322,8 +352,11 @@ export class TopicState {
       case "forget-kafka-producers":
         data.kafkaProducers.forgetIdle(command.beforeUs);
         return { kind: "forgotten" };
-      case "kafka-offset":
-        return { kind: command.kind, verdict: data.kafkaOffsets.apply(command, command.clockUs) };
+      case "kafka-offset": {
+        const verdict = data.kafkaOffsets.apply(command, command.clockUs);
+        if (verdict === "done") data.transactions.supersede(command);
+        return { kind: command.kind, verdict };
+      }
     }
   }
 
@@ -373,7 +406,9 @@ export class TopicState {
    */
   #append(command: AppendCommand, keys: LatestKeys): TopicOutcome {
     const data = this.#data;
-    const { kafkaProducer, producer, recordCount } = command;
+    const { kafkaProducer, producer, recordCount, transaction } = command;
+    const ofTransaction = transaction && refusalOfAppend(data, transaction);
+    if (ofTransaction !== undefined) return ofTransaction;
     if (kafkaProducer !== undefined) {
       const { answer, refusal } = data.kafkaProducers.judge(kafkaProducer, recordCount);
       if (answer !== undefined) return { kind: "appended", ...answer, duplicate: true };
@@ -438,7 +473,7 @@ export class TopicState {
     if (expectedNextOffset !== undefined && !this.#endsAt(expectedNextOffset)) {
       return refuse("OFFSET_MISMATCH", { expectedNextOffset, nextOffset: this.#data.nextOffset });
     }
-    return unchanged && this.#conflict(unchanged, keys);
+    return unchanged && this.conflict(unchanged, keys);
   }
 
   /** Whether readers see no record from `offset` on because the topic ends there, or has only copies after it. */
@@ -448,7 +483,8 @@ export class TopicState {
     return data.delays.copies.skip(offset) === data.nextOffset;
   }
 
-  #conflict({ since, hashes }: UnchangedHashes, keys: LatestKeys): Refusal | undefined {
+  /** Why a condition over keys does not hold; undefined if it does. */
+  conflict({ since, hashes }: UnchangedHashes, keys: LatestKeys): Refusal | undefined {
     const windowStart = this.conflictWindowStart;
     const nextOffset = this.#data.nextOffset;
     if (since < windowStart || since > nextOffset) {
@@ -473,6 +509,13 @@ export class TopicState {
     data.nextOffset += recordCount;
     data.lastAppendTimeUs = appendTimeUs;
     this.#useToken(command);
+    if (command.transaction !== undefined)
+      data.transactions.appended(
+        command.transaction,
+        firstOffset,
+        data.nextOffset,
+        command.clockUs,
+      );
     if (producer !== undefined) {
       data.producers.appended(producer, { firstOffset, recordCount, appendTimeUs });
     }
@@ -537,6 +580,7 @@ export class TopicState {
     // Not in `trimTo`: entries between a capture and its trim are applied again, and must find the groups as they were.
     const delayedCount = data.delays.isUnused ? 0 : this.#trimDelays(beforeOffset);
     data.groups.trim(beforeOffset);
+    data.transactions.forgetAborted(beforeOffset);
     const outcome = { kind: "trimmed", firstOffset: data.startOffset } as const;
     return delayedCount === 0 ? outcome : { ...outcome, delayedCount };
   }

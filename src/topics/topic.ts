@@ -290,14 +290,16 @@ export class TopicHandle implements Topic {
       unchanged: unchanged && hashesOf(unchanged),
       marks: marked?.marks,
       kafkaProducer,
+      transaction: batch.transaction,
       stored: isKept ? records.stored : undefined,
       records,
     };
     const { caller, span } = options;
     const startMs = this.#clock.monotonicMs();
     const proposed = this.#raft.propose(command, { bytes, caller, span });
-    // A delivery that a consumer group proposes now can share the append's entry, but must not have delayed records.
-    if (marked === undefined || marked.marks.dueTimes.length === 0) this.groups.appending(records);
+    // A delivery that a consumer group proposes now can share the append's entry, if the records are deliverable at once.
+    if (!marked?.marks.dueTimes.length && batch.transaction === undefined)
+      this.groups.appending(records);
     const acknowledge = (outcome: TopicOutcome): Acknowledgement => {
       if (outcome.kind !== "appended") throw this.#refused(outcome);
       const { recordCount, duplicate, duplicates } = outcome;
@@ -597,7 +599,7 @@ function ownedBy<Producer extends { readonly id: string }>(
   return { ...producer, id: ownedId(owner, producer.id) };
 }
 
-function hashesOf({ since, keys }: UnchangedKeys): UnchangedHashes {
+export function hashesOf({ since, keys }: UnchangedKeys): UnchangedHashes {
   return { since, hashes: keys.map((key) => toNumber(hashOfKey(key))) };
 }
 

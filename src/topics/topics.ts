@@ -21,6 +21,7 @@ import type {
   StoredSettingName,
   TopicSettings,
 } from "./settings.ts";
+import type { Enlistment } from "./transactions/commands.ts";
 import type { TopicUsage } from "./usage.ts";
 
 /**
@@ -149,6 +150,8 @@ export interface ProduceBatch {
   readonly unchanged?: UnchangedKeys | undefined;
   /** In ascending order of `index`. Needs feature level 9. */
   readonly options?: readonly RecordOptions[] | undefined;
+  /** Needs feature level 15. Only `cluster/transactions/` sets it, and such a batch has no options. */
+  readonly transaction?: Enlistment | undefined;
 }
 
 /** The durability of an acknowledged batch; see `Durability` in record.proto. */

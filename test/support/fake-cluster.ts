@@ -44,6 +44,9 @@ export class FakeCluster implements ClusterView {
   /** When set, the next change is refused with it. */
   refuseNext: ProglogError | undefined;
   readonly access = { state: new AccessState(), featureLevel: 9, isCurrent: true };
+  get transactions(): never {
+    throw new Error("A fake cluster has no transactions");
+  }
   get kafka(): never {
     throw new Error("A fake cluster does not serve Kafka's protocol");
   }

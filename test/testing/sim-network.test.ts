@@ -64,6 +64,9 @@ class Host implements PeerHost {
   callKafka(): Promise<never> {
     return this.report();
   }
+  callTransactions(): Promise<never> {
+    return this.report();
+  }
 
   flushArchive(): Promise<never> {
     return this.report();

@@ -21,6 +21,10 @@ const BLOCK = encodeBlock({
 
 /** One of each kind, with all of its fields: a new kind has to be added here. */
 const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand & { kind: K } } = {
+  transaction: {
+    kind: "transaction",
+    command: { kind: "end", key: { coordinatorId: 2, number: 9 }, isCommitted: true },
+  },
   append: {
     kind: "append",
     expectedNextOffset: 0,

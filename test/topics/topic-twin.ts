@@ -42,6 +42,7 @@ export class TopicTwin {
         return { kind: "trimmed", firstOffset: this.start };
       case "settings":
       case "group":
+      case "transaction":
       case "release":
       case "kafka-offset":
       case "forget-kafka-producers":

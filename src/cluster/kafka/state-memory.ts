@@ -4,6 +4,7 @@ import { printSize } from "../../base/units.ts";
 import { type HasLevel, KAFKA_IDLE_PRODUCERS_LEVEL } from "../../metadata/feature-levels.ts";
 import { KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
+import { COMMIT_ID_BYTES } from "../../topics/transactions/decisions.ts";
 import type { LocalTopic, TopicPartition } from "../replicas/topic-partition.ts";
 
 /** When memory is short, a producer is forgotten after this time without a batch. Clients stop retrying much sooner. */
@@ -17,6 +18,11 @@ const COUNT_MS = 250;
 const LOG_MS = 10_000;
 const PROPOSAL_BYTES = 256;
 
+/** The budgets of open and aborted transactions, of Kafka's transactional IDs, and of the IDs of native transactions. */
+const TRANSACTIONS_PART = 1 / 2;
+const TRANSACTIONAL_IDS_PART = 1 / 2;
+const COMMIT_IDS_PART = 1 / 4;
+
 interface LocalReplica {
   readonly entry: LocalTopic;
   readonly partition: TopicPartition;
@@ -26,7 +32,7 @@ interface Options {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly hasLevel: HasLevel;
-  /** For offsets, and as much again for producers. */
+  /** For offsets, and as much again for producers. Transactions have the parts of it that are named above. */
   readonly bytesMax: number;
   replicas(): readonly LocalReplica[];
 }
@@ -88,7 +94,7 @@ class StateBudget {
 }
 
 /**
- * Bounds the memory of the committed offsets and the idempotent producers that Kafka's clients leave in partitions. That
+ * Bounds the memory of the committed offsets, idempotent producers and transactions that clients leave in partitions. That
  * state is replicated, so a replica cannot refuse or drop any of it. The leader of a partition decides before it proposes,
  * by what all replicas on its own node hold.
  */
@@ -96,6 +102,8 @@ export class KafkaStateMemory {
   readonly #options: Options;
   readonly #offsets: StateBudget;
   readonly #producers: StateBudget;
+  readonly #transactions: StateBudget;
+  readonly #commitIds: StateBudget;
   #isForgetting = false;
 
   constructor(options: Options) {
@@ -112,6 +120,36 @@ export class KafkaStateMemory {
       "reuse producers",
       ({ partition }) => partition.machine.state.kafkaProducers.count * KAFKA_PRODUCER_BYTES,
     );
+    this.#transactions = new StateBudget(
+      { ...options, bytesMax: options.bytesMax * TRANSACTIONS_PART },
+      "open and aborted transactions",
+      "use fewer concurrent transactions",
+      ({ partition }) => partition.machine.state.transactions.memoryBytes,
+    );
+    this.#commitIds = new StateBudget(
+      { ...options, bytesMax: options.bytesMax * COMMIT_IDS_PART },
+      "the IDs of committed transactions, so retries are recognized for a shorter time",
+      "use fewer and larger transactions",
+      ({ partition }) => partition.machine.state.decisions.memoryBytes,
+    );
+  }
+
+  get transactionalIdBytesMax(): number {
+    return Math.floor(this.#options.bytesMax * TRANSACTIONAL_IDS_PART);
+  }
+
+  /** @throws TRANSACTION_LIMIT */
+  admitTransaction(replica: LocalReplica, bytes: number): void {
+    const why = this.#transactions.admit(replica, bytes);
+    if (why === undefined) return;
+    const metadata = { topic: replica.entry.name, limit: "memory", outcome: "none" };
+    const message = `Cannot use topic "${metadata.topic}" in a transaction: ${why}`;
+    throw new ProglogError("TRANSACTION_LIMIT", message, { metadata });
+  }
+
+  /** Whether the partition may remember one more ID of a native transaction. */
+  admitCommitId(replica: LocalReplica): boolean {
+    return this.#commitIds.admit(replica, COMMIT_ID_BYTES) === undefined;
   }
 
   /** A commit that replaces an offset, with no longer metadata, is always admitted. @returns why it is not */

@@ -15,6 +15,7 @@ import { type AcceptedOutcome, foreignOutcome } from "../replicas/catalogue-repl
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { type Bootstrap, isRefusedInvitation } from "../startup/bootstrap.ts";
 import type { Survey } from "../status/survey.ts";
+import type { Transactions } from "../transactions/transactions.ts";
 import type {
   ArchivedRange,
   CopyPiece,
@@ -43,8 +44,16 @@ export class PeerRequestHandler implements PeerHost {
   readonly #bootstrap: Bootstrap;
   readonly #survey: Survey;
   readonly #archiver: Archiver;
+  readonly #transactions: Transactions;
 
-  constructor(node: LocalNode, bootstrap: Bootstrap, survey: Survey, archiver: Archiver) {
+  constructor(
+    node: LocalNode,
+    bootstrap: Bootstrap,
+    survey: Survey,
+    archiver: Archiver,
+    transactions: Transactions,
+  ) {
+    this.#transactions = transactions;
     this.#archiver = archiver;
     this.#survey = survey;
     this.#node = node;
@@ -123,6 +132,10 @@ export class PeerRequestHandler implements PeerHost {
 
   async reportHistory(topicId: number): Promise<History<Rates>> {
     return this.#survey.loadHistory.here(topicId);
+  }
+
+  callTransactions(request: Uint8Array): Promise<Uint8Array> {
+    return this.#transactions.calls.serve(request);
   }
 
   callKafka(request: Uint8Array): Promise<Uint8Array> {

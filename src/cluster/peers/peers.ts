@@ -112,6 +112,8 @@ export interface PeerHost extends RaftReceiver {
   reportHistory(topicId: number): Promise<History<Rates>>;
   /** `cluster/kafka/peer-messages.ts` has the bytes of both. @throws FIELD_INVALID, FEATURE_LEVEL_LOW */
   callKafka(request: Uint8Array): Promise<Uint8Array>;
+  /** `cluster/transactions/messages.ts` has the bytes of both. @throws FIELD_INVALID */
+  callTransactions(request: Uint8Array): Promise<Uint8Array>;
   /** Uploads topics that this server leads. @returns the IDs of those that are completely in the archive */
   flushArchive(request: FlushRequest): Promise<readonly number[]>;
   /** True if this server finds these records in the cluster's archive. */
@@ -149,6 +151,12 @@ export interface PeerCalls {
   ): Promise<History<Rates>>;
   /** See {@link PeerHost.callKafka}. */
   callKafka(nodeId: string, request: Uint8Array, options?: PeerCallOptions): Promise<Uint8Array>;
+  /** See {@link PeerHost.callTransactions}. */
+  callTransactions(
+    nodeId: string,
+    request: Uint8Array,
+    options?: PeerCallOptions,
+  ): Promise<Uint8Array>;
   /** See {@link PeerHost.flushArchive}. @throws as {@link report} */
   flushArchive(
     nodeId: string,
@@ -212,6 +220,7 @@ export function offlineNetwork(): NodeNetwork {
       report: (nodeId) => unreachable(nodeId),
       reportHistory: (nodeId) => unreachable(nodeId),
       callKafka: (nodeId) => unreachable(nodeId),
+      callTransactions: (nodeId) => unreachable(nodeId),
       flushArchive: (nodeId) => unreachable(nodeId),
       confirmArchived: (nodeId) => unreachable(nodeId),
       async *copyRange(nodeId) {

@@ -36,6 +36,7 @@ const SHARING: readonly DescMethod[] = [
   METHODS.report,
   METHODS.reportHistory,
   METHODS.callKafka,
+  METHODS.callTransactions,
   METHODS.flushArchive,
   METHODS.confirmArchived,
 ];
@@ -94,6 +95,12 @@ export class OutboundCalls implements PeerCalls {
     const { address, hello } = this.#memberOf(nodeId);
     const message = { hello, request: Uint8Array.from(request) };
     return (await this.#ask(METHODS.callKafka, address, message, options)).response;
+  };
+
+  readonly callTransactions: PeerCalls["callTransactions"] = async (nodeId, request, options) => {
+    const { address, hello } = this.#memberOf(nodeId);
+    const message = { hello, request: Uint8Array.from(request) };
+    return (await this.#ask(METHODS.callTransactions, address, message, options)).response;
   };
 
   readonly flushArchive: PeerCalls["flushArchive"] = async (nodeId, request, options) => {

@@ -123,6 +123,10 @@ export class PeerServer {
         response: await this.#callerOf(hello, call).host.callKafka(request),
       })),
 
+      callTransactions: unary(method.callTransactions, async ({ hello, request }, call) => ({
+        response: await this.#callerOf(hello, call).host.callTransactions(request),
+      })),
+
       flushArchive: unary(method.flushArchive, async ({ hello, topicIds, timeoutMs }, call) => {
         const { host } = this.#callerOf(hello, call);
         const saved = await host.flushArchive({ topicIds: topicIds.map(Number), timeoutMs });

@@ -37,6 +37,7 @@ import {
   KAFKA_SESSION_METHODS,
   PEER,
   type Resource,
+  type TopicClaim,
   type TopicResource,
 } from "./rules.ts";
 import { refusalOfUse, type TopicUse } from "./topic-use.ts";
@@ -157,6 +158,8 @@ export class AccessGuard implements Guard {
     if (needs === undefined) this.#refuse(context, undecided(context.method));
     if (needs.needs === "nothing" || needs.needs === "peer") return;
     if (caller === undefined) this.#refuse(context, undecided(context.method));
+    if (named.kind === "topics")
+      for (const claim of named.claims) this.#allowClaim(context, caller, claim);
     if (isAboutTopic(needs)) {
       if (named.kind !== "topic") this.#refuse(context, undecided(context.method));
       // An overlong name would go into the error, the log, and the cache of decisions.
@@ -177,6 +180,16 @@ export class AccessGuard implements Guard {
     this.#audit.changes(context, change);
     // The first token or grant closes the server. The call that creates it must still complete.
     if (needs.needs === "server" && !this.#control.isGuarded) context.stopRechecks?.();
+  }
+
+  #allowClaim(context: RequestContext, caller: Caller, claim: TopicClaim): void {
+    const { action, orAction, group } = claim;
+    const topic = topicOfName(claim.topic);
+    if (orAction !== undefined && mayDo(caller, orAction, topic)) return;
+    const needs = { needs: "topic", action, narrow: "work" } as const;
+    const use = group === undefined ? undefined : { names: [group] };
+    const refusal = refusalFor(caller, needs, { kind: "topic", topic }, use);
+    if (refusal !== undefined) this.#refuse(context, refusal);
   }
 
   allowPart(context: RequestContext, use: TopicUse): void {

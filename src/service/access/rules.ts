@@ -3,7 +3,22 @@ import type { RequestLimits } from "../limits.ts";
 import type { TopicUse } from "./topic-use.ts";
 
 /** What a request reads or changes. Every method declares it, so the guard never inspects the shape of a request. */
-export type Resource = TopicResource | typeof NO_TOPIC;
+export type Resource = TopicResource | TopicsResource | typeof NO_TOPIC;
+
+/** A request that is refused unless the caller may do all of these things. */
+interface TopicsResource {
+  readonly kind: "topics";
+  readonly claims: readonly TopicClaim[];
+}
+
+export interface TopicClaim {
+  readonly topic: string;
+  readonly action: WideAction;
+  /** Another action that is enough. */
+  readonly orAction?: WideAction;
+  /** The action `work` on this consumer group is enough. */
+  readonly group?: string;
+}
 
 export interface TopicResource {
   readonly kind: "topic";
@@ -46,7 +61,7 @@ export type AccessRule =
   | {
       readonly needs: "some topic";
       readonly action: WideAction;
-      readonly orAction?: undefined;
+      readonly orAction?: WideAction;
       readonly narrow?: NarrowAction;
       /** Whether the method's changes are logged. Default: false. */
       readonly isAudited?: boolean;
@@ -158,6 +173,9 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.GroupService/ListRetrying": CONSUME,
   "proglog.v1.GroupService/ListDelayed": CONSUME,
   "proglog.v1.GroupService/CancelDelayed": CHANGE_GROUP,
+
+  // Its resource lists the action that it needs on each topic.
+  "proglog.v1.TransactionService/Commit": { ...WORK, needs: "some topic", orAction: "produce" },
 
   "proglog.v1.ClusterService/GetStatus": MONITOR,
   "proglog.v1.ClusterService/ListServers": MONITOR,
@@ -271,6 +289,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.internal.v1.PeerService/Join": PEER,
   "proglog.internal.v1.PeerService/Propose": PEER,
   "proglog.internal.v1.PeerService/CallKafka": PEER,
+  "proglog.internal.v1.PeerService/CallTransactions": PEER,
   "proglog.internal.v1.PeerService/FlushArchive": PEER,
   "proglog.internal.v1.PeerService/ConfirmArchived": PEER,
   "proglog.internal.v1.PeerService/Report": PEER,

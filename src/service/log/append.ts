@@ -166,7 +166,7 @@ function checkConditions({ fencingScope, fencingToken, topicId, unchanged }: App
 }
 
 /** @throws BATCH_EMPTY, BATCH_TOO_LARGE */
-function checkBatchSize(
+export function checkBatchSize(
   { byteCount, recordCount }: BatchSize,
   { batchBytesMax, batchRecordsMax }: RequestLimits,
 ): void {

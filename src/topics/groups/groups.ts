@@ -395,6 +395,12 @@ export class GroupsHandle implements TopicGroups {
     return { lost, lostCount, leaseEndsAfterMs: endsAfterMs };
   }
 
+  /** Runs `commit`, which proposes a transaction that settles records of the consumer group, after all earlier settlements. */
+  async settleBy<T>(group: string, commit: () => Promise<T>): Promise<T> {
+    this.#dispatchers.get(group)?.polls.settleAll();
+    return await commit().finally(() => this.#changed(group));
+  }
+
   async move(group: string, offset: number): Promise<{ readonly inFlightRecords: number }> {
     const outcome = await this.#led.propose({ kind: "move-group", group, offset }, "group-changed");
     if (this.isFailed(group)) this.#dispatchers.delete(group);

@@ -1,12 +1,15 @@
 import { type ByteReader, type ByteWriter, NewerFormatError } from "../../base/bytes.ts";
+import { assert } from "../../base/errors.ts";
 import { type Refusal, refuse } from "../errors.ts";
 import { IDS_LOST_MAX, idBaseAfter } from "../id-base.ts";
 import { effectiveGroupSettings, GROUP_SETTING_TABLE, type GroupSettings } from "../settings.ts";
+import type { TransactionSettlement } from "../transactions/commands.ts";
 import type { CreateGroupCommand, GroupCommand } from "./commands.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
 import { type Delivered, type GroupCounters, GroupState, type Settled } from "./state.ts";
 import { forBackup, readGroupState, writeGroupState } from "./state-format.ts";
+import { planSettlement } from "./strict-settlement.ts";
 
 /** A topic issues fewer fencing tokens between its last backup and its loss. */
 const TOKENS_LOST_MAX = 2 ** 24;
@@ -146,6 +149,21 @@ export class GroupTable {
     const outcome = this.#apply(command, clockUs);
     this.limits.update(this.#groups);
     return outcome;
+  }
+
+  /** Settles all records of a transaction as done, or none. The groups' clock does not advance. */
+  finish(settlement: TransactionSettlement): Refusal | undefined {
+    const { group } = settlement;
+    const state = this.#groups.get(group)?.state;
+    if (state === undefined) return refuse("GROUP_NOT_FOUND", { group });
+    const settlements = planSettlement(state, settlement);
+    if (!Array.isArray(settlements)) return refuse("LEASE_LOST", { group, ...settlements });
+    const call = { group, member: "", isReceive: false, sequence: 0, settlements };
+    const outcome = this.#apply({ kind: "settle", ...call }, 0);
+    const isWhole = outcome.kind === "settled" && outcome.settled.lostCount === 0;
+    assert(isWhole, "A transaction has settled only some of its records");
+    this.limits.update(this.#groups);
+    return undefined;
   }
 
   #apply(command: GroupCommand, clockUs: number): GroupOutcome {

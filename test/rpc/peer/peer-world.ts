@@ -124,6 +124,10 @@ export class FakeHost implements PeerHost {
     return request.toReversed();
   }
 
+  async callTransactions(request: Uint8Array): Promise<Uint8Array> {
+    return request.toReversed();
+  }
+
   async flushArchive({ topicIds }: FlushRequest): Promise<readonly number[]> {
     return topicIds.slice(1);
   }

@@ -14,6 +14,7 @@ const SERVICES = [
   "",
   "proglog.v1.LogService",
   "proglog.v1.TopicService",
+  "proglog.v1.TransactionService",
   "proglog.v1.AccessService",
   "proglog.v1.ClusterService",
   "proglog.v1.BackupService",

@@ -56,6 +56,7 @@ const SERVICES = [
   "proglog.v1.GroupService",
   "proglog.v1.LogService",
   "proglog.v1.TopicService",
+  "proglog.v1.TransactionService",
 ];
 
 test("reflection lists every service, in both versions", async (t) => {

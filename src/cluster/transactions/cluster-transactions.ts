@@ -1,0 +1,100 @@
+/* Transactions as the service sees them (ADR 75). `transactions.ts` implements this. It authorizes nothing. */
+import type { Abortable } from "../../base/abortable.ts";
+import type { UnchangedKeys } from "../../topics/topics.ts";
+import type {
+  Enlistment,
+  ProducerEpoch,
+  TransactionCommand,
+  TransactionSettlement,
+} from "../../topics/transactions/commands.ts";
+import type { CoordinatorState } from "../../topics/transactions/kafka-rules.ts";
+import type { TransactionalId } from "../../topics/transactions/transactional-ids.ts";
+import type { CallKind, Claim, RequestOf, ResponseOf } from "./messages.ts";
+
+export interface ClusterTransactions {
+  readonly kafka: KafkaTransactions;
+  /** The ID of the partition, or of the topic with one partition, that has this name. */
+  partitionIdOf(name: string): number | undefined;
+  /** See `PartitionCalls.call`. */
+  call<K extends CallKind>(
+    partitionId: number,
+    kind: K,
+    request: RequestOf<K>,
+  ): Promise<ResponseOf<K>>;
+  /** See `Participant.enlist`. This server must lead the partition. */
+  enlist<T>(
+    partitionId: number,
+    claim: Claim,
+    use: (enlistment: Enlistment) => Promise<T>,
+  ): Promise<T>;
+  /** See `NativeCoordinator.commit`. This server must lead the coordinator. */
+  commit(
+    coordinatorId: number,
+    transaction: NativeTransaction,
+    caller: Abortable,
+  ): Promise<Committed>;
+}
+
+/** What a transaction does in one partition. */
+export interface TransactionPart {
+  readonly partitionId: number;
+  readonly records: readonly Uint8Array[];
+  readonly conditions: readonly UnchangedKeys[];
+  /** The conditions without the keys of `records`. */
+  readonly readOnly: readonly UnchangedKeys[];
+}
+
+export interface NativeTransaction {
+  /** The same in each attempt. */
+  readonly id: string;
+  /** In a retry, when the first attempt began, by this server's monotonic clock. */
+  readonly firstAttemptMs: number | undefined;
+  readonly writer: string | undefined;
+  /** Of a consumer group of the coordinator. */
+  readonly settlement: TransactionSettlement | undefined;
+  /** It is not called for the retry of a committed transaction, whose topics may be gone. */
+  plan(): Promise<readonly TransactionPart[]>;
+}
+
+/** The offsets of the records by partition ID, or undefined if an earlier attempt has committed the transaction. */
+export type Committed = ReadonlyMap<number, ResponseOf<"append">> | undefined;
+
+/** The fields of a command that come from its request. */
+export type Asked<Kind extends TransactionCommand["kind"]> = Omit<
+  TransactionCommand<Kind>,
+  "kind" | "revision" | "spareProducerId" | "bytesMax" | "number"
+>;
+
+/** Throws if the caller may not use an existing ID. The request is refused if the ID's owner or topics change afterwards. */
+export type Authorize = (id: TransactionalId) => void;
+
+/**
+ * Coordinates Kafka's transactions while this server leads the partition `_proglog_transactions`. Otherwise its methods
+ * throw NOT_LEADER, except for {@link find}. They also throw the refusals of `topics/transactions/kafka-rules.ts`.
+ */
+export interface KafkaTransactions {
+  /**
+   * Creates the coordinator's partition if there is none.
+   * @returns the broker ID of its leader; undefined if none is known
+   * @throws FEATURE_LEVEL_LOW, NO_QUORUM
+   */
+  find(): Promise<number | undefined>;
+  /** The Raft term in which this server coordinates. */
+  readonly term: number;
+  /** The state, with everything that was acknowledged before the call. */
+  read(caller: Abortable): Promise<CoordinatorState>;
+  /** Resolves when the transaction of an earlier producer with this ID has ended in all partitions. */
+  init(
+    request: Asked<"init-producer">,
+    authorize: Authorize,
+    caller: Abortable,
+  ): Promise<ProducerEpoch>;
+  /** @returns the number of the open transaction */
+  add(request: Asked<"add-partitions">, caller: Abortable): Promise<number>;
+  /** Resolves with the producer's next epoch, when all partitions have applied the outcome. */
+  end(request: Asked<"decide">, authorize: Authorize, caller: Abortable): Promise<ProducerEpoch>;
+  /** Aborts an open transaction, and fences its producer. */
+  abort(request: RequestOf<"abort">, caller?: Abortable): Promise<ProducerEpoch>;
+  /** Forgets an ID that has no open transaction, so that any producer can use it. */
+  delete(name: string, caller: Abortable): Promise<void>;
+}

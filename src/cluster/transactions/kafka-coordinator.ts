@@ -1,0 +1,174 @@
+import type { Abortable } from "../../base/abortable.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
+import { needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import { planTopic } from "../../metadata/placement.ts";
+import { refusalError } from "../../topics/errors.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import type { ProducerEpoch, TransactionCommand } from "../../topics/transactions/commands.ts";
+import {
+  type CoordinatorState,
+  findProducer,
+  invalid,
+} from "../../topics/transactions/kafka-rules.ts";
+import type { TransactionalId } from "../../topics/transactions/transactional-ids.ts";
+import type { PartitionLeaders } from "../kafka/partition-leaders.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { Asked, Authorize, KafkaTransactions } from "./cluster-transactions.ts";
+import type { Completer } from "./completer.ts";
+import type { RequestOf } from "./messages.ts";
+import { propose } from "./propose.ts";
+
+/** A smaller cluster has a replica of the coordinator on each server. */
+const REPLICATION_FACTOR_MIN = 3;
+
+export type GetLayout = () => Parameters<typeof planTopic>[0];
+
+export class KafkaCoordinator implements KafkaTransactions {
+  readonly #node: LocalNode;
+  readonly #leaders: PartitionLeaders;
+  readonly #completer: Completer;
+  readonly #layout: GetLayout;
+  #creating: Promise<void> | undefined;
+
+  constructor(node: LocalNode, leaders: PartitionLeaders, completer: Completer, layout: GetLayout) {
+    this.#node = node;
+    this.#leaders = leaders;
+    this.#completer = completer;
+    this.#layout = layout;
+  }
+
+  async find(): Promise<number | undefined> {
+    const { catalogue, directory, hasLevel } = this.#node;
+    needLevel(hasLevel, TRANSACTIONS_LEVEL, "use transactions");
+    if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined) {
+      this.#creating ??= this.#create().finally(() => {
+        this.#creating = undefined;
+      });
+      await this.#creating;
+    }
+    const entry = catalogue.state.get(TRANSACTIONS_TOPIC_NAME);
+    if (entry === undefined) return undefined;
+    await this.#leaders.refresh([entry]);
+    await this.#leaders.awaitNew([entry]);
+    const nodeId = this.#leaders.of(entry);
+    if (nodeId === undefined || directory.isUp(nodeId) === false) return undefined;
+    return catalogue.state.member(nodeId)?.clusterReplicaId;
+  }
+
+  get term(): number {
+    return this.#led().partition.raft.term;
+  }
+
+  async read(caller: Abortable): Promise<CoordinatorState> {
+    const { partition } = this.#led();
+    await partition.raft.readIndex(caller);
+    return partition.machine.state;
+  }
+
+  async init(
+    request: Asked<"init-producer">,
+    authorize: Authorize,
+    caller: Abortable,
+  ): Promise<ProducerEpoch> {
+    const revision = this.#authorized(request.name, authorize)?.revision ?? 0;
+    return await this.#conclude(
+      { kind: "init-producer", ...request, ...this.#supplies(), revision },
+      caller,
+    );
+  }
+
+  async add(request: Asked<"add-partitions">, caller: Abortable): Promise<number> {
+    const command = { kind: "add-partitions", ...request, ...this.#supplies() } as const;
+    const { id } = await propose(this.#led(), command, "transactional-id", caller);
+    return id.open?.number ?? 0;
+  }
+
+  async end(
+    request: Asked<"decide">,
+    authorize: Authorize,
+    caller: Abortable,
+  ): Promise<ProducerEpoch> {
+    const { open, revision = 0 } = this.#authorized(request.producer.name, authorize) ?? {};
+    const number = open?.number ?? 0;
+    return await this.#conclude(
+      { kind: "decide", ...request, ...this.#supplies(), revision, number },
+      caller,
+    );
+  }
+
+  async abort(request: RequestOf<"abort">, caller?: Abortable): Promise<ProducerEpoch> {
+    return await this.#conclude({ kind: "force-abort", ...request, ...this.#supplies() }, caller);
+  }
+
+  async delete(name: string, caller: Abortable): Promise<void> {
+    await propose(this.#led(), { kind: "delete-id", name }, "transactional-id", caller);
+  }
+
+  async join({ claim, partitionId, topic }: RequestOf<"join">, caller: Abortable): Promise<number> {
+    const { mode, owner, producer } = claim;
+    if (mode !== "verify") {
+      const added = { partitionIds: [partitionId], topics: [topic] };
+      return await this.add({ producer, owner, mayBegin: mode === "begin", ...added }, caller);
+    }
+    const found = findProducer(await this.read(caller), producer, owner);
+    if (found.kind === "refused") throw refusalError(found, topic.topic);
+    if (found.id.open?.partitionIds.includes(partitionId)) return found.id.open.number;
+    throw refusalError(
+      invalid(found.id, "no open transaction includes the partition"),
+      topic.topic,
+    );
+  }
+
+  async #conclude(
+    command: TransactionCommand,
+    caller: Abortable | undefined,
+  ): Promise<ProducerEpoch> {
+    const coordinator = this.#led();
+    const { id } = await propose(coordinator, command, "transactional-id", caller);
+    if (id.last !== undefined) await this.#completer.complete(coordinator, id.last.number);
+    return { producerId: id.producerId, epoch: id.epoch };
+  }
+
+  #authorized(name: string, authorize: Authorize): TransactionalId | undefined {
+    const id = this.#led().partition.machine.state.transactionalIds.all.get(name);
+    if (id !== undefined) authorize(id);
+    return id;
+  }
+
+  /** What a command needs from its leader. */
+  #supplies() {
+    const { kafkaMemory, random } = this.#node;
+    return { spareProducerId: random.safeInteger(), bytesMax: kafkaMemory.transactionalIdBytesMax };
+  }
+
+  #led(): OpenTopic {
+    const { catalogue, replicas } = this.#node;
+    const entry = catalogue.state.get(TRANSACTIONS_TOPIC_NAME);
+    const topic = entry && replicas.topic(entry.id);
+    if (topic?.partition.raft.isLeaderReady) return topic;
+    const metadata = { topic: TRANSACTIONS_TOPIC_NAME, outcome: "none" };
+    throw new ProglogError("NOT_LEADER", "This server does not coordinate Kafka's transactions", {
+      metadata,
+    });
+  }
+
+  async #create(): Promise<void> {
+    const { catalogue, settings } = this.#node;
+    const replicationFactor = Math.max(
+      REPLICATION_FACTOR_MIN,
+      settings.topicDefaults.replicationFactor,
+    );
+    try {
+      await catalogue.submit({
+        kind: "create",
+        name: TRANSACTIONS_TOPIC_NAME,
+        topicCountMax: Number.MAX_SAFE_INTEGER,
+        settings: { replicationFactor },
+        places: planTopic(this.#layout(), replicationFactor),
+      });
+    } catch (error) {
+      if (!hasReason(error, "TOPIC_EXISTS")) throw error;
+    }
+    await catalogue.replica.raft.readIndex();
+  }
+}

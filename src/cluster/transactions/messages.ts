@@ -1,0 +1,102 @@
+/*
+ * What the leaders of partitions ask each other about transactions, with PeerService.CallTransactions. One such call
+ * carries several requests. What a kind of request holds never changes: something new needs a new kind.
+ */
+import {
+  BYTES,
+  type Codec,
+  type Decoded,
+  FLAG,
+  INTEGER,
+  listOf,
+  optional,
+  struct,
+  TEXT,
+  wordOf,
+} from "../../base/codec.ts";
+import {
+  PENDING_OFFSET,
+  TRANSACTION_KEY,
+  TRANSACTIONAL_PRODUCER,
+  USED_TOPIC,
+} from "../../topics/transactions/commands.ts";
+
+/** A transactional producer of Kafka's protocol that wants to use a partition. */
+const CLAIM = struct({
+  producer: TRANSACTIONAL_PRODUCER,
+  owner: TEXT,
+  /**
+   * - `verify`: the producer must have added the partition, as for a Produce of version 1.
+   * - `extend`: it must have begun the transaction, as for a TxnOffsetCommit of version 1.
+   * - `begin`: the request begins a transaction if none is open, as in version 2.
+   */
+  mode: wordOf("way to join a transaction", { verify: 1, extend: 2, begin: 3 }),
+});
+
+export type Claim = Decoded<typeof CLAIM>;
+
+const CONDITIONS = listOf(struct({ since: INTEGER, keys: listOf(BYTES) }));
+const NOTHING = struct({});
+
+export const TRANSACTION_CALLS = {
+  /** Appends the records of a native transaction, if its conditions hold. It must not be repeated. */
+  append: {
+    tag: 1,
+    request: struct({
+      key: TRANSACTION_KEY,
+      writer: optional(TEXT),
+      conditions: CONDITIONS,
+      records: listOf(BYTES),
+    }),
+    response: struct({ firstOffset: INTEGER, lastOffset: INTEGER }),
+  },
+  /** Checks conditions, linearizably. */
+  validate: { tag: 2, request: struct({ conditions: CONDITIONS }), response: NOTHING },
+  stageOffset: {
+    tag: 3,
+    request: struct({ claim: CLAIM, pending: PENDING_OFFSET }),
+    response: wordOf("verdict on an offset", { done: 1, fenced: 2, overtaken: 3, full: 4 }),
+  },
+  end: { tag: 4, request: struct({ key: TRANSACTION_KEY, isCommitted: FLAG }), response: NOTHING },
+
+  // The requests to a coordinator.
+  /** The response is false if the coordinator will never send a commit of this transaction again. */
+  isLive: { tag: 10, request: struct({ number: INTEGER }), response: FLAG },
+  /** The response is the number of the producer's open transaction, which includes the partition. */
+  join: {
+    tag: 11,
+    request: struct({ claim: CLAIM, partitionId: INTEGER, topic: USED_TOPIC }),
+    response: INTEGER,
+  },
+  abort: { tag: 12, request: struct({ name: TEXT, number: INTEGER }), response: NOTHING },
+} as const;
+
+export type CallKind = keyof typeof TRANSACTION_CALLS;
+export type RequestOf<K extends CallKind> = Decoded<(typeof TRANSACTION_CALLS)[K]["request"]>;
+export type ResponseOf<K extends CallKind> = Decoded<(typeof TRANSACTION_CALLS)[K]["response"]>;
+
+interface CallFormat<K extends CallKind> {
+  readonly tag: number;
+  readonly request: Codec<RequestOf<K>>;
+  readonly response: Codec<ResponseOf<K>>;
+}
+
+export function formatOf<K extends CallKind>(kind: K): CallFormat<K> {
+  return TRANSACTION_CALLS[kind] as CallFormat<K>;
+}
+
+export const REQUESTS = listOf(struct({ partitionId: INTEGER, tag: INTEGER, body: BYTES }));
+
+/** One for each request. The body of an error is empty. */
+export const RESPONSES = listOf(
+  struct({
+    error: optional(
+      struct({
+        reason: TEXT,
+        message: TEXT,
+        metadata: listOf(struct({ name: TEXT, value: TEXT })),
+      }),
+    ),
+    body: BYTES,
+  }),
+);

@@ -1,0 +1,187 @@
+/*
+ * A native transaction (`TransactionService.Commit`). The partition of its settlement coordinates it, so these
+ * transactions have no common bottleneck, and the settlement is itself the decision.
+ *
+ * | step | file | what happens |
+ * | --- | --- | --- |
+ * | 1 | `service/transactions/commit.ts` | The request is authorized, routed to the coordinator's leader, and split by partition. |
+ * | 2 | `participant.ts` | Each partition checks its conditions and appends its records, which stay invisible. |
+ * | 3 | `participant.ts` | The keys that are only read are checked after all appends. Of two transactions that each write what the other reads, one therefore fails. |
+ * | 4 | `topics/transactions/apply.ts` | One command of the coordinator settles the deliveries and records the decision. |
+ * | 5 | `completer.ts` | The partitions apply the decision, and the caller gets the response. |
+ *
+ * The coordinator stores nothing before step 4. If its leader fails earlier, the partitions ask the next leader, which does
+ * not know the transaction, and abort it (`sweeper.ts`).
+ */
+import type { Abortable } from "../../base/abortable.ts";
+import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { refusalError, refuse } from "../../topics/errors.ts";
+import { findLost } from "../../topics/groups/strict-settlement.ts";
+import type { TransactionKey, TransactionSettlement } from "../../topics/transactions/commands.ts";
+import { textOf } from "../../topics/transactions/table.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
+import type { Completer } from "./completer.ts";
+import type { PartitionCalls } from "./partition-calls.ts";
+import { leaveToSweep, propose } from "./propose.ts";
+
+/** Allows for the time that a retry has spent in the network, and for the difference between the clocks of leaders. */
+const RETRY_MARGIN_MS = 2_000;
+
+export class NativeCoordinator {
+  readonly #node: LocalNode;
+  readonly #calls: PartitionCalls;
+  readonly #completer: Completer;
+  /** The latest attempt with each ID. A retry waits for it, because it would conflict with its records. */
+  readonly #attempts = new Map<string, Promise<unknown>>();
+  /** The transactions whose commit may still be proposed. */
+  readonly #running = new Set<string>();
+
+  constructor(node: LocalNode, calls: PartitionCalls, completer: Completer) {
+    this.#node = node;
+    this.#calls = calls;
+    this.#completer = completer;
+  }
+
+  isRunning(key: TransactionKey): boolean {
+    return this.#running.has(textOf(key));
+  }
+
+  /** An error with the outcome `none` means that no attempt so far has been committed. */
+  async commit(
+    coordinator: OpenTopic,
+    transaction: NativeTransaction,
+    caller: Abortable,
+  ): Promise<Committed> {
+    const { id } = transaction;
+    const run = () => this.#commit(coordinator, transaction, caller);
+    const attempt = this.#attempts.get(id)?.then(run, run) ?? run();
+    this.#attempts.set(id, attempt);
+    try {
+      return await attempt;
+    } finally {
+      if (this.#attempts.get(id) === attempt) this.#attempts.delete(id);
+    }
+  }
+
+  async #commit(
+    coordinator: OpenTopic,
+    transaction: NativeTransaction,
+    caller: Abortable,
+  ): Promise<Committed> {
+    const { state } = coordinator.partition.machine;
+    let number = state.decisions.numberOf(transaction.id);
+    let committed: Committed;
+    if (number === undefined) {
+      const key = { coordinatorId: coordinator.entry.id, number: this.#node.random.safeInteger() };
+      const used: number[] = [];
+      this.#running.add(textOf(key));
+      try {
+        committed = await this.#decide(coordinator, transaction, { key, used }, caller).finally(
+          () => this.#running.delete(textOf(key)),
+        );
+        number = key.number;
+      } catch (error) {
+        if (!(error instanceof ProglogError)) throw error;
+        number = await this.#afterFailure(coordinator, transaction, { key, used });
+        if (number === undefined) throw withOutcome(error, "none");
+      }
+    }
+    await this.#completer.complete(coordinator, number);
+    return committed;
+  }
+
+  /** Steps 2 to 4. */
+  async #decide(
+    coordinator: OpenTopic,
+    transaction: NativeTransaction,
+    { key, used }: Attempt,
+    caller: Abortable,
+  ): Promise<Committed> {
+    const { id, settlement, writer } = transaction;
+    const { term } = coordinator.partition.raft;
+    if (caller.reason !== undefined) throw caller.reason;
+    this.#checkRemembered(coordinator, transaction);
+    if (settlement !== undefined) checkHeld(coordinator, settlement);
+    const parts = await transaction.plan();
+    const append = async ({ partitionId, conditions, records }: TransactionPart) => {
+      used.push(partitionId);
+      const request = { key, writer, conditions, records };
+      return [partitionId, await this.#calls.call(partitionId, "append", request)] as const;
+    };
+    const committed = new Map(
+      await allEnded(parts.filter(({ records }) => records.length > 0).map(append)),
+    );
+    const validate = ({ partitionId, readOnly }: TransactionPart) =>
+      this.#calls.call(partitionId, "validate", { conditions: readOnly });
+    // The only append has checked all conditions of its partition at once.
+    const isChecked = ({ records, readOnly }: TransactionPart) =>
+      readOnly.length === 0 || (used.length === 1 && records.length > 0);
+    await allEnded(parts.filter((part) => !isChecked(part)).map(validate));
+    if (used.length === 0 && settlement === undefined) return committed;
+
+    const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(coordinator);
+    const command = { kind: "commit", id, number: key.number, term, replacesOldestId } as const;
+    const decide = () =>
+      propose(coordinator, { ...command, partitionIds: used, settlement }, "done", caller);
+    await (settlement ? coordinator.handle.groups.settleBy(settlement.group, decide) : decide());
+    return committed;
+  }
+
+  /**
+   * Aborts a failed attempt, unless it has been committed after all. It may also have failed because an earlier one was
+   * committed, at another leader or after its caller had given up.
+   * @returns the number of the attempt that was committed, if there is one
+   */
+  async #afterFailure(
+    coordinator: OpenTopic,
+    transaction: NativeTransaction,
+    { key, used }: Attempt,
+  ): Promise<number | undefined> {
+    await propose(coordinator, { kind: "barrier" }, "done").catch((error: unknown) => {
+      throw error instanceof ProglogError ? withOutcome(error, "unknown") : error;
+    });
+    const { decisions } = coordinator.partition.machine.state;
+    const number = decisions.pending.has(key.number)
+      ? key.number
+      : decisions.numberOf(transaction.id);
+    if (number === key.number) return number;
+    for (const partitionId of used)
+      this.#calls.call(partitionId, "end", { key, isCommitted: false }).catch(leaveToSweep);
+    if (number === undefined) this.#checkRemembered(coordinator, transaction);
+    return number;
+  }
+
+  /** @throws COMMIT_UNKNOWN if the coordinator may have committed an earlier attempt and forgotten its ID */
+  #checkRemembered({ partition }: OpenTopic, { firstAttemptMs }: NativeTransaction): void {
+    if (firstAttemptMs === undefined) return;
+    const { clock } = this.#node;
+    const ageMs = clock.monotonicMs() - firstAttemptMs + RETRY_MARGIN_MS;
+    const { forgottenUs } = partition.machine.state.decisions;
+    if (forgottenUs === 0 || forgottenUs < clock.wallUs() - ageMs * 1_000) return;
+    const message =
+      "Cannot retry the transaction: the server no longer knows whether its first attempt was committed";
+    throw new ProglogError("COMMIT_UNKNOWN", message, { metadata: { outcome: "unknown" } });
+  }
+}
+
+interface Attempt {
+  readonly key: TransactionKey;
+  /** The partitions that may have its records. */
+  readonly used: number[];
+}
+
+/** Spares the appends of a transaction whose settlement is certain to fail. @throws GROUP_NOT_FOUND, LEASE_LOST */
+function checkHeld({ entry, partition }: OpenTopic, settlement: TransactionSettlement): void {
+  const { group } = settlement;
+  const state = partition.machine.state.groups.get(group)?.state;
+  if (state === undefined) throw refusalError(refuse("GROUP_NOT_FOUND", { group }), entry.name);
+  const lost = findLost(state, settlement);
+  if (lost !== undefined) throw refusalError(refuse("LEASE_LOST", { group, ...lost }), entry.name);
+}
+
+/** As `Promise.all`, but it also waits after a failure, so that an abort follows the other appends. */
+async function allEnded<T>(work: readonly Promise<T>[]): Promise<T[]> {
+  await Promise.allSettled(work);
+  return await Promise.all(work);
+}

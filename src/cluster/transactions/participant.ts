@@ -1,0 +1,136 @@
+import type { Abortable } from "../../base/abortable.ts";
+import { hasReason } from "../../base/errors.ts";
+import { topicOfName } from "../../base/partitions.ts";
+import { cannotLookBack, refusalError, refuse } from "../../topics/errors.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { checkKeyBelongs } from "../../topics/partitioning.ts";
+import { hashesOf } from "../../topics/topic.ts";
+import type { UnchangedKeys } from "../../topics/topics.ts";
+import type { Enlistment } from "../../topics/transactions/commands.ts";
+import {
+  bytesOfOffsets,
+  OPEN_TRANSACTION_BYTES,
+  RANGE_BYTES,
+} from "../../topics/transactions/table.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { Claim, RequestOf, ResponseOf } from "./messages.ts";
+import type { PartitionCalls } from "./partition-calls.ts";
+import { propose } from "./propose.ts";
+
+/** Adds records and offsets to transactions, in the partitions that this server leads. */
+export class Participant {
+  readonly #node: LocalNode;
+  readonly #calls: PartitionCalls;
+  /** The requests to Kafka's coordinator, until the commands that waited for them first have been applied. */
+  readonly #joining = new Map<string, Promise<Enlistment>>();
+
+  constructor(node: LocalNode, calls: PartitionCalls) {
+    this.#node = node;
+    this.#calls = calls;
+  }
+
+  /**
+   * Calls `use` with the open transaction of a Kafka producer, after asking the coordinator if the partition does not
+   * know it yet (KIP-890). The calls of `use` for one producer keep their order.
+   */
+  async enlist<T>(
+    topic: OpenTopic,
+    claim: Claim,
+    use: (enlistment: Enlistment) => Promise<T>,
+    isSource = false,
+  ): Promise<T> {
+    const { producerId, epoch } = claim.producer;
+    const id = `${topic.entry.id} ${producerId} ${epoch} ${claim.owner}`;
+    this.#node.kafkaMemory.admitTransaction(topic, RANGE_BYTES);
+    const shared = this.#joining.get(id);
+    if (shared !== undefined) return await shared.then(use);
+    const open = topic.partition.machine.state.transactions.openOf(producerId);
+    if (open?.producer?.epoch === epoch && open.owner === claim.owner)
+      return await use({ key: open.key, opening: undefined });
+    const joining = this.#join(topic, claim, isSource);
+    this.#joining.set(id, joining);
+    return await joining.then(use).finally(() => this.#joining.delete(id));
+  }
+
+  async stageOffset(
+    topic: OpenTopic,
+    { claim, pending }: RequestOf<"stageOffset">,
+    caller: Abortable,
+  ): Promise<ResponseOf<"stageOffset">> {
+    const { kafkaMemory } = this.#node;
+    if (kafkaMemory.admitOffset(topic, pending.group, pending.metadata) !== undefined)
+      return "full";
+    kafkaMemory.admitTransaction(topic, bytesOfOffsets([pending]));
+    const stage = (enlistment: Enlistment) =>
+      propose(topic, { kind: "stage-offset", enlistment, pending }, "kafka-offset", caller);
+    return (await this.enlist(topic, claim, stage, true)).verdict;
+  }
+
+  async append(
+    topic: OpenTopic,
+    { key, writer, conditions, records }: RequestOf<"append">,
+    caller: Abortable,
+  ): Promise<ResponseOf<"append">> {
+    this.#node.kafkaMemory.admitTransaction(topic, OPEN_TRANSACTION_BYTES);
+    // Each condition has its own offset. They are checked up to the end now, and from there on when the batch is applied.
+    const since = await check(topic, conditions);
+    const keys = conditions.flatMap((condition) => condition.keys);
+    const unchanged = keys.length === 0 ? undefined : { since, keys };
+    const opening = { owner: writer ?? "", producer: undefined, seenEndedCount: 0 };
+    const batch = { records, unchanged, transaction: { key, opening } };
+    return await topic.handle.produce(batch, { caller, sender: { writer } });
+  }
+
+  async validate(
+    topic: OpenTopic,
+    { conditions }: RequestOf<"validate">,
+    caller: Abortable,
+  ): Promise<ResponseOf<"validate">> {
+    await topic.handle.confirm({ caller });
+    await check(topic, conditions);
+    return {};
+  }
+
+  async #join(topic: OpenTopic, claim: Claim, isSource: boolean): Promise<Enlistment> {
+    const { catalogue, kafkaMemory } = this.#node;
+    const { owner, producer } = claim;
+    kafkaMemory.admitTransaction(topic, OPEN_TRANSACTION_BYTES);
+    if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined)
+      await catalogue.replica.raft.readIndex();
+    const coordinatorId = catalogue.state.get(TRANSACTIONS_TOPIC_NAME)?.id;
+    const { id: partitionId, name } = topic.entry;
+    if (coordinatorId === undefined)
+      throw refusalError(refuse("TRANSACTION_NOT_FOUND", { transactionalId: producer.name }), name);
+    const seenEndedCount = topic.partition.machine.state.transactions.endedCount;
+    const request = { claim, partitionId, topic: { topic: topicOfName(name), isSource } };
+    const number = await this.#calls.call(coordinatorId, "join", request);
+    return { key: { coordinatorId, number }, opening: { owner, producer, seenEndedCount } };
+  }
+}
+
+/**
+ * Checks conditions against the applied records, which include those of open transactions.
+ * @returns the offset up to which they hold
+ * @throws KEY_CHANGED, CONDITION_EXPIRED, WRONG_PARTITION
+ */
+async function check(
+  { entry, handle, partition }: OpenTopic,
+  conditions: readonly UnchangedKeys[],
+): Promise<number> {
+  const { machine } = partition;
+  const { conflicts, state } = machine;
+  const findUnknown = () => conditions.find(({ since }) => !conflicts.isKnown(since))?.since;
+  for (let since = findUnknown(); since !== undefined; since = findUnknown()) {
+    const expired = cannotLookBack(entry.name, since, state.nextOffset);
+    if (machine.isFarBack(since)) throw expired;
+    await conflicts.read(since).catch((error: unknown) => {
+      throw hasReason(error, "STORE_CORRUPT") ? expired : error;
+    });
+  }
+  for (const condition of conditions) {
+    for (const key of condition.keys) checkKeyBelongs(handle.partition, key);
+    const refusal = state.conflict(hashesOf(condition), conflicts);
+    if (refusal !== undefined) throw refusalError(refusal, entry.name);
+  }
+  return state.nextOffset;
+}

@@ -1,0 +1,213 @@
+/* Both ends of the calls in `messages.ts`. */
+import { type Abortable, AbortSource } from "../../base/abortable.ts";
+import { ByteReader, ByteWriter, EMPTY_BYTES, MalformedBytesError } from "../../base/bytes.ts";
+import type { Codec, Decoded } from "../../base/codec.ts";
+import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { pause } from "../../base/pause.ts";
+import { isReason, REASONS } from "../../base/reasons.ts";
+import { MIB } from "../../base/units.ts";
+import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import type { PartitionLeaders } from "../kafka/partition-leaders.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import {
+  type CallKind,
+  formatOf,
+  REQUESTS,
+  RESPONSES,
+  type RequestOf,
+  type ResponseOf,
+  TRANSACTION_CALLS,
+} from "./messages.ts";
+
+/** A server gives up a request after this time, so that one slow partition does not hold up the others of a call. */
+const SERVE_MS_MAX = 4_000;
+const CALL_MS_MAX = SERVE_MS_MAX + 1_000;
+/** No attempt begins later than this after the first. It is enough for an election. */
+const RETRY_MS_MAX = 3_000;
+const RETRY_MS = 100;
+
+/** A call is sent when it has reached one of these limits. */
+const CALL_REQUESTS_MAX = 512;
+const CALL_BYTES_MAX = MIB;
+
+/** Serve requests for a partition that this server leads. */
+export type Handlers = {
+  readonly [K in CallKind]: (
+    topic: OpenTopic,
+    request: RequestOf<K>,
+    caller: Abortable,
+  ) => Promise<ResponseOf<K>>;
+};
+
+type Request = Decoded<typeof REQUESTS>[number];
+type Response = Decoded<typeof RESPONSES>[number];
+
+/** The requests for one server that were made in the same turn. */
+interface Batch {
+  readonly requests: Request[];
+  bytes: number;
+  readonly responses: Promise<readonly Response[]>;
+}
+
+export class PartitionCalls {
+  readonly #node: LocalNode;
+  readonly #leaders: PartitionLeaders;
+  readonly #handlers: Handlers;
+  readonly #batches = new Map<string, Batch>();
+  #isClosed = false;
+
+  constructor(node: LocalNode, leaders: PartitionLeaders, handlers: Handlers) {
+    this.#node = node;
+    this.#leaders = leaders;
+    this.#handlers = handlers;
+  }
+
+  /**
+   * Has the leader of a partition serve a request, which may be this server. It retries for a few seconds.
+   * @throws the leader's refusal; TOPIC_NOT_FOUND if the partition was deleted; TRANSACTION_PENDING if it is unavailable,
+   *   in which case the request may still take effect
+   */
+  async call<K extends CallKind>(
+    partitionId: number,
+    kind: K,
+    request: RequestOf<K>,
+  ): Promise<ResponseOf<K>> {
+    const { catalogue, clock } = this.#node;
+    const endMs = clock.monotonicMs() + RETRY_MS_MAX;
+    for (; ; await pause(clock, RETRY_MS)) {
+      if (catalogue.state.wasDeleted(partitionId))
+        throw new ProglogError("TOPIC_NOT_FOUND", "A topic of the transaction was deleted", {
+          metadata: { topic: "" },
+        });
+      try {
+        return await this.#attempt(partitionId, kind, request);
+      } catch (error) {
+        if (!(error instanceof ProglogError) || !isUnavailable(error)) throw error;
+        const mayRepeat = kind !== "append" || error.metadata["outcome"] === "none";
+        if (mayRepeat && !this.#isClosed && clock.monotonicMs() < endMs) continue;
+        const topic = catalogue.state.byId(partitionId)?.name;
+        const message = `Cannot continue the transaction: topic "${topic ?? partitionId}" is unavailable. ${error.message}`;
+        throw new ProglogError("TRANSACTION_PENDING", message, {
+          metadata: { topic },
+          cause: error,
+        });
+      }
+    }
+  }
+
+  /** See `PeerHost.callTransactions`. */
+  async serve(bytes: Uint8Array): Promise<Uint8Array> {
+    const responses = decode(REQUESTS, bytes).map((request) => this.#respond(request));
+    return encode(RESPONSES, await Promise.all(responses));
+  }
+
+  /** Ends all retries. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  async #attempt<K extends CallKind>(partitionId: number, kind: K, request: RequestOf<K>) {
+    const { catalogue, directory, server } = this.#node;
+    const entry = catalogue.state.byId(partitionId);
+    if (entry !== undefined) await this.#leaders.refresh([entry]);
+    const nodeId = entry && this.#leaders.of(entry);
+    if (nodeId === undefined || directory.isUp(nodeId) === false) throw noLeader();
+    if (nodeId === server.nodeId) return await this.#serveHere(partitionId, kind, request);
+    const format = formatOf(kind);
+    const batch = this.#batchFor(nodeId);
+    const body = encode(format.request, request);
+    batch.bytes += body.length;
+    const index = batch.requests.push({ partitionId, tag: format.tag, body }) - 1;
+    const response = (await batch.responses)[index];
+    if (response?.error === undefined) return decode(format.response, response?.body);
+    const { reason, message, metadata: fields } = response.error;
+    const metadata = Object.fromEntries(fields.map(({ name, value }) => [name, value]));
+    throw new ProglogError(isReason(reason) ? reason : "INTERNAL", message, { metadata });
+  }
+
+  #batchFor(nodeId: string): Batch {
+    const open = this.#batches.get(nodeId);
+    if (open && open.requests.length < CALL_REQUESTS_MAX && open.bytes < CALL_BYTES_MAX)
+      return open;
+    const requests: Request[] = [];
+    const responses = Promise.resolve().then(() => this.#send(nodeId, requests));
+    const batch = { requests, bytes: 0, responses };
+    this.#batches.set(nodeId, batch);
+    return batch;
+  }
+
+  async #send(nodeId: string, requests: readonly Request[]): Promise<readonly Response[]> {
+    if (this.#batches.get(nodeId)?.requests === requests) this.#batches.delete(nodeId);
+    const [bytes, options] = [encode(REQUESTS, requests), { timeoutMs: CALL_MS_MAX }];
+    try {
+      return decode(RESPONSES, await this.#node.peers.callTransactions(nodeId, bytes, options));
+    } catch (error) {
+      throw error instanceof ProglogError ? withOutcome(error, "unknown") : error;
+    }
+  }
+
+  async #respond({ partitionId, tag, body }: Request): Promise<Response> {
+    try {
+      const kinds = Object.keys(TRANSACTION_CALLS) as CallKind[];
+      const kind = kinds.find((one) => TRANSACTION_CALLS[one].tag === tag);
+      if (kind === undefined) throw unreadable("Its kind is unknown");
+      const format = formatOf(kind);
+      const response = await this.#serveHere(partitionId, kind, decode(format.request, body));
+      return { error: undefined, body: encode(format.response, response) };
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      const metadata = Object.entries(error.metadata).map(([name, value]) => ({ name, value }));
+      return {
+        error: { reason: error.reason, message: error.message, metadata },
+        body: EMPTY_BYTES,
+      };
+    }
+  }
+
+  async #serveHere<K extends CallKind>(
+    partitionId: number,
+    kind: K,
+    request: RequestOf<K>,
+  ): Promise<ResponseOf<K>> {
+    const { clock, hasLevel, replicas } = this.#node;
+    const topic = replicas.topic(partitionId);
+    if (!topic?.partition.raft.isLeaderReady || !hasLevel(TRANSACTIONS_LEVEL)) throw noLeader();
+    const caller = new AbortSource();
+    const cancel = clock.schedule(SERVE_MS_MAX, () => {
+      caller.abort(
+        new ProglogError("NO_QUORUM", "A majority of its replicas did not respond in time"),
+      );
+    });
+    return await this.#handlers[kind](topic, request, caller).finally(cancel);
+  }
+}
+
+/** A replica that is moved away reports TOPIC_NOT_FOUND too, so only the catalogue can say that a topic is gone. */
+function isUnavailable({ metadata, reason }: ProglogError): boolean {
+  if (metadata["outcome"] === "unknown" || reason === "TOPIC_NOT_FOUND") return true;
+  return reason === "NOT_LEADER" || REASONS[reason].code === "unavailable";
+}
+
+function noLeader(): ProglogError {
+  return new ProglogError("NOT_LEADER", "It has no leader", { metadata: { outcome: "none" } });
+}
+
+function encode<T>(codec: Codec<T>, value: T): Uint8Array {
+  const writer = new ByteWriter();
+  codec.write(writer, value);
+  return writer.bytes;
+}
+
+function decode<T>(codec: Codec<T>, bytes: Uint8Array | undefined): T {
+  if (bytes === undefined) throw unreadable("A response is missing");
+  try {
+    return codec.read(new ByteReader(bytes));
+  } catch (error) {
+    throw error instanceof MalformedBytesError ? unreadable(error.message) : error;
+  }
+}
+
+function unreadable(why: string): ProglogError {
+  const message = `Cannot read the message of another server: ${why}`;
+  return new ProglogError("FIELD_INVALID", message, { metadata: { field: "request" } });
+}

@@ -1,0 +1,136 @@
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
+import type { OpenTransaction } from "../../topics/transactions/table.ts";
+import { TRANSACTIONAL_ID_LIFETIME_MS } from "../../topics/transactions/transactional-ids.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { Completer } from "./completer.ts";
+import type { KafkaCoordinator } from "./kafka-coordinator.ts";
+import type { PartitionCalls } from "./partition-calls.ts";
+import { leaveToSweep, propose } from "./propose.ts";
+
+export const SWEEP_MS = 1_000;
+
+/** How often a partition asks about an open transaction. Kafka's coordinator ends its own, unless it has lost its state. */
+const ASK_NATIVE_MS = SWEEP_MS / 2;
+const ASK_KAFKA_MS = 15_000;
+/** After a coordinator was deleted, its last leader has this long to deliver its decisions. */
+const DELETED_GRACE_MS = 10_000;
+/** After a fail-over or an outage, producers have this long to end a transaction that has timed out meanwhile. */
+const TIMEOUT_GRACE_MS = 10_000;
+/** IDs outlive their lifetime by up to this part of it, so that one command expires many. */
+const EXPIRY_SLACK = 1.1;
+
+interface Parts {
+  readonly calls: PartitionCalls;
+  readonly completer: Completer;
+  readonly kafka: KafkaCoordinator;
+}
+
+interface Inquiry {
+  dueMs: number;
+  isCoordinatorDeleted: boolean;
+}
+
+/** Finishes what failures have left behind in the partitions that this server leads, and enforces timeouts. */
+export class Sweeper {
+  readonly #node: LocalNode;
+  readonly #parts: Parts;
+  readonly #inquiries = new WeakMap<OpenTransaction, Inquiry>();
+  /** When Kafka's open transactions time out, by number. A step of the wall clock must not abort them. */
+  #deadlinesMs = new Map<number, number>();
+
+  constructor(node: LocalNode, parts: Parts) {
+    this.#node = node;
+    this.#parts = parts;
+  }
+
+  sweep(): void {
+    const deadlinesMs = this.#deadlinesMs;
+    this.#deadlinesMs = new Map();
+    this.#parts.completer.retry();
+    for (const topic of this.#node.replicas.topics()) {
+      const { machine, raft } = topic.partition;
+      const { decisions, transactionalIds, transactions } = machine.state;
+      if (!raft.isLeaderReady) {
+        const workCount =
+          transactions.openCount + decisions.pending.size + transactionalIds.open.size;
+        // A quiesced partition holds no election until something wakes it.
+        if (workCount > 0 && raft.leaderReplicaId === undefined) raft.wake();
+        continue;
+      }
+      if (transactions.openCount > 0)
+        for (const open of transactions.open()) this.#watch(topic, open);
+      if (decisions.isUnused && transactionalIds.isUnused) continue;
+      for (const number of decisions.pending.keys())
+        this.#parts.completer.complete(topic, number).catch(leaveToSweep);
+      this.#abortTimedOut(topic, deadlinesMs);
+      this.#expireIds(topic);
+    }
+  }
+
+  #watch(topic: OpenTopic, open: OpenTransaction): void {
+    const { catalogue, clock } = this.#node;
+    const intervalMs = open.producer === undefined ? ASK_NATIVE_MS : ASK_KAFKA_MS;
+    const nowMs = clock.monotonicMs();
+    const inquiry = this.#inquiries.get(open) ?? {
+      dueMs: nowMs + intervalMs,
+      isCoordinatorDeleted: false,
+    };
+    this.#inquiries.set(open, inquiry);
+    if (nowMs < inquiry.dueMs) return;
+    if (!inquiry.isCoordinatorDeleted && catalogue.state.wasDeleted(open.key.coordinatorId)) {
+      inquiry.isCoordinatorDeleted = true;
+      inquiry.dueMs = nowMs + DELETED_GRACE_MS;
+      return;
+    }
+    inquiry.dueMs = Number.POSITIVE_INFINITY;
+    void this.#abortIfAbandoned(topic, open, inquiry)
+      .catch(leaveToSweep)
+      .then(() => {
+        inquiry.dueMs = clock.monotonicMs() + intervalMs;
+      });
+  }
+
+  /** If the transaction was committed here in the meantime, the abort changes nothing. */
+  async #abortIfAbandoned(topic: OpenTopic, { key, owner }: OpenTransaction, inquiry: Inquiry) {
+    if (inquiry.isCoordinatorDeleted) {
+      this.#node.logger.warn(
+        "Aborting a transaction whose coordinating topic was deleted; other partitions may have committed it",
+        { topic: topic.entry.name, owner },
+      );
+    } else if (await this.#parts.calls.call(key.coordinatorId, "isLive", key)) return;
+    await propose(topic, { kind: "end", key, isCommitted: false }, "done");
+  }
+
+  #abortTimedOut({ partition }: OpenTopic, knownMs: ReadonlyMap<number, number>): void {
+    const { clock, clockWatch, logger } = this.#node;
+    const nowMs = clock.monotonicMs();
+    for (const [number, id] of partition.machine.state.transactionalIds.open) {
+      const { name, open, owner, timeoutMs } = id;
+      const leftMs = () =>
+        timeoutMs - (clockWatch.earliestUs(timeoutMs) - (open?.beginUs ?? 0)) / 1_000;
+      const deadlineMs =
+        knownMs.get(number) ?? nowMs + Math.min(timeoutMs, Math.max(leftMs(), TIMEOUT_GRACE_MS));
+      this.#deadlinesMs.set(number, deadlineMs);
+      if (nowMs < deadlineMs) continue;
+      const fields = { transactionalId: name, owner, timeoutMs };
+      this.#parts.kafka
+        .abort({ name, number })
+        .then(() => logger.warn("Aborted a transaction that has timed out", fields), leaveToSweep);
+    }
+  }
+
+  #expireIds(topic: OpenTopic): void {
+    const { decisions, transactionalIds } = topic.partition.machine.state;
+    const [{ oldestIdUs }, lifetimeMs] =
+      topic.entry.name === TRANSACTIONS_TOPIC_NAME
+        ? [transactionalIds, TRANSACTIONAL_ID_LIFETIME_MS]
+        : [decisions, COMMIT_ID_LIFETIME_MS];
+    const isDue = (nowUs: number) => nowUs - oldestIdUs > EXPIRY_SLACK * lifetimeMs * 1_000;
+    if (!isDue(this.#node.clock.wallUs())) return;
+    const nowUs = this.#node.clockWatch.earliestUs(lifetimeMs);
+    if (!isDue(nowUs)) return;
+    const beforeUs = Math.floor(nowUs) - lifetimeMs * 1_000;
+    propose(topic, { kind: "expire-ids", beforeUs }, "done").catch(leaveToSweep);
+  }
+}

@@ -1,0 +1,104 @@
+import type { Abortable } from "../../base/abortable.ts";
+import { ProglogError } from "../../base/errors.ts";
+import { needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import type { Enlistment } from "../../topics/transactions/commands.ts";
+import { PartitionLeaders } from "../kafka/partition-leaders.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { repeat } from "../waiting.ts";
+import type { ClusterTransactions, Committed, NativeTransaction } from "./cluster-transactions.ts";
+import { Completer } from "./completer.ts";
+import { type GetLayout, KafkaCoordinator } from "./kafka-coordinator.ts";
+import type { Claim } from "./messages.ts";
+import { NativeCoordinator } from "./native-coordinator.ts";
+import { Participant } from "./participant.ts";
+import { PartitionCalls } from "./partition-calls.ts";
+import { propose } from "./propose.ts";
+import { SWEEP_MS, Sweeper } from "./sweeper.ts";
+
+/** The part that one server plays in transactions. */
+export class Transactions implements ClusterTransactions {
+  readonly kafka: KafkaCoordinator;
+  readonly calls: PartitionCalls;
+  readonly #node: LocalNode;
+  readonly #participant: Participant;
+  readonly #native: NativeCoordinator;
+  readonly #sweeper: Sweeper;
+  readonly #stopping = new AbortController();
+  #sweeping: Promise<void> | undefined;
+
+  constructor(node: LocalNode, layout: GetLayout) {
+    const leaders = new PartitionLeaders(node);
+    const calls = new PartitionCalls(node, leaders, {
+      append: (topic, request, caller) => this.#participant.append(topic, request, caller),
+      validate: (topic, request, caller) => this.#participant.validate(topic, request, caller),
+      stageOffset: (topic, request, caller) =>
+        this.#participant.stageOffset(topic, request, caller),
+      end: (topic, request, caller) => propose(topic, { kind: "end", ...request }, "done", caller),
+      isLive: (topic, { number }, caller) => this.#isLive(topic, number, caller),
+      join: (_topic, request, caller) => this.kafka.join(request, caller),
+      abort: (_topic, request, caller) => this.kafka.abort(request, caller),
+    });
+    const completer = new Completer(node, calls);
+    this.#node = node;
+    this.calls = calls;
+    this.kafka = new KafkaCoordinator(node, leaders, completer, layout);
+    this.#participant = new Participant(node, calls);
+    this.#native = new NativeCoordinator(node, calls, completer);
+    this.#sweeper = new Sweeper(node, { calls, completer, kafka: this.kafka });
+  }
+
+  start(): void {
+    const { clock, listener } = this.#node;
+    this.#sweeping = repeat(clock, SWEEP_MS, this.#stopping.signal, async () =>
+      this.#sweeper.sweep(),
+    ).catch((error: unknown) => listener.failed(error));
+  }
+
+  async close(): Promise<void> {
+    this.#stopping.abort();
+    this.calls.close();
+    await this.#sweeping;
+  }
+
+  readonly call: ClusterTransactions["call"] = (...call) => this.calls.call(...call);
+
+  partitionIdOf(name: string): number | undefined {
+    return this.#node.catalogue.state.get(name)?.id;
+  }
+
+  async enlist<T>(
+    partitionId: number,
+    claim: Claim,
+    use: (enlistment: Enlistment) => Promise<T>,
+  ): Promise<T> {
+    return await this.#participant.enlist(this.#led(partitionId), claim, use);
+  }
+
+  async commit(
+    coordinatorId: number,
+    transaction: NativeTransaction,
+    caller: Abortable,
+  ): Promise<Committed> {
+    return await this.#native.commit(this.#led(coordinatorId), transaction, caller);
+  }
+
+  /** @throws FEATURE_LEVEL_LOW, NOT_LEADER */
+  #led(partitionId: number): OpenTopic {
+    needLevel(this.#node.hasLevel, TRANSACTIONS_LEVEL, "use transactions");
+    const topic = this.#node.replicas.topic(partitionId);
+    if (topic?.partition.raft.isLeaderReady) return topic;
+    const metadata = { topic: topic?.entry.name, outcome: "none" };
+    throw new ProglogError("NOT_LEADER", "This server does not lead the partition", { metadata });
+  }
+
+  async #isLive(coordinator: OpenTopic, number: number, caller: Abortable): Promise<boolean> {
+    const { state } = coordinator.partition.machine;
+    const isKnown = () =>
+      state.decisions.pending.has(number) || state.transactionalIds.open.has(number);
+    if (isKnown() || this.#native.isRunning({ coordinatorId: coordinator.entry.id, number }))
+      return true;
+    // A commit whose proposer has given up may still be in the log. A linearizable read would not wait for it.
+    await propose(coordinator, { kind: "barrier" }, "done", caller);
+    return isKnown();
+  }
+}

@@ -1,0 +1,60 @@
+import { toBinary } from "@bufbuild/protobuf";
+import { spansOf } from "../../base/bytes.ts";
+import { RecordSchema } from "../../gen/proglog/v1/record_pb.ts";
+import {
+  type CommitRequest as CommitMessage,
+  TransactionService,
+} from "../../gen/proglog/v1/transaction_service_pb.ts";
+import { COMMIT, type CommitRequest, coordinatorOf } from "../../service/transactions/commit.ts";
+import type { Call } from "../calls/call.ts";
+import { toMilliseconds } from "../fields.ts";
+import { messages } from "../message-method.ts";
+import type { Method } from "../method.ts";
+
+const { method } = TransactionService;
+
+export function transactionService(): Record<keyof typeof method, Method> {
+  return {
+    commit: messages(method.commit, COMMIT, toCommitRequest, (ranges) => ({
+      duplicate: ranges === undefined,
+      ranges: (ranges ?? []).map((range) => ({
+        ...range,
+        firstOffset: BigInt(range.firstOffset),
+        lastOffset: BigInt(range.lastOffset),
+      })),
+    })),
+  };
+}
+
+function toCommitRequest(
+  { appends, conditions, id, retryAge, settlement }: CommitMessage,
+  call: Call,
+): CommitRequest {
+  const request = {
+    id,
+    firstAttemptMs:
+      retryAge && call.server.clock.monotonicMs() - toMilliseconds(retryAge, "retry_age"),
+    appends: appends.map(({ records, topic, topicId }) => ({
+      topic,
+      topicId: Number(topicId),
+      records: spansOf(records.map((record) => toBinary(RecordSchema, record))),
+    })),
+    conditions: conditions.map(({ keys, topic, topicId, unchangedSince }) => ({
+      topic,
+      topicId: Number(topicId),
+      keys,
+      since: Number(unchangedSince),
+    })),
+    settlement: settlement && {
+      topic: settlement.topic,
+      topicId: Number(settlement.topicId),
+      group: settlement.group,
+      deliveries: settlement.deliveries.map(({ deliveryId, earlierOffsets, offsets }) => ({
+        deliveryId: Number(deliveryId),
+        offsets: offsets.map(Number),
+        earlierOffsets: earlierOffsets.map(Number),
+      })),
+    },
+  };
+  return { ...request, ...coordinatorOf(request) };
+}

@@ -1,0 +1,123 @@
+import type { Abortable } from "../../base/abortable.ts";
+import type { RecordSpans } from "../../base/bytes.ts";
+import { elementAt, ProglogError } from "../../base/errors.ts";
+import { topicIdsOf } from "../../base/generations.ts";
+import {
+  partitionName,
+  partitionOfId,
+  partitionOfKey,
+  topicOfName,
+} from "../../base/partitions.ts";
+import { isServerTopic } from "../../base/topic-names.ts";
+import type { ClusterView } from "../../cluster/cluster-view.ts";
+import type { TransactionPart } from "../../cluster/transactions/cluster-transactions.ts";
+import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
+import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
+import { partitionRequired } from "../../topics/partitioning.ts";
+import type { UnchangedKeys } from "../../topics/topics.ts";
+import { TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
+import type { TopicRequest } from "../operation.ts";
+import { fieldError } from "../request-errors.ts";
+import { partitionOfKeys } from "../routing/partition-choice.ts";
+
+export interface PlannedRequest {
+  readonly id: string;
+  readonly appends: readonly (TopicRequest & { readonly records: RecordSpans })[];
+  readonly conditions: readonly (TopicRequest & UnchangedKeys)[];
+}
+
+interface Part {
+  readonly name: string;
+  readonly records: Uint8Array[];
+  readonly conditions: UnchangedKeys[];
+}
+
+/** Splits the records and conditions of a native transaction by partition. */
+export class CommitPlan {
+  readonly #view: ClusterView;
+  readonly #request: PlannedRequest;
+  /** By partition ID. */
+  readonly #parts = new Map<number, Part>();
+
+  constructor(view: ClusterView, request: PlannedRequest) {
+    this.#view = view;
+    this.#request = request;
+  }
+
+  /** @throws TOPIC_NOT_FOUND, TOPIC_REPLACED, PARTITION_REQUIRED, KEYS_SPAN_PARTITIONS, FIELD_INVALID */
+  async parts(caller: Abortable): Promise<TransactionPart[]> {
+    try {
+      this.#split();
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      // A topic may be newer than this server's catalogue.
+      await this.#view.confirmCatalogue({ caller });
+      this.#split();
+    }
+    return Array.from(this.#parts, ([partitionId, part]) => ({
+      ...part,
+      partitionId,
+      readOnly: readOnlyOf(part),
+    }));
+  }
+
+  nameOf(partitionId: number): string {
+    return this.#parts.get(partitionId)?.name ?? "";
+  }
+
+  #split(): void {
+    const { appends, conditions, id } = this.#request;
+    this.#parts.clear();
+    for (const append of appends) {
+      const count = this.#view.partitioned(append.topic)?.partitionCount;
+      const ofKeyless = count && partitionOfId(id, count);
+      const { bytes, starts, ends } = append.records;
+      for (let at = 0; at < append.records.count; at += 1) {
+        const record = bytes.subarray(elementAt(starts, at), elementAt(ends, at));
+        const key = keyOf(record);
+        const partition = count && key ? partitionOfKey(key, count) : undefined;
+        this.#partOf(append, partition ?? ofKeyless).records.push(record);
+      }
+    }
+    for (const condition of conditions) {
+      const topic = this.#view.partitioned(condition.topic);
+      const partition = topic && partitionOfKeys(condition.keys, topic);
+      if (typeof partition === "number")
+        this.#partOf(condition, partition).conditions.push(condition);
+      else if (topic === undefined) this.#partOf(condition, undefined).conditions.push(condition);
+      else throw partitionRequired(topic);
+    }
+  }
+
+  #partOf({ topic, topicId = 0 }: TopicRequest, partition: number | undefined): Part {
+    const name = partition === undefined ? topic : partitionName(topic, partition);
+    const partitionId = this.#view.transactions.partitionIdOf(name);
+    if (partitionId === undefined || isServerTopic(name)) throw topicNotFound(name);
+    if (topicId !== 0 && topicId !== partitionId) {
+      const whole = this.#view.partitioned(topicOfName(name));
+      if (whole === undefined || !topicIdsOf(whole.id, whole.generations).includes(topicId))
+        throw topicReplaced(name, partitionId, topicId);
+    }
+    const part = this.#parts.get(partitionId) ?? { name, records: [], conditions: [] };
+    if (this.#parts.set(partitionId, part).size <= TRANSACTION_PARTITIONS_MAX) return part;
+    throw fieldError(
+      "appends",
+      `a transaction may use at most ${TRANSACTION_PARTITIONS_MAX} partitions`,
+    );
+  }
+}
+
+function readOnlyOf({ conditions, records }: Part): UnchangedKeys[] {
+  if (conditions.length === 0) return [];
+  const textOf = (key: Uint8Array | undefined) => key && Buffer.from(key).toString("latin1");
+  const written = new Set(records.map((record) => textOf(keyOf(record))));
+  return conditions
+    .map(({ since, keys }) => ({ since, keys: keys.filter((key) => !written.has(textOf(key))) }))
+    .filter(({ keys }) => keys.length > 0);
+}
+
+function keyOf(record: Uint8Array): Uint8Array | undefined {
+  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+  const hasKey = findKey(record, 0, record.length, key) && key.end > key.start;
+  return hasKey ? record.subarray(key.start, key.end) : undefined;
+}

@@ -1,0 +1,141 @@
+import { encodeText, type RecordSpans } from "../../base/bytes.ts";
+import { parsePartitionName, partitionOfId, topicOfName } from "../../base/partitions.ts";
+import { sha256 } from "../../platform/sha256.ts";
+import type { TransactionSettlement } from "../../topics/transactions/commands.ts";
+import type { TopicClaim } from "../access/rules.ts";
+import { TO_SETTLE } from "../groups.ts";
+import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
+import { checkAppend, checkBatchSize } from "../log/append.ts";
+import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
+import { fieldError } from "../request-errors.ts";
+import { CommitPlan, type PlannedRequest } from "./commit-plan.ts";
+
+/** `topic` and `topicId` select the coordinator: see {@link coordinatorOf}. */
+export interface CommitRequest extends TopicRequest, PlannedRequest {
+  /** In a retry, when the first attempt began, by this server's monotonic clock. */
+  readonly firstAttemptMs: number | undefined;
+  /** The records have not been validated yet. */
+  readonly appends: readonly (TopicRequest & { records: RecordSpans })[];
+  readonly settlement: (TopicRequest & TransactionSettlement) | undefined;
+}
+
+interface CommittedRange {
+  readonly topic: string;
+  readonly partition?: number;
+  readonly firstOffset: number;
+  readonly lastOffset: number;
+}
+
+/** The topic of which a partition coordinates the transaction. Every attempt must find the same one. @throws FIELD_INVALID */
+export function coordinatorOf({
+  appends,
+  conditions,
+  settlement,
+}: Omit<CommitRequest, "topic">): TopicRequest {
+  const first = settlement ?? appends[0] ?? conditions[0];
+  if (first !== undefined) return { topic: first.topic, topicId: first.topicId ?? 0 };
+  throw fieldError("appends", "a transaction needs an append, a condition or a settlement");
+}
+
+/** Runs a native transaction. The result is undefined if an earlier attempt has committed it. */
+export const COMMIT: Operation<CommitRequest, readonly CommittedRange[] | undefined> = {
+  ...TO_LEADER,
+
+  resourceOf({ appends, conditions, settlement }) {
+    const claims: TopicClaim[] = [
+      ...appends.map(({ topic }) => ({ topic, action: "produce" }) as const),
+      ...conditions.map(
+        ({ topic }) => ({ topic, action: "consume", orAction: "produce" }) as const,
+      ),
+    ];
+    if (settlement !== undefined)
+      claims.push({ topic: settlement.topic, action: "consume", group: settlement.group });
+    return { kind: "topics", claims };
+  },
+
+  partitionOf({ id, settlement }, topic) {
+    if (settlement !== undefined) return TO_SETTLE.partitionOf?.(settlement, topic);
+    // The first partitions remain when a topic grows.
+    return partitionOfId(id, (topic.generations?.[0] ?? topic).partitionCount);
+  },
+
+  async serve(node, request, context) {
+    checkRecords(request, context.server.limits);
+    checkConditions(request);
+    const plan = new CommitPlan(node.view, request);
+    const transaction = {
+      id: storedIdOf(request),
+      firstAttemptMs: request.firstAttemptMs,
+      writer: context.writer,
+      settlement: request.settlement && checkSettlement(request.settlement),
+      plan: () => plan.parts(context),
+    };
+    const { id } = node.topicOf(request).info;
+    const committed = await node.view.transactions.commit(id, transaction, context);
+    if (committed === undefined) return undefined;
+    return Array.from(committed, ([partitionId, { firstOffset, lastOffset }]) => {
+      const topic = plan.nameOf(partitionId);
+      return { topic, ...parsePartitionName(topic), firstOffset, lastOffset };
+    });
+  },
+
+  meterRequest({ appends }, meter) {
+    for (const { records } of appends) meter.use("records", records.count);
+  },
+};
+
+/** The topics and the group are a part of the ID, so a caller cannot use up the IDs of transactions that it may not make. */
+function storedIdOf({ appends, id, settlement }: CommitRequest): string {
+  const topics = [...appends, ...(settlement ? [settlement] : [])].map(({ topic }) =>
+    topicOfName(topic),
+  );
+  const hash = sha256(encodeText(JSON.stringify([id, topics, settlement?.group])));
+  return Buffer.from(hash).toString("base64", 0, 15);
+}
+
+/** @throws as `checkAppend` */
+function checkRecords({ appends }: CommitRequest, limits: RequestLimits): void {
+  const size = { byteCount: 0, recordCount: 0 };
+  for (const append of appends) {
+    size.byteCount += checkAppend(append, limits);
+    size.recordCount += append.records.count;
+    checkBatchSize(size, limits);
+  }
+}
+
+/** @throws FIELD_INVALID */
+function checkConditions({ conditions }: CommitRequest): void {
+  let count = 0;
+  for (const [at, { keys, topicId }] of conditions.entries()) {
+    count += keys.length;
+    if (keys.some((key) => key.length === 0))
+      throw fieldError(`conditions[${at}].keys`, "a key must not be empty");
+    if (!topicId)
+      throw fieldError(
+        `conditions[${at}].topic_id`,
+        "a value is required; pass the topic_id from the GetLatest response",
+      );
+  }
+  if (count > UNCHANGED_KEYS_MAX)
+    throw fieldError(
+      "conditions",
+      `expected at most ${UNCHANGED_KEYS_MAX} keys in total, got ${count}`,
+    );
+}
+
+/** Returns the settlement in the form that a partition stores. @throws FIELD_INVALID */
+function checkSettlement({ deliveries, group }: TransactionSettlement): TransactionSettlement {
+  const field = "settlement.deliveries";
+  const count = deliveries.reduce(
+    (sum, one) => sum + one.offsets.length + one.earlierOffsets.length,
+    0,
+  );
+  if (count > SETTLED_OFFSETS_MAX)
+    throw fieldError(
+      field,
+      `expected at most ${SETTLED_OFFSETS_MAX} offsets in total, got ${count}`,
+    );
+  if (new Set(deliveries.map(({ deliveryId }) => deliveryId)).size < deliveries.length)
+    throw fieldError(field, "a delivery_id occurs more than once");
+  return { group, deliveries };
+}

@@ -1,0 +1,101 @@
+/* Applies the commands of transactions to a topic's state. Like all of `TopicState.apply`, this is deterministic. */
+import { type Refusal, refuse } from "../errors.ts";
+import type { KafkaOffsetVerdict } from "../kafka-offsets.ts";
+import type { TopicData } from "../topic-data.ts";
+import type { Enlistment, TransactionCommand } from "./commands.ts";
+import { pending } from "./errors.ts";
+import {
+  addPartitions,
+  decide,
+  deleteId,
+  forceAbort,
+  type IdOutcome,
+  initProducer,
+} from "./kafka-rules.ts";
+
+export type TransactionOutcome =
+  | { readonly kind: "done" }
+  | { readonly kind: "kafka-offset"; readonly verdict: KafkaOffsetVerdict }
+  | IdOutcome;
+
+const DONE = { kind: "done" } as const;
+
+/** @param term that of the command's entry */
+export function applyTransactionCommand(
+  data: TopicData,
+  command: TransactionCommand,
+  clockUs: number,
+  term: number,
+): TransactionOutcome {
+  switch (command.kind) {
+    case "end":
+      for (const offset of data.transactions.end(command.key, command.isCommitted, clockUs)) {
+        data.kafkaOffsets.commit(offset, clockUs);
+        data.transactions.supersede(offset);
+      }
+      return DONE;
+    case "stage-offset":
+      return stageOffset(data, command, clockUs);
+    case "commit":
+      // A leader in between may have told a participant that the transaction is aborted.
+      if (command.term !== term) return pending("its coordinator has changed");
+      return commit(data, command, clockUs);
+    case "complete":
+      data.decisions.complete(command.number);
+      return DONE;
+    case "barrier":
+      return DONE;
+    case "expire-ids":
+      data.decisions.expire(command.beforeUs);
+      data.transactionalIds.expire(command.beforeUs);
+      return DONE;
+    case "init-producer":
+      return initProducer(data, command, clockUs);
+    case "add-partitions":
+      return addPartitions(data, command, clockUs);
+    case "decide":
+      return decide(data, command, clockUs);
+    case "force-abort":
+      return forceAbort(data, command, clockUs);
+    case "delete-id":
+      return deleteId(data, command.name);
+  }
+}
+
+/** Why records cannot be appended in this transaction; undefined if they can. */
+export function refusalOfAppend(data: TopicData, enlistment: Enlistment): Refusal | undefined {
+  return data.transactions.refusalOf(enlistment);
+}
+
+function stageOffset(
+  data: TopicData,
+  { enlistment, pending: offset }: TransactionCommand<"stage-offset">,
+  clockUs: number,
+): TransactionOutcome {
+  if (data.restore?.isDone === false) return refuse("TOPIC_RESTORING", {});
+  const refusal = data.transactions.refusalOf(enlistment);
+  if (refusal !== undefined) return refusal;
+  const verdict = data.kafkaOffsets.judge({ ...offset, committed: offset });
+  if (verdict !== undefined) return { kind: "kafka-offset", verdict };
+  return (
+    data.transactions.stage(enlistment, offset, clockUs) ?? {
+      kind: "kafka-offset",
+      verdict: "done",
+    }
+  );
+}
+
+/** The settlement and the decision are one step, so no lease has to be held for a transaction. */
+function commit(data: TopicData, command: TransactionCommand<"commit">, clockUs: number) {
+  const { id, number, partitionIds, settlement } = command;
+  if (data.restore?.isDone === false) return refuse("TOPIC_RESTORING", {});
+  if (data.decisions.numberOf(id) !== undefined) return pending("it was committed already");
+  if (settlement !== undefined) {
+    const refusal = data.groups.finish(settlement);
+    if (refusal !== undefined) return refusal;
+    data.transactions.lastUseUs = clockUs;
+  }
+  data.decisions.add({ number, isCommitted: true, partitionIds });
+  data.decisions.remember({ id, number, timeUs: clockUs }, command.replacesOldestId);
+  return DONE;
+}

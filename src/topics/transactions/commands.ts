@@ -1,0 +1,157 @@
+/* The replicated commands of transactions (ADR 75). They need feature level 15, and share entries with appends. */
+import {
+  type Codec,
+  type Decoded,
+  FLAG,
+  INTEGER,
+  kindOfTag,
+  listOf,
+  type OfKind,
+  optional,
+  struct,
+  TEXT,
+} from "../../base/codec.ts";
+
+/** The ID of the partition that coordinates a transaction, and a number that this partition never uses again. */
+export const TRANSACTION_KEY = struct({ coordinatorId: INTEGER, number: INTEGER });
+
+export type TransactionKey = Decoded<typeof TRANSACTION_KEY>;
+
+export const PRODUCER_EPOCH = struct({ producerId: INTEGER, epoch: INTEGER });
+
+export type ProducerEpoch = Decoded<typeof PRODUCER_EPOCH>;
+
+/** A transactional producer of Kafka's protocol. `name` is its transactional ID. */
+export const TRANSACTIONAL_PRODUCER = struct({ name: TEXT, producerId: INTEGER, epoch: INTEGER });
+
+export type TransactionalProducer = Decoded<typeof TRANSACTIONAL_PRODUCER>;
+
+/** Adds an append or an offset to a transaction. Without `opening`, the transaction must be open in the partition. */
+export const ENLISTMENT = struct({
+  key: TRANSACTION_KEY,
+  opening: optional(
+    struct({
+      /** The caller, as in the header `proglog-writer`. */
+      owner: TEXT,
+      producer: optional(TRANSACTIONAL_PRODUCER),
+      /** `TransactionTable.endedCount` before the coordinator confirmed that the producer's transaction is open. */
+      seenEndedCount: INTEGER,
+    }),
+  ),
+});
+
+export type Enlistment = Decoded<typeof ENLISTMENT>;
+
+/** An offset of a Kafka group that takes effect with its transaction. For `term` and `sequence`, see `CommitStamp`. */
+export const PENDING_OFFSET = struct({
+  group: TEXT,
+  term: INTEGER,
+  sequence: INTEGER,
+  offset: INTEGER,
+  metadata: TEXT,
+});
+
+export type PendingOffset = Decoded<typeof PENDING_OFFSET>;
+
+/** A topic to which a transactional ID has appended, or in which it has committed offsets if `isSource` is set. */
+export const USED_TOPIC = struct({ topic: TEXT, isSource: FLAG });
+
+export type UsedTopic = Decoded<typeof USED_TOPIC>;
+
+const NUMBERS = listOf(INTEGER);
+
+/** See `TransactionSettlement` in transaction_service.proto. */
+const SETTLEMENT = struct({
+  group: TEXT,
+  deliveries: listOf(struct({ deliveryId: INTEGER, offsets: NUMBERS, earlierOffsets: NUMBERS })),
+});
+
+export type TransactionSettlement = Decoded<typeof SETTLEMENT>;
+
+const COMMANDS = {
+  // The commands of a participant.
+  end: [1, struct({ key: TRANSACTION_KEY, isCommitted: FLAG })],
+  "stage-offset": [2, struct({ enlistment: ENLISTMENT, pending: PENDING_OFFSET })],
+
+  // The commands of a coordinator.
+  /**
+   * Decides a native transaction, if the entry has the term in which it began. With `replacesOldestId`, memory is short,
+   * and the number of remembered IDs does not grow.
+   */
+  commit: [
+    10,
+    struct({
+      number: INTEGER,
+      term: INTEGER,
+      id: TEXT,
+      replacesOldestId: FLAG,
+      partitionIds: NUMBERS,
+      settlement: optional(SETTLEMENT),
+    }),
+  ],
+  /** All participants have applied a decision. */
+  complete: [11, struct({ number: INTEGER })],
+  /** Changes nothing. When it has been applied, no earlier proposal can take effect any more. */
+  barrier: [12, struct({})],
+  /** Forgets the IDs of native transactions, or the transactional IDs, that were last used before that time. */
+  "expire-ids": [13, struct({ beforeUs: INTEGER })],
+
+  // The commands of the coordinator of Kafka's transactions. `revision` is that of the state by which the caller was
+  // authorized, `spareProducerId` is used if a new producer ID is needed, and `bytesMax` limits the memory of all IDs.
+  "init-producer": [
+    20,
+    struct({
+      name: TEXT,
+      owner: TEXT,
+      scope: TEXT,
+      timeoutMs: INTEGER,
+      claimed: optional(PRODUCER_EPOCH),
+      revision: INTEGER,
+      spareProducerId: INTEGER,
+      bytesMax: INTEGER,
+    }),
+  ],
+  "add-partitions": [
+    21,
+    struct({
+      producer: TRANSACTIONAL_PRODUCER,
+      owner: TEXT,
+      mayBegin: FLAG,
+      partitionIds: NUMBERS,
+      topics: listOf(USED_TOPIC),
+      bytesMax: INTEGER,
+    }),
+  ],
+  /** `number` is that of the transaction that was open when the request arrived, or 0. */
+  decide: [
+    22,
+    struct({
+      producer: TRANSACTIONAL_PRODUCER,
+      isCommitted: FLAG,
+      raisesEpoch: FLAG,
+      number: INTEGER,
+      revision: INTEGER,
+      spareProducerId: INTEGER,
+    }),
+  ],
+  /** Aborts a transaction after its timeout or for an operator, and fences its producer. */
+  "force-abort": [23, struct({ name: TEXT, number: INTEGER, spareProducerId: INTEGER })],
+  "delete-id": [24, struct({ name: TEXT })],
+} as const;
+
+export type TransactionCommand<Kind extends keyof typeof COMMANDS = keyof typeof COMMANDS> = OfKind<
+  typeof COMMANDS,
+  Kind
+>;
+
+/** `[tag u8]` and the fields that {@link COMMANDS} lists. */
+export const TRANSACTION_COMMAND: Codec<TransactionCommand> = {
+  write(writer, command) {
+    const [tag, fields]: readonly [number, Codec<object>] = COMMANDS[command.kind];
+    fields.write(writer.u8(tag), command);
+  },
+  read(reader) {
+    const kind = kindOfTag(COMMANDS, reader.u8(), "A transaction command");
+    return { kind, ...COMMANDS[kind][1].read(reader) } as TransactionCommand;
+  },
+};

@@ -1,0 +1,249 @@
+import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { codecOf, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
+import { assert } from "../../base/errors.ts";
+import { MIB } from "../../base/units.ts";
+import type { Refusal } from "../errors.ts";
+import {
+  type Enlistment,
+  PENDING_OFFSET,
+  type PendingOffset,
+  TRANSACTION_KEY,
+  TRANSACTIONAL_PRODUCER,
+  type TransactionalProducer,
+  type TransactionKey,
+} from "./commands.ts";
+import { exceeded, pending } from "./errors.ts";
+import { ExactRanges } from "./ranges.ts";
+
+/* These limits decide whether a command is refused, so changing one needs a feature level. */
+export const OPEN_TRANSACTIONS_MAX = 2_048;
+/** The open and the aborted ranges together. */
+export const TRANSACTION_RANGES_MAX = 1_000_000;
+export const PENDING_OFFSETS_BYTES_MAX = MIB;
+/** A producer asks its coordinator again if more transactions have ended in the partition since it last did. */
+const ENDED_KEPT = 256;
+
+/** The memory of an open transaction with its texts, of a range, and of a pending offset beside its texts. */
+export const OPEN_TRANSACTION_BYTES = 3_072;
+export const RANGE_BYTES = 40;
+const PENDING_OFFSET_BYTES = 256;
+const NUMBER_BYTES = 16;
+
+/** A transaction whose outcome this partition does not know yet. */
+export interface OpenTransaction {
+  readonly key: TransactionKey;
+  readonly owner: string;
+  /** Undefined for a native transaction. */
+  readonly producer: TransactionalProducer | undefined;
+  /** When it first used this partition. */
+  readonly beginUs: number;
+  readonly records: ExactRanges;
+  /** At most one for each group. */
+  offsets: readonly PendingOffset[];
+}
+
+type StampedChange = Pick<PendingOffset, "group" | "term" | "sequence">;
+
+const TABLE = struct({
+  lastUseUs: INTEGER,
+  endedCount: INTEGER,
+  ended: listOf(INTEGER),
+  aborted: codecOf(ExactRanges),
+  open: listOf(
+    struct({
+      key: TRANSACTION_KEY,
+      owner: TEXT,
+      producer: optional(TRANSACTIONAL_PRODUCER),
+      beginUs: INTEGER,
+      records: codecOf(ExactRanges),
+      offsets: listOf(PENDING_OFFSET),
+    }),
+  ),
+});
+
+/** The open transactions and the aborted records of one partition: a part of `TopicState`. */
+export class TransactionTable {
+  /** When a transaction last changed the records, offsets or consumer groups of the partition; 0 if none has. */
+  lastUseUs = 0;
+  #aborted = new ExactRanges();
+  readonly #open = new Map<string, OpenTransaction>();
+  #endedCount = 0;
+  /** The numbers of the transactions that ended last. A delayed request must not open one of them again. */
+  #ended: number[] = [];
+  #firstOpenOffset = Number.POSITIVE_INFINITY;
+  #openRangeCount = 0;
+  #offsetBytes = 0;
+
+  get isUnused(): boolean {
+    return this.lastUseUs === 0 && this.#endedCount === 0 && this.#open.size === 0;
+  }
+
+  get aborted(): Omit<ExactRanges, "push" | "addAll" | "dropBefore"> {
+    return this.#aborted;
+  }
+
+  /** Infinity if no open transaction has a record. */
+  get firstOpenOffset(): number {
+    return this.#firstOpenOffset;
+  }
+
+  get openCount(): number {
+    return this.#open.size;
+  }
+
+  get endedCount(): number {
+    return this.#endedCount;
+  }
+
+  get rangeCount(): number {
+    return this.#openRangeCount + this.#aborted.rangeCount;
+  }
+
+  get memoryBytes(): number {
+    const openBytes = this.#open.size * OPEN_TRANSACTION_BYTES + this.#offsetBytes;
+    return openBytes + this.rangeCount * RANGE_BYTES + this.#ended.length * NUMBER_BYTES;
+  }
+
+  /** The oldest comes first. */
+  open(): IterableIterator<Readonly<OpenTransaction>> {
+    return this.#open.values();
+  }
+
+  /** A producer has at most one, because it cannot begin a transaction before the previous one has ended everywhere. */
+  openOf(producerId: number): Readonly<OpenTransaction> | undefined {
+    for (const open of this.#open.values())
+      if (open.producer?.producerId === producerId) return open;
+    return undefined;
+  }
+
+  hasPendingOffset(group: string): boolean {
+    if (this.#offsetBytes === 0) return false;
+    return [...this.open()].some(({ offsets }) => offsets.some((one) => one.group === group));
+  }
+
+  /** Why nothing can be added to the transaction; undefined if something can. */
+  refusalOf({ key, opening }: Enlistment): Refusal | undefined {
+    if (this.rangeCount >= TRANSACTION_RANGES_MAX)
+      return exceeded("ranges of open and aborted records", TRANSACTION_RANGES_MAX);
+    if (this.#open.has(textOf(key))) return undefined;
+    const isOutdated =
+      opening?.producer !== undefined && this.#endedCount - opening.seenEndedCount > ENDED_KEPT;
+    if (opening === undefined || isOutdated || this.#ended.includes(key.number))
+      return pending("the transaction may have ended");
+    if (this.#open.size < OPEN_TRANSACTIONS_MAX) return undefined;
+    return exceeded("open transactions in a partition", OPEN_TRANSACTIONS_MAX);
+  }
+
+  /** Adds the records in [firstOffset, endOffset) to a transaction that {@link refusalOf} has accepted. */
+  appended(enlistment: Enlistment, firstOffset: number, endOffset: number, clockUs: number): void {
+    const { records } = this.#enlist(enlistment, clockUs);
+    this.#openRangeCount -= records.rangeCount;
+    records.push(firstOffset, endOffset);
+    this.#openRangeCount += records.rangeCount;
+    this.#firstOpenOffset = Math.min(this.#firstOpenOffset, firstOffset);
+  }
+
+  /** Adds an offset to a transaction that {@link refusalOf} has accepted, unless that has a later one of the group. */
+  stage(enlistment: Enlistment, offset: PendingOffset, clockUs: number): Refusal | undefined {
+    if (this.#offsetBytes + bytesOfOffsets([offset]) > PENDING_OFFSETS_BYTES_MAX)
+      return exceeded("bytes of pending offsets", PENDING_OFFSETS_BYTES_MAX);
+    const open = this.#enlist(enlistment, clockUs);
+    if (open.offsets.some((one) => replaces(one, offset))) return undefined;
+    this.#setOffsets(open, [...open.offsets.filter((one) => !replaces(offset, one)), offset]);
+    return undefined;
+  }
+
+  /** A change of a group's offset has taken effect, so earlier pending offsets never do. */
+  supersede(change: StampedChange): void {
+    if (this.#offsetBytes === 0) return;
+    for (const open of this.#open.values()) {
+      const later = open.offsets.filter((one) => !replaces(change, one));
+      this.#setOffsets(open, later);
+    }
+  }
+
+  /** Applies an outcome. A repetition changes no records. @returns the offsets that are committed now */
+  end(key: TransactionKey, isCommitted: boolean, clockUs: number): readonly PendingOffset[] {
+    this.#endedCount += 1;
+    if (this.#ended.push(key.number) > ENDED_KEPT) this.#ended.shift();
+    const open = this.#open.get(textOf(key));
+    if (open === undefined) return [];
+    const { offsets, records } = open;
+    this.#open.delete(textOf(key));
+    this.#openRangeCount -= records.rangeCount;
+    this.#offsetBytes -= bytesOfOffsets(offsets);
+    this.lastUseUs = clockUs;
+    if (records.nextFrom(0) === this.#firstOpenOffset) this.#findFirstOpen();
+    if (isCommitted) return offsets;
+    this.#aborted.addAll(records);
+    return [];
+  }
+
+  /** No replica can return an aborted record below `offset` any more. */
+  forgetAborted(offset: number): void {
+    this.#aborted.dropBefore(offset);
+  }
+
+  /** Bytes: see {@link TABLE}. */
+  encode(writer: ByteWriter): void {
+    const { lastUseUs, endedCount } = this;
+    const [ended, aborted] = [this.#ended, this.#aborted];
+    TABLE.write(writer, { lastUseUs, endedCount, ended, aborted, open: [...this.open()] });
+  }
+
+  static decode(reader: ByteReader): TransactionTable {
+    const saved = TABLE.read(reader);
+    const table = new TransactionTable();
+    table.lastUseUs = saved.lastUseUs;
+    table.#endedCount = saved.endedCount;
+    table.#ended = [...saved.ended];
+    table.#aborted = saved.aborted;
+    for (const open of saved.open) {
+      table.#open.set(textOf(open.key), open);
+      table.#openRangeCount += open.records.rangeCount;
+      table.#offsetBytes += bytesOfOffsets(open.offsets);
+    }
+    table.#findFirstOpen();
+    return table;
+  }
+
+  #enlist({ key, opening }: Enlistment, clockUs: number): OpenTransaction {
+    this.lastUseUs = clockUs;
+    const known = this.#open.get(textOf(key));
+    if (known !== undefined) return known;
+    assert(opening !== undefined, "A transaction was used without being opened");
+    const { owner, producer } = opening;
+    const records = new ExactRanges();
+    const open = { key, owner, producer, beginUs: clockUs, records, offsets: [] };
+    this.#open.set(textOf(key), open);
+    return open;
+  }
+
+  #setOffsets(open: OpenTransaction, offsets: readonly PendingOffset[]): void {
+    this.#offsetBytes += bytesOfOffsets(offsets) - bytesOfOffsets(open.offsets);
+    open.offsets = offsets;
+  }
+
+  #findFirstOpen(): void {
+    let first = Number.POSITIVE_INFINITY;
+    for (const { records } of this.#open.values()) first = Math.min(first, records.nextFrom(0));
+    this.#firstOpenOffset = first;
+  }
+}
+
+/** A key as the key of a map. */
+export function textOf({ coordinatorId, number }: TransactionKey): string {
+  return `${coordinatorId}:${number}`;
+}
+
+export function bytesOfOffsets(offsets: readonly PendingOffset[]): number {
+  return offsets.reduce(
+    (sum, { group, metadata }) => sum + PENDING_OFFSET_BYTES + 2 * (group.length + metadata.length),
+    0,
+  );
+}
+
+function replaces(change: StampedChange, other: StampedChange): boolean {
+  if (change.group !== other.group) return false;
+  return change.term === other.term ? change.sequence >= other.sequence : change.term > other.term;
+}

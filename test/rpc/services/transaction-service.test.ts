@@ -1,0 +1,130 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { createClient } from "@connectrpc/connect";
+import { encodeText } from "../../../src/base/bytes.ts";
+import { partitionOfKey } from "../../../src/base/partitions.ts";
+import { GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
+import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { TransactionService } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
+import { failsWith, GRPC } from "../../support/in-process/api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
+
+const GROUP = { topic: "default", group: "billing" };
+const MEMBER = { ...GROUP, member: "one" };
+
+const recordsOf = (...keys: string[]) =>
+  keys.map((key) => ({ key: encodeText(key), value: encodeText(key) }));
+
+async function begin(t: TestContext) {
+  const transport = GRPC.open((await startNodeApi(t)).port);
+  const [log, topics] = [
+    createClient(LogService, transport),
+    createClient(TopicService, transport),
+  ];
+  for (const topic of ["left", "right"]) await topics.createTopic({ topic });
+  return {
+    log,
+    topics,
+    groups: createClient(GroupService, transport),
+    commit: createClient(TransactionService, transport).commit,
+    async keysIn(topic: string) {
+      const { records } = await log.consume({ topic });
+      return records.map(({ record }) => Buffer.from(record?.key ?? []).toString());
+    },
+    async unchanged(topic: string, key: string) {
+      const keys = [encodeText(key)];
+      const { readOffset, topicId } = await log.getLatest({ topic, keys });
+      return { topic, topicId, keys, unchangedSince: readOffset };
+    },
+  };
+}
+
+test("a commit settles and appends once, however often it is sent", async (t) => {
+  const { commit, groups, keysIn, log } = await begin(t);
+  await log.produce({ topic: "default", records: recordsOf("a") });
+  await groups.createGroup(GROUP);
+  const { deliveryId } = await groups.receive(MEMBER);
+  const request = {
+    id: "first",
+    appends: ["left", "right"].map((topic) => ({ topic, records: recordsOf("x", "y") })),
+    settlement: { ...GROUP, deliveries: [{ deliveryId, offsets: [0n] }] },
+  };
+  const responses = await Promise.all([commit(request), commit(request)]);
+  assert.deepEqual(responses.map(({ duplicate }) => duplicate).sort(), [false, true]);
+  await failsWith(commit({ ...request, id: "second" }), "LEASE_LOST");
+  for (const topic of ["left", "right"]) assert.deepEqual(await keysIn(topic), ["x", "y"]);
+  assert.equal((await groups.receive(MEMBER)).allSettled, true);
+});
+
+test("only the latest delivery of a record can commit, and only in the order of its key", async (t) => {
+  const { commit, groups, log } = await begin(t);
+  await log.produce({ topic: "default", records: recordsOf("a", "a") });
+  await groups.createGroup(GROUP);
+  const { deliveryId: lostId } = await groups.receive(MEMBER);
+  const release = { deliveryId: lostId, offsets: [0n], outcome: Outcome.RELEASED };
+  await groups.settle({ ...MEMBER, settlements: [release] });
+  const { deliveryId } = await groups.receive(MEMBER);
+  const settle = (delivery: object) =>
+    commit({ id: "same", settlement: { ...GROUP, deliveries: [delivery] } });
+  await failsWith(settle({ deliveryId: lostId, offsets: [0n] }), "LEASE_LOST");
+  await failsWith(settle({ deliveryId, offsets: [1n] }), "LEASE_LOST");
+  await settle({ deliveryId, offsets: [1n], earlierOffsets: [0n] });
+  assert.equal((await groups.receive(MEMBER)).allSettled, true);
+});
+
+test("keys select their partitions", async (t) => {
+  const { commit, keysIn, topics } = await begin(t);
+  await topics.createTopic({ topic: "wide", settings: { partitions: 3 } });
+  const keys = [..."abcdefghijkl"];
+  const { ranges } = await commit({
+    id: "1",
+    appends: [{ topic: "wide", records: recordsOf(...keys) }],
+  });
+  assert.equal(ranges.length, 3);
+  for (const { lastOffset, partition, topic } of ranges) {
+    const expected = keys.filter((key) => partitionOfKey(encodeText(key), 3) === partition);
+    assert.deepEqual(await keysIn(`${topic}~${partition}`), expected);
+    assert.equal(lastOffset, BigInt(expected.length - 1));
+  }
+});
+
+test("two transactions that each write what the other has read do not both commit", async (t) => {
+  const { commit, unchanged } = await begin(t);
+  const prepare = async (read: string, topic: string) => ({
+    id: topic,
+    conditions: [await unchanged(read, "k")],
+    appends: [{ topic, records: recordsOf("k") }],
+  });
+  const requests = [await prepare("left", "right"), await prepare("right", "left")];
+  await failsWith(Promise.all(requests.map((request) => commit(request))), "KEY_CHANGED");
+});
+
+test("each condition of a partition counts from its own offset", async (t) => {
+  const { commit, log, unchanged } = await begin(t);
+  const ofFirst = await unchanged("left", "a");
+  await log.produce({ topic: "left", records: recordsOf("b") });
+  const conditions = [ofFirst, await unchanged("left", "b")];
+  await commit({ id: "1", conditions });
+  await commit({ id: "2", conditions, appends: [{ topic: "left", records: recordsOf("a") }] });
+  await failsWith(commit({ id: "3", conditions }), "KEY_CHANGED");
+});
+
+test("an invalid transaction names its cause and appends nothing", async (t) => {
+  const { commit, keysIn } = await begin(t);
+  const valid = { topic: "left", records: recordsOf("a") };
+  await failsWith(commit({ id: "1" }), "FIELD_INVALID");
+  await failsWith(commit({ appends: [valid] }), "FIELD_INVALID");
+  for (const [change, reason] of [
+    [{ topic: "missing" }, "TOPIC_NOT_FOUND"],
+    [{ topic: "_cluster" }, "TOPIC_NOT_FOUND"],
+    [{ topicId: 999_999n }, "TOPIC_REPLACED"],
+    [{ records: recordsOf() }, "BATCH_EMPTY"],
+    [{ records: recordsOf(..."a".repeat(10_000)) }, "BATCH_TOO_LARGE"],
+  ] as const) {
+    await failsWith(commit({ id: "1", appends: [valid, { ...valid, ...change }] }), reason);
+  }
+  assert.deepEqual(await keysIn("left"), []);
+});
