@@ -8,6 +8,7 @@ import { extract } from "tar";
 import * as AT_4B74C3E2 from "../released/4b74c3e2/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
+import * as AT_926748B2 from "../released/926748b2/checks.ts";
 import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
 import * as AT_ED8A2095 from "../released/ed8a2095/checks.ts";
 import * as AT_F699ABC4 from "../released/f699abc4/checks.ts";
@@ -30,6 +31,7 @@ const RELEASES = [
   { version: "0.7.0", revision: "68f01d7e", ...AT_68F01D7E },
   { version: "0.8.0", revision: "579f2a18", ...AT_579F2A18 },
   { version: "0.9.0", revision: "4b74c3e2", ...AT_4B74C3E2 },
+  { version: "0.10.0", revision: "926748b2", ...AT_926748B2 },
 ];
 
 /** Returns the lines of each check, by its title. */
