@@ -29,11 +29,13 @@ const SUITES = {
   rest: { paths: ["test/"] },
   "e2e:upgrade": system("test/e2e/upgrade.test.ts"),
   "e2e:released-growth": system("test/e2e/released-growth.test.ts"),
+  "e2e:released-partitions": system("test/e2e/released-partitions.test.ts"),
   "e2e:upgrade-first": system("test/e2e/upgrade-first.test.ts"),
   "e2e:cluster": system("test/e2e/cluster.test.ts"),
   "e2e:partitions": system("test/e2e/partitions.test.ts"),
   "e2e:transfers": system("test/e2e/transfers.test.ts"),
   "e2e:rest": system("test/e2e/"),
+  "clients:answers": system("test/clients/answers.test.ts"),
   "clients:browser": system("test/clients/browser.test.ts"),
   "clients:go": system("test/clients/go-module.test.ts"),
   "clients:go-jobs": system("test/clients/go-jobs.test.ts"),
@@ -47,7 +49,6 @@ const SUITES = {
   "clients:scenarios": system("test/clients/scenarios.test.ts"),
   "clients:shop": system("test/clients/shop.test.ts"),
   "clients:pages": system(
-    "test/clients/answers.test.ts",
     "test/clients/application.test.ts",
     "test/clients/browser-access.test.ts",
     "test/clients/console.test.ts",
@@ -62,6 +63,7 @@ const SUITES = {
   install: system("test/install/"),
   runtime: system("test/runtime/"),
   sim: { ...system("test/sim/"), isSimulated: true },
+  "archive-attacks": { ...system("test/sim/archive-attacks.test.ts"), isSimulated: true },
 } satisfies Record<string, Suite>;
 
 export type SuiteName = keyof typeof SUITES;

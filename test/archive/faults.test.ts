@@ -12,6 +12,7 @@ import type { RestoreProgress } from "../../src/topics/topics.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
+import { FAULT_STRIDE } from "../support/test-scope.ts";
 import { contentOf, restoreAll, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 
@@ -262,7 +263,7 @@ for (const ending of ["a power cut", "the end of the process"] as const) {
       await backUpTopic(store, sourceOf(node, "default"), 0);
     }
     const content = await contentOf(node, "default");
-    for (let stop = 1; ; stop += 1) {
+    for (let stop = 1; ; stop += FAULT_STRIDE) {
       const fs = new SimFileSystem(makeRandom(stop));
       fs.onStep((step) => {
         if (step === stop) throw new SimCrash();

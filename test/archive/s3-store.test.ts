@@ -9,6 +9,7 @@ import { hasReason } from "../../src/base/errors.ts";
 import { archiveStoreSuite, keysOf, text, textOf } from "../suites/archive-store-suite.ts";
 import { setAwsVariables } from "../support/aws-variables.ts";
 import { Garage, type Key } from "../support/garage.ts";
+import { FULL_RUN_OR_BUN } from "../support/test-scope.ts";
 
 const skip = Garage.whyNot() ?? false;
 
@@ -54,7 +55,7 @@ describe("a real service", { skip }, () => {
     assert.deepEqual(await keysOf(store), ["a/y"]);
   });
 
-  test("objects of more than 64 MiB are uploaded in parts", async () => {
+  test("objects of more than 64 MiB are uploaded in parts", FULL_RUN_OR_BUN, async () => {
     const store = await open();
     const body = new Uint8Array(65 * 2 ** 20).fill(7);
     await store.put("large", body);

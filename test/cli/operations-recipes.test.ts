@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { freePort } from "../support/free-port.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { writeProgram } from "./support/terminal.ts";
 
 // Goal: whoever follows the pages about operations gets what they say. Method: their blocks are run as they stand
@@ -108,53 +109,64 @@ file=$(grep -l second data/topics/*/*.log)
 printf X | dd of=$file bs=1 conv=notrunc seek=$(grep -abo second $file | cut -d: -f1) 2> /dev/null
 `;
 
-test("damage that is given up, and records that are imported elsewhere", async () => {
-  // The first three commands say by their exit code that there is damage.
-  const repair = recipe("operations/corruption", "repair").replaceAll(
-    /^proglog log (?!.*quarantine).*$/gm,
-    "! $&",
-  );
-  const imported = recipe("operations/corruption", "import").replace("topics/ID", "topics/*[1-9]*");
-  const printed = await follow(
-    [
-      DAMAGE,
-      repair.replace("! proglog log inspect", "proglog log inspect"),
-      "mv data old-data",
-      imported,
-      "proglog consume orders --format '%o %v\\n'",
-    ].join("\n"),
-  );
-  assert.match(printed, /^damage: topics\/\d+\/\d+\.log at byte \d+, offset 1: /m);
-  assert.match(printed, /^0 first\n1 third$/m);
-});
+test(
+  "damage that is given up, and records that are imported elsewhere",
+  FULL_RUN_ONLY,
+  async () => {
+    // The first three commands say by their exit code that there is damage.
+    const repair = recipe("operations/corruption", "repair").replaceAll(
+      /^proglog log (?!.*quarantine).*$/gm,
+      "! $&",
+    );
+    const imported = recipe("operations/corruption", "import").replace(
+      "topics/ID",
+      "topics/*[1-9]*",
+    );
+    const printed = await follow(
+      [
+        DAMAGE,
+        repair.replace("! proglog log inspect", "proglog log inspect"),
+        "mv data old-data",
+        imported,
+        "proglog consume orders --format '%o %v\\n'",
+      ].join("\n"),
+    );
+    assert.match(printed, /^damage: topics\/\d+\/\d+\.log at byte \d+, offset 1: /m);
+    assert.match(printed, /^0 first\n1 third$/m);
+  },
+);
 
-test("a damaged directory is rescued through a repaired copy", async () => {
+test("a damaged directory is rescued through a repaired copy", FULL_RUN_ONLY, async () => {
   const end = "proglog consume default --format '%o %v\\n'";
   const printed = await follow([DAMAGE, recipe("operations/corruption", "rescue"), end].join("\n"));
   assert.match(printed, /^0 first\n2 third$/m);
 });
 
-test("a cluster, a dead server, a full disk, an upgrade and a lost majority", async () => {
-  const printed = await follow(
-    [
-      // It complains about topics that are still being copied to the new servers.
-      recipe("operations/cluster", "cluster").replace(
-        /^(proglog doctor \S+).*$/m,
-        "until $1; do sleep 0.5; done",
-      ),
-      recipe("operations/cluster", "members"),
-      "kill -9 %3",
-      recipe("operations/dead-server", "dead-server"),
-      recipe("operations/full-disk", "full-disk"),
-      "proglog consume payments | wc -l",
-      recipe("operations/upgrades", "upgrade"),
-      "kill -9 $(jobs -p); wait; rm -r data-2 data-3 data-4",
-      recipe("operations/dead-server", "lost-majority"),
-      "echo rescued $(proglog consume payments --format '%o\\n' | sed -n '1p;$p')",
-    ].join("\n"),
-  );
-  assert.match(printed, /^ok +servers +3 up$/m);
-  assert.match(printed, /^ok +clocks +within /m);
-  assert.match(printed, /^100$/m);
-  assert.match(printed, /^rescued 900 999$/m);
-});
+test(
+  "a cluster, a dead server, a full disk, an upgrade and a lost majority",
+  FULL_RUN_ONLY,
+  async () => {
+    const printed = await follow(
+      [
+        // It complains about topics that are still being copied to the new servers.
+        recipe("operations/cluster", "cluster").replace(
+          /^(proglog doctor \S+).*$/m,
+          "until $1; do sleep 0.5; done",
+        ),
+        recipe("operations/cluster", "members"),
+        "kill -9 %3",
+        recipe("operations/dead-server", "dead-server"),
+        recipe("operations/full-disk", "full-disk"),
+        "proglog consume payments | wc -l",
+        recipe("operations/upgrades", "upgrade"),
+        "kill -9 $(jobs -p); wait; rm -r data-2 data-3 data-4",
+        recipe("operations/dead-server", "lost-majority"),
+        "echo rescued $(proglog consume payments --format '%o\\n' | sed -n '1p;$p')",
+      ].join("\n"),
+    );
+    assert.match(printed, /^ok +servers +3 up$/m);
+    assert.match(printed, /^ok +clocks +within /m);
+    assert.match(printed, /^100$/m);
+    assert.match(printed, /^rescued 900 999$/m);
+  },
+);

@@ -10,6 +10,7 @@ import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { lastingAddress } from "../support/free-port.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
@@ -21,7 +22,7 @@ interface Following {
 }
 
 test("EventSource follows a stream with a ticket through the death of the leader that signed it", {
-  skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}, not on this machine`,
+  skip: FULL_RUN_ONLY.skip || (!existsSync(CHROMIUM) && `needs ${CHROMIUM}, not on this machine`),
   timeout: 120_000,
 }, async (t) => {
   const dir = makeFolder();

@@ -4,6 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { IS_SHORT_RUN } from "../support/test-scope.ts";
 import { SCENARIOS } from "./scenarios/cases/all.ts";
 import type { DriverProcess } from "./scenarios/driver-process.ts";
 import { skipLanguage, startDriver } from "./scenarios/drivers.ts";
@@ -22,6 +23,12 @@ type Run = readonly [Scenario, Language];
 
 const isOnCluster = (scenario: Scenario) => scenario.isClustered || sharesFault(scenario, "kill");
 
+/** Both of Python's APIs wrap the same implementation, so they take turns in `npm test`. */
+function runsIn(scenario: Scenario, language: Language): boolean {
+  const omitted = SCENARIOS.indexOf(scenario) % 2 === 0 ? "asyncio" : "python";
+  return !IS_SHORT_RUN || language !== omitted;
+}
+
 test("the client libraries", { concurrency: true }, async (t) => {
   for (const language of selected) assert.ok(LANGUAGES.includes(language), `No ${language}`);
   const languages = selected.filter((language) => !skipLanguage(language));
@@ -38,7 +45,10 @@ test("the client libraries", { concurrency: true }, async (t) => {
   }
 
   function runsOf(scenario: Scenario): Run[] {
-    if (!scenario.isMixed) return languages.map((language) => [scenario, language]);
+    if (!scenario.isMixed)
+      return languages
+        .filter((one) => runsIn(scenario, one))
+        .map((language) => [scenario, language]);
     return drivers.size === LANGUAGES.length ? [[scenario, "typescript"]] : [];
   }
 
@@ -58,7 +68,9 @@ test("the client libraries", { concurrency: true }, async (t) => {
   async function runOnServer(servers: Servers, all: readonly Scenario[]): Promise<void> {
     const restoring = all.filter((scenario) => sharesFault(scenario, "restore"));
     const runQueue = (language: Language) => {
-      const queue = all.filter((one) => !one.isTimed && !restoring.includes(one)).values();
+      const queue = all
+        .filter((one) => !one.isTimed && !restoring.includes(one) && runsIn(one, language))
+        .values();
       return Array.from({ length: SCENARIOS_AT_ONCE }, async () => {
         for (const scenario of queue) await runTogether(servers, [[scenario, language]]);
       });

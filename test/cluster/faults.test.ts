@@ -8,6 +8,7 @@ import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { texts } from "../support/simulated/node.ts";
+import { FAULT_STRIDE } from "../support/test-scope.ts";
 import { Client } from "./client.ts";
 import { NodeModel, TopicModel } from "./node-model.ts";
 
@@ -74,7 +75,7 @@ async function runWithFault({ op, at, seed }: Place, code: string): Promise<bool
 async function runAll(ops: readonly SimOperation[], code: string): Promise<void> {
   for (const op of ops) {
     let at = 1;
-    while (at <= 90 && (await isReached(op, at, code))) at += at < 25 ? 1 : 5;
+    while (at <= 90 && (await isReached(op, at, code))) at += FAULT_STRIDE * (at < 25 ? 1 : 5);
     assert.ok(at > 1, `no ${op} was ever done`);
   }
 }

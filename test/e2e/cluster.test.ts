@@ -10,6 +10,7 @@ import type { ClusterNode } from "../support/child-process/cluster-node.ts";
 import { makeFolder, removeFolder, runCommand } from "../support/child-process/server.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { CHECKED_TOPICS, Checker } from "./checker.ts";
 import { ALL_FAULTS, runFaults, whyNot } from "./faults-run.ts";
 
@@ -61,7 +62,7 @@ test(`nothing acknowledged is lost, doubled or moved by faults (seed ${SEED})`, 
   assert.deepEqual([run.tally.lost, run.tally.duplicated, run.tally.reordered], [0, 0, 0]);
 });
 
-test("the checker finds out servers that are no cluster", async () => {
+test("the checker finds out servers that are no cluster", FULL_RUN_ONLY, async () => {
   const lone = await Promise.all(
     ["a", "b"].map((name) => ClusterProcesses.start({ dir: join(dir, name), size: 1 })),
   );
@@ -83,6 +84,7 @@ test("the checker finds out servers that are no cluster", async () => {
 });
 
 test("a server on a copy of another one's data folder is kept out, and ends", {
+  ...FULL_RUN_ONLY,
   timeout: 120_000,
 }, async () => {
   const cluster = await ClusterProcesses.start({ dir: join(dir, "copied") });
@@ -123,19 +125,23 @@ test("a server on a copy of another one's data folder is kept out, and ends", {
   }
 });
 
-test("scripts/cluster starts three servers that are one, stops them, and goes on with their data", async () => {
-  const data = join(dir, "script");
-  const port = 30_100 + (process.pid % 300) * 3;
-  const addresses = [0, 1, 2].map((place) => `127.0.0.1:${port + place}`);
-  const [first = "", second = "", third = ""] = addresses;
-  await whileClusterRuns({ data, port }, async () => {
-    await inCli(["produce", "default", "--server", first], "a\nb\n");
-    assert.equal(await inCli(["consume", "default", "-n", "2", "--server", second]), "a\nb\n");
-  });
-  await whileClusterRuns({ data, port }, async () => {
-    assert.equal(await inCli(["consume", "default", "-n", "2", "--server", third]), "a\nb\n");
-  });
-});
+test(
+  "scripts/cluster starts three servers that are one, stops them, and goes on with their data",
+  FULL_RUN_ONLY,
+  async () => {
+    const data = join(dir, "script");
+    const port = 30_100 + (process.pid % 300) * 3;
+    const addresses = [0, 1, 2].map((place) => `127.0.0.1:${port + place}`);
+    const [first = "", second = "", third = ""] = addresses;
+    await whileClusterRuns({ data, port }, async () => {
+      await inCli(["produce", "default", "--server", first], "a\nb\n");
+      assert.equal(await inCli(["consume", "default", "-n", "2", "--server", second]), "a\nb\n");
+    });
+    await whileClusterRuns({ data, port }, async () => {
+      assert.equal(await inCli(["consume", "default", "-n", "2", "--server", third]), "a\nb\n");
+    });
+  },
+);
 
 /** Runs the script until it says that all is up; ends it as Ctrl-C does. */
 async function whileClusterRuns(

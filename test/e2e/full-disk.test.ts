@@ -9,6 +9,7 @@ import { DISK_KINDS, type DiskKind, SmallDisk } from "../support/child-process/c
 import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { eventually, succeeds } from "../support/eventually.ts";
 import { installPackages } from "../support/install-packages.ts";
+import { IS_SHORT_RUN } from "../support/test-scope.ts";
 
 installPackages(["btrfs-progs", "xfsprogs"], () =>
   ["/usr/sbin/mkfs.btrfs", "/usr/sbin/mkfs.xfs"].every((path) => existsSync(path)),
@@ -33,6 +34,7 @@ async function fill({ log }: Clients, topic: string): Promise<number> {
 }
 
 for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
+  if (IS_SHORT_RUN && kind !== "ext4") continue;
   const dir = makeFolder(`full-${kind}`);
   const skip = SmallDisk.whyNot(dir, kind) ?? false;
   test(`a full ${kind} loses nothing, starts again, and has room after a trim or a deletion`, {

@@ -13,6 +13,7 @@ import {
   runCommand,
   ServerProcess,
 } from "../support/child-process/server.ts";
+import { IS_SHORT_RUN } from "../support/test-scope.ts";
 
 // Goal: the executable opens the data directories of every released version. test/released/README.md describes them.
 
@@ -26,6 +27,8 @@ const FLAGS = ["--retention-interval", "1d"];
 const NOT_RESTARTED = ["0486b7d, clean stop", "0486b7d, killed", "b5c9747, clean stop"];
 
 for (const folder of FOLDERS) {
+  // A killed server leaves both checkpoints and a journal. `open-folders.test.ts` verifies every directory offline.
+  if (IS_SHORT_RUN && !folder.name.endsWith("killed")) continue;
   test(`the executable opens a folder of ${folder.name}, and goes on`, async (t) => {
     const dir = makeFolder("released");
     t.after(() => removeFolder(dir));

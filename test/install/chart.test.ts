@@ -5,6 +5,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { helm, kubeconform } from "./chart-tools.ts";
 import { outside } from "./first-record.ts";
 
@@ -138,7 +139,7 @@ const ISOLATED = ["--mount", "--net", "--pid", "--fork", "--kill-child"] as cons
 const canIsolate = spawnSync("unshare", [...ISOLATED, "true"]).status === 0;
 
 test("the servers of the chart become a cluster with mutual TLS, and their probes answer", {
-  skip: skip || (!canIsolate && "namespaces need root"),
+  skip: FULL_RUN_ONLY.skip || skip || (!canIsolate && "namespaces need root"),
 }, (t) => {
   const dir = outside(t);
   writeSecrets(dir);

@@ -9,7 +9,7 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { extract, list } from "tar";
 import { fetchRuntime } from "../../scripts/lib-build.ts";
-import { FULL_RUN_ONLY } from "../support/test-scope.ts";
+import { FULL_RUN_ONLY, IS_SHORT_RUN } from "../support/test-scope.ts";
 import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
 import { checksums, RELEASE } from "./release-folder.ts";
@@ -77,7 +77,8 @@ describe("the npm package", { concurrency: true }, () => {
     const dir = outside(t);
     writeFileSync(join(dir, "package.json"), PROJECT);
     await execute("npm", ["install", "--no-audit", "--no-fund", tarball], { cwd: dir });
-    for (const node of [oldestNode(), process.execPath]) {
+    // The unit tests also run the package on the current version.
+    for (const node of [oldestNode(), ...(IS_SHORT_RUN ? [] : [process.execPath])]) {
       const version = (await execute(node, ["--version"])).stdout.trim().slice(1);
       await tailFirstRecord(commandOn(node, dir), `Node.js ${version}`);
       await runFirstApplication(dir, [node]);

@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 import { ACCESS_RULES } from "../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../src/streams/stream-server.ts";
 import { FULL_RUN_ONLY } from "../support/test-scope.ts";
-import { Accounting } from "./matrix/accounting.ts";
+import { Accounting, ROWS_WITH_ALL_CALLERS } from "./matrix/accounting.ts";
 import { OMISSIONS, type Omission } from "./matrix/omissions.ts";
 import { ProbedServer } from "./matrix/probed-server.ts";
 import { ROWS, SELECTED_ROWS } from "./matrix/rows.ts";
@@ -27,6 +27,8 @@ test("every method, route and page of the server has a row", () => {
   assert.deepEqual([...covered].toSorted(), Object.keys(ACCESS_RULES).toSorted());
   const hasRow = (verb: string) => ROWS.some(({ name }) => name.startsWith(`${verb} /streams`));
   assert.deepEqual(STREAM_VERBS.filter(hasRow), STREAM_VERBS);
+  const names = ROWS.map(({ name }) => name);
+  for (const name of ROWS_WITH_ALL_CALLERS) assert.ok(names.includes(name), name);
 });
 
 for (const row of SELECTED_ROWS) {

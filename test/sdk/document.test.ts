@@ -58,7 +58,7 @@ test("the examples of job queues run", FULL_RUN_ONLY, async (t) => {
   await runUntilPrinted([jobs], { env }, expected);
 });
 
-test("the tests with a simulated cluster pass", () => {
+test("the tests with a simulated cluster pass", FULL_RUN_ONLY, () => {
   const env = { ...process.env };
   // Else it would report to the runner of this test.
   delete env["NODE_TEST_CONTEXT"];

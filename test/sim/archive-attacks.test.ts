@@ -10,7 +10,7 @@ import { runProduct, serverCountOf } from "./product/run.ts";
 
 const ALL = Object.keys(ATTACKS);
 
-/** `npm test` has time for one run, which chooses among the attacks that reach the most code. */
+/** `npm test -- archive-attacks` has one run, which chooses among the attacks that reach the most code. */
 const FEW = ["damaged-copy", "damaged-archive", "wrong-clock", "cut-off-leader"];
 
 /** Runs with these attacks are added until every kind of damage and of restore has happened. */

@@ -3,15 +3,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../support/prng.ts";
-import { FULL_RUN_ONLY } from "../support/test-scope.ts";
+import { FULL_RUN_ONLY, IS_SHORT_RUN } from "../support/test-scope.ts";
 import { describeScenario, scenarioOf } from "./scenario.ts";
 import { runSeed, type SeedResult } from "./sim.ts";
 
 /**
  * Some seconds on one core: short runs with few calls, in which each fault and each change comes at least four times.
- * `npm run sim` runs as many others as one likes.
+ * `npm test` runs five of them, and `npm run sim` runs as many others as one likes.
  */
-const SEEDS = [9, 11, 12, 18, 24, 199, 1142, 1574, 2267];
+const SEEDS = [9, 12, 199, 1574, 2267, ...(IS_SHORT_RUN ? [] : [11, 18, 24, 1142])];
 
 /** Of them those that are run twice. */
 const REPEATED = [9, 2267];

@@ -1,5 +1,6 @@
 /** The ten clients: how to start their drivers, and what they can do. */
 import { delimiter, join } from "node:path";
+import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 import { installPython } from "../support/python-packages.ts";
 import { type Driver, DriverProcess } from "./driver.ts";
 import {
@@ -36,7 +37,7 @@ export interface Client {
   readonly name: string;
   /** The executables that it needs. */
   readonly tools: readonly string[];
-  /** Whether `npm test` runs it. */
+  /** Whether it runs with `--smoke`, as in `npm test` and `npm run test:release`. */
   readonly isSmoke: boolean;
   readonly lacks: readonly Feature[];
   /** Installs and builds what is missing. */
@@ -107,7 +108,7 @@ export const CLIENTS: readonly Client[] = [
   {
     name: "kcat",
     tools: ["kcat"],
-    isSmoke: true,
+    isSmoke: !IS_SHORT_RUN,
     // Debian's kcat can send only unsigned JWTs with OAUTHBEARER.
     lacks: ["create", "timestamps", "KIP-848", "share groups", "OAUTHBEARER"],
     prepare: async () => new KcatDriver(),
@@ -150,7 +151,7 @@ export const CLIENTS: readonly Client[] = [
   {
     name: "kafka-go",
     tools: ["go"],
-    isSmoke: true,
+    isSmoke: !IS_SHORT_RUN,
     lacks: [
       "empty fields",
       "idempotence",

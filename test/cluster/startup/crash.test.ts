@@ -9,6 +9,7 @@ import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { liveThrough, tryToStart } from "../../support/simulated/crashes.ts";
 import { type Life, readAll, startNode, texts } from "../../support/simulated/node.ts";
+import { FAULT_STRIDE } from "../../support/test-scope.ts";
 import { Client } from "../client.ts";
 import { NodeModel, TopicModel } from "../node-model.ts";
 
@@ -36,7 +37,7 @@ for (const first of ["a power cut", "the end of the process"] as const) {
 }
 
 async function stopEverywhere(isPowerCut: boolean): Promise<number> {
-  for (let stop = 1; ; stop += 1) {
+  for (let stop = 1; ; stop += FAULT_STRIDE) {
     const random = makeRandom(stop);
     const world = new NodeModel();
     world.topics.set("default", new TopicModel("default", 1, {}));
@@ -160,7 +161,7 @@ for (const seed of seedsFromEnv(20)) {
 // The same by exhaustion: a power cut after each sync of a run of everything takes all that was not synced.
 test("with --sync none what is there is whole wherever only what was synced is left", async () => {
   const settings = { sync: "none" } as const;
-  for (let stop = 1; ; stop += 1) {
+  for (let stop = 1; ; stop += FAULT_STRIDE) {
     const fs = new SimFileSystem(makeRandom(stop));
     let syncs = 0;
     fs.onStep((_step, operation) => {

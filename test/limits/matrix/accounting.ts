@@ -2,6 +2,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { KIB, MIB, printSize } from "../../../src/base/units.ts";
 import { isPublic } from "../../../src/service/access/rules.ts";
 import type { BudgetUse } from "../../../src/service/admission/budget-use.ts";
+import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 import { faultsOfOutcomes, isServed } from "./outcomes.ts";
 import type { Measurement } from "./probe.ts";
 import type { ProbedServer } from "./probed-server.ts";
@@ -27,6 +28,21 @@ const RETAINS = /the server retains/;
 
 /** Only a failing test waits this long. */
 const PATIENCE_MS = 30_000;
+
+/**
+ * Anonymous callers and end users are charged by the same code as a token, but to other budgets. In `npm test` they send
+ * only these rows, which cover the requests and responses of each protocol. A stranger and a token send every row.
+ */
+export const ROWS_WITH_ALL_CALLERS = [
+  "proglog.v1.LogService/Produce",
+  "proglog.v1.LogService/Consume",
+  "proglog.v1.LogService/ConsumeStream",
+  "proglog.v1.FollowService/Follow",
+  "POST /streams with bytes",
+  "GET /streams",
+  "kafka/Produce with large batches",
+  "kafka/Fetch of large records",
+];
 
 /** Floods that run together: one for each caller and manner. */
 interface Cell {
@@ -92,11 +108,13 @@ export class Accounting {
     this.#patienceMs = patienceMs;
   }
 
-  /** Sends the row's request as every caller. @returns the faults that were found */
+  /** Sends the row's request as each of its callers. @returns the faults that were found */
   async check(row: Row, manners: readonly Manner[] = MANNERS): Promise<string[]> {
     const { scene } = this.#server;
     const sender = await row.prepare(scene);
-    const cells = cellsOf(row, sender, await scene.callers(), manners);
+    const hasAllCallers = !IS_SHORT_RUN || ROWS_WITH_ALL_CALLERS.includes(row.name);
+    const callers = (await scene.callers()).filter(({ name }) => hasAllCallers || name === "token");
+    const cells = cellsOf(row, sender, callers, manners);
     // Rows alternate between both orders, which halves the changes of access.
     if (scene.isAnonymousGranted) cells.reverse();
     const faults: string[] = [];

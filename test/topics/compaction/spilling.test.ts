@@ -7,6 +7,7 @@ import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SimCrash } from "../../../src/testing/sim-file-system.ts";
 import { seededHash } from "../../../src/topics/compaction/entries.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 import { History, leftOf, Mirror, shortSpill, type Written } from "./mirror.ts";
 
 const SMALL = { segmentBytesMax: 1_000, segmentRecordsMax: 20 };
@@ -47,7 +48,7 @@ for (const copies of [1, 2]) {
   }
 }
 
-for (const seed of seedsFromEnv(10)) {
+for (const seed of seedsFromEnv(IS_SHORT_RUN ? 4 : 10)) {
   test(`memory and room to spill have no effect on which records stay (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const upTo = (max: number) => integerFrom(random, 0, max);

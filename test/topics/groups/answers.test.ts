@@ -8,6 +8,7 @@ import { OUTCOME_DONE, type Settlement } from "../../../src/topics/groups/comman
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { type Server, Several } from "../../support/simulated/cluster.ts";
 import { texts } from "../../support/simulated/node.ts";
+import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 
 const GROUP = "workers";
 const NOT_DRAINING = new AbortController().signal;
@@ -79,7 +80,7 @@ async function transfer(cluster: Several, random: () => number): Promise<void> {
   await leader.node.cluster.transferLeadership("default", target.id, {}).catch(() => {});
 }
 
-for (const seed of seedsFromEnv(2)) {
+for (const seed of seedsFromEnv(IS_SHORT_RUN ? 1 : 2)) {
   test(`every call of a member is answered while the topic's leader changes (seed ${seed})`, async () => {
     const cluster = await Several.three(seed);
     const random = makeRandom(seed);
