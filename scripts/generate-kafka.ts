@@ -21,9 +21,14 @@ const APIS = `
   ListPartitionReassignments Metadata OffsetCommit OffsetDelete OffsetFetch Produce SaslAuthenticate SaslHandshake
   ShareGroupHeartbeat SyncGroup DescribeLogDirs ListConfigResources
   AlterShareGroupOffsets DeleteShareGroupOffsets DescribeShareGroupOffsets ShareAcknowledge ShareFetch ShareGroupDescribe
+  AddOffsetsToTxn AddPartitionsToTxn DescribeProducers DescribeTransactions EndTxn ListTransactions TxnOffsetCommit
+  WriteTxnMarkers
 `
   .trim()
   .split(/\s+/);
+
+/** Tagged fields are optional by definition, so the server writes only these, and reads none. */
+const TAGGED_FIELDS = ["SupportedFeatures", "FinalizedFeaturesEpoch", "FinalizedFeatures"];
 
 interface FieldSpec {
   readonly name: string;
@@ -94,13 +99,16 @@ function camelCase(name: string): string {
   return name.charAt(0).toLowerCase() + name.slice(1);
 }
 
-/** The server neither reads nor writes tagged fields, which are optional by definition. */
+function isUsed({ name, tag }: FieldSpec): boolean {
+  return tag === undefined || TAGGED_FIELDS.includes(name);
+}
+
 function membersOf(field: FieldSpec, message: MessageSpec): readonly FieldSpec[] | undefined {
   const type = field.type.replace("[]", "");
   if (type in SCALAR_TYPES) return undefined;
   const fields = field.fields ?? message.commonStructs?.find(({ name }) => name === type)?.fields;
   if (fields === undefined) throw new Error(`${message.name} has the unknown type ${type}`);
-  return fields.filter(({ tag }) => tag === undefined);
+  return fields.filter(isUsed);
 }
 
 function printType(fields: readonly FieldSpec[], message: MessageSpec, indent: string): string {
@@ -137,6 +145,7 @@ function printTable(fields: readonly FieldSpec[], message: MessageSpec, indent: 
       `name: "${camelCase(field.name)}", first: ${first}, last: ${last}`,
       field.type.startsWith("[]") && "isList: true",
       field.nullableVersions !== undefined && `nullableFrom: ${rangeOf(field.nullableVersions)[0]}`,
+      field.tag !== undefined && `tag: ${field.tag}`,
       fallback !== undefined && `fallback: ${fallback}`,
       `type: ${members === undefined ? `"${scalar}"` : printTable(members, message, `${indent}  `)}`,
     ];
@@ -148,7 +157,7 @@ function printTable(fields: readonly FieldSpec[], message: MessageSpec, indent: 
 function printApi(name: string, request: MessageSpec, response: MessageSpec): string {
   const [first, newest] = rangeOf(request.validVersions);
   const last = request.latestVersionUnstable === true ? newest - 1 : newest;
-  const fieldsOf = ({ fields }: MessageSpec) => fields.filter(({ tag }) => tag === undefined);
+  const fieldsOf = ({ fields }: MessageSpec) => fields.filter(isUsed);
   const constant = name.replaceAll(/(?<=[a-z])(?=[A-Z])/g, "_").toUpperCase();
   return `
 export interface ${request.name} ${printType(fieldsOf(request), request, "")}

@@ -66,6 +66,17 @@ export interface ApiVersionsResponse {
     /** Versions 0+. */ readonly maxVersion: number;
   }[];
   /** Versions 1+. */ readonly throttleTimeMs: number;
+  /** Versions 3+. */ readonly supportedFeatures: readonly {
+    /** Versions 3+. */ readonly name: string;
+    /** Versions 3+. */ readonly minVersion: number;
+    /** Versions 3+. */ readonly maxVersion: number;
+  }[];
+  /** Versions 3+. */ readonly finalizedFeaturesEpoch: number;
+  /** Versions 3+. */ readonly finalizedFeatures: readonly {
+    /** Versions 3+. */ readonly name: string;
+    /** Versions 3+. */ readonly maxVersionLevel: number;
+    /** Versions 3+. */ readonly minVersionLevel: number;
+  }[];
 }
 
 export const API_VERSIONS: ApiSpec<ApiVersionsRequest, ApiVersionsResponse> = {
@@ -84,6 +95,17 @@ export const API_VERSIONS: ApiSpec<ApiVersionsRequest, ApiVersionsResponse> = {
       { name: "maxVersion", first: 0, last: 32767, type: "int16" },
     ] },
     { name: "throttleTimeMs", first: 1, last: 32767, type: "int32" },
+    { name: "supportedFeatures", first: 3, last: 32767, isList: true, tag: 0, type: [
+      { name: "name", first: 3, last: 32767, type: "string" },
+      { name: "minVersion", first: 3, last: 32767, type: "int16" },
+      { name: "maxVersion", first: 3, last: 32767, type: "int16" },
+    ] },
+    { name: "finalizedFeaturesEpoch", first: 3, last: 32767, tag: 1, fallback: -1, type: "int64" },
+    { name: "finalizedFeatures", first: 3, last: 32767, isList: true, tag: 2, type: [
+      { name: "name", first: 3, last: 32767, type: "string" },
+      { name: "maxVersionLevel", first: 3, last: 32767, type: "int16" },
+      { name: "minVersionLevel", first: 3, last: 32767, type: "int16" },
+    ] },
   ],
 };
 
@@ -2339,6 +2361,408 @@ export const SHARE_GROUP_DESCRIBE: ApiSpec<ShareGroupDescribeRequest, ShareGroup
         ] },
       ] },
       { name: "authorizedOperations", first: 0, last: 32767, fallback: -2147483648, type: "int32" },
+    ] },
+  ],
+};
+
+export interface AddOffsetsToTxnRequest {
+  /** Versions 0+. */ readonly transactionalId: string;
+  /** Versions 0+. */ readonly producerId: number;
+  /** Versions 0+. */ readonly producerEpoch: number;
+  /** Versions 0+. */ readonly groupId: string;
+}
+
+export interface AddOffsetsToTxnResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+}
+
+export const ADD_OFFSETS_TO_TXN: ApiSpec<AddOffsetsToTxnRequest, AddOffsetsToTxnResponse> = {
+  name: "AddOffsetsToTxn", key: 25, first: 0, last: 4, flexibleFrom: 3,
+  request: [
+    { name: "transactionalId", first: 0, last: 32767, type: "string" },
+    { name: "producerId", first: 0, last: 32767, type: "int64" },
+    { name: "producerEpoch", first: 0, last: 32767, type: "int16" },
+    { name: "groupId", first: 0, last: 32767, type: "string" },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+  ],
+};
+
+export interface AddPartitionsToTxnRequest {
+  /** Versions 4+. */ readonly transactions: readonly {
+    /** Versions 4+. */ readonly transactionalId: string;
+    /** Versions 4+. */ readonly producerId: number;
+    /** Versions 4+. */ readonly producerEpoch: number;
+    /** Versions 4+. */ readonly verifyOnly: boolean;
+    /** Versions 4+. */ readonly topics: readonly {
+      /** Versions 0+. */ readonly name: string;
+      /** Versions 0+. */ readonly partitions: readonly number[];
+    }[];
+  }[];
+  /** Versions 0-3. */ readonly v3AndBelowTransactionalId: string;
+  /** Versions 0-3. */ readonly v3AndBelowProducerId: number;
+  /** Versions 0-3. */ readonly v3AndBelowProducerEpoch: number;
+  /** Versions 0-3. */ readonly v3AndBelowTopics: readonly {
+    /** Versions 0+. */ readonly name: string;
+    /** Versions 0+. */ readonly partitions: readonly number[];
+  }[];
+}
+
+export interface AddPartitionsToTxnResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 4+. */ readonly errorCode: number;
+  /** Versions 4+. */ readonly resultsByTransaction: readonly {
+    /** Versions 4+. */ readonly transactionalId: string;
+    /** Versions 4+. */ readonly topicResults: readonly {
+      /** Versions 0+. */ readonly name: string;
+      /** Versions 0+. */ readonly resultsByPartition: readonly {
+        /** Versions 0+. */ readonly partitionIndex: number;
+        /** Versions 0+. */ readonly partitionErrorCode: number;
+      }[];
+    }[];
+  }[];
+  /** Versions 0-3. */ readonly resultsByTopicV3AndBelow: readonly {
+    /** Versions 0+. */ readonly name: string;
+    /** Versions 0+. */ readonly resultsByPartition: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly partitionErrorCode: number;
+    }[];
+  }[];
+}
+
+export const ADD_PARTITIONS_TO_TXN: ApiSpec<AddPartitionsToTxnRequest, AddPartitionsToTxnResponse> = {
+  name: "AddPartitionsToTxn", key: 24, first: 0, last: 5, flexibleFrom: 3,
+  request: [
+    { name: "transactions", first: 4, last: 32767, isList: true, type: [
+      { name: "transactionalId", first: 4, last: 32767, type: "string" },
+      { name: "producerId", first: 4, last: 32767, type: "int64" },
+      { name: "producerEpoch", first: 4, last: 32767, type: "int16" },
+      { name: "verifyOnly", first: 4, last: 32767, fallback: false, type: "bool" },
+      { name: "topics", first: 4, last: 32767, isList: true, type: [
+        { name: "name", first: 0, last: 32767, type: "string" },
+        { name: "partitions", first: 0, last: 32767, isList: true, type: "int32" },
+      ] },
+    ] },
+    { name: "v3AndBelowTransactionalId", first: 0, last: 3, type: "string" },
+    { name: "v3AndBelowProducerId", first: 0, last: 3, type: "int64" },
+    { name: "v3AndBelowProducerEpoch", first: 0, last: 3, type: "int16" },
+    { name: "v3AndBelowTopics", first: 0, last: 3, isList: true, type: [
+      { name: "name", first: 0, last: 32767, type: "string" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: "int32" },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 4, last: 32767, type: "int16" },
+    { name: "resultsByTransaction", first: 4, last: 32767, isList: true, type: [
+      { name: "transactionalId", first: 4, last: 32767, type: "string" },
+      { name: "topicResults", first: 4, last: 32767, isList: true, type: [
+        { name: "name", first: 0, last: 32767, type: "string" },
+        { name: "resultsByPartition", first: 0, last: 32767, isList: true, type: [
+          { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+          { name: "partitionErrorCode", first: 0, last: 32767, type: "int16" },
+        ] },
+      ] },
+    ] },
+    { name: "resultsByTopicV3AndBelow", first: 0, last: 3, isList: true, type: [
+      { name: "name", first: 0, last: 32767, type: "string" },
+      { name: "resultsByPartition", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "partitionErrorCode", first: 0, last: 32767, type: "int16" },
+      ] },
+    ] },
+  ],
+};
+
+export interface DescribeProducersRequest {
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0+. */ readonly name: string;
+    /** Versions 0+. */ readonly partitionIndexes: readonly number[];
+  }[];
+}
+
+export interface DescribeProducersResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0+. */ readonly name: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly errorCode: number;
+      /** Versions 0+. */ readonly errorMessage: string | null;
+      /** Versions 0+. */ readonly activeProducers: readonly {
+        /** Versions 0+. */ readonly producerId: number;
+        /** Versions 0+. */ readonly producerEpoch: number;
+        /** Versions 0+. */ readonly lastSequence: number;
+        /** Versions 0+. */ readonly lastTimestamp: number;
+        /** Versions 0+. */ readonly coordinatorEpoch: number;
+        /** Versions 0+. */ readonly currentTxnStartOffset: number;
+      }[];
+    }[];
+  }[];
+}
+
+export const DESCRIBE_PRODUCERS: ApiSpec<DescribeProducersRequest, DescribeProducersResponse> = {
+  name: "DescribeProducers", key: 61, first: 0, last: 0, flexibleFrom: 0,
+  request: [
+    { name: "topics", first: 0, last: 32767, isList: true, type: [
+      { name: "name", first: 0, last: 32767, type: "string" },
+      { name: "partitionIndexes", first: 0, last: 32767, isList: true, type: "int32" },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "topics", first: 0, last: 32767, isList: true, type: [
+      { name: "name", first: 0, last: 32767, type: "string" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "errorCode", first: 0, last: 32767, type: "int16" },
+        { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+        { name: "activeProducers", first: 0, last: 32767, isList: true, type: [
+          { name: "producerId", first: 0, last: 32767, type: "int64" },
+          { name: "producerEpoch", first: 0, last: 32767, type: "int32" },
+          { name: "lastSequence", first: 0, last: 32767, fallback: -1, type: "int32" },
+          { name: "lastTimestamp", first: 0, last: 32767, fallback: -1, type: "int64" },
+          { name: "coordinatorEpoch", first: 0, last: 32767, type: "int32" },
+          { name: "currentTxnStartOffset", first: 0, last: 32767, fallback: -1, type: "int64" },
+        ] },
+      ] },
+    ] },
+  ],
+};
+
+export interface DescribeTransactionsRequest {
+  /** Versions 0+. */ readonly transactionalIds: readonly string[];
+}
+
+export interface DescribeTransactionsResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly transactionStates: readonly {
+    /** Versions 0+. */ readonly errorCode: number;
+    /** Versions 0+. */ readonly transactionalId: string;
+    /** Versions 0+. */ readonly transactionState: string;
+    /** Versions 0+. */ readonly transactionTimeoutMs: number;
+    /** Versions 0+. */ readonly transactionStartTimeMs: number;
+    /** Versions 0+. */ readonly producerId: number;
+    /** Versions 0+. */ readonly producerEpoch: number;
+    /** Versions 0+. */ readonly topics: readonly {
+      /** Versions 0+. */ readonly topic: string;
+      /** Versions 0+. */ readonly partitions: readonly number[];
+    }[];
+  }[];
+}
+
+export const DESCRIBE_TRANSACTIONS: ApiSpec<DescribeTransactionsRequest, DescribeTransactionsResponse> = {
+  name: "DescribeTransactions", key: 65, first: 0, last: 0, flexibleFrom: 0,
+  request: [
+    { name: "transactionalIds", first: 0, last: 32767, isList: true, type: "string" },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "transactionStates", first: 0, last: 32767, isList: true, type: [
+      { name: "errorCode", first: 0, last: 32767, type: "int16" },
+      { name: "transactionalId", first: 0, last: 32767, type: "string" },
+      { name: "transactionState", first: 0, last: 32767, type: "string" },
+      { name: "transactionTimeoutMs", first: 0, last: 32767, type: "int32" },
+      { name: "transactionStartTimeMs", first: 0, last: 32767, type: "int64" },
+      { name: "producerId", first: 0, last: 32767, type: "int64" },
+      { name: "producerEpoch", first: 0, last: 32767, type: "int16" },
+      { name: "topics", first: 0, last: 32767, isList: true, type: [
+        { name: "topic", first: 0, last: 32767, type: "string" },
+        { name: "partitions", first: 0, last: 32767, isList: true, type: "int32" },
+      ] },
+    ] },
+  ],
+};
+
+export interface EndTxnRequest {
+  /** Versions 0+. */ readonly transactionalId: string;
+  /** Versions 0+. */ readonly producerId: number;
+  /** Versions 0+. */ readonly producerEpoch: number;
+  /** Versions 0+. */ readonly committed: boolean;
+}
+
+export interface EndTxnResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+  /** Versions 5+. */ readonly producerId: number;
+  /** Versions 5+. */ readonly producerEpoch: number;
+}
+
+export const END_TXN: ApiSpec<EndTxnRequest, EndTxnResponse> = {
+  name: "EndTxn", key: 26, first: 0, last: 5, flexibleFrom: 3,
+  request: [
+    { name: "transactionalId", first: 0, last: 32767, type: "string" },
+    { name: "producerId", first: 0, last: 32767, type: "int64" },
+    { name: "producerEpoch", first: 0, last: 32767, type: "int16" },
+    { name: "committed", first: 0, last: 32767, type: "bool" },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+    { name: "producerId", first: 5, last: 32767, fallback: -1, type: "int64" },
+    { name: "producerEpoch", first: 5, last: 32767, fallback: -1, type: "int16" },
+  ],
+};
+
+export interface ListTransactionsRequest {
+  /** Versions 0+. */ readonly stateFilters: readonly string[];
+  /** Versions 0+. */ readonly producerIdFilters: readonly number[];
+  /** Versions 1+. */ readonly durationFilter: number;
+  /** Versions 2+. */ readonly transactionalIdPattern: string | null;
+}
+
+export interface ListTransactionsResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+  /** Versions 0+. */ readonly unknownStateFilters: readonly string[];
+  /** Versions 0+. */ readonly transactionStates: readonly {
+    /** Versions 0+. */ readonly transactionalId: string;
+    /** Versions 0+. */ readonly producerId: number;
+    /** Versions 0+. */ readonly transactionState: string;
+  }[];
+}
+
+export const LIST_TRANSACTIONS: ApiSpec<ListTransactionsRequest, ListTransactionsResponse> = {
+  name: "ListTransactions", key: 66, first: 0, last: 2, flexibleFrom: 0,
+  request: [
+    { name: "stateFilters", first: 0, last: 32767, isList: true, type: "string" },
+    { name: "producerIdFilters", first: 0, last: 32767, isList: true, type: "int64" },
+    { name: "durationFilter", first: 1, last: 32767, fallback: -1, type: "int64" },
+    { name: "transactionalIdPattern", first: 2, last: 32767, nullableFrom: 2, fallback: null, type: "string" },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+    { name: "unknownStateFilters", first: 0, last: 32767, isList: true, type: "string" },
+    { name: "transactionStates", first: 0, last: 32767, isList: true, type: [
+      { name: "transactionalId", first: 0, last: 32767, type: "string" },
+      { name: "producerId", first: 0, last: 32767, type: "int64" },
+      { name: "transactionState", first: 0, last: 32767, type: "string" },
+    ] },
+  ],
+};
+
+export interface TxnOffsetCommitRequest {
+  /** Versions 0+. */ readonly transactionalId: string;
+  /** Versions 0+. */ readonly groupId: string;
+  /** Versions 0+. */ readonly producerId: number;
+  /** Versions 0+. */ readonly producerEpoch: number;
+  /** Versions 3+. */ readonly generationIdOrMemberEpoch: number;
+  /** Versions 3+. */ readonly memberId: string;
+  /** Versions 3+. */ readonly groupInstanceId: string | null;
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0-5. */ readonly name: string;
+    /** Versions 6+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly committedOffset: number;
+      /** Versions 2+. */ readonly committedLeaderEpoch: number;
+      /** Versions 0+. */ readonly committedMetadata: string | null;
+    }[];
+  }[];
+}
+
+export interface TxnOffsetCommitResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0-5. */ readonly name: string;
+    /** Versions 6+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly errorCode: number;
+    }[];
+  }[];
+}
+
+export const TXN_OFFSET_COMMIT: ApiSpec<TxnOffsetCommitRequest, TxnOffsetCommitResponse> = {
+  name: "TxnOffsetCommit", key: 28, first: 0, last: 6, flexibleFrom: 3,
+  request: [
+    { name: "transactionalId", first: 0, last: 32767, type: "string" },
+    { name: "groupId", first: 0, last: 32767, type: "string" },
+    { name: "producerId", first: 0, last: 32767, type: "int64" },
+    { name: "producerEpoch", first: 0, last: 32767, type: "int16" },
+    { name: "generationIdOrMemberEpoch", first: 3, last: 32767, fallback: -1, type: "int32" },
+    { name: "memberId", first: 3, last: 32767, fallback: "", type: "string" },
+    { name: "groupInstanceId", first: 3, last: 32767, nullableFrom: 3, fallback: null, type: "string" },
+    { name: "topics", first: 0, last: 32767, isList: true, type: [
+      { name: "name", first: 0, last: 5, type: "string" },
+      { name: "topicId", first: 6, last: 32767, type: "uuid" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "committedOffset", first: 0, last: 32767, type: "int64" },
+        { name: "committedLeaderEpoch", first: 2, last: 32767, fallback: -1, type: "int32" },
+        { name: "committedMetadata", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+      ] },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "topics", first: 0, last: 32767, isList: true, type: [
+      { name: "name", first: 0, last: 5, type: "string" },
+      { name: "topicId", first: 6, last: 32767, type: "uuid" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "errorCode", first: 0, last: 32767, type: "int16" },
+      ] },
+    ] },
+  ],
+};
+
+export interface WriteTxnMarkersRequest {
+  /** Versions 0+. */ readonly markers: readonly {
+    /** Versions 0+. */ readonly producerId: number;
+    /** Versions 0+. */ readonly producerEpoch: number;
+    /** Versions 0+. */ readonly transactionResult: boolean;
+    /** Versions 0+. */ readonly topics: readonly {
+      /** Versions 0+. */ readonly name: string;
+      /** Versions 0+. */ readonly partitionIndexes: readonly number[];
+    }[];
+    /** Versions 0+. */ readonly coordinatorEpoch: number;
+    /** Versions 2+. */ readonly transactionVersion: number;
+  }[];
+}
+
+export interface WriteTxnMarkersResponse {
+  /** Versions 0+. */ readonly markers: readonly {
+    /** Versions 0+. */ readonly producerId: number;
+    /** Versions 0+. */ readonly topics: readonly {
+      /** Versions 0+. */ readonly name: string;
+      /** Versions 0+. */ readonly partitions: readonly {
+        /** Versions 0+. */ readonly partitionIndex: number;
+        /** Versions 0+. */ readonly errorCode: number;
+      }[];
+    }[];
+  }[];
+}
+
+export const WRITE_TXN_MARKERS: ApiSpec<WriteTxnMarkersRequest, WriteTxnMarkersResponse> = {
+  name: "WriteTxnMarkers", key: 27, first: 1, last: 2, flexibleFrom: 1,
+  request: [
+    { name: "markers", first: 0, last: 32767, isList: true, type: [
+      { name: "producerId", first: 0, last: 32767, type: "int64" },
+      { name: "producerEpoch", first: 0, last: 32767, type: "int16" },
+      { name: "transactionResult", first: 0, last: 32767, type: "bool" },
+      { name: "topics", first: 0, last: 32767, isList: true, type: [
+        { name: "name", first: 0, last: 32767, type: "string" },
+        { name: "partitionIndexes", first: 0, last: 32767, isList: true, type: "int32" },
+      ] },
+      { name: "coordinatorEpoch", first: 0, last: 32767, type: "int32" },
+      { name: "transactionVersion", first: 2, last: 32767, fallback: 0, type: "int8" },
+    ] },
+  ],
+  response: [
+    { name: "markers", first: 0, last: 32767, isList: true, type: [
+      { name: "producerId", first: 0, last: 32767, type: "int64" },
+      { name: "topics", first: 0, last: 32767, isList: true, type: [
+        { name: "name", first: 0, last: 32767, type: "string" },
+        { name: "partitions", first: 0, last: 32767, isList: true, type: [
+          { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+          { name: "errorCode", first: 0, last: 32767, type: "int16" },
+        ] },
+      ] },
     ] },
   ],
 };

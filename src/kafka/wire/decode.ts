@@ -52,15 +52,12 @@ export class MessageReader {
   }
 
   skipTaggedFields(): void {
-    for (let left = this.#count(this.#varint()); left > 0; left -= 1) {
-      this.#varint();
-      this.#advance(this.#varint());
-    }
+    this.#taggedFields([], 0, {});
   }
 
   struct(fields: readonly Field[], version: number, isFlexible: boolean): unknown {
     const value = this.fields(fields, version, isFlexible);
-    if (isFlexible) this.skipTaggedFields();
+    if (isFlexible) this.#taggedFields(fields, version, value as Record<string, unknown>);
     return value;
   }
 
@@ -68,13 +65,22 @@ export class MessageReader {
   fields(fields: readonly Field[], version: number, isFlexible: boolean): unknown {
     const value: Record<string, unknown> = {};
     for (const field of fields) {
-      const isPresent = version >= field.first && version <= field.last;
+      const isPresent = version >= field.first && version <= field.last && field.tag === undefined;
       const found = isPresent ? this.#field(field, version, isFlexible) : defaultOf(field);
       if (found === null && isPresent && !isNullable(field, version))
         throw new MalformedBytesError(`The field ${field.name} must not be null`);
       value[field.name] = found;
     }
     return value;
+  }
+
+  #taggedFields(fields: readonly Field[], version: number, value: Record<string, unknown>): void {
+    for (let left = this.#count(this.#varint()); left > 0; left -= 1) {
+      const [tag, size] = [this.#varint(), this.#varint()];
+      const field = fields.find((one) => one.tag === tag);
+      if (field === undefined) this.#advance(size);
+      else value[field.name] = this.#field(field, version, true);
+    }
   }
 
   #field(field: Field, version: number, isFlexible: boolean): unknown {

@@ -56,14 +56,21 @@ export class FrameWriter {
   }
 
   struct(fields: readonly Field[], value: object, version: number, isFlexible: boolean): void {
+    let tagged: (readonly [number, Uint8Array])[] | undefined;
     for (const field of fields) {
       if (version < field.first || version > field.last) continue;
       const given = (value as Readonly<Record<string, unknown>>)[field.name];
+      if (field.tag !== undefined) {
+        if (given === undefined) continue;
+        tagged ??= [];
+        tagged.push([field.tag, new FrameWriter().#only(field, given, version)]);
+        continue;
+      }
       let found = given === undefined ? defaultOf(field) : given;
       if (found === null && !isNullable(field, version)) found = emptyValueOf(field);
       this.#field(field, found, version, isFlexible);
     }
-    if (isFlexible) this.noTaggedFields();
+    if (isFlexible) this.#taggedFields(tagged);
   }
 
   finish(): Uint8Array[] {
@@ -71,6 +78,21 @@ export class FrameWriter {
     const size = this.#parts.reduce((sum, { length }) => sum + length, -4);
     (this.#parts[0] as Buffer).writeInt32BE(size);
     return this.#parts;
+  }
+
+  /** Encodes one value, without a frame. */
+  #only(field: Field, value: unknown, version: number): Uint8Array {
+    this.#field(field, value, version, true);
+    return Buffer.concat(this.finish()).subarray(4);
+  }
+
+  #taggedFields(tagged: readonly (readonly [number, Uint8Array])[] = []): void {
+    this.#varint(tagged.length);
+    for (const [tag, bytes] of tagged) {
+      this.#varint(tag);
+      this.#varint(bytes.length);
+      this.#raw(bytes);
+    }
   }
 
   #field(field: Field, value: unknown, version: number, isFlexible: boolean): void {
@@ -123,12 +145,13 @@ export class FrameWriter {
 
   /** @param length -1 for null */
   #length(length: number, size: 2 | 4, isFlexible: boolean): void {
-    if (!isFlexible) {
-      this.int(length, size);
-      return;
-    }
+    if (isFlexible) this.#varint(length + 1);
+    else this.int(length, size);
+  }
+
+  #varint(value: number): void {
     this.#reserve(5);
-    let rest = length + 1;
+    let rest = value;
     for (; rest > 127; rest >>>= 7) this.#buffer[this.#at++] = rest | 128;
     this.#buffer[this.#at++] = rest;
   }

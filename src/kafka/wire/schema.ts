@@ -13,6 +13,8 @@ export interface Field {
   readonly isList?: true;
   /** The first version in which the value may be null. */
   readonly nullableFrom?: number;
+  /** Set for a tagged field (KIP-482), which is encoded only if it has a value. */
+  readonly tag?: number;
   /** The value of an absent field, if that is not the empty value of its type. */
   readonly fallback?: string | number | boolean | null;
 }
