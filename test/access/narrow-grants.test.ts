@@ -5,8 +5,10 @@ import { after, before, test } from "node:test";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { ByteWriter, concat, encodeText } from "../../src/base/bytes.ts";
 import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
+import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService, type ProduceRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { TransactionService } from "../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { hashOfKey } from "../../src/topics/keys/hash.ts";
 import { collect, failsWith, infoOf } from "../support/in-process/api.ts";
 import { bearer, type Grant } from "./matrix/callers.ts";
@@ -350,4 +352,45 @@ onBothServers("open calls end when their part of a grant is revoked", async ({ t
   idle.resolve();
   await log.produce({ topic, records: [record("b")] });
   assert.equal((await kept.next()).value?.records.length, 1);
+});
+
+onBothServers("each part of a transaction needs its own grant", async ({ topic, server }) => {
+  const [output, watched] = [newName(), newName()];
+  const [topics, groups, log] = [
+    cluster.admin(TopicService),
+    cluster.admin(GroupService),
+    cluster.admin(LogService),
+  ];
+  await topics.createTopic({ topic: output, settings: { stampWriter: true } });
+  const topicId = (await topics.createTopic({ topic: watched })).topic?.id ?? assert.fail();
+  await log.produce({ topic, records: [record("in")] });
+  await groups.createGroup({ topic, group: "billing" });
+  const { deliveryId } = await groups.receive({ topic, group: "billing", member: "one" });
+  const commit = async (name: string, grants: readonly Grant[]) => {
+    const secret = await cluster.issuer.jwt(name, [...grants]);
+    return await cluster.client(TransactionService, secret, server).commit({
+      id: "one",
+      appends: [{ topic: output, records: [record("out")] }],
+      conditions: [{ topic: watched, topicId, keys: [encodeText("k")] }],
+      settlement: { topic, group: "billing", deliveries: [{ deliveryId, offsets: [0n] }] },
+    });
+  };
+  const enough: Grant[] = [
+    { may: ["work"], topic, group: "billing" },
+    { may: ["produce"], topic: output },
+    { may: ["consume"], topic: watched },
+  ];
+  const tooLittle: Grant[] = [
+    { may: ["work"], topic, group: "other" },
+    { may: ["append"], topic: output },
+    { may: ["read"], topic: watched, key: "k" },
+  ];
+  for (const [at, grant] of tooLittle.entries())
+    await failsWith(commit("eve", enough.with(at, grant)), "ACCESS_DENIED");
+  await commit("ann", enough);
+  const { records } = await log.consume({ topic: output });
+  assert.deepEqual(
+    records.map((one) => `${Buffer.from(one.record?.headers[0]?.value ?? [])}`),
+    ["jwt:ann"],
+  );
 });

@@ -1,3 +1,15 @@
+/*
+ * A transaction of a Kafka producer. `topics/transactions/kafka-rules.ts` decides each command of the coordinator.
+ *
+ * | step | file | what happens |
+ * | --- | --- | --- |
+ * | 1 | this file | `init` ends the transaction of the producer's predecessor, and fences that with a new epoch. |
+ * | 2 | `participant.ts` | Before the first batch or offset, a partition's leader asks the coordinator for the transaction's number. |
+ * | 3 | this file | `join` adds the partition. In version 1 of the protocol, it verifies that the producer has done so. |
+ * | 4 | `topics/transactions/table.ts` | The partition records the ranges and offsets of the open transaction. |
+ * | 5 | this file | `end` replicates the decision. After a timeout, `sweeper.ts` calls `abort` instead. |
+ * | 6 | `completer.ts` | The partitions apply the decision, and the producer gets the response. |
+ */
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";

@@ -101,8 +101,9 @@ export class NativeCoordinator {
     const { id, settlement, writer } = transaction;
     const { term } = coordinator.partition.raft;
     if (caller.reason !== undefined) throw caller.reason;
-    this.#checkRemembered(coordinator, transaction);
-    if (settlement !== undefined) checkHeld(coordinator, settlement);
+    // Records that are still unsettled prove that no earlier attempt was committed.
+    if (settlement === undefined) this.#checkRemembered(coordinator, transaction);
+    else checkHeld(coordinator, settlement);
     const parts = await transaction.plan();
     const append = async ({ partitionId, conditions, records }: TransactionPart) => {
       used.push(partitionId);

@@ -115,9 +115,11 @@ export class PartitionCalls {
     if (nodeId === server.nodeId) return await this.#serveHere(partitionId, kind, request);
     const format = formatOf(kind);
     const batch = this.#batchFor(nodeId);
-    const body = encode(format.request, request);
-    batch.bytes += body.length;
-    const index = batch.requests.push({ partitionId, tag: format.tag, body }) - 1;
+    const index = addTo(batch, {
+      partitionId,
+      tag: format.tag,
+      body: encode(format.request, request),
+    });
     const response = (await batch.responses)[index];
     if (response?.error === undefined) return decode(format.response, response?.body);
     const { reason, message, metadata: fields } = response.error;
@@ -136,9 +138,9 @@ export class PartitionCalls {
     return batch;
   }
 
-  async #send(nodeId: string, requests: readonly Request[]): Promise<readonly Response[]> {
+  async #send(nodeId: string, requests: Request[]): Promise<readonly Response[]> {
     if (this.#batches.get(nodeId)?.requests === requests) this.#batches.delete(nodeId);
-    const [bytes, options] = [encode(REQUESTS, requests), { timeoutMs: CALL_MS_MAX }];
+    const [bytes, options] = [encode(REQUESTS, requests.splice(0)), { timeoutMs: CALL_MS_MAX }];
     try {
       return decode(RESPONSES, await this.#node.peers.callTransactions(nodeId, bytes, options));
     } catch (error) {
@@ -180,6 +182,12 @@ export class PartitionCalls {
     });
     return await this.#handlers[kind](topic, request, caller).finally(cancel);
   }
+}
+
+/** @returns the index of the request's response */
+function addTo(batch: Batch, request: Request): number {
+  batch.bytes += request.body.length;
+  return batch.requests.push(request) - 1;
 }
 
 /** A replica that is moved away reports TOPIC_NOT_FOUND too, so only the catalogue can say that a topic is gone. */

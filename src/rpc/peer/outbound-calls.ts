@@ -99,7 +99,7 @@ export class OutboundCalls implements PeerCalls {
 
   readonly callTransactions: PeerCalls["callTransactions"] = async (nodeId, request, options) => {
     const { address, hello } = this.#memberOf(nodeId);
-    const message = { hello, request: Uint8Array.from(request) };
+    const message = { hello, request: request as Uint8Array<ArrayBuffer> };
     return (await this.#ask(METHODS.callTransactions, address, message, options)).response;
   };
 

@@ -5,6 +5,7 @@ import {
   type CommitRequest as CommitMessage,
   TransactionService,
 } from "../../gen/proglog/v1/transaction_service_pb.ts";
+import { NUMBER_BYTES, OBJECT_BYTES } from "../../service/limits.ts";
 import { COMMIT, type CommitRequest, coordinatorOf } from "../../service/transactions/commit.ts";
 import type { Call } from "../calls/call.ts";
 import { toMilliseconds } from "../fields.ts";
@@ -13,17 +14,34 @@ import type { Method } from "../method.ts";
 
 const { method } = TransactionService;
 
+/** The records are copied when they are decoded, and twice more on their way to the leaders of other partitions. */
+const RECORD_COPIES = 3;
+
 export function transactionService(): Record<keyof typeof method, Method> {
   return {
-    commit: messages(method.commit, COMMIT, toCommitRequest, (ranges) => ({
-      duplicate: ranges === undefined,
-      ranges: (ranges ?? []).map((range) => ({
-        ...range,
-        firstOffset: BigInt(range.firstOffset),
-        lastOffset: BigInt(range.lastOffset),
+    commit: {
+      decodedBytes,
+      ...messages(method.commit, COMMIT, toCommitRequest, (ranges) => ({
+        duplicate: ranges === undefined,
+        ranges: (ranges ?? []).map((range) => ({
+          ...range,
+          firstOffset: BigInt(range.firstOffset),
+          lastOffset: BigInt(range.lastOffset),
+        })),
       })),
-    })),
+    },
   };
+}
+
+function decodedBytes({ appends, conditions, settlement }: CommitRequest): number {
+  let bytes = 0;
+  for (const { records } of appends)
+    bytes += RECORD_COPIES * records.bytes.length + (records.count + 1) * OBJECT_BYTES;
+  for (const { keys } of conditions)
+    for (const key of keys) bytes += RECORD_COPIES * key.length + 2 * OBJECT_BYTES;
+  for (const { earlierOffsets, offsets } of settlement?.deliveries ?? [])
+    bytes += OBJECT_BYTES + (earlierOffsets.length + offsets.length) * NUMBER_BYTES;
+  return bytes;
 }
 
 function toCommitRequest(

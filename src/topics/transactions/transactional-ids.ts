@@ -21,7 +21,7 @@ export const TRANSACTIONAL_ID_LENGTH_MAX = 512;
 export const TRANSACTION_TIMEOUT_MS_MAX = 3_600_000;
 
 /** The memory of an ID and of each of its topics beside their texts, and that of each partition of its transaction. */
-const ID_BYTES = 640;
+const ID_BYTES = 768;
 const TOPIC_BYTES = 96;
 const PARTITION_BYTES = 16;
 

@@ -192,6 +192,7 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     return { topic: scene.addressOf(topic) };
   },
   FindOffset: () => ({ start: { case: "lastRecords", value: 1n } }),
+  Commit: ({ topic }) => ({ id: newName(), appends: [{ topic, records: RECORDS }] }),
 
   CreateGroup: () => ({ group: newName() }),
   UpdateGroup: () => ({ settings: { maxAttempts: 7 } }),

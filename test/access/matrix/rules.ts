@@ -23,7 +23,7 @@ const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
   [/^grpc\.reflection\.v1(?:alpha)?\.ServerReflection\/ServerReflectionInfo$/, "public"],
   [/\.PeerService\/Authenticate$/, "public"],
   [/^proglog\.internal\./, "server"],
-  [/\/(?:Produce|ProduceStream|OpenProducer)$/, "produce"],
+  [/\/(?:Produce|ProduceStream|OpenProducer|Commit)$/, "produce"],
   [/\/(?:Consume|ConsumeStream|Follow|CreateTicket)$/, "consume"],
   [/\/(?:CreateGroup|Receive|Settle|MoveGroup|RetryAside|SkipAside|CancelDelayed)$/, "consume"],
   [/\/(?:Reset|Delete)KafkaOffsets$/, "consume"],
@@ -94,7 +94,7 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|Commit|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],
@@ -104,7 +104,8 @@ const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
 
 /** A method that nobody has listed must name a partition. Undefined: its requests have no topic. */
 export function partitionRuleOf({ input, name, parent }: DescMethod): PartitionRule | undefined {
-  const hasTopic = input.fields.some((field) => field.name === "topic") || name === "Follow";
+  const hasTopic =
+    input.fields.some((field) => field.name === "topic") || /^(?:Follow|Commit)$/.test(name);
   if (!hasTopic || !parent.typeName.startsWith("proglog.v1.")) return undefined;
   return {
     topic: ACCEPT_TOPIC.test(`/${name}`) ? undefined : "PARTITION_REQUIRED",

@@ -14,6 +14,7 @@ import { GroupOrder, GroupService, Outcome } from "../../../src/gen/proglog/v1/g
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { ReadDirection, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { TransactionService } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { SETTLED_OFFSETS_MAX, SUBSCRIPTIONS_MAX } from "../../../src/service/limits.ts";
 import {
   COMPRESSED_CONTENT_BYTES_MAX,
@@ -99,6 +100,26 @@ const LOG_ROWS = [
       return { batches: times(scene.scale.batchRecords / 4, () => ({ topic, records: [{}] })) };
     },
     { variant: "with many batches", count: 5 },
+  ),
+  rpc(
+    TransactionService.method.commit,
+    async (scene) => ({
+      id: "large",
+      appends: [{ topic: await scene.topic(), records: largeRecords(scene) }],
+    }),
+    { count: 18 },
+  ),
+  rpc(
+    TransactionService.method.commit,
+    async (scene) => {
+      const { records, topic, topicId } = await manyRecords(scene);
+      return {
+        id: "many",
+        appends: [{ topic, records }],
+        conditions: [{ topic, topicId, keys: KEYS }],
+      };
+    },
+    { variant: "with many records", count: 6 },
   ),
   rpc(log.openProducer, async (scene) => ({
     topic: await scene.topic(),

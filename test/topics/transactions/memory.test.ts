@@ -1,0 +1,34 @@
+// @runtimes bun node own-process
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { TopicState } from "../../../src/topics/topic-state.ts";
+import { TRANSACTIONAL_ID_LENGTH_MAX } from "../../../src/topics/transactions/transactional-ids.ts";
+import { retainedBytes } from "../../support/retained.ts";
+import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
+import { commitOf, enlistment, initOf, Machine } from "./machine.ts";
+
+const ADD: Readonly<Record<string, (machine: Machine, at: number) => void>> = {
+  "open transactions": (machine, at) =>
+    machine.append(enlistment(at, 0, "€".repeat(TRANSACTIONAL_ID_LENGTH_MAX))),
+  ranges: (machine, at) => {
+    for (let count = 0; count < 10; count += 1) machine.append(enlistment((at + count) % 3));
+  },
+  "transactional IDs": (machine, at) => machine.run(initOf(`app-${at}`, `jwt:${at}`)),
+  "IDs of commits": (machine, at) => machine.run(commitOf(`${at}`.padEnd(20, "x"))),
+};
+
+for (const [name, add] of Object.entries(ADD)) {
+  test(`${name} use no more memory than is counted`, FULL_RUN_ONLY, async () => {
+    const machine = new Machine(false);
+    for (let at = 0; at < 2_000; at += 1) add(machine, at);
+    const bytes = machine.state.encode();
+    const before = await retainedBytes();
+    const states = Array.from({ length: 20 }, () => TopicState.decode(bytes));
+    const used = (await retainedBytes()) - before;
+    const counted = states
+      .flatMap((state) => [state.transactions, state.decisions, state.transactionalIds])
+      .reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+    assert.ok(used <= counted, `${used} bytes are used, and ${counted} are counted`);
+  });
+}
