@@ -402,7 +402,7 @@ export class NodeView implements ClusterView {
     // A single server is enough, unless a topic has a replication factor of its own.
     const isAlone = this.#node.catalogue.state.members().length < 2;
     const fallback = isAlone ? 1 : this.#node.settings.topicDefaults.replicationFactor;
-    const entries = this.#node.catalogue.state.entries();
+    const entries = this.#node.catalogue.state.clientEntries();
     return countTopics(entries.filter((one) => (one.replicationFactor || fallback) > serverCount));
   }
 

@@ -3,7 +3,7 @@ import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/e
 import { forEachOf } from "../base/for-each.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { topicOfName } from "../base/partitions.ts";
-import { isOriginalTopicName } from "../base/topic-names.ts";
+import { isOriginalTopicName, isServerTopic } from "../base/topic-names.ts";
 import type { ProposedCatalogueCommand } from "../metadata/catalogue-state.ts";
 import {
   type CatalogueEntry,
@@ -13,7 +13,7 @@ import {
 import { needLevel, needLevelOfSettings, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
-import { topicNotFound, topicRestoring } from "../topics/errors.ts";
+import { refusalError, refuse, topicNotFound, topicRestoring } from "../topics/errors.ts";
 import { kafkaConfigsOf } from "../topics/kafka-configs.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
 import { partitionOf, withLayout } from "../topics/partitioning.ts";
@@ -131,6 +131,7 @@ export class TopicRegistry implements Topics {
 
   async delete(name: string, topicId = 0, uploadMsMax = Number.POSITIVE_INFINITY): Promise<void> {
     checkKnownTopicName(name);
+    if (isServerTopic(name)) throw refusalError(refuse("TOPIC_RESERVED", { topic: name }), name);
     const { state } = this.#node.catalogue;
     const { id = 0, generations } = state.partitioned(name) ?? state.get(name) ?? {};
     const isNamed = topicId === 0 || topicIdsOf(id, generations).includes(topicId);

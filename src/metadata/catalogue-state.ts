@@ -8,6 +8,7 @@ import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from ".
 import { type Codec, FLAG, INTEGER, kindOfTag, type OfKind, struct, TEXT } from "../base/codec.ts";
 import { assertShared, never } from "../base/errors.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
+import { isServerTopic } from "../base/topic-names.ts";
 import { type Refusal, refuse } from "../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME, DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
@@ -372,9 +373,9 @@ export class CatalogueState {
     return this.#topics.partitionedById(topicId);
   }
 
-  /** See {@link TopicTable.partitionsOf}. */
+  /** See {@link TopicTable.partitionsOf}. It is empty for the server's own topics. */
   partitionsOf(name: string): readonly CatalogueEntry[] {
-    return this.#topics.partitionsOf(name);
+    return isServerTopic(name) ? [] : this.#topics.partitionsOf(name);
   }
 
   /** A partitioned topic counts once. */
@@ -382,12 +383,12 @@ export class CatalogueState {
     return this.#topics.topicCount;
   }
 
-  /** The partitions of all topics. */
+  /** The partitions of the clients' topics. */
   get partitionCount(): number {
-    return this.#topics.size;
+    return this.#topics.partitionCount;
   }
 
-  /** As {@link list}, but with one name for a partitioned topic. */
+  /** As {@link list}, but with one name for a partitioned topic, and without the server's own topics. */
   topicNames(options: TopicFilter): string[] {
     return this.#topics.topicNames(options);
   }
@@ -400,6 +401,11 @@ export class CatalogueState {
   /** The partitions of all topics, in name order (by UTF-16 units, which for names is byte order). */
   entries(): readonly CatalogueEntry[] {
     return this.#topics.all();
+  }
+
+  /** As {@link entries}, without the server's own topics. */
+  clientEntries(): readonly CatalogueEntry[] {
+    return this.entries().filter(({ name }) => !isServerTopic(name));
   }
 
   /** Entries whose names begin with `prefix` and come after `after`, at most `limit`. */

@@ -4,6 +4,8 @@ import { assertShared, elementAt } from "../base/errors.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName, topicOfName } from "../base/partitions.ts";
 import { firstNotBefore } from "../base/search.ts";
+import { isServerTopic } from "../base/topic-names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
 import { type PartitionedTopic, partitionOf } from "../topics/partitioning.ts";
 import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
@@ -75,7 +77,7 @@ export class TopicTable {
   readonly #partitionedNames = new Map<number, string>();
   /** By the name of a topic that has grown. */
   readonly #generations = new Map<string, StoredGenerations>();
-  /** The names of topics, where a partitioned topic has one name. */
+  /** The names of the clients' topics, where a partitioned topic has one name. */
   readonly #topicNames = new SortedNames();
   /** By node: replicas that are wanted there. */
   readonly #replicaCounts = new Map<string, number>();
@@ -85,6 +87,11 @@ export class TopicTable {
 
   get size(): number {
     return this.#topics.size;
+  }
+
+  /** The partitions of the clients' topics. */
+  get partitionCount(): number {
+    return this.#topics.size - Number(this.#topics.has(TRANSACTIONS_TOPIC_NAME));
   }
 
   get(name: string): CatalogueEntry | undefined {
@@ -162,6 +169,7 @@ export class TopicTable {
     this.#topics.delete(name);
     this.#namesById.delete(id);
     this.#names.delete(name);
+    if (isServerTopic(name)) return;
     const partition = partitionOf(entry);
     if (partition !== undefined && partition.index > 0) return;
     this.#topicNames.delete(partition?.topic.name ?? name);
@@ -198,6 +206,7 @@ export class TopicTable {
   /** The first partition stands for its topic. All partitions are deleted by one command. */
   #addName(entry: CatalogueEntry): void {
     this.#names.add(entry.name);
+    if (isServerTopic(entry.name)) return;
     const partition = partitionOf(entry);
     if (partition !== undefined && partition.index > 0) return;
     this.#topicNames.add(partition?.topic.name ?? entry.name);

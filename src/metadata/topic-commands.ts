@@ -10,7 +10,7 @@ import {
 } from "../base/partitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
 import { type Refusal, refuse } from "../topics/errors.ts";
-import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
+import { DEFAULT_TOPIC_NAME, TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
 import { withLayout } from "../topics/partitioning.ts";
 import { TOPIC_SETTING_TABLE } from "../topics/settings.ts";
 import { type CatalogueEntry, FIRST_GROUPS, type TopicTable } from "./catalogue-topics.ts";
@@ -142,7 +142,8 @@ export function deleteTopic(
   topics: TopicTable,
   { name, topicId }: CommandOf<"delete">,
 ): TopicsOutcome {
-  if (isReserved(name)) return refuse("TOPIC_RESERVED", { topic: name });
+  const isCoordinator = name === TRANSACTIONS_TOPIC_NAME && topicId !== 0;
+  if (isReserved(name) && !isCoordinator) return refuse("TOPIC_RESERVED", { topic: name });
   if (parsePartitionName(name) !== undefined) return refuse("FIELD_INVALID", { field: "name" });
   const entries = topics.partitionsOf(name);
   const [entry] = entries;
@@ -172,7 +173,7 @@ function refusalOfPlaces(
   { name, topicCountMax }: Pick<CommandOf<"create">, "name" | "topicCountMax">,
   partitions: readonly Places[],
 ): Refusal | undefined {
-  if (host.topics.size + partitions.length > topicCountMax)
+  if (host.topics.partitionCount + partitions.length > topicCountMax)
     return refuse("TOPIC_LIMIT", { topicCountMax });
   if (partitions.every((places) => host.canHold(places))) return undefined;
   return refuse("PLACEMENT_STALE", { topic: name });

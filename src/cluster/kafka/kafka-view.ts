@@ -1,4 +1,5 @@
 import { ProglogError } from "../../base/errors.ts";
+import { isServerTopic } from "../../base/topic-names.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { COMPRESSION_LEVEL, KAFKA_SETTINGS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { GroupParts } from "../../metadata/kafka-groups.ts";
@@ -190,7 +191,7 @@ export class KafkaView implements KafkaCluster {
   #entriesOf(name: string): readonly CatalogueEntry[] {
     const { state } = this.#node.catalogue;
     const entry = state.get(name);
-    return entry === undefined ? state.partitionsOf(name) : [entry];
+    return entry === undefined || isServerTopic(name) ? state.partitionsOf(name) : [entry];
   }
 
   #describe(entry: CatalogueEntry): KafkaPartition {
@@ -223,6 +224,7 @@ export class KafkaView implements KafkaCluster {
 }
 
 function unpartitioned(entry: CatalogueEntry | undefined): KafkaTopic | undefined {
-  if (entry === undefined || partitionOf(entry) !== undefined) return undefined;
+  if (entry === undefined || isServerTopic(entry.name) || partitionOf(entry) !== undefined)
+    return undefined;
   return { name: entry.name, id: entry.id, partitionCount: 1 };
 }

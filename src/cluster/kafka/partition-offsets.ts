@@ -1,6 +1,7 @@
 import { assert, ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
+import { isServerTopic } from "../../base/topic-names.ts";
 import { KIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { topicNotFound, topicRestoring } from "../../topics/errors.ts";
@@ -127,7 +128,7 @@ export class PartitionOffsets implements CommittedOffsets {
   ): Promise<OffsetScan["covered"]> {
     const { catalogue, clock } = this.#node;
     const { state } = catalogue;
-    const entries = topics?.flatMap((topic) => state.partitionsOf(topic)) ?? state.entries();
+    const entries = topics?.flatMap((topic) => state.partitionsOf(topic)) ?? state.clientEntries();
     if (this.#partitionsInTurn >= TURN_PARTITIONS) {
       this.#partitionsInTurn = 0;
       this.#turn = this.#turn.then(() => pause(clock, 0));
@@ -179,6 +180,7 @@ export class PartitionOffsets implements CommittedOffsets {
   }
 
   #entryOf({ topic, topicId, partition }: TopicPartition): CatalogueEntry | undefined {
+    if (isServerTopic(topic)) return undefined;
     const { state } = this.#node.catalogue;
     const isPartitioned = state.partitioned(topic) !== undefined;
     const entry = state.get(isPartitioned ? partitionName(topic, partition) : topic);

@@ -15,7 +15,7 @@ import { placeOn } from "../../metadata/members.ts";
 import type { LogContradictedError } from "../../raft/errors.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
-import { checkKnownTopicName } from "../../topics/names.ts";
+import { checkKnownTopicName, TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { checkNotGrown, partitionOf, partitionRequired } from "../../topics/partitioning.ts";
 import { TopicHandle } from "../../topics/topic.ts";
 import type { NodeContext } from "../context.ts";
@@ -119,6 +119,8 @@ export class Reconciler {
 
   /** @throws TOPIC_NOT_FOUND, TOPIC_REPLACED, PARTITION_REQUIRED; STORE_CORRUPT for a damaged one; NOT_LEADER while its replica is being made */
   find(name: string, topicId = 0): OpenTopic {
+    // Every request gets its topic here, so none can use the coordinator as one.
+    if (name === TRANSACTIONS_TOPIC_NAME) throw topicNotFound(name);
     const entry = this.#catalogue.state.get(name);
     if (entry === undefined) {
       checkKnownTopicName(name);

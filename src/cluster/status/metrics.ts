@@ -6,6 +6,7 @@ import type {
   Reading,
 } from "../../base/environment.ts";
 import { topicOfName } from "../../base/partitions.ts";
+import { isServerTopic } from "../../base/topic-names.ts";
 import { toOffset } from "../../base/units.ts";
 import { type Lag, lagOf, oldestLaggingOf } from "../../topics/groups/lag.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
@@ -315,7 +316,7 @@ export function nodeMetrics(node: () => MeasuredNode | undefined): MetricSource 
         ...work,
         verification,
         status: cluster.status(),
-        topics: work.replicas.topics(),
+        topics: work.replicas.topics().filter(isOfClients),
       };
       return [...readAll(NODE_METRICS, now), ...readServers(open)];
     },
@@ -357,6 +358,10 @@ function peerLags({ raft: node, replicas }: NodeWork): ReadonlyMap<string, numbe
 
 function sumOf<T>(items: readonly T[], numberOf: (item: T) => number): number {
   return items.reduce((sum, item) => sum + numberOf(item), 0);
+}
+
+function isOfClients({ entry }: OpenTopic): boolean {
+  return !isServerTopic(entry.name);
 }
 
 function isLed({ partition }: OpenTopic): number {
@@ -642,7 +647,7 @@ export class TopicMetrics implements MetricSource<number> {
 
   /** Topics with a replica here, the one first that was used most in the last minutes. */
   #busiest(): readonly Replicas[] {
-    const all = this.#node()?.work.replicas.topics() ?? [];
+    const all = this.#node()?.work.replicas.topics().filter(isOfClients) ?? [];
     this.#lookAtUse(all);
     const scoreOf = ({ entry }: OpenTopic) => this.#activities.get(entry.id)?.score ?? 0;
     const byId = all.toSorted((left, right) => left.entry.id - right.entry.id);

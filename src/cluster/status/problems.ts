@@ -1,4 +1,5 @@
 import { parsePartitionName } from "../../base/partitions.ts";
+import { isServerTopic } from "../../base/topic-names.ts";
 import { DAY_MS } from "../../base/units.ts";
 import type { Behind, ClusterStatus, MemberInfo, Problem, ServerReport } from "../cluster-view.ts";
 import type { Quarantine } from "./quarantines.ts";
@@ -163,9 +164,10 @@ function nameOf({ nodeId, address }: MemberInfo): string {
   return `server ${nodeId} at ${address}`;
 }
 
-/** `2 topics have`, or if a partitioned topic is among them, `2 partitions (events~3, orders) have`. */
+/** `2 topics have`, or if a partitioned or internal topic is among them, `2 partitions (events~3, orders) have`. */
 function whoHas(topicCount: number, partitionCount: number, names: readonly string[] = []): string {
-  if (!names.some((name) => parsePartitionName(name))) return topicsHave(topicCount);
+  if (!names.some((name) => parsePartitionName(name) || isServerTopic(name)))
+    return topicsHave(topicCount);
   const named = names.slice(0, TOPICS_NAMED_MAX);
   const more = partitionCount - named.length;
   const list = `${named.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;

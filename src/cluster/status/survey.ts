@@ -1,5 +1,6 @@
 import { hasReason } from "../../base/errors.ts";
 import { countTopics } from "../../base/partitions.ts";
+import { isServerTopic } from "../../base/topic-names.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import type { Archiver } from "../backup/archiver.ts";
@@ -40,7 +41,7 @@ export class Survey {
     load: async (topic) => {
       const { state } = this.#node.catalogue;
       const topicId = topic === "" ? 0 : (state.partitioned(topic) ?? state.get(topic))?.id;
-      if (topicId === undefined) throw topicNotFound(topic);
+      if (topicId === undefined || isServerTopic(topic)) throw topicNotFound(topic);
       return await this.loadHistory.ofCluster(topicId);
     },
     lag: (topicId, group) => this.#lagHistory.of(topicId, group),

@@ -70,7 +70,8 @@ export type Authorize = (id: TransactionalId) => void;
 
 /**
  * Coordinates Kafka's transactions while this server leads the partition `_proglog_transactions`. Otherwise its methods
- * throw NOT_LEADER, except for {@link find}. They also throw the refusals of `topics/transactions/kafka-rules.ts`.
+ * throw NOT_LEADER, except for {@link find} and {@link deleteLost}.
+ * They also throw the refusals of `topics/transactions/kafka-rules.ts`.
  */
 export interface KafkaTransactions {
   /**
@@ -97,4 +98,9 @@ export interface KafkaTransactions {
   abort(request: RequestOf<"abort">, caller?: Abortable): Promise<ProducerEpoch>;
   /** Forgets an ID that has no open transaction, so that any producer can use it. */
   delete(name: string, caller: Abortable): Promise<void>;
+  /**
+   * Deletes a coordinator that is lost for good, with all transactional IDs. This server must lead the catalogue.
+   * @throws TRANSACTION_STATE_INVALID if there is none, or if it has a leader
+   */
+  deleteLost(caller: Abortable): Promise<void>;
 }

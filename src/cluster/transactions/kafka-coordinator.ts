@@ -12,6 +12,8 @@
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { pause } from "../../base/pause.ts";
+import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { planTopic } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/errors.ts";
@@ -33,6 +35,10 @@ import { propose } from "./propose.ts";
 /** A smaller cluster has a replica of the coordinator on each server. */
 const REPLICATION_FACTOR_MIN = 3;
 
+/** The coordinator may be deleted only if it has no leader for this time, which is enough for an election. */
+const LOST_MS = 5_000;
+const LOST_POLL_MS = 250;
+
 export type GetLayout = () => Parameters<typeof planTopic>[0];
 
 export class KafkaCoordinator implements KafkaTransactions {
@@ -50,7 +56,7 @@ export class KafkaCoordinator implements KafkaTransactions {
   }
 
   async find(): Promise<number | undefined> {
-    const { catalogue, directory, hasLevel } = this.#node;
+    const { catalogue, hasLevel } = this.#node;
     needLevel(hasLevel, TRANSACTIONS_LEVEL, "use transactions");
     if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined) {
       this.#creating ??= this.#create().finally(() => {
@@ -59,12 +65,7 @@ export class KafkaCoordinator implements KafkaTransactions {
       await this.#creating;
     }
     const entry = catalogue.state.get(TRANSACTIONS_TOPIC_NAME);
-    if (entry === undefined) return undefined;
-    await this.#leaders.refresh([entry]);
-    await this.#leaders.awaitNew([entry]);
-    const nodeId = this.#leaders.of(entry);
-    if (nodeId === undefined || directory.isUp(nodeId) === false) return undefined;
-    return catalogue.state.member(nodeId)?.clusterReplicaId;
+    return entry && (await this.#leaderOf(entry));
   }
 
   get term(): number {
@@ -116,6 +117,27 @@ export class KafkaCoordinator implements KafkaTransactions {
     await propose(this.#led(), { kind: "delete-id", name }, "transactional-id", caller);
   }
 
+  async deleteLost(caller: Abortable): Promise<void> {
+    const { catalogue, clock, logger } = this.#node;
+    const refusal = (why: string) =>
+      new ProglogError(
+        "TRANSACTION_STATE_INVALID",
+        `Cannot delete the coordinator of Kafka's transactions: ${why}`,
+      );
+    const entry = catalogue.state.get(TRANSACTIONS_TOPIC_NAME);
+    if (entry === undefined) throw refusal("it does not exist");
+    const endMs = clock.monotonicMs() + LOST_MS;
+    for (; clock.monotonicMs() < endMs; await pause(clock, LOST_POLL_MS)) {
+      if ((await this.#leaderOf(entry)) !== undefined)
+        throw refusal("it has a leader, so it is not lost");
+    }
+    if (caller.reason !== undefined) throw caller.reason;
+    await catalogue.propose({ kind: "delete", name: entry.name, topicId: entry.id }, { caller });
+    logger.warn(
+      "Deleted the coordinator of Kafka's transactions; all of its open transactions will be aborted",
+    );
+  }
+
   async join({ claim, partitionId, topic }: RequestOf<"join">, caller: Abortable): Promise<number> {
     const { mode, owner, producer } = claim;
     if (mode !== "verify") {
@@ -151,6 +173,16 @@ export class KafkaCoordinator implements KafkaTransactions {
   #supplies() {
     const { kafkaMemory, random } = this.#node;
     return { spareProducerId: random.safeInteger(), bytesMax: kafkaMemory.transactionalIdBytesMax };
+  }
+
+  /** The broker ID of the coordinator's leader. */
+  async #leaderOf(entry: CatalogueEntry): Promise<number | undefined> {
+    const { catalogue, directory } = this.#node;
+    await this.#leaders.refresh([entry]);
+    await this.#leaders.awaitNew([entry]);
+    const nodeId = this.#leaders.of(entry);
+    if (nodeId === undefined || directory.isUp(nodeId) === false) return undefined;
+    return catalogue.state.member(nodeId)?.clusterReplicaId;
   }
 
   #led(): OpenTopic {
