@@ -234,10 +234,10 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
 
 /** The size of a full response with records of the topic's mean size. Many members can reserve that at the same time. */
 export function usualBytes(
-  { decodedBytes, firstOffset, nextOffset }: TopicStatus,
+  { decodedBytes, firstOffset, logEndOffset }: TopicStatus,
   { bytesMax, recordsMax }: Pick<ReceiveRequest, "bytesMax" | "recordsMax">,
 ): number {
-  const recordCount = Math.max(1, nextOffset - firstOffset);
+  const recordCount = Math.max(1, logEndOffset - firstOffset);
   const bytes = Math.ceil(decodedBytes * Math.min(1, recordsMax / recordCount));
   return Math.min(bytes, bytesMax, STREAM_RESERVE_BYTES);
 }

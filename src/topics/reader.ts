@@ -1,5 +1,6 @@
 import type { Clock } from "../base/environment.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
+import { firstNotBefore } from "../base/search.ts";
 import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
 import { decodeRecord } from "../storage/frame.ts";
 import { decodeFrames } from "../storage/frame-run.ts";
@@ -12,8 +13,12 @@ import { findTime } from "./append-times.ts";
 import { withoutCopies } from "./delays/views.ts";
 import { inTopic, outOfRange } from "./errors.ts";
 import type { RecentRecords } from "./recent-records.ts";
+import { emptyRun } from "./runs.ts";
 import type { TopicState } from "./topic-state.ts";
 import type { BatchReadLimits, ReadLimits, RecordRun, StartPlace } from "./topics.ts";
+import { AbortedFilter } from "./transactions/filter.ts";
+import { ExactRanges } from "./transactions/ranges.ts";
+import { WaitingReaders } from "./waiting-readers.ts";
 
 /** Offsets that are looked at together in the search for the last records of a compacted topic. */
 const SEARCHED_MIN = 1_024;
@@ -22,6 +27,8 @@ const SEARCH_LIMITS = { recordsMax: SEARCHED_MAX, bytesMax: MIB };
 
 /** Decoding fewer bytes of batches together with their neighbours costs less than a read of their own. */
 const BATCHES_BYTES_MIN = 8 * KIB;
+
+const NO_RANGES = new ExactRanges();
 
 /** Repairs damaged records of one topic's log: `cluster/maintenance/repair.ts` copies them from other replicas. */
 export interface RecordRepair {
@@ -46,24 +53,51 @@ export interface StoredTopic {
   readonly clock: Clock;
 }
 
-/** Reads one topic's records: from memory if they are still there, else from its log. */
+/**
+ * Reads one topic's records: from memory if they are still there, else from its log.
+ *
+ * It returns committed records only. The topic ends at its stable offset, and aborted records are gaps. A read between the
+ * stable offset and the end of the log finds nothing, and resumes where it began.
+ */
 export class TopicReader {
+  /** The readers that wait for {@link endOffset} to rise. */
+  readonly waiting: WaitingReaders;
   readonly #topic: StoredTopic;
   readonly #state: TopicState;
+  readonly #isFiltered: boolean;
 
-  constructor(topic: StoredTopic) {
+  /** @param isolation see `TopicReplica.uncommitted` */
+  constructor(topic: StoredTopic, isolation?: "uncommitted") {
     this.#topic = topic;
     this.#state = topic.state;
+    this.#isFiltered = isolation === undefined;
+    this.waiting = new WaitingReaders(this.endOffset);
+  }
+
+  /** No record from this offset on can be read yet. It never falls. */
+  get endOffset(): number {
+    return this.#isFiltered ? this.#state.stableOffset : this.#state.nextOffset;
+  }
+
+  get #aborted() {
+    return this.#isFiltered ? this.#state.transactions.aborted : NO_RANGES;
+  }
+
+  /** Whether no transaction hides a record from `offset` on. */
+  #isPlainFrom(offset: number): boolean {
+    if (!this.#isFiltered) return true;
+    const { aborted, openCount } = this.#state.transactions;
+    return openCount === 0 && (aborted.rangeCount === 0 || offset >= aborted.end);
   }
 
   /** See `Topic.resolve`. */
   async resolve(start: StartPlace): Promise<number> {
-    const { startOffset: first, nextOffset: next } = this.#state;
+    const [first, next] = [this.#state.startOffset, this.endOffset];
     switch (start.at) {
       case "first":
         return first;
       case "offset":
-        if (start.offset < first || start.offset > next) throw this.#outOfRange(start.offset);
+        this.#checkRange(start.offset);
         return start.offset;
       case "last":
         return await this.#lastRecords(start.count);
@@ -78,16 +112,18 @@ export class TopicReader {
     }
   }
 
-  /** The offset of the last but `count` record. Those that compaction has removed do not count, nor do copies. */
+  /** The offset of the last but `count` record. Removed and aborted records do not count, nor do copies. */
   async #lastRecords(count: number): Promise<number> {
-    const { startOffset, nextOffset, gapEnd, delays } = this.#state;
-    const from = nextOffset - count;
-    if (from <= startOffset) return startOffset;
-    let end = Math.max(gapEnd, delays.copies.end);
-    if (from >= end) return from;
-    let left = count - (nextOffset - end);
+    const { startOffset, gapEnd, delays } = this.#state;
+    const { endOffset } = this;
+    const countFrom = (offset: number) =>
+      endOffset - offset - this.#aborted.countBetween(offset, endOffset);
+    const from = firstNotBefore(startOffset, endOffset, (at) => countFrom(at + 1) >= count);
+    let end = Math.min(endOffset, Math.max(gapEnd, delays.copies.end));
+    if (from === startOffset || from >= end) return from;
+    let left = count - countFrom(end);
     for (let size = SEARCHED_MIN; ; size = Math.min(2 * size, SEARCHED_MAX)) {
-      end = delays.copies.skipBack(end);
+      end = this.visibleEnd(end);
       const start = Math.max(this.#state.startOffset, end - size);
       const offsets: number[] = [];
       for (let next = start; next < end; ) {
@@ -103,23 +139,40 @@ export class TopicReader {
     }
   }
 
-  /** See `Topic.readTail`. */
+  /** As {@link readRun}, if the records are in memory. */
   readTail(offset: number, limits: ReadLimits): RecordRun | undefined {
     // Trimmed records may still be in memory, but must not be read.
-    return offset < this.#state.startOffset ? undefined : this.#topic.recent.read(offset, limits);
+    if (offset < this.#state.startOffset) return undefined;
+    const { recent } = this.#topic;
+    if (this.#isPlainFrom(offset)) return recent.read(offset, limits);
+    const [from, end] = [this.skipAborted(offset), this.#endOf(limits)];
+    if (from >= end || !recent.has(from)) return undefined;
+    const filter = new AbortedFilter(this.#aborted, from, end, limits.recordsMax);
+    const run = recent.read(from, { ...limits, endOffset: filter.endOffset });
+    return run && filter.apply(run);
   }
 
   /** See `RecentRecords.readEntry`. */
   readEntry(offset: number): RecordRun | undefined {
-    return offset < this.#state.startOffset ? undefined : this.#topic.recent.readEntry(offset);
+    const isReadable = offset >= this.#state.startOffset && this.#isPlainFrom(offset);
+    return isReadable ? this.#topic.recent.readEntry(offset) : undefined;
   }
 
   /** The record at `offset` if it is in memory. */
   readOne(offset: number): RecordRun | undefined {
-    return offset < this.#state.startOffset ? undefined : this.#topic.recent.readOne(offset);
+    if (offset < this.#state.startOffset || offset >= this.endOffset) return undefined;
+    return this.skipAborted(offset) === offset ? this.#topic.recent.readOne(offset) : undefined;
   }
 
-  /** See `Topic.readRun`. The other methods also return the copies of delayed records. */
+  /** See `Topic.readTail`. */
+  readVisibleTail(offset: number, limits: ReadLimits): RecordRun | undefined {
+    const run = this.readTail(offset, limits);
+    const { delays } = this.#state;
+    if (run === undefined || offset >= delays.copies.end) return run;
+    return withoutCopies(run, delays, limits.endOffset);
+  }
+
+  /** See `Topic.readRun`. Methods without "visible" in their names also return the copies of delayed records. */
   readVisible(offset: number, limits: ReadLimits): Promise<RecordRun> {
     const reading = this.readRun(offset, limits);
     // A read ends at the next offset that the topic had when it began.
@@ -129,17 +182,40 @@ export class TopicReader {
 
   /** The offset after the last record below `before` that may be visible to readers. */
   visibleEnd(before: number): number {
-    return this.#state.delays.copies.skipBack(before);
+    return this.#state.delays.copies.skipBack(this.#aborted.skipBack(before));
+  }
+
+  /** The first offset from `offset` on that is not hidden as aborted. */
+  skipAborted(offset: number): number {
+    return this.#aborted.rangeCount === 0 ? offset : this.#aborted.skip(offset);
   }
 
   /** See `Topic.readStored`. */
-  async readRun(offset: number, limits: ReadLimits): Promise<RecordRun> {
-    const { startOffset, nextOffset } = this.#state;
-    if (offset < startOffset || offset > nextOffset) throw this.#outOfRange(offset);
+  readRun(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    return this.#isPlainFrom(offset)
+      ? this.#readAll(offset, limits)
+      : this.#readCommitted(offset, limits);
+  }
+
+  async #readCommitted(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    this.#checkRange(offset);
+    const [from, end] = [this.skipAborted(offset), this.#endOf(limits)];
+    if (from >= end) return emptyRun(Math.max(offset, end));
+    const filter = new AbortedFilter(this.#aborted, from, end, limits.recordsMax);
+    return filter.apply(await this.#readAll(from, { ...limits, endOffset: filter.endOffset }));
+  }
+
+  #endOf(limits: ReadLimits): number {
+    const { endOffset } = this;
+    return Math.min(limits.endOffset ?? endOffset, endOffset);
+  }
+
+  async #readAll(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    this.#checkRange(offset);
     const inMemory = this.#topic.recent.read(offset, limits);
     if (inMemory !== undefined) return inMemory;
     const from = toOffset(offset);
-    const end = toOffset(Math.min(limits.endOffset ?? nextOffset, nextOffset));
+    const end = toOffset(this.#endOf(limits));
     const { recordsMax, givesBack } = limits;
     // Only reads of up to this size reuse their memory.
     const bytesMax = givesBack ? Math.min(limits.bytesMax, READ_BUFFER_BYTES) : limits.bytesMax;
@@ -161,9 +237,11 @@ export class TopicReader {
   async readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames> {
     const { log, recent } = this.#topic;
     if (offset < this.#state.startOffset || recent.has(offset)) return NO_BATCH_FRAMES;
+    const abortedOffset = this.#aborted.nextFrom(offset);
+    if (abortedOffset === offset) return { frames: [], retryOffset: this.skipAborted(offset) };
     // Only consumer groups may see the copies of delayed records.
-    const { delays, nextOffset } = this.#state;
-    const end = toOffset(Math.min(nextOffset, delays.copies.nextFrom(offset)));
+    const copyOffset = this.#state.delays.copies.nextFrom(offset);
+    const end = toOffset(Math.min(this.endOffset, abortedOffset, copyOffset));
     return await log.readBatches(toOffset(offset), {
       ...limits,
       bytesMin: BATCHES_BYTES_MIN,
@@ -212,11 +290,12 @@ export class TopicReader {
     return run;
   }
 
-  /** The append time of the first record from `offset` on; undefined when compaction has removed all below `end`. */
+  /** The append time of the first record from `offset` on; undefined if there is none below `end`. */
   async #timeBetween(offset: number, end: number): Promise<number | undefined> {
     const limits = { recordsMax: 1, bytesMax: KIB, endOffset: end };
     for (let next = offset; next < end; ) {
-      if (next >= this.#state.gapEnd) return await this.appendTimeAt(toOffset(next));
+      if (next >= this.#state.gapEnd && !this.#aborted.has(next))
+        return await this.appendTimeAt(toOffset(next));
       // Trimmed meanwhile: it counts as older than any other.
       if (next < this.#state.startOffset) return 0;
       const run = await this.readRun(next, limits);
@@ -238,8 +317,14 @@ export class TopicReader {
     }
   }
 
+  #checkRange(offset: number): void {
+    const { startOffset, nextOffset } = this.#state;
+    if (offset < startOffset || offset > nextOffset) throw this.#outOfRange(offset);
+  }
+
   #outOfRange(offset: number) {
-    const { startOffset: firstOffset, nextOffset } = this.#state;
+    // A client may continue at the end that the error names, and must not skip open records then.
+    const [firstOffset, nextOffset] = [this.#state.startOffset, this.endOffset];
     return outOfRange(this.#topic.name, offset, { firstOffset, nextOffset });
   }
 }

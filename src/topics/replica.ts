@@ -39,7 +39,6 @@ import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import { type TopicOutcome, TopicState } from "./topic-state.ts";
 import type { CompactionProgress, DeletionMarks, TopicStatus } from "./topics.ts";
-import { WaitingReaders } from "./waiting-readers.ts";
 
 /**
  * After a trim the kept records of the open segment move to a new one if they are at most this part of its records,
@@ -93,12 +92,13 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   /** The last entry since the start that may have changed what a backup contains; 0: none. */
   changedIndex = 0;
   effectiveSettings: EffectiveSettings;
-  readonly waitingReaders: WaitingReaders;
   /** Called while a trim is applied, whoever has proposed it. The topic's consumer groups set it. */
   onTrimmed: (() => void) | undefined;
   /** Called after an entry has added delayed records, or ended a restore. It must not propose anything. */
   onDelayed: (() => void) | undefined;
   readonly reader: TopicReader;
+  /** Also reads the records of open and aborted transactions. `test/architecture.test.ts` lists its users. */
+  readonly uncommitted: TopicReader;
   /** Finds records by their keys. */
   readonly keys: KeyIndex;
   readonly conflicts: ConflictWindow;
@@ -128,10 +128,10 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.state = state;
     this.#recent = recent;
     this.#gap = options.gap;
-    this.waitingReaders = new WaitingReaders(state.nextOffset);
     this.reader = new TopicReader(options);
-    this.keys = new KeyIndex(keyFiles, this.reader, state);
-    this.conflicts = new ConflictWindow(this.reader, state, keyFiles.memory);
+    this.uncommitted = new TopicReader(options, "uncommitted");
+    this.keys = new KeyIndex(keyFiles, this.uncommitted, state);
+    this.conflicts = new ConflictWindow(this.uncommitted, state, keyFiles.memory);
     const mayReplace = () => this.mayReplaceFiles;
     this.compactor = new Compactor(options, mayReplace);
     this.compressor = new Compressor(options, mayReplace);
@@ -140,9 +140,16 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   get status(): TopicStatus {
-    const { startOffset, nextOffset, lastAppendTimeUs } = this.state;
+    const { startOffset, stableOffset, nextOffset, lastAppendTimeUs } = this.state;
     const { decodedBytes, diskBytes } = this.#log;
-    return { firstOffset: startOffset, nextOffset, diskBytes, decodedBytes, lastAppendTimeUs };
+    return {
+      firstOffset: startOffset,
+      nextOffset: stableOffset,
+      logEndOffset: nextOffset,
+      diskBytes,
+      decodedBytes,
+      lastAppendTimeUs,
+    };
   }
 
   get marks(): DeletionMarks {
@@ -201,11 +208,18 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     }
     if (accepted.parts.length > 0) this.#append(accepted.parts, index);
     accepted.release();
+    this.#wakeReaders();
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
     return outcomes;
   }
 
-  /** Appends the accepted records of an entry, and wakes their readers. */
+  /** The log must have all records of the state. */
+  #wakeReaders(): void {
+    this.reader.waiting.advance(this.reader.endOffset);
+    this.uncommitted.waiting.advance(this.uncommitted.endOffset);
+  }
+
+  /** Appends the accepted records of an entry. */
   #append(parts: readonly NewRecords[], raftIndex: number): void {
     const last = elementAt(parts, parts.length - 1);
     const endOffset = last.firstOffset + last.count;
@@ -216,7 +230,6 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
       this.conflicts.add(part);
     }
     this.conflicts.dropOld();
-    this.waitingReaders.advance(endOffset);
   }
 
   #write(records: NewRecords, raftIndex: number, lastOfEntry: boolean): void {
@@ -261,7 +274,6 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
       this.conflicts.evict();
       this.onDelayed?.();
     }
-    this.waitingReaders.advance(this.state.nextOffset);
   }
 
   #carryOut(outcome: TopicOutcome): void {
@@ -456,7 +468,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.#recent.clear();
     this.keys.reset();
     this.conflicts.evict();
-    this.waitingReaders.advance(this.state.nextOffset);
+    this.#wakeReaders();
   }
 
   captureTrim(last: Captured): TrimmedCapture | undefined {

@@ -162,6 +162,26 @@ export class TopicState {
     return Math.max(startOffset, Math.min(nextOffset, transactions.firstOpenOffset));
   }
 
+  /**
+   * The number of records from `offset` on that a consumer group will get, including those behind an open transaction. A
+   * delayed record counts by its copy.
+   */
+  countDeliverable(offset: number): number {
+    const { delays, nextOffset, transactions } = this.#data;
+    const committedCount = transactions.countCommitted(offset, nextOffset);
+    return Math.max(0, committedCount - delays.originals.countBetween(offset, nextOffset));
+  }
+
+  /** The first offset from `offset` on that is neither aborted nor known to be in that set of `DelayTable`. */
+  skipHidden(offset: number, hidden: "originals" | "copies"): number {
+    const { delays, transactions } = this.#data;
+    for (let at = offset; ; ) {
+      const next = transactions.aborted.skip(delays[hidden].skip(at));
+      if (next === at) return at;
+      at = next;
+    }
+  }
+
   get transactions(): TransactionTable {
     return this.#data.transactions;
   }
@@ -337,7 +357,10 @@ export class TopicState {
       case "group": {
         const { atMs, clockUs, command: change } = command;
         const clock = { term, atMs };
-        const isLate = change.kind === "deliver" && change.isEarly && change.to !== data.nextOffset;
+        const isLate =
+          change.kind === "deliver" &&
+          change.isEarly &&
+          (change.to !== data.nextOffset || change.to !== this.stableOffset);
         if (!isLate) return this.#changeGroups(change, clock, clockUs);
         data.groups.apply({ kind: "tick", storesFailures: change.storesFailures }, clock, clockUs);
         return { kind: "delivered", delivered: undefined };
@@ -367,11 +390,14 @@ export class TopicState {
 
   #changeGroups(change: GroupCommand, clock: LeaderClock, clockUs: number): GroupOutcome {
     const data = this.#data;
-    const isSkipping = change.kind === "deliver" && !data.delays.isUnused;
+    const { aborted } = data.transactions;
+    const isSkipping =
+      change.kind === "deliver" && (!data.delays.isUnused || aborted.rangeCount > 0);
     const state = isSkipping ? data.groups.get(change.group)?.state : undefined;
     const from = state?.position ?? 0;
     const outcome = data.groups.apply(change, clock, clockUs);
     state?.passed.skipped(data.delays.originals.countBetween(from, state.position));
+    state?.passed.skipped(aborted.countBetween(from, state.position));
     return outcome;
   }
 
@@ -476,11 +502,11 @@ export class TopicState {
     return unchanged && this.conflict(unchanged, keys);
   }
 
-  /** Whether readers see no record from `offset` on because the topic ends there, or has only copies after it. */
+  /** Whether the log ends at `offset`, or has only copies and aborted records from there on. */
   #endsAt(offset: number): boolean {
     const data = this.#data;
     if (offset >= data.nextOffset) return offset === data.nextOffset;
-    return data.delays.copies.skip(offset) === data.nextOffset;
+    return this.skipHidden(offset, "copies") === data.nextOffset;
   }
 
   /** Why a condition over keys does not hold; undefined if it does. */
@@ -579,6 +605,8 @@ export class TopicState {
     this.trimTo(beforeOffset);
     // Not in `trimTo`: entries between a capture and its trim are applied again, and must find the groups as they were.
     const delayedCount = data.delays.isUnused ? 0 : this.#trimDelays(beforeOffset);
+    for (const { state } of data.groups.all())
+      state.discountHidden(data.transactions.aborted.countBetween(state.position, beforeOffset));
     data.groups.trim(beforeOffset);
     data.transactions.forgetAborted(beforeOffset);
     const outcome = { kind: "trimmed", firstOffset: data.startOffset } as const;
@@ -589,9 +617,7 @@ export class TopicState {
   #trimDelays(beforeOffset: number): number {
     const states = Array.from(this.#data.groups.all(), ({ state }) => state);
     for (const state of states) {
-      state.discountOriginals(
-        this.#data.delays.originals.countBetween(state.position, beforeOffset),
-      );
+      state.discountHidden(this.#data.delays.originals.countBetween(state.position, beforeOffset));
     }
     const count = this.#data.delays.trim(beforeOffset);
     for (const state of states) state.loseDelayed(count);

@@ -15,7 +15,6 @@ import type { CommandOf, ProposedCommand } from "./commands.ts";
 import { checkRoomForCopies, DueTimes } from "./delays/due-times.ts";
 import type { ErasureRange } from "./delays/erasure.ts";
 import { type DelayHost, Releaser } from "./delays/releaser.ts";
-import { withoutCopies } from "./delays/views.ts";
 import { cannotLookBack, refusalError, refuse, topicRestoring } from "./errors.ts";
 import { GroupsHandle } from "./groups/groups.ts";
 import type { GroupBugListener } from "./groups/led-groups.ts";
@@ -58,6 +57,7 @@ import type {
   TopicInfo,
   TopicLevels,
   TopicStatus,
+  TopicView,
   UnchangedKeys,
   Waiting,
   WaitingReader,
@@ -112,6 +112,7 @@ export class TopicHandle implements Topic {
   /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
   #held: Promise<unknown> | undefined;
   #gone: ProglogError | undefined;
+  #uncommitted: TopicView | undefined;
   /** Proposed updates that turn on `stampWriter`. The appends that follow them are stamped already. */
   #stampingUpdates = 0;
 
@@ -207,7 +208,7 @@ export class TopicHandle implements Topic {
     const id = kafkaProducers.idAfterRestore(producer.id, restore?.epochFloor ?? 0);
     const sent = recordsOf(batch);
     const findOriginal = async (archived: AppendedBatch | undefined) =>
-      archived !== undefined && (await repeatsArchived(this, sent, archived))
+      archived !== undefined && (await repeatsArchived(this.uncommitted, sent, archived))
         ? this.#acknowledgement({ ...archived, duplicate: true })
         : undefined;
     const mayBeFirst = !kafkaProducers.has(id) && (producer.sequence === 0 || producer.mayResume);
@@ -317,7 +318,7 @@ export class TopicHandle implements Topic {
     return proposed.then((outcome) => {
       const epochFloor = this.#replica.state.restore?.epochFloor ?? 0;
       if (producer === undefined || producer.epoch >= epochFloor) return acknowledge(outcome);
-      return confirmRetry(this, producer, sent, outcome).then(acknowledge);
+      return confirmRetry(this.uncommitted, producer, sent, outcome).then(acknowledge);
     });
   }
 
@@ -469,10 +470,7 @@ export class TopicHandle implements Topic {
 
   readTail(offset: number, limits: ReadLimits): RecordRun | undefined {
     this.#checkReadable();
-    const { reader, state } = this.#replica;
-    const run = reader.readTail(offset, limits);
-    if (run === undefined || offset >= state.delays.copies.end) return run;
-    return withoutCopies(run, state.delays, limits.endOffset);
+    return this.#replica.reader.readVisibleTail(offset, limits);
   }
 
   async readRun(offset: number, limits: ReadLimits): Promise<RecordRun> {
@@ -488,17 +486,41 @@ export class TopicHandle implements Topic {
   }
 
   mayHaveFrom(offset: number): boolean {
-    return offset < this.#replica.state.nextOffset;
+    return offset < this.#replica.reader.endOffset;
   }
 
   whenAppended(offset: number, reader: WaitingReader): () => void {
-    return this.#replica.waitingReaders.whenAppended(offset, reader);
+    return this.#replica.reader.waiting.whenAppended(offset, reader);
   }
 
   ofKey(key: Uint8Array): KeyedRecords {
     checkKeyBelongs(this.partition, key);
     const { reader, keys } = this.#replica;
     return new TopicKeyedRecords(this, reader, keys, this.#clock, key);
+  }
+
+  get uncommitted(): TopicView {
+    const { uncommitted: reader, keys } = this.#replica;
+    this.#uncommitted ??= {
+      usage: this.usage,
+      status: () => ({ ...this.status(), nextOffset: reader.endOffset }),
+      confirm: (options) => this.confirm(options),
+      resolve: (start) => this.#reading(undefined, () => reader.resolve(start)),
+      readTail: (offset, limits) => {
+        this.#checkReadable();
+        return reader.readVisibleTail(offset, limits);
+      },
+      readRun: (offset, limits) => this.#reading(offset, () => reader.readVisible(offset, limits)),
+      readBatches: (offset, limits) =>
+        this.#reading(offset, () => reader.readBatches(offset, limits)),
+      mayHaveFrom: (offset) => offset < reader.endOffset,
+      whenAppended: (offset, waiting) => reader.waiting.whenAppended(offset, waiting),
+      ofKey: (key) => {
+        checkKeyBelongs(this.partition, key);
+        return new TopicKeyedRecords(this.uncommitted, reader, keys, this.#clock, key);
+      },
+    };
+    return this.#uncommitted;
   }
 
   /** Reports that this server may have gained or lost the topic's leadership, or that a restore has ended. */
@@ -512,7 +534,8 @@ export class TopicHandle implements Topic {
     this.#gone ??= reason;
     this.groups.end(this.#gone);
     this.delays.close();
-    this.#replica.waitingReaders.close(this.#gone);
+    this.#replica.reader.waiting.close(this.#gone);
+    this.#replica.uncommitted.waiting.close(this.#gone);
     this.#replica.keys.waiters.close(this.#gone);
   }
 

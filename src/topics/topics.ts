@@ -49,8 +49,10 @@ export interface TopicInfo {
 export interface TopicStatus {
   /** First offset that is kept. */
   readonly firstOffset: number;
-  /** Offset that the next record gets; equal to `firstOffset` when there is none. */
+  /** Where the topic ends for readers: the stable offset. It equals `firstOffset` when they have no record. */
   readonly nextOffset: number;
+  /** Offset that the next record gets. It exceeds `nextOffset` only while a transaction is open. */
+  readonly logEndOffset: number;
   /** Stores and indexes. */
   readonly diskBytes: number;
   /** About the same without compression. Estimates of memory must use this one. */
@@ -444,7 +446,12 @@ export interface TopicFilter {
 }
 
 /** A topic with one partition, or one partition of a partitioned topic. After it was deleted everything answers TOPIC_NOT_FOUND. */
-export interface Topic extends RecordSource {
+export interface Topic extends TopicView {
+  /**
+   * The topic itself shows only committed records below the stable offset. This view also has the records of open and
+   * aborted transactions, and ends where the log does. `test/architecture.test.ts` lists its users.
+   */
+  readonly uncommitted: TopicView;
   /** As it is now: ask again after an update. */
   readonly info: TopicInfo;
   /** Undefined unless it is a partition of a partitioned topic. */
@@ -459,7 +466,7 @@ export interface Topic extends RecordSource {
   readonly groups: TopicGroups;
   readonly delays: TopicDelays;
   /**
-   * Appends a batch, all or none, and resolves when it is durable and readable. Batches that a caller sends without
+   * Appends a batch, all or none, and resolves when it is durable and applied. Batches that a caller sends without
    * waiting are appended in the order of the calls.
    *
    * When it rejects, nothing was appended, unless the metadata has `outcome: unknown`. While too many bytes are in
@@ -480,6 +487,10 @@ export interface Topic extends RecordSource {
   trim(beforeOffset: number, options?: Waiting): Promise<{ readonly firstOffset: number }>;
   /** As {@link RecordSource.readRun}, but with the copies of delayed records (`delays/copies.ts`): for backups. */
   readStored(offset: number, limits: ReadLimits): Promise<RecordRun>;
+}
+
+/** All the ways to read a topic at one isolation level. */
+export interface TopicView extends RecordSource {
   /**
    * Reads the stored batches that begin at `offset`, if there are any, and if a reader may see all of their records. The
    * caller gives them back.
@@ -502,7 +513,7 @@ export interface RecordSource {
    * @throws NOT_LEADER, NO_QUORUM, TOPIC_NOT_FOUND, CANCELED, DEADLINE_EXCEEDED
    */
   confirm(options?: Waiting): Promise<void>;
-  /** The offset where a read begins. @throws OFFSET_OUT_OF_RANGE for an offset outside [first, next] */
+  /** The offset where a read begins. @throws OFFSET_OUT_OF_RANGE for an offset outside [first, log end] */
   resolve(start: StartPlace, options?: Waiting): Promise<number>;
   /**
    * Reads records that are still in memory, at once: for readers at the end of the topic.
@@ -520,7 +531,7 @@ export interface RecordSource {
   /** False when there is no record at or after `offset` yet: then wait. Cheap. */
   mayHaveFrom(offset: number): boolean;
   /**
-   * Wakes `reader` once when the record at `offset` has been appended: at once when it is there already.
+   * Wakes `reader` once when the record at `offset` can be read: at once if that is so already.
    * @param endOffset where the reader ends, if it does
    * @returns a function that ends the wait; nothing is called afterwards
    */

@@ -30,6 +30,7 @@ export class WaitingReaders {
 
   /** All records below `nextOffset` can be read. */
   advance(nextOffset: number): void {
+    if (nextOffset === this.#nextOffset) return;
     this.#nextOffset = nextOffset;
     if (this.#wakesSoon || this.#waits.size === 0) return;
     this.#wakesSoon = true;

@@ -100,11 +100,16 @@ export class FakeTopic implements Topic {
   marks = { cleanOffset: 0, marksBefore: 0 };
   compaction: CompactionProgress | undefined;
 
+  get uncommitted(): this {
+    return this;
+  }
+
   status(): TopicStatus {
     this.#checkThere();
     return {
       firstOffset: this.#firstOffset,
       nextOffset: this.nextOffset,
+      logEndOffset: this.nextOffset,
       diskBytes: 0,
       decodedBytes: 0,
       lastAppendTimeUs: this.#records.at(-1)?.appendTimeUs,
@@ -335,6 +340,10 @@ class FakeKeyedRecords implements KeyedRecords {
 
   get usage(): TopicUsage {
     return this.#topic.usage;
+  }
+
+  get uncommitted(): this {
+    return this;
   }
 
   status(): TopicStatus {

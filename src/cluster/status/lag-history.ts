@@ -27,11 +27,11 @@ export class LagHistory {
     this.#groups = new Map();
     for (const { partition } of this.#node.replicas.topics()) {
       if (!partition.raft.isLeaderReady) continue;
-      const { groups, nextOffset, delays } = partition.machine.state;
+      const { groups } = partition.machine.state;
       for (const { state } of groups.all()) {
         if (this.#groups.size === GROUPS_MAX) return;
         const recent = before.get(state) ?? new Recent<number>();
-        const { lagRecords, blockedRecords } = lagOf(state, nextOffset, delays.originals);
+        const { lagRecords, blockedRecords } = lagOf(state, partition.machine.state);
         const isLowerBound = blockedRecords === undefined && state.behind > 0;
         recent.add(interval, isLowerBound ? undefined : lagRecords);
         this.#groups.set(state, recent);

@@ -506,7 +506,7 @@ async function agesOf(
   const { lagRecords, oldestOpenOffset, oldestOpenTimeUs = nowUs } = status;
   const secondsSince = (timeUs: number) => Math.max(0, nowUs - timeUs) / 1e6;
   const oldestOpen = secondsSince(oldestOpenTimeUs);
-  const first = partition.machine.state.delays.originals.skip(oldestLaggingOf(state));
+  const first = partition.machine.state.skipHidden(oldestLaggingOf(state), "originals");
   if (lagRecords === 0 || first >= partition.machine.state.nextOffset)
     return { oldestOpen, lag: 0 };
   if (oldestOpenOffset === first) return { oldestOpen, lag: oldestOpen };
@@ -597,8 +597,7 @@ export class TopicMetrics implements MetricSource<number> {
     });
     const look = (open: OpenTopic, name: string, state: GroupState): GroupNow => {
       const { entry, partition } = open;
-      const { nextOffset, delays } = partition.machine.state;
-      const lag = lagOf(state, nextOffset, delays.originals);
+      const lag = lagOf(state, partition.machine.state);
       // Asking thousands of partitions for the ages of no records would keep them awake.
       const isDone = lag.lagRecords + state.inFlight + state.waiting + state.aside === 0;
       if (isDone && lag.blockedRecords !== undefined && partitionOf(entry) !== undefined)

@@ -43,9 +43,11 @@ class Source implements WaitingReader {
   /** What the partition's own limit still allows. */
   bytesLeft: number;
   batches: Uint8Array[] | undefined;
-  /** These four are from the last read. The partition is undefined until one has succeeded. */
+  /** These six are from the last read. The partition is undefined until one has succeeded. */
   partition: Fetched["partition"] | undefined;
   firstOffset = -1;
+  endOffset = -1;
+  stableOffset = -1;
   highWatermark = -1;
   recordBytesMax = 0;
   errorCode: number = KAFKA_CODES.NONE;
@@ -64,7 +66,7 @@ class Source implements WaitingReader {
 
   get hasRecords(): boolean {
     if (this.errorCode !== KAFKA_CODES.NONE || this.partition === undefined) return false;
-    return this.isWoken || this.offset < this.highWatermark;
+    return this.isWoken || this.offset < this.endOffset;
   }
 
   wake(): void {
@@ -254,13 +256,16 @@ class Fetch {
         offset: source.offset,
         bytesMax,
         maySplit,
+        isolationLevel: this.#request.isolationLevel,
         decompresses: this.#consumer.codecs.size === 0,
         measure: measureBatch,
         sizeOfBatch: (batch, isZstdTopic) => sizeOfStored(batch, this.#consumer, isZstdTopic),
       });
       source.partition = fetched.partition;
       source.firstOffset = fetched.firstOffset;
-      source.highWatermark = fetched.highWatermark;
+      source.endOffset = fetched.endOffset;
+      source.stableOffset = fetched.status.nextOffset;
+      source.highWatermark = fetched.status.logEndOffset;
       source.recordBytesMax = fetched.recordBytesMax;
       return fetched;
     } catch (thrown) {
@@ -294,18 +299,18 @@ class Fetch {
     }
     fetched.giveBack();
     // A limit has cut the read short, so waiting would add nothing.
-    if (source.offset < fetched.highWatermark) this.#isDue = true;
+    if (source.offset < fetched.endOffset) this.#isDue = true;
   }
 }
 
-/** Every readable record is committed, so the last stable offset is the high watermark. */
+/** The server has omitted aborted records, so the list of aborted transactions stays empty. */
 function partitionFields(source: Source) {
   const { batches = [], errorCode, firstOffset, highWatermark, index: partitionIndex } = source;
   if (errorCode !== KAFKA_CODES.NONE) return { partitionIndex, errorCode, highWatermark: -1 };
   return {
     partitionIndex,
     highWatermark,
-    lastStableOffset: highWatermark,
+    lastStableOffset: source.stableOffset,
     logStartOffset: firstOffset,
     records: batches.length > 1 ? Buffer.concat(batches) : (batches[0] ?? EMPTY_BYTES),
   };

@@ -7,6 +7,8 @@ import type { KafkaCall } from "../call.ts";
 import { READ_CODES } from "../errors.ts";
 import { LIST_OFFSETS, type ListOffsetsRequest } from "../gen/messages.ts";
 
+type Search = ListOffsetsRequest["topics"][0]["partitions"][0] & { readonly name: string };
+
 /** The meanings of negative timestamps. There is no tiered storage, so all records are local. */
 const SPECIAL_QUERIES = new Map<number, OffsetQuery>([
   [-1, "end"],
@@ -33,18 +35,19 @@ async function listOffsets(request: ListOffsetsRequest, call: KafkaCall) {
   const searches = topics.flatMap(({ partitions }) => partitions);
   await forEachOf(searches, SEARCHES_MAX, async (search) => {
     await call.pace();
-    Object.assign(search, await findOffset(search, search.partitionIndex, search.timestamp, call));
+    Object.assign(search, await findOffset(search, request.isolationLevel, call));
   });
   return { topics };
 }
 
-async function findOffset(topic: { name: string }, index: number, time: number, call: KafkaCall) {
+async function findOffset(search: Search, isolationLevel: number, call: KafkaCall) {
+  const { partitionIndex, timestamp: time } = search;
   try {
     const query = time >= 0 ? { timeMs: time } : SPECIAL_QUERIES.get(time);
     if (query === undefined)
       throw new KafkaError("UNSUPPORTED_VERSION", "FIELD_INVALID", `Unknown timestamp ${time}`);
-    const address = resolvePartition(call, topic, index);
-    const found = await call.run(FIND_KAFKA_OFFSET, { ...address, query });
+    const address = resolvePartition(call, search, partitionIndex);
+    const found = await call.run(FIND_KAFKA_OFFSET, { ...address, query, isolationLevel });
     return { offset: found?.offset ?? -1, timestamp: found?.timeMs ?? -1 };
   } catch (thrown) {
     return { ...call.report(thrown, READ_CODES), offset: -1, timestamp: -1 };

@@ -10,17 +10,17 @@ import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
 import { outOfRange } from "../../topics/errors.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import type { RecordRun, Topic, TopicStatus } from "../../topics/topics.ts";
+import type { RecordRun, Topic, TopicStatus, TopicView } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 import { CONSUME_RECORDS_MAX } from "../limits.ts";
 import { longPoll } from "../log/long-poll.ts";
 import { type Measure, type RecordSlice, type SliceLimits, sliceOf } from "../log/slices.ts";
-import { AT_LEADER_ONLY, type Operation, type TopicRequest, withUse } from "../operation.ts";
+import { AT_LEADER_ONLY, type Operation, withUse } from "../operation.ts";
 import { LINKS_MAX, traceDelivery } from "../tracing.ts";
-import { confirmedStatus } from "./read.ts";
+import { confirmedStatus, type IsolatedRequest, isolatedView } from "./read.ts";
 
-interface FetchRequest extends TopicRequest {
+interface FetchRequest extends IsolatedRequest {
   readonly offset: number;
   /** 0 reads no records. Otherwise one record is returned whatever its size, if the caller's quota allows it. */
   readonly bytesMax: number;
@@ -49,26 +49,30 @@ class PartitionRead {
   readonly isZstdTopic: boolean;
   readonly showsAppendTime: boolean;
   readonly recordBytesMax: number;
-  highWatermark: number;
+  /** Where the partition ends at the isolation level of the request. */
+  endOffset: number;
+  /** The status of the partition after the read. */
+  status: TopicStatus;
   recordCount = 0;
   byteLength = 0;
   /** Without records, this is the end of the partition or the offset of the request. */
   resumeOffset: number;
-  readonly #topic: Topic;
+  readonly #topic: TopicView;
   readonly #request: FetchRequest;
   readonly #lent: { readonly giveBack?: (() => void) | undefined }[] = [];
   readonly #measure: SliceLimits["measure"] = (run, bytesMax) =>
     this.#request.measure(run, bytesMax, this.showsAppendTime);
 
   constructor(topic: Topic, status: TopicStatus, request: FetchRequest) {
-    this.#topic = topic;
+    this.#topic = isolatedView(topic, request);
+    this.status = status;
     this.#request = request;
     this.firstOffset = status.firstOffset;
     const { effectiveSettings } = topic.info;
     this.recordBytesMax = effectiveSettings.maxRecordBytes;
     this.isZstdTopic = effectiveSettings["compression.type"] === "zstd";
     this.showsAppendTime = showsAppendTime(effectiveSettings);
-    this.highWatermark = status.nextOffset;
+    this.endOffset = this.#topic === topic ? status.nextOffset : status.logEndOffset;
     this.resumeOffset = request.offset;
   }
 
@@ -83,7 +87,7 @@ class PartitionRead {
 
   async read(recordsMax: number, context: RequestContext): Promise<void> {
     const { bytesMax, offset } = this.#request;
-    const end = this.highWatermark;
+    const end = this.endOffset;
     try {
       while (
         this.resumeOffset < end &&
@@ -175,7 +179,7 @@ class PartitionRead {
     this.recordCount += part.recordCount;
     this.byteLength += part.byteLength;
     this.resumeOffset = part.resumeOffset;
-    this.highWatermark = Math.max(part.highWatermark, part.resumeOffset);
+    this.endOffset = Math.max(part.highWatermark, part.resumeOffset);
   }
 
   /** Links the trace to the producers of the first records. Only a sampled request decodes them. */
@@ -189,7 +193,7 @@ class PartitionRead {
     };
     const run = await this.#topic.readRun(offset, limits);
     traceDelivery(context, {
-      ...sliceOf(run, limits, this.highWatermark),
+      ...sliceOf(run, limits, this.endOffset),
       recordCount: this.recordCount,
     });
   }
@@ -211,11 +215,13 @@ export const FETCH_PARTITION: Operation<FetchRequest, Fetched> = {
     const fetched = new PartitionRead(topic, status, request);
     // Some clients send heartbeats only between Fetches, so one Fetch must not use up minutes of a quota.
     const { meter } = context;
-    if (bytesMax > 0 && meter?.exceeds("records") !== true)
+    if (bytesMax > 0 && meter?.exceeds("records") !== true) {
       await fetched.read(
         meter?.portionOf("records", CONSUME_RECORDS_MAX) ?? CONSUME_RECORDS_MAX,
         context,
       );
+      fetched.status = topic.status();
+    }
     return fetched;
   },
 
@@ -225,6 +231,6 @@ export const FETCH_PARTITION: Operation<FetchRequest, Fetched> = {
   },
 };
 
-function isInRange(offset: number, { firstOffset, nextOffset }: TopicStatus): boolean {
-  return offset >= firstOffset && offset <= nextOffset;
+function isInRange(offset: number, { firstOffset, logEndOffset }: TopicStatus): boolean {
+  return offset >= firstOffset && offset <= logEndOffset;
 }

@@ -4,19 +4,30 @@ import { KIB } from "../../base/units.ts";
 import { appendTimeMsOf } from "../../storage/batches/to-kafka.ts";
 import { ClientTimeIndex, type TimedOffset } from "../../topics/client-times.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import type { StartPlace, Topic, TopicStatus } from "../../topics/topics.ts";
+import type { StartPlace, Topic, TopicStatus, TopicView } from "../../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "../access/topic-use.ts";
 import { AT_LEADER_ONLY, operation, type TopicRequest, withUse } from "../operation.ts";
 
 /** `{ timeMs }` selects the first record whose time, as consumers see it, is not lower. */
 export type OffsetQuery = "start" | "end" | "highest time" | "none" | { readonly timeMs: number };
 
-interface OffsetRequest extends TopicRequest {
+export interface IsolatedRequest extends TopicRequest {
+  /** As in Kafka's protocol. Any value but {@link READ_UNCOMMITTED} selects committed records. */
+  readonly isolationLevel?: number;
+}
+
+const READ_UNCOMMITTED = 0;
+
+export function isolatedView(topic: Topic, { isolationLevel }: IsolatedRequest): TopicView {
+  return isolationLevel === READ_UNCOMMITTED ? topic.uncommitted : topic;
+}
+
+interface OffsetRequest extends IsolatedRequest {
   readonly query: OffsetQuery;
 }
 
 /** An index is dropped with its replica. */
-const timeIndexes = new WeakMap<Topic, ClientTimeIndex>();
+const timeIndexes = new WeakMap<TopicView, ClientTimeIndex>();
 
 /** Returns undefined if no record matches. */
 export const FIND_KAFKA_OFFSET = operation(
@@ -27,24 +38,25 @@ export const FIND_KAFKA_OFFSET = operation(
   async (node, request: OffsetRequest, context): Promise<Partial<TimedOffset> | undefined> => {
     const { query } = request;
     const topic = node.topicOf(request);
-    const { firstOffset, nextOffset } = await confirmedStatus(topic, context);
+    const view = isolatedView(topic, request);
+    const { firstOffset, nextOffset } = await confirmedStatus(view, context);
     if (query === "none") return undefined;
     if (query === "start") return { offset: firstOffset };
     if (query === "end") return { offset: nextOffset };
     if (showsAppendTime(topic.info.settings)) {
       const from =
-        query === "highest time" ? await recordAt(topic, { at: "last", count: 1 }) : query;
-      return from && (await recordAt(topic, { at: "time", timeUs: from.timeMs * 1_000 }));
+        query === "highest time" ? await recordAt(view, { at: "last", count: 1 }) : query;
+      return from && (await recordAt(view, { at: "time", timeUs: from.timeMs * 1_000 }));
     }
-    const index = timeIndexes.get(topic) ?? new ClientTimeIndex(topic);
-    timeIndexes.set(topic, index);
+    const index = timeIndexes.get(view) ?? new ClientTimeIndex(view);
+    timeIndexes.set(view, index);
     if (query === "highest time") return await index.highest(context);
     return await index.firstFrom(query.timeMs, context);
   },
 );
 
 /** The first record from a place on, with its append time. */
-async function recordAt(topic: Topic, place: StartPlace): Promise<TimedOffset | undefined> {
+async function recordAt(topic: TopicView, place: StartPlace): Promise<TimedOffset | undefined> {
   for (let offset = await topic.resolve(place); offset < topic.status().nextOffset; ) {
     try {
       const run = await topic.readRun(offset, { recordsMax: 1, bytesMax: KIB });
@@ -61,7 +73,7 @@ async function recordAt(topic: Topic, place: StartPlace): Promise<TimedOffset | 
 }
 
 /** A former leader's end may be too low, and a client that believed it would jump over records or back. */
-export async function confirmedStatus(topic: Topic, caller: Abortable): Promise<TopicStatus> {
+export async function confirmedStatus(topic: TopicView, caller: Abortable): Promise<TopicStatus> {
   await topic.confirm({ caller });
   return topic.status();
 }

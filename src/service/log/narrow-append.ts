@@ -71,7 +71,7 @@ async function appendIfUnchanged(
     } catch (thrown) {
       if (!hasReason(thrown, "KEY_CHANGED")) throw thrown;
     }
-    const { nextOffset } = topic.status();
+    const { logEndOffset: nextOffset } = topic.status();
     const change = await findChange(topic, unchanged, nextOffset, options.caller);
     if (change !== undefined) {
       throw refusalError(
@@ -86,7 +86,7 @@ async function appendIfUnchanged(
   }
 }
 
-/** The first of the keys that has a record from `since` to below `endOffset`. */
+/** The first of the keys that has a record from `since` to below `endOffset`. Open and aborted records count. */
 async function findChange(
   topic: Topic,
   { keys, since }: UnchangedKeys,
@@ -95,7 +95,7 @@ async function findChange(
 ) {
   const limits = { recordsMax: 1, bytesMax: 1, endOffset: since };
   for (const [keyNumber, key] of keys.entries()) {
-    const records = topic.ofKey(key);
+    const records = topic.uncommitted.ofKey(key);
     for (let before = endOffset; before > since; ) {
       if (caller?.reason !== undefined) throw withOutcome(caller.reason, "none");
       const { count, offsets, resumeOffset } = await records.readBack(before, limits);

@@ -98,7 +98,9 @@ export class Releaser implements TopicDelays {
   }
 
   readRecord(offset: number): Promise<StoredRecord | undefined> {
-    return readRecord(this.#replica.reader, offset);
+    // An original belongs to no transaction, but may follow an open one.
+    const { reader, state, uncommitted } = this.#replica;
+    return readRecord(state.delays.waiting.has(offset) ? uncommitted : reader, offset);
   }
 
   cancel(offsets: readonly number[]): Promise<number> {
@@ -229,7 +231,7 @@ export class Releaser implements TopicDelays {
   async #readFrom(offset: number, endOffset: number): Promise<RecordRun | undefined> {
     const limits = { recordsMax: endOffset - offset, bytesMax: READ_BYTES_MAX, endOffset };
     try {
-      const run = await this.#replica.reader.readKept(offset, limits);
+      const run = await this.#replica.uncommitted.readKept(offset, limits);
       return run !== undefined && run.resumeOffset > offset ? run : undefined;
     } catch (error) {
       if (!hasReason(error, "STORE_CORRUPT")) throw error;

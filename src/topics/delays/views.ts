@@ -1,14 +1,9 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /* The two views of a log with delayed records: readers see the originals, and consumer groups the copies (`copies.ts`). */
-import { spansOf } from "../../base/bytes.ts";
+import { HIDDEN, packed, type Select, select } from "../runs.ts";
 import type { ReadLimits, RecordRun } from "../topics.ts";
 import { type FoundCopy, findCopy, isCopy, notBeforeOf } from "./copies.ts";
 import type { DelayTable } from "./table.ts";
-
-const HIDDEN = -1;
-
-/** Returns where the visible part of the record in [start, end) begins, or {@link HIDDEN}. */
-type Select = (bytes: Uint8Array, start: number, end: number) => number;
 
 /** Shared by all calls, which are synchronous. */
 const found: FoundCopy = { originalOffset: 0, start: 0 };
@@ -33,7 +28,7 @@ export function withoutCopies(run: RecordRun, delays: DelayTable, endOffset?: nu
   return resumedAt(view, copies.skip(view.resumeOffset), endOffset);
 }
 
-/** A replica of a topic, whose reader returns all stored records. */
+/** A replica of a topic, whose reader returns both originals and copies. */
 interface StoredLog {
   readonly reader: Pick<GroupReader, "readEntry" | "readTail" | "readRun">;
   readonly state: { readonly delays: DelayTable };
@@ -72,30 +67,6 @@ export class GroupReader {
     const kept = 2 * view.count < run.count ? packed(view) : view;
     return resumedAt(kept, originals.skip(end), endOffset);
   }
-}
-
-function select(run: RecordRun, startOf: Select): RecordRun {
-  const [starts, ends] = [new Uint32Array(run.count), new Uint32Array(run.count)];
-  const [offsets, appendTimesUs] = [new Float64Array(run.count), new Float64Array(run.count)];
-  let count = 0;
-  for (let at = 0; at < run.count; at += 1) {
-    const end = run.ends[at]!;
-    const start = startOf(run.bytes, run.starts[at]!, end);
-    if (start === HIDDEN) continue;
-    starts[count] = start;
-    ends[count] = end;
-    offsets[count] = run.offsets[at]!;
-    appendTimesUs[count] = run.appendTimesUs[at]!;
-    count += 1;
-  }
-  return { ...run, count, starts, ends, offsets, appendTimesUs };
-}
-
-/** Copies the records of a run into memory that has nothing else. */
-function packed(run: RecordRun): RecordRun {
-  const { bytes, starts, ends, count: length } = run;
-  const records = Array.from({ length }, (_, at) => bytes.subarray(starts[at], ends[at]));
-  return { ...run, ...spansOf(records) };
 }
 
 function resumedAt(run: RecordRun, offset: number, endOffset = offset): RecordRun {

@@ -132,10 +132,10 @@ export class Dispatcher implements WaitingReader {
     const state = this.#groups.table.get(this.#name)?.state;
     if (state === undefined || !this.#groups.isLed) return;
     if (name === "gathering" && !gathering.isOver) {
-      const { nextOffset } = this.#groups.replica.state;
+      const { nextOffset, stableOffset } = this.#groups.replica.state;
       const isEnough =
         (state.position === nextOffset && gathering.isAppendEnough(this.polls)) ||
-        gathering.isEnough(state, this.polls, nextOffset);
+        gathering.isEnough(state, this.polls, stableOffset);
       if (!isEnough) return;
     }
     this.#deliverEarly(records, state);
@@ -231,7 +231,7 @@ export class Dispatcher implements WaitingReader {
     const { clock, replica } = this.#groups;
     if (clock.monotonicMs() >= this.#gathering.deadlineMs) return false;
     const { state } = this.#groups.group(this.#name);
-    return !this.#gathering.isEnough(state, this.polls, replica.state.nextOffset);
+    return !this.#gathering.isEnough(state, this.polls, replica.state.stableOffset);
   }
 
   #gather(): void {
@@ -261,7 +261,7 @@ export class Dispatcher implements WaitingReader {
     // The phase comes first, because a closed topic calls `fail` from within `whenAppended`.
     this.#enter({ name: "waiting", cancel });
     if (state.halt !== undefined || !this.#groups.isCurrent(this.#name, state)) return;
-    unsubscribe = replica.waitingReaders.whenAppended(this.#scanner.seenOffset, this);
+    unsubscribe = replica.reader.waiting.whenAppended(this.#scanner.seenOffset, this);
   }
 
   #after(delayMs: number, callback: () => void): () => void {
@@ -273,7 +273,7 @@ export class Dispatcher implements WaitingReader {
    * and the members do not wait for a second sync. The picks predict the records' offsets. They are proposed only if:
    *
    * 1. No other delivery is in flight. The caller has checked this.
-   * 2. The consumer group has passed all applied records. Otherwise the delivery would skip some.
+   * 2. The consumer group has passed all applied records, and none is open. Otherwise the delivery would overtake some.
    * 3. The consumer group is not halted, and no deletion of it is in flight.
    * 4. This append is in flight, and no other. Otherwise other records, with other keys, could get the offsets.
    * 5. The picks cover the whole append, so that the new position is the topic's new end.
@@ -282,8 +282,8 @@ export class Dispatcher implements WaitingReader {
    * replica ignore the delivery (`DeliverCommand.isEarly`), and {@link #deliver} clear the index.
    */
   #deliverEarly(records: RecordSpans, state: GroupState): void {
-    const from = this.#groups.replica.state.nextOffset;
-    if (state.position !== from) return;
+    const { nextOffset: from, stableOffset } = this.#groups.replica.state;
+    if (state.position !== from || stableOffset !== from) return;
     if (state.halt !== undefined || !this.#groups.isCurrent(this.#name, state)) return;
     const [next, another] = this.#groups.appendsInFlight();
     if (next !== records || another !== undefined) return;
@@ -361,8 +361,15 @@ export class Dispatcher implements WaitingReader {
     }
     // If the dispatcher is dirty, a lane may have become free while the scan passed its records.
     if (!this.#isDirty) this.readiness.foundNothing(state, this.#scanner.seenOffset, this.#roundMs);
-    this.polls.expire(state.isQuiet && !this.#isDirty && picker.to >= this.#scanner.seenOffset);
+    const isAtEnd = picker.to >= this.#scanner.seenOffset && !this.#isHeldBack(picker.to);
+    this.polls.expire(state.isQuiet && !this.#isDirty && isAtEnd);
     return false;
+  }
+
+  /** Whether committed records from `offset` on wait behind an open transaction. */
+  #isHeldBack(offset: number): boolean {
+    const { state } = this.#groups.replica;
+    return state.stableOffset < state.nextOffset && state.countDeliverable(offset) > 0;
   }
 
   #newPicker(state: GroupState, nowMs: number): Picker<Poll> {
@@ -439,8 +446,9 @@ export class Dispatcher implements WaitingReader {
     // The recipients leave the queue, so that they get their records even if they expire meanwhile.
     for (const poll of recipients) this.polls.remove(poll);
     if (this.#index.wantedFrom === undefined) {
-      const leftCount = this.#groups.replica.state.nextOffset - command.to;
-      this.polls.expire(state.isQuiet && recipients.length === 0 && leftCount === 0, leftCount);
+      const leftCount = Math.max(0, this.#groups.replica.state.stableOffset - command.to);
+      const isAtEnd = leftCount === 0 && !this.#isHeldBack(command.to);
+      this.polls.expire(state.isQuiet && recipients.length === 0 && isAtEnd, leftCount);
     }
 
     this.#gathering.delivering(picked.hasHotKey);

@@ -519,12 +519,12 @@ export class GroupsHandle implements TopicGroups {
     const counter = this.#counters.get(state) ?? new PassedCounter(this.#led, name, state);
     this.#counters.set(state, counter);
     await counter.refresh();
-    const { nextOffset, delays } = this.#led.replica.state;
-    const oldest = delays.originals.skip(oldestOpenOf(state));
+    const topic = this.#led.replica.state;
+    const oldest = topic.skipHidden(oldestOpenOf(state), "originals");
     const progress = {
       position: state.position,
-      ...lagOf(state, nextOffset, delays.originals),
-      delayedRecords: delays.waiting.count,
+      ...lagOf(state, topic),
+      delayedRecords: topic.delays.waiting.count,
       oldestOpenOffset: oldest,
       inFlightRecords: state.inFlight,
       waitingRecords: state.waiting,
@@ -536,7 +536,8 @@ export class GroupsHandle implements TopicGroups {
       halt: state.halt,
       blockingOffset: blockingOffsetOf(state),
     };
-    const oldestOpenTimeUs = oldest < nextOffset ? await this.#timeAt(oldest) : undefined;
+    const hasOpen = oldest < topic.stableOffset || topic.countDeliverable(oldest) > 0;
+    const oldestOpenTimeUs = hasOpen ? await this.#timeAt(oldest) : undefined;
     const status: GroupProgress = { ...progress, oldestOpenTimeUs };
     return { name, createTimeUs, settings, effectiveSettings: state.settings, status };
   }

@@ -1,5 +1,4 @@
 /* Figures that describe a consumer group's progress. They are derived from its state, and change nothing. */
-import type { OffsetRanges } from "../delays/offset-ranges.ts";
 import { ASIDE, type OpenRecord, WAITING } from "./open-record.ts";
 import type { GroupState } from "./state.ts";
 
@@ -11,15 +10,10 @@ export interface Lag {
   readonly blockedRecords: number | undefined;
 }
 
-/**
- * @param nextOffset the topic's next offset
- * @param originals see `DelayTable`. A delayed record counts by its copy.
- */
-export function lagOf(state: GroupState, nextOffset: number, originals?: OffsetRanges): Lag {
-  const { position } = state;
+/** @param topic the topic's state */
+export function lagOf(state: GroupState, topic: { countDeliverable(offset: number): number }): Lag {
   const passedRecords = state.passed.count;
-  const newCount = nextOffset - position - (originals?.countBetween(position, nextOffset) ?? 0);
-  const others = newCount + state.inFlight + state.waiting;
+  const others = topic.countDeliverable(state.position) + state.inFlight + state.waiting;
   if (passedRecords === undefined) {
     return { lagRecords: others + state.behind, blockedRecords: undefined };
   }

@@ -8,7 +8,7 @@ const TIMER_MS_MAX = 60_000;
 
 /** A round of the dispatcher that found nothing for a waiting member. */
 interface EmptyRound extends Pick<GroupState, "inFlight" | "halt"> {
-  /** The topic's next offset at that time. */
+  /** The topic's stable offset at that time. */
   readonly seenOffset: number;
   /** When it began, by the groups' clock. */
   readonly atMs: number;
@@ -45,7 +45,7 @@ export class Readiness implements WaitingReader {
     if (halt === "moving" || !this.#groups.isCurrent(this.#name, state)) return false;
     const round = this.#emptyRound;
     const seenOffset = Math.max(state.position, round?.seenOffset ?? 0);
-    if (halt === undefined && this.#groups.replica.state.nextOffset > seenOffset) return true;
+    if (halt === undefined && this.#groups.replica.state.stableOffset > seenOffset) return true;
     if (state.lanes.ready.size === 0 && state.unordered.size === 0) return false;
     return round === undefined || state.soonestReadyMs(round.atMs) <= this.#groups.nowMs;
   }
@@ -110,7 +110,7 @@ export class Readiness implements WaitingReader {
     const retryInMs = state.soonestReadyMs(this.#emptyRound?.atMs ?? nowMs) - nowMs;
     const delayMs = retryInMs > 0 ? Math.min(Math.ceil(retryInMs), TIMER_MS_MAX) : TIMER_MS_MAX;
     const cancelTimer = clock.schedule(delayMs, () => this.#check());
-    const unsubscribe = replica.waitingReaders.whenAppended(replica.state.nextOffset, this);
+    const unsubscribe = replica.reader.waiting.whenAppended(replica.state.stableOffset, this);
     this.#cancel = () => {
       cancelTimer();
       unsubscribe();

@@ -21,7 +21,7 @@ export interface Scan {
 
 /** Reads the records from a group's position on, from memory or from files, and offers them to a picker. */
 export class Scanner {
-  /** The topic's next offset when the last scan ended. */
+  /** The topic's stable offset when the last scan ended. */
   seenOffset = 0;
   readonly #reader: GroupReader;
   readonly #topic: TopicState;
@@ -38,14 +38,14 @@ export class Scanner {
     const reader = this.#reader;
     const topic = this.#topic;
     const { picker } = scan;
-    while (picker.wantsMore && picker.to < topic.nextOffset) {
+    while (picker.wantsMore && picker.to < topic.stableOffset) {
       const from = Math.max(picker.to, topic.startOffset);
       const limits = { recordsMax: picker.scanRecords, bytesMax: SCAN_BYTES_MAX };
       const run = this.#leftFrom(from) ?? reader.readEntry(from) ?? reader.readTail(from, limits);
       if (run === undefined) return this.#scanFiles(scan, from);
       if (!this.#offer(scan, run, from)) break;
     }
-    this.seenOffset = topic.nextOffset;
+    this.seenOffset = topic.stableOffset;
     return undefined;
   }
 

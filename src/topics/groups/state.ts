@@ -822,9 +822,9 @@ export class GroupState {
 
   /**
    * Must precede a {@link trim}, which counts every offset from the position on as overtaken.
-   * @param count the originals of delayed records among those offsets. A consumer group gets only their copies.
+   * @param count those of them that a consumer group never gets: aborted records, and originals of delayed records
    */
-  discountOriginals(count: number): void {
+  discountHidden(count: number): void {
     this.#overtaken -= count;
   }
 

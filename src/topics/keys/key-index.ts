@@ -3,9 +3,9 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
-import { NO_RECORDS } from "../batches.ts";
 import { KeyWaiters } from "../key-waiters.ts";
 import type { TopicReader } from "../reader.ts";
+import { emptyRun } from "../runs.ts";
 import type { TopicState } from "../topic-state.ts";
 import type { RecordRun } from "../topics.ts";
 import { HASHED_RECORDS, hashRecordKeys, KEYLESS, type KeyHash } from "./hash.ts";
@@ -33,8 +33,6 @@ const FILES_IN_MEMORY = 8;
  */
 const UNUSED_FILES_MAX = 8;
 
-const NO_NUMBERS = new Float64Array(0);
-
 /** Shared by all calls, which are synchronous. */
 const hashes = new Int32Array(2 * HASHED_RECORDS);
 
@@ -46,8 +44,8 @@ export interface KeyMatches {
 }
 
 /**
- * Finds the records of a key in one topic. It may name records that are gone, or that have another key, so readers
- * compare the keys in the records. It never misses one.
+ * Finds the records of a key in one topic. It may name records that are gone, open or aborted, or that have another key,
+ * so readers compare the keys in the records. It never misses one.
  *
  * The keys of the newest records are in memory, those of others in key files. Both exist only while the topic is read by
  * key: a file is made when a reader needs it.
@@ -87,7 +85,7 @@ export class KeyIndex implements Evictable {
     this.#state = state;
   }
 
-  /** Hot: called for the records of every applied entry, when they can be read. */
+  /** Hot: called for the records of every applied entry, when they are in the log. */
   appended(records: RecordSpans, firstOffset: number): void {
     this.appendedFrom = firstOffset;
     const recent = this.#recent;
@@ -405,8 +403,7 @@ export class KeyIndex implements Evictable {
     } catch (error) {
       if (!hasReason(error, "STORE_CORRUPT") || this.#damaged.size >= DAMAGED_MAX) throw error;
       this.#damaged.add(offset);
-      const empty = { ...NO_RECORDS, offsets: NO_NUMBERS, appendTimesUs: NO_NUMBERS };
-      return { ...empty, resumeOffset: offset + 1 };
+      return emptyRun(offset + 1);
     }
   }
 }

@@ -116,22 +116,25 @@ export class TopicKeyedRecords implements KeyedRecords {
   }
 
   async readBack(before: number, limits: ReadLimits): Promise<RecordRun> {
-    const { firstOffset } = this.status();
+    const { firstOffset, nextOffset } = this.status();
     const from = Math.max(firstOffset, limits.endOffset ?? 0);
-    const run = await this.#read({ from, before, newestFirst: true }, limits);
+    const range = { from, before: Math.min(before, nextOffset), newestFirst: true };
+    const run = await this.#read(range, limits);
     return run.resumeOffset <= from ? { ...run, resumeOffset: 0 } : run;
   }
 
   mayHaveFrom(offset: number): boolean {
-    if (this.#key.length === 0) return this.#topic.mayHaveFrom(offset);
-    return this.#index.mayHaveFrom(this.#hash, offset);
+    if (!this.#topic.mayHaveFrom(offset)) return false;
+    return this.#key.length === 0 || this.#index.mayHaveFrom(this.#hash, offset);
   }
 
   whenAppended(offset: number, reader: WaitingReader, endOffset?: number): () => void {
     // Records of other keys can bring the topic to the end, too.
     const needsAll = this.#key.length === 0 || endOffset !== undefined;
-    if (needsAll || this.mayHaveFrom(offset)) return this.#topic.whenAppended(offset, reader);
     const index = this.#index;
+    // The index wakes its waiters at the append. If that record is not readable yet, they wait for the stable offset here.
+    if (needsAll || index.mayHaveFrom(this.#hash, offset))
+      return this.#topic.whenAppended(offset, reader);
     const waited = { from: offset, to: Number.POSITIVE_INFINITY };
     this.#waited = waited;
     const stop = index.waiters.wait(this.#hash, {
@@ -149,21 +152,26 @@ export class TopicKeyedRecords implements KeyedRecords {
 
   async #read(range: Omit<KeyQuery, "max">, limits: ReadLimits): Promise<RecordRun> {
     const { from, before, newestFirst } = range;
-    const { firstOffset, nextOffset, decodedBytes } = this.status();
-    const averageBytes = decodedBytes / Math.max(1, nextOffset - firstOffset);
+    const { firstOffset, logEndOffset, decodedBytes } = this.status();
+    const averageBytes = decodedBytes / Math.max(1, logEndOffset - firstOffset);
     const result = new KeyedRun(this.#key, limits, newestFirst, averageBytes);
     const dueMs = this.#clock.monotonicMs() + SEARCH_MS_MAX;
     const max = Math.min(limits.recordsMax, RECORDS_MAX);
     let at = newestFirst ? before : from;
     // A read that stopped at a record of another key with the same hash would reveal that record's offset.
     let hasMissed = false;
+    // The index lists aborted records too. Each one widens the next search, so that many of them need few searches.
+    let abortedCount = 0;
     try {
       while ((result.count === 0 || hasMissed) && (newestFirst ? at > from : at < before)) {
         const rest = newestFirst ? { from, before: at } : { from: at, before };
         const { count } = result;
-        const matches = await this.#find({ ...rest, newestFirst, max: max - count }, dueMs);
+        const wanted = Math.min(max + abortedCount, RECORDS_MAX) - count;
+        const matches = await this.#find({ ...rest, newestFirst, max: wanted }, dueMs);
         if (matches === undefined) break;
-        await this.#collect(matches.offsets, newestFirst, result);
+        const offsets = matches.offsets.filter((one) => this.#reader.skipAborted(one) === one);
+        abortedCount += matches.offsets.length - offsets.length;
+        await this.#collect(offsets, newestFirst, result);
         const isShort = result.count - count < matches.offsets.length && result.count < max;
         hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
@@ -179,11 +187,12 @@ export class TopicKeyedRecords implements KeyedRecords {
   }
 
   /** @returns undefined when it takes too long: it continues, and the next call gets what it has found */
-  async #find(query: KeyQuery, dueMs: number): Promise<KeyMatches | undefined> {
-    if (this.#key.length === 0) {
-      const before = query.newestFirst ? this.#reader.visibleEnd(query.before) : query.before;
-      return everyOffset({ ...query, before: Math.max(query.from, before) });
-    }
+  async #find(range: KeyQuery, dueMs: number): Promise<KeyMatches | undefined> {
+    const { from, before, newestFirst } = range;
+    const query = newestFirst
+      ? { ...range, before: Math.max(from, this.#reader.visibleEnd(before)) }
+      : { ...range, from: Math.min(before, this.#reader.skipAborted(from)) };
+    if (this.#key.length === 0) return everyOffset(query);
     const { promise, resolve, reject } = Promise.withResolvers<KeyMatches | undefined>();
     const leftMs = Math.max(0, dueMs - this.#clock.monotonicMs());
     const cancel = this.#clock.schedule(leftMs, () => resolve(undefined));

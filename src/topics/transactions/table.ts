@@ -116,6 +116,13 @@ export class TransactionTable {
     return undefined;
   }
 
+  /** The number of offsets in [first, end) that are neither open nor aborted. */
+  countCommitted(first: number, end: number): number {
+    let count = Math.max(0, end - first) - this.#aborted.countBetween(first, end);
+    for (const { records } of this.#open.values()) count -= records.countBetween(first, end);
+    return count;
+  }
+
   hasPendingOffset(group: string): boolean {
     if (this.#offsetBytes === 0) return false;
     return [...this.open()].some(({ offsets }) => offsets.some((one) => one.group === group));

@@ -14,10 +14,19 @@ test("the blocked records are unknown when more are delivered than were counted"
     state.deliver({ kind: "deliver", group: "g", revision: state.revision, to: 10, recipients });
   };
   deliver([], 0);
-  assert.deepEqual(lagOf(state, 12), { lagRecords: 12, blockedRecords: 10 });
+  assert.deepEqual(lagOf(state, { countDeliverable: (offset) => 12 - offset }), {
+    lagRecords: 12,
+    blockedRecords: 10,
+  });
   // Compaction has left one of them.
   state.passed.rangeBelow(state.position).report(1);
-  assert.deepEqual(lagOf(state, 12), { lagRecords: 3, blockedRecords: 1 });
+  assert.deepEqual(lagOf(state, { countDeliverable: (offset) => 12 - offset }), {
+    lagRecords: 3,
+    blockedRecords: 1,
+  });
   deliver([0, 1], 2);
-  assert.deepEqual(lagOf(state, 12), { lagRecords: 5, blockedRecords: undefined });
+  assert.deepEqual(lagOf(state, { countDeliverable: (offset) => 12 - offset }), {
+    lagRecords: 5,
+    blockedRecords: undefined,
+  });
 });

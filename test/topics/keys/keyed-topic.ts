@@ -146,7 +146,7 @@ export class KeyedTopic implements RecordSource {
   }
 
   whenAppended(offset: number, reader: WaitingReader): () => void {
-    return this.replica.waitingReaders.whenAppended(offset, reader);
+    return this.replica.reader.waiting.whenAppended(offset, reader);
   }
 
   #apply(command: Parameters<TopicReplica["encode"]>[0][number]): void {
