@@ -42,6 +42,7 @@ const QUIET_MS: Readonly<Record<string, number>> = {
   "LogService/ProduceStream": 1_000,
   "LogService/GetLatest": 1_000,
   "GroupService/Settle": 1_000,
+  "TransactionService/Commit": 1_000,
   // A long poll is usually quiet.
   "GroupService/Receive": 5_000,
 };

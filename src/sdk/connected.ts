@@ -5,6 +5,7 @@ import type { QueueArguments } from "./create-queue.ts";
 import { LogError } from "./log-error.ts";
 import { OpenTopic } from "./open-topic.ts";
 import type { Host, Session } from "./session.ts";
+import type { TransactionArguments } from "./transactions/run.ts";
 import type { FetchCalls } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
@@ -22,6 +23,7 @@ export class Connected implements Log, Session {
   #topicsMax = TOPICS_MIN;
   readonly #closing = new AbortController();
   readonly closing: AbortSignal = this.#closing.signal;
+  readonly commits = new Set<Promise<void>>();
   #following: ReadCalls | undefined;
 
   constructor(
@@ -68,9 +70,13 @@ export class Connected implements Log, Session {
   readonly createQueue = (async (...args: QueueArguments): Promise<Topic> =>
     (await import("./create-queue.ts")).createQueue(this, ...args)) as Log["createQueue"];
 
+  readonly transaction = (async (...args: TransactionArguments) =>
+    (await import("./transactions/run.ts")).run(this, ...args)) as Log["transaction"];
+
   async close(extra?: unknown): Promise<void> {
     warnExtra("close", extra);
     this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));
+    await Promise.allSettled(this.commits);
     await Promise.all([...this.#topics.values()].map((topic) => topic.deref()?.whenIdle()));
   }
 }

@@ -32,6 +32,8 @@ export interface Session {
   readonly timeoutMs: number;
   readonly waitsForServer: boolean;
   readonly closing: AbortSignal;
+  /** The commits for which `close` waits. */
+  readonly commits?: Set<Promise<void>>;
   /** The calls of reads that follow topics. */
   following(): Promise<ReadCalls>;
 }

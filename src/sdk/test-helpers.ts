@@ -7,6 +7,7 @@ import { deferred } from "../base/deferred.ts";
 import { randomId } from "../client-core/random.ts";
 import { toRetryDelayMs } from "./groups/attempts.ts";
 import { checkKnown } from "./input.ts";
+import { Staging, stagedRecord } from "./transactions/staging.ts";
 import type {
   AnyRecord,
   Bytes,
@@ -94,6 +95,8 @@ export interface TestJob<Read = LogRecord> extends Job<Read> {
   readonly retryAfterMs?: number;
   /** The error that was passed to `fail`. */
   readonly error?: unknown;
+  /** The records that were staged in its transaction, which is never committed. @throws {SchemaError} */
+  staged(): Promise<{ readonly topic: string; readonly record: LogRecord }[]>;
 }
 
 export type TestJobOptions = Partial<Pick<Job, "attempt" | "idempotencyKey" | "signal">>;
@@ -132,11 +135,16 @@ export async function testJob(
   Object.defineProperty(record, "id", { value: parts.options?.id });
   const refusal = schema && (await addData(schema, record));
   if (refusal) throw refusal;
+  const signal = options.signal ?? new AbortController().signal;
+  const transaction = new Staging(undefined, signal);
   const job: TestJob = {
     record,
     attempt,
     idempotencyKey,
-    signal: options.signal ?? new AbortController().signal,
+    signal,
+    transaction,
+    staged: async () =>
+      (await transaction.outputs()).map((one) => ({ topic: one.topic, record: stagedRecord(one) })),
     retryAfter: (delay: Duration) =>
       void Object.assign(job, { retryAfterMs: toRetryDelayMs(delay) }),
     fail: (error) => void Object.assign(job, { error }),

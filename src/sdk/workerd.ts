@@ -15,6 +15,7 @@ import { handled, OpenTopic } from "./open-topic.ts";
 import { readOptions } from "./options.ts";
 import { followCalls } from "./read/follow.ts";
 import type { Host, Session, TopicInternals } from "./session.ts";
+import { run, type TransactionArguments } from "./transactions/run.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
@@ -160,6 +161,9 @@ class WorkerdLog implements Log, Session {
 
   readonly createQueue = ((...args: QueueArguments): Promise<Topic> =>
     createQueue(this, ...args)) as Log["createQueue"];
+
+  readonly transaction = ((...args: TransactionArguments) =>
+    run(this, ...args)) as Log["transaction"];
 
   /** Refuses all later calls, but stops and waits for only those of the current request. */
   async close(extra?: unknown): Promise<void> {

@@ -99,6 +99,8 @@ export function groupMember(options) {
         await sendSettlements([{ deliveryId, offsets, outcome: OUTCOME.released }], answerMs);
     };
     return {
+        /** The topic or partition. */
+        topic,
         /**
          * Settles what was passed to `settle`, and gets more.
          *
@@ -137,6 +139,10 @@ export function groupMember(options) {
                 return;
             const delay = delayMs === undefined ? undefined : { delay: toDuration(delayMs) };
             waiting.push({ deliveryId: id, offsets: [...offsets], outcome, reason, ...delay });
+        },
+        /** Drops the acknowledgments of a delivery that a transaction has made. The server would count them as lost. */
+        forgetDone({ id }) {
+            waiting = waiting.filter((one) => one.deliveryId !== id || one.outcome !== OUTCOME.done);
         },
         /** Tells the server at once what was passed to `settle`. If that fails, the next call does. */
         async flush() {

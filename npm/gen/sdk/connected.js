@@ -12,6 +12,7 @@ export class Connected {
     #topicsMax = TOPICS_MIN;
     #closing = new AbortController();
     closing = this.#closing.signal;
+    commits = new Set();
     #following;
     constructor(calls, timeoutMs, { worker, waitForServer, logger }) {
         this.host = { logger };
@@ -48,9 +49,11 @@ export class Connected {
         return topic;
     }
     createQueue = (async (...args) => (await import("./create-queue.js")).createQueue(this, ...args));
+    transaction = (async (...args) => (await import("./transactions/run.js")).run(this, ...args));
     async close(extra) {
         warnExtra("close", extra);
         this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));
+        await Promise.allSettled(this.commits);
         await Promise.all([...this.#topics.values()].map((topic) => topic.deref()?.whenIdle()));
     }
 }

@@ -18,7 +18,8 @@ export interface HandlerCall {
 export interface Middleware {
     /**
      * Surrounds one call of `append`, `appendAll` or `transact`, in the caller's context. Return the result of `next`, which
-     * performs the call and passes each record through `change`. Appends are ordered by their calls of `next`.
+     * performs the call and passes each record through `change`. Appends are ordered by their calls of `next`. For the
+     * `append` of a transaction, `next` only stages the record.
      */
     append?<Result>(call: {
         readonly topic: string;

@@ -22,6 +22,11 @@ export interface TestJob<Read = LogRecord> extends Job<Read> {
     readonly retryAfterMs?: number;
     /** The error that was passed to `fail`. */
     readonly error?: unknown;
+    /** The records that were staged in its transaction, which is never committed. @throws {SchemaError} */
+    staged(): Promise<{
+        readonly topic: string;
+        readonly record: LogRecord;
+    }[]>;
 }
 export type TestJobOptions = Partial<Pick<Job, "attempt" | "idempotencyKey" | "signal">>;
 /**

@@ -8,6 +8,7 @@ import { deferred } from "../base/deferred.js";
 import { randomId } from "../client-core/random.js";
 import { toRetryDelayMs } from "./groups/attempts.js";
 import { checkKnown } from "./input.js";
+import { Staging, stagedRecord } from "./transactions/staging.js";
 import { addData } from "./values/schema.js";
 import { bytesOf, partsOf } from "./values/values.js";
 const START_MS_MAX = 60_000;
@@ -90,11 +91,15 @@ export async function testJob(given, options = {}) {
     const refusal = schema && (await addData(schema, record));
     if (refusal)
         throw refusal;
+    const signal = options.signal ?? new AbortController().signal;
+    const transaction = new Staging(undefined, signal);
     const job = {
         record,
         attempt,
         idempotencyKey,
-        signal: options.signal ?? new AbortController().signal,
+        signal,
+        transaction,
+        staged: async () => (await transaction.outputs()).map((one) => ({ topic: one.topic, record: stagedRecord(one) })),
         retryAfter: (delay) => void Object.assign(job, { retryAfterMs: toRetryDelayMs(delay) }),
         fail: (error) => void Object.assign(job, { error }),
     };

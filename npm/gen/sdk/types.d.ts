@@ -191,6 +191,30 @@ export interface ReadOptions {
     /** Cancels the read. The iterator throws the signal's reason. */
     readonly signal?: AbortSignal;
 }
+export interface PartitionOption {
+    /** Uses this partition, starting at 0. By default, the hash of the key selects one. */
+    readonly partition?: number | undefined;
+}
+/**
+ * Reads and appends on any topics of one client, which take effect together or not at all. It is committed when its handler
+ * or function returns, and cannot be used afterwards. See docs/guides/transactions.md.
+ */
+export interface Transaction {
+    /**
+     * Stages a record without sending a request. If the topic's schema or middleware refuses it, the transaction fails.
+     *
+     * @throws {TypeError} if the record is invalid or has an `id`, `delay` or `notBefore`, or the transaction has ended
+     */
+    append<Written>(topic: Topic<Written, unknown>, record: [Written][Written extends unknown ? 0 : never], options?: PartitionOption): void;
+    /**
+     * Returns the latest record of each key, from any partitions. The transaction commits only if these keys are then
+     * unchanged. For a key that it has staged, the result is the staged record, whose `offset` is -1. A topic that is
+     * partitioned by client needs `partition`.
+     *
+     * @throws {LogError} if the server rejects the request or the timeout expires
+     */
+    latest<Read>(topic: Topic<unknown, Read>, keys: readonly (string | Uint8Array)[], options?: PartitionOption): Promise<readonly (Read | undefined)[]>;
+}
 /** Information about the delivery of a record to a handler. */
 export interface Delivery {
     /** The number of this attempt to process the record, starting at 1. */
@@ -212,6 +236,11 @@ export interface Delivery {
      * @throws {TypeError} if `delay` is invalid
      */
     retryAfter(delay: Duration): void;
+    /**
+     * What the handler stages here is appended atomically with the acknowledgment, and so exactly once. If a key that it has
+     * read has changed, the record is delivered again without using an attempt. The jobs of a batch share one transaction.
+     */
+    readonly transaction: Transaction;
 }
 /**
  * Processes one record for a consumer group. The record is acknowledged when the handler returns or its promise
@@ -224,12 +253,13 @@ export interface Job<Read = LogRecord> extends Delivery {
     readonly record: Read;
     /**
      * Fails only this record when the handler returns. The later records of its key in the batch are then delivered again
-     * without using an attempt, so do not process them.
+     * without using an attempt, so do not process them. If the batch has used its transaction, that is discarded, and the
+     * handler is called again with the remaining jobs.
      */
     fail(error: unknown): void;
 }
 /** Processes records of one partition, which are in offset order. A return acknowledges them all, and an error fails them all. */
-export type BatchHandler<Read = LogRecord> = (jobs: readonly Job<Read>[], batch: Pick<Delivery, "signal">) => unknown;
+export type BatchHandler<Read = LogRecord> = (jobs: readonly Job<Read>[], batch: Pick<Delivery, "signal" | "transaction">) => unknown;
 export interface RunOptions {
     /**
      * The maximum number of records to process at the same time, from 1 to 1,000. Records with the same key are processed
@@ -529,7 +559,14 @@ export interface Log {
      */
     createQueue(topic: string, group: string, options?: QueueOptions): Promise<Topic>;
     /**
-     * Closes the client, so that it no longer keeps the process alive. It waits for pending `append` calls and for
+     * Calls `work`, commits what it has staged, and returns its result. If a key that it has read has changed, `work` is
+     * called again, so it should have no side effects. If it throws, nothing is appended.
+     *
+     * @throws {LogError} if the commit fails. If `mayBeDone` is true, the transaction may have been committed.
+     */
+    transaction<Result>(work: (transaction: Transaction) => Result | Promise<Result>, options?: Pick<TransactOptions, "signal">): Promise<Result>;
+    /**
+     * Closes the client, so that it no longer keeps the process alive. It waits for pending `append` calls, commits and
      * handlers in progress. `run` and reads with `follow: true` finish normally; other reads and `appendAll` fail with an
      * error. Do not await `close` inside a handler, because it waits for that handler.
      */

@@ -14,6 +14,7 @@ import { LogError } from "./log-error.js";
 import { handled, OpenTopic } from "./open-topic.js";
 import { readOptions } from "./options.js";
 import { followCalls } from "./read/follow.js";
+import { run } from "./transactions/run.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 export { PermanentError } from "./groups/permanent-error.js";
 export { LogError } from "./log-error.js";
@@ -140,6 +141,7 @@ class WorkerdLog {
         return topic;
     }
     createQueue = ((...args) => createQueue(this, ...args));
+    transaction = ((...args) => run(this, ...args));
     /** Refuses all later calls, but stops and waits for only those of the current request. */
     async close(extra) {
         warnExtra("close", extra);

@@ -1,11 +1,15 @@
-/** Calls the handler of a worker: it validates the records, applies middleware and time limits, and logs the failures. */
+/** Calls the handler of a worker: it validates the records, applies middleware and time limits, commits, and logs the failures. */
 import { onAbort } from "../../base/abortable.ts";
+import type { Backoff } from "../../base/backoff.ts";
 import { deferred } from "../../base/deferred.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
 import { OUTCOME } from "../../client-core/group-member.ts";
 import { invalid, toMs } from "../input.ts";
 import { report } from "../logging.ts";
 import type { TopicCall } from "../session.ts";
+import { conflictBackoff, isConflict } from "../transactions/commit.ts";
+import type { Settlement } from "../transactions/request.ts";
+import { Staging } from "../transactions/staging.ts";
 import type { BatchHandler, Duration, Job, Logger } from "../types.ts";
 import { addData } from "../values/schema.ts";
 import { failureReason } from "./failure-reason.ts";
@@ -26,6 +30,20 @@ export interface Result {
   readonly delayMs?: number;
 }
 
+/** The delivery to which the records of an attempt belong. */
+interface Lease extends Pick<Settlement, "name" | "deliveryId" | "earlierOffsets"> {
+  readonly ended: AbortSignal;
+}
+
+/** One call of the handler. */
+interface Run {
+  readonly results: Result[];
+  /** Present if the handler has used its transaction, with the number of its jobs. */
+  readonly used?: { readonly staging: Staging; readonly jobCount: number };
+}
+
+/** A transaction has settled the record. */
+export const COMMITTED: Result = { outcome: OUTCOME.done };
 const DONE: Result = { outcome: OUTCOME.done };
 const RELEASED: Result = { outcome: OUTCOME.released };
 
@@ -45,19 +63,23 @@ export class Attempts {
   readonly group: string;
   readonly settings: RunSettings;
   readonly #handle: BatchHandler;
-  /** The functions that cancel the handlers in progress. */
+  /** The functions that cancel the handlers and commits in progress. */
   readonly #cancels = new Set<(reason: Error, result: Result) => void>();
+  readonly #conflicts: Backoff;
+  #isInterrupted = false;
 
   constructor(call: TopicCall, group: string, settings: RunSettings, handle: BatchHandler) {
     this.call = call;
     this.group = group;
     this.settings = settings;
     this.#handle = handle;
+    this.#conflicts = conflictBackoff(call.log.calls.random);
   }
 
   /** Cancels the handlers in progress, and releases their records. */
   interrupt(): void {
     const reason = new DOMException("The worker is shutting down", "AbortError");
+    this.#isInterrupted = true;
     for (const cancel of this.#cancels) cancel(reason, RELEASED);
   }
 
@@ -65,18 +87,66 @@ export class Attempts {
    * Passes records to one call of the handler. Never rejects.
    * @returns the result of each record, or undefined if others may have the records already
    */
-  async attempt(
-    records: readonly GroupRecord[],
-    leaseEnded: AbortSignal,
-  ): Promise<Result[] | undefined> {
+  async attempt(records: readonly GroupRecord[], lease: Lease): Promise<Result[] | undefined> {
     const { handlerMs, shutdownMs } = this.settings;
-    const results = await ((handlerMs ?? shutdownMs) === undefined
-      ? this.#run(records, leaseEnded)
-      : this.#runInTime(records, leaseEnded));
-    if (leaseEnded.aborted) {
+    const { results, used } = await ((handlerMs ?? shutdownMs) === undefined
+      ? this.#run(records, lease.ended)
+      : this.#runInTime(records, lease.ended));
+    if (lease.ended.aborted) {
       for (const one of records) this.#log("warn", one, "has lost its lease");
       return undefined;
     }
+    const ordered = this.#inKeyOrder(records, results);
+    if (used === undefined) return ordered;
+    const done = records.filter((_, at) => ordered[at] === DONE);
+    let ofDone: Result[] | undefined;
+    if (done.length === 0 || this.#isInterrupted) ofDone = [];
+    else if (done.length === used.jobCount) ofDone = await this.#commit(done, used.staging, lease);
+    // The outputs may stem from a job that has failed. If the others were released, the server would not count a failure
+    // behind them, and deliver the same batch for ever.
+    else ofDone = await this.attempt(done, lease);
+    return ofDone && ordered.map((one) => (one === DONE ? (ofDone.shift() ?? RELEASED) : one));
+  }
+
+  /**
+   * The end of the lease does not cancel a commit, because a renewal also fails if the commit has succeeded. Releasing or
+   * failing a record is safe whatever the outcome, because only its latest delivery can be committed, and only once.
+   */
+  async #commit(
+    records: readonly GroupRecord[],
+    staging: Staging,
+    lease: Lease,
+  ): Promise<Result[]> {
+    const first = records[0] as GroupRecord;
+    const offsets = records.map(({ received }) => received.offset);
+    const settlement = { ...lease, offsets, group: this.group, topicId: first.topicId };
+    const canceled = new AbortController();
+    const cancel = (reason: Error) => canceled.abort(reason);
+    let result = COMMITTED;
+    this.#cancels.add(cancel);
+    try {
+      await staging.commit(canceled.signal, settlement);
+      this.#conflicts.reset();
+    } catch (thrown) {
+      const { reason, message, isRetryable } = this.call.log.calls.failureOf(thrown);
+      result = isConflict(thrown) ? this.#afterConflict() : RELEASED;
+      if (reason === "LEASE_LOST") {
+        for (const one of records) this.#log("warn", one, "has lost its lease");
+      } else if (isRetryable || canceled.signal.aborted || reason === "CONDITION_EXPIRED") {
+        this.#log("warn", first, `is released: ${message}`, thrown);
+      } else if (!isConflict(thrown)) result = failure(thrown);
+    }
+    this.#cancels.delete(cancel);
+    const results = records.map(() => result);
+    return "error" in result ? this.#inKeyOrder(records, results) : results;
+  }
+
+  #afterConflict(): Result {
+    return { ...RELEASED, delayMs: this.#conflicts.nextDelayMs() };
+  }
+
+  /** Releases the records that follow an unfinished one of their key, and logs the failures. */
+  #inKeyOrder(records: readonly GroupRecord[], results: Result[]): Result[] {
     if (results.every((result) => result === DONE)) return results;
     const waitingKeys = new Set<string>();
     return records.map((one, at) => {
@@ -91,16 +161,16 @@ export class Attempts {
   }
 
   /** What a handler does after it was canceled does not count, because it may return with its work unfinished. */
-  async #runInTime(records: readonly GroupRecord[], leaseEnded: AbortSignal): Promise<Result[]> {
+  async #runInTime(records: readonly GroupRecord[], leaseEnded: AbortSignal): Promise<Run> {
     const { clock } = this.call.log.calls;
     const { handlerMs } = this.settings;
     const canceled = new AbortController();
-    const abandoned = deferred<Result[]>();
+    const abandoned = deferred<Run>();
     const cleanups = [onAbort(leaseEnded, () => canceled.abort())];
     let imposed: Result[] | undefined;
     const abandon = () => {
       this.#log("warn", records[0] as GroupRecord, "was canceled, but its handler still runs");
-      abandoned.resolve([]);
+      abandoned.resolve({ results: [] });
     };
     const cancel = (reason: Error, result: Result) => {
       if (imposed) return;
@@ -118,17 +188,18 @@ export class Attempts {
       cleanups.push(clock.schedule(handlerMs, onLate));
     }
     this.#cancels.add(cancel);
-    const results = await Promise.race([this.#run(records, canceled.signal), abandoned.promise]);
+    const run = await Promise.race([this.#run(records, canceled.signal), abandoned.promise]);
     this.#cancels.delete(cancel);
     for (const cleanup of cleanups) cleanup();
-    return imposed ?? results;
+    return imposed ? { results: imposed } : run;
   }
 
   /** The handler gets the records before the first one that does not match the schema. */
-  async #run(records: readonly GroupRecord[], signal: AbortSignal): Promise<Result[]> {
+  async #run(records: readonly GroupRecord[], signal: AbortSignal): Promise<Run> {
     const { log, schema, sender } = this.call;
     const results: Result[] = [];
     const jobs: Job[] = [];
+    const transaction = new Staging(log, signal);
     for (const { received: record, attempt, idempotencyKey } of records) {
       const refusal =
         schema &&
@@ -145,22 +216,32 @@ export class Attempts {
       const fail = (error: unknown) => {
         results[at] = failure(error);
       };
-      jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail });
+      jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail, transaction });
     }
     const { length } = jobs;
-    if (length === 0) return results;
+    if (length === 0) return { results };
     const { aroundHandler } = log.host;
-    const handle = () => this.#handle(jobs, { signal });
+    const handle = () => this.#handle(jobs, { signal, transaction });
     const start = aroundHandler
-      ? () => aroundHandler({ topic: sender.topic.name, group: this.group, jobs }, handle)
+      ? () =>
+          aroundHandler({ topic: sender.topic.name, group: this.group, jobs }, () =>
+            transaction.undoOnError(handle),
+          )
       : handle;
     try {
       // In a task of its own, `AsyncLocalStorage.enterWith` cannot change the worker's context.
       await Promise.resolve().then(start);
+      transaction.end();
+      if (transaction.isUsed) await transaction.outputs();
     } catch (thrown) {
+      transaction.end();
       results.fill(failure(thrown), 0, length);
     }
-    return results;
+    if (!transaction.isUsed) return { results };
+    const hasFailed = results.some((result, at) => at < length && "error" in result);
+    if (hasFailed && (await transaction.wasInconsistent(signal)))
+      results.fill(this.#afterConflict(), 0, length);
+    return { results, used: { staging: transaction, jobCount: length } };
   }
 
   /** Logs a failure, unless its record is behind another one. @returns it with its reason */

@@ -42,6 +42,7 @@ import {
   RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
   RECEIVE_RESPONSE_ORIGINAL_NAME_TAG,
   RECEIVE_RESPONSE_RECORDS_TAG,
+  RECEIVE_RESPONSE_TOPIC_ID_TAG,
   RECEIVED_RECORD_ATTEMPT_TAG,
   RECEIVED_RECORD_RECORD_TAG,
   SETTLE_REQUEST_GROUP_TAG,
@@ -70,6 +71,7 @@ interface ResponseTags {
   readonly attemptsMax?: number;
   readonly fencingScope?: number;
   readonly originalName?: number;
+  readonly topicId?: number;
   readonly lease: number;
   readonly lostCount: number;
 }
@@ -80,6 +82,7 @@ const RECEIVED: ResponseTags = {
   attemptsMax: RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
   fencingScope: RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
   originalName: RECEIVE_RESPONSE_ORIGINAL_NAME_TAG,
+  topicId: RECEIVE_RESPONSE_TOPIC_ID_TAG,
   lease: RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   lostCount: RECEIVE_RESPONSE_LOST_COUNT_TAG,
 };
@@ -95,6 +98,7 @@ export interface GroupRecord {
   /** The group's number of attempts, or 0 from a server before 0.10.0. */
   attemptsMax: number;
   hasTotalOrder: boolean;
+  topicId: number;
   readonly idempotencyKey: string;
 }
 
@@ -192,6 +196,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
   let lostCount = 0;
   let attemptsMax = 0;
+  let topicId = 0;
   let hasTotalOrder = false;
   const field = new FieldCursor();
   field.reset(answer);
@@ -202,12 +207,14 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
     else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
     else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
     else if (field.tag === tags.attemptsMax) attemptsMax = field.safeInteger();
+    else if (field.tag === tags.topicId) topicId = field.safeInteger();
     else if (field.tag === tags.fencingScope) hasTotalOrder = true;
     else if (field.tag === tags.originalName) name = new TextDecoder().decode(content());
   }
   const records = messages.map((message) => decodeRecord(message, name, partition));
   for (const one of records) {
     one.attemptsMax = attemptsMax;
+    one.topicId = topicId;
     one.hasTotalOrder = hasTotalOrder;
   }
   return { records, deliveryId, leaseEndsAfter, lostCount };
@@ -232,6 +239,7 @@ function decodeRecord(
     attempt,
     attemptsMax: 0,
     hasTotalOrder: false,
+    topicId: 0,
     idempotencyKey: idempotencyKeyOf(topic, record),
   };
 }

@@ -11,7 +11,7 @@ import { readStart } from "../arguments.ts";
 import type { TopicCall } from "../session.ts";
 import { warnOfLimit, withRetries } from "../transport/retry.ts";
 import type { BatchHandler, BatchOptions, Handler, Job } from "../types.ts";
-import { Attempts } from "./attempts.ts";
+import { Attempts, COMMITTED } from "./attempts.ts";
 import type { GroupRecord } from "./group-calls.ts";
 import { createGroup, groupCalls } from "./group-calls.ts";
 import { readRunOptions } from "./run-options.ts";
@@ -40,8 +40,14 @@ export async function run(
   if (typeof handle !== "function")
     throw new TypeError("Cannot run a consumer group without a handler function");
   const handleOne: BatchHandler = (jobs) => {
-    const { record, attempt, idempotencyKey, signal, retryAfter } = jobs[0] as Job;
-    return (handle as Handler)(record, { attempt, idempotencyKey, signal, retryAfter });
+    const { record, attempt, idempotencyKey, signal, retryAfter, transaction } = jobs[0] as Job;
+    return (handle as Handler)(record, {
+      attempt,
+      idempotencyKey,
+      signal,
+      retryAfter,
+      transaction,
+    });
   };
   const attempts = new Attempts(
     call,
@@ -152,6 +158,14 @@ class Worker {
       end = begun;
       member.settle(delivery, offsets, OUTCOME.released);
     };
+    /** The records that are done, and that no transaction has settled. */
+    const earlierOffsets: number[] = [];
+    const lease = {
+      name: member.topic,
+      deliveryId: delivery.id,
+      earlierOffsets,
+      ended: leaseEnded,
+    };
     let flushed: Promise<void> | undefined;
     const cancel = clock.schedule(SLOW_MS, () => {
       release();
@@ -167,11 +181,17 @@ class Worker {
         begun += taken.length;
         if (begun === end) limit?.cancel(member);
         delivery.openOffset = taken[0].record.offset;
-        const results = await this.#attempts.attempt(taken, leaseEnded);
+        const results = await this.#attempts.attempt(taken, lease);
         if (results === undefined) return;
-        for (const [at, { outcome, reason, delayMs }] of results.entries()) {
-          const { offset } = (taken[at] as GroupRecord).record;
-          member.settle(delivery, [offset], outcome, reason, delayMs);
+        if (results.includes(COMMITTED)) {
+          member.forgetDone(delivery);
+          earlierOffsets.length = 0;
+        }
+        for (const [at, result] of results.entries()) {
+          if (result === COMMITTED) continue;
+          const { record, received } = taken[at] as GroupRecord;
+          member.settle(delivery, [record.offset], result.outcome, result.reason, result.delayMs);
+          if (result.outcome === OUTCOME.done) earlierOffsets.push(received.offset);
         }
         // Later records of its key must wait for it.
         if (results.some(({ outcome }) => outcome !== OUTCOME.done)) return release();

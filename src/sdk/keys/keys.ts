@@ -13,13 +13,15 @@ import {
 import { toCount } from "../input.ts";
 import type { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
-import { type Latest, readLatest } from "../read/read-latest.ts";
+import { type KeyReader, type Latest, readLatest } from "../read/read-latest.ts";
 import { CALL_OPTIONS, type Change, inMiddleware, type TopicCall } from "../session.ts";
 import type { AppendedAll, Decision, LogRecord, Schema } from "../types.ts";
 import { addData, checked } from "../values/schema.ts";
 import { encodeParts, partsOf } from "../values/values.ts";
 
 type Decide = (records: readonly (LogRecord | undefined)[]) => Decision | Promise<Decision>;
+
+export type SnapshotCall = Pick<TopicCall, "options" | "signal"> & { readonly sender: KeyReader };
 
 const loadPartitions = () => import("./partitioned-keys.ts");
 
@@ -41,8 +43,8 @@ export async function latest(
 }
 
 /** Reads the partition that the caller has named, or else the one that the server selects by the keys. */
-async function readSnapshot(
-  { sender, options: { partition }, signal }: TopicCall,
+export async function readSnapshot(
+  { sender, options: { partition }, signal }: SnapshotCall,
   keys: readonly Uint8Array[],
 ): Promise<Latest> {
   const { name } = sender.topic;
@@ -64,7 +66,7 @@ async function readSnapshot(
 }
 
 /** @throws {SchemaError} */
-async function checkRecords(
+export async function checkRecords(
   schema: Schema | undefined,
   records: readonly (LogRecord | undefined)[],
 ): Promise<void> {

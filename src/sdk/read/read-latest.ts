@@ -40,9 +40,11 @@ export interface Latest {
   partition: number | undefined;
 }
 
+export type KeyReader = Pick<BatchSender, "calls" | "timeoutMs" | "topic">;
+
 /** @param where the topic or partition, if it is not that of the sender @throws {LogError} */
 export async function readLatest(
-  sender: BatchSender,
+  sender: KeyReader,
   keys: readonly Uint8Array[],
   signal: AbortSignal,
   { name, topicId } = { name: sender.topic.name, topicId: 0 },

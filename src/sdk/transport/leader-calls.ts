@@ -1,7 +1,7 @@
 import { FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../base/routing-headers.ts";
 import { Leaders, needsLeader } from "../../client-core/leaders.ts";
-import { FieldCursor, numberIn } from "../../client-core/wire.ts";
-import { PRODUCE_REQUEST_TOPIC_TAG } from "../../gen/fields.ts";
+import { contentsOf, FieldCursor, numberIn } from "../../client-core/wire.ts";
+import { COMMIT_REQUEST_SETTLEMENT_TAG, PRODUCE_REQUEST_TOPIC_TAG } from "../../gen/fields.ts";
 import { LogError } from "../log-error.ts";
 import type { ConnectOptions } from "../types.ts";
 import { ENVELOPE_HEAD_BYTES } from "./envelopes.ts";
@@ -54,10 +54,14 @@ export class LeaderCalls extends FetchCalls {
     signal: AbortSignal,
     timeoutMs?: number,
   ): Promise<Response> {
-    if (!needsLeader(method)) return super.post(server, method, format, body, signal, timeoutMs);
+    // The partition of its settlement coordinates a transaction. Without one, the server chooses.
+    const isCommit = method === "TransactionService/Commit";
+    const routed = isCommit ? contentsOf(body, COMMIT_REQUEST_SETTLEMENT_TAG)[0] : body;
+    if (!needsLeader(method) || routed === undefined)
+      return super.post(server, method, format, body, signal, timeoutMs);
     const isStream = format !== "proto";
     // Every append of this client has a producer, so every call may be repeated.
-    return this.#leaders.call(partitionOf(body, isStream), method, true, async (attempt) => {
+    return this.#leaders.call(partitionOf(routed, isStream), method, true, async (attempt) => {
       const { leader, silence } = attempt;
       const url = leader?.url ?? server;
       const ending = silence === undefined ? signal : AbortSignal.any([signal, silence]);

@@ -41,6 +41,8 @@ export async function addData(schema: Schema, record: LogRecord): Promise<Schema
   }
   // It is not enumerable, so that the record can be copied and appended.
   Object.defineProperty(record, "data", {
+    // A batch may be passed to its handler again.
+    configurable: true,
     get() {
       if (result !== undefined) return result.value;
       throw new TypeError("Cannot read the data of a tombstone: check isDeletion first");

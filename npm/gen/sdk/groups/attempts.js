@@ -1,11 +1,13 @@
 // Generated from src/sdk/groups/attempts.ts by "npm run generate". Do not edit.
-/** Calls the handler of a worker: it validates the records, applies middleware and time limits, and logs the failures. */
+/** Calls the handler of a worker: it validates the records, applies middleware and time limits, commits, and logs the failures. */
 import { onAbort } from "../../base/abortable.js";
 import { deferred } from "../../base/deferred.js";
 import { DAY_MS, printDuration } from "../../base/units.js";
 import { OUTCOME } from "../../client-core/group-member.js";
 import { invalid, toMs } from "../input.js";
 import { report } from "../logging.js";
+import { conflictBackoff, isConflict } from "../transactions/commit.js";
+import { Staging } from "../transactions/staging.js";
 import { addData } from "../values/schema.js";
 import { failureReason } from "./failure-reason.js";
 import { isPermanent } from "./permanent-error.js";
@@ -13,6 +15,8 @@ import { isPermanent } from "./permanent-error.js";
 const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
 /** A canceled handler has this long to end. Then the worker continues without it. */
 const GRACE_MS = 1_000;
+/** A transaction has settled the record. */
+export const COMMITTED = { outcome: OUTCOME.done };
 const DONE = { outcome: OUTCOME.done };
 const RELEASED = { outcome: OUTCOME.released };
 function failure(error) {
@@ -30,17 +34,21 @@ export class Attempts {
     group;
     settings;
     #handle;
-    /** The functions that cancel the handlers in progress. */
+    /** The functions that cancel the handlers and commits in progress. */
     #cancels = new Set();
+    #conflicts;
+    #isInterrupted = false;
     constructor(call, group, settings, handle) {
         this.call = call;
         this.group = group;
         this.settings = settings;
         this.#handle = handle;
+        this.#conflicts = conflictBackoff(call.log.calls.random);
     }
     /** Cancels the handlers in progress, and releases their records. */
     interrupt() {
         const reason = new DOMException("The worker is shutting down", "AbortError");
+        this.#isInterrupted = true;
         for (const cancel of this.#cancels)
             cancel(reason, RELEASED);
     }
@@ -48,16 +56,69 @@ export class Attempts {
      * Passes records to one call of the handler. Never rejects.
      * @returns the result of each record, or undefined if others may have the records already
      */
-    async attempt(records, leaseEnded) {
+    async attempt(records, lease) {
         const { handlerMs, shutdownMs } = this.settings;
-        const results = await ((handlerMs ?? shutdownMs) === undefined
-            ? this.#run(records, leaseEnded)
-            : this.#runInTime(records, leaseEnded));
-        if (leaseEnded.aborted) {
+        const { results, used } = await ((handlerMs ?? shutdownMs) === undefined
+            ? this.#run(records, lease.ended)
+            : this.#runInTime(records, lease.ended));
+        if (lease.ended.aborted) {
             for (const one of records)
                 this.#log("warn", one, "has lost its lease");
             return undefined;
         }
+        const ordered = this.#inKeyOrder(records, results);
+        if (used === undefined)
+            return ordered;
+        const done = records.filter((_, at) => ordered[at] === DONE);
+        let ofDone;
+        if (done.length === 0 || this.#isInterrupted)
+            ofDone = [];
+        else if (done.length === used.jobCount)
+            ofDone = await this.#commit(done, used.staging, lease);
+        // The outputs may stem from a job that has failed. If the others were released, the server would not count a failure
+        // behind them, and deliver the same batch for ever.
+        else
+            ofDone = await this.attempt(done, lease);
+        return ofDone && ordered.map((one) => (one === DONE ? (ofDone.shift() ?? RELEASED) : one));
+    }
+    /**
+     * The end of the lease does not cancel a commit, because a renewal also fails if the commit has succeeded. Releasing or
+     * failing a record is safe whatever the outcome, because only its latest delivery can be committed, and only once.
+     */
+    async #commit(records, staging, lease) {
+        const first = records[0];
+        const offsets = records.map(({ received }) => received.offset);
+        const settlement = { ...lease, offsets, group: this.group, topicId: first.topicId };
+        const canceled = new AbortController();
+        const cancel = (reason) => canceled.abort(reason);
+        let result = COMMITTED;
+        this.#cancels.add(cancel);
+        try {
+            await staging.commit(canceled.signal, settlement);
+            this.#conflicts.reset();
+        }
+        catch (thrown) {
+            const { reason, message, isRetryable } = this.call.log.calls.failureOf(thrown);
+            result = isConflict(thrown) ? this.#afterConflict() : RELEASED;
+            if (reason === "LEASE_LOST") {
+                for (const one of records)
+                    this.#log("warn", one, "has lost its lease");
+            }
+            else if (isRetryable || canceled.signal.aborted || reason === "CONDITION_EXPIRED") {
+                this.#log("warn", first, `is released: ${message}`, thrown);
+            }
+            else if (!isConflict(thrown))
+                result = failure(thrown);
+        }
+        this.#cancels.delete(cancel);
+        const results = records.map(() => result);
+        return "error" in result ? this.#inKeyOrder(records, results) : results;
+    }
+    #afterConflict() {
+        return { ...RELEASED, delayMs: this.#conflicts.nextDelayMs() };
+    }
+    /** Releases the records that follow an unfinished one of their key, and logs the failures. */
+    #inKeyOrder(records, results) {
         if (results.every((result) => result === DONE))
             return results;
         const waitingKeys = new Set();
@@ -83,7 +144,7 @@ export class Attempts {
         let imposed;
         const abandon = () => {
             this.#log("warn", records[0], "was canceled, but its handler still runs");
-            abandoned.resolve([]);
+            abandoned.resolve({ results: [] });
         };
         const cancel = (reason, result) => {
             if (imposed)
@@ -102,17 +163,18 @@ export class Attempts {
             cleanups.push(clock.schedule(handlerMs, onLate));
         }
         this.#cancels.add(cancel);
-        const results = await Promise.race([this.#run(records, canceled.signal), abandoned.promise]);
+        const run = await Promise.race([this.#run(records, canceled.signal), abandoned.promise]);
         this.#cancels.delete(cancel);
         for (const cleanup of cleanups)
             cleanup();
-        return imposed ?? results;
+        return imposed ? { results: imposed } : run;
     }
     /** The handler gets the records before the first one that does not match the schema. */
     async #run(records, signal) {
         const { log, schema, sender } = this.call;
         const results = [];
         const jobs = [];
+        const transaction = new Staging(log, signal);
         for (const { received: record, attempt, idempotencyKey } of records) {
             const refusal = schema &&
                 (await addData(schema, record).then(
@@ -127,24 +189,33 @@ export class Attempts {
             const fail = (error) => {
                 results[at] = failure(error);
             };
-            jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail });
+            jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail, transaction });
         }
         const { length } = jobs;
         if (length === 0)
-            return results;
+            return { results };
         const { aroundHandler } = log.host;
-        const handle = () => this.#handle(jobs, { signal });
+        const handle = () => this.#handle(jobs, { signal, transaction });
         const start = aroundHandler
-            ? () => aroundHandler({ topic: sender.topic.name, group: this.group, jobs }, handle)
+            ? () => aroundHandler({ topic: sender.topic.name, group: this.group, jobs }, () => transaction.undoOnError(handle))
             : handle;
         try {
             // In a task of its own, `AsyncLocalStorage.enterWith` cannot change the worker's context.
             await Promise.resolve().then(start);
+            transaction.end();
+            if (transaction.isUsed)
+                await transaction.outputs();
         }
         catch (thrown) {
+            transaction.end();
             results.fill(failure(thrown), 0, length);
         }
-        return results;
+        if (!transaction.isUsed)
+            return { results };
+        const hasFailed = results.some((result, at) => at < length && "error" in result);
+        if (hasFailed && (await transaction.wasInconsistent(signal)))
+            results.fill(this.#afterConflict(), 0, length);
+        return { results, used: { staging: transaction, jobCount: length } };
     }
     /** Logs a failure, unless its record is behind another one. @returns it with its reason */
     #explain(one, { outcome, error }, isBehind) {

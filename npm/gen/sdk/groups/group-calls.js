@@ -12,6 +12,7 @@ const RECEIVED = {
     attemptsMax: /* RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG */ 0x58,
     fencingScope: /* RECEIVE_RESPONSE_FENCING_SCOPE_TAG */ 0x2a,
     originalName: /* RECEIVE_RESPONSE_ORIGINAL_NAME_TAG */ 0x62,
+    topicId: /* RECEIVE_RESPONSE_TOPIC_ID_TAG */ 0x48,
     lease: /* RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x1a,
     lostCount: /* RECEIVE_RESPONSE_LOST_COUNT_TAG */ 0x38,
 };
@@ -104,6 +105,7 @@ function decodeAnswer(answer, tags, topic) {
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
     let lostCount = 0;
     let attemptsMax = 0;
+    let topicId = 0;
     let hasTotalOrder = false;
     const field = new FieldCursor();
     field.reset(answer);
@@ -119,6 +121,8 @@ function decodeAnswer(answer, tags, topic) {
             lostCount = field.safeInteger();
         else if (field.tag === tags.attemptsMax)
             attemptsMax = field.safeInteger();
+        else if (field.tag === tags.topicId)
+            topicId = field.safeInteger();
         else if (field.tag === tags.fencingScope)
             hasTotalOrder = true;
         else if (field.tag === tags.originalName)
@@ -127,6 +131,7 @@ function decodeAnswer(answer, tags, topic) {
     const records = messages.map((message) => decodeRecord(message, name, partition));
     for (const one of records) {
         one.attemptsMax = attemptsMax;
+        one.topicId = topicId;
         one.hasTotalOrder = hasTotalOrder;
     }
     return { records, deliveryId, leaseEndsAfter, lostCount };
@@ -148,6 +153,7 @@ function decodeRecord(message, topic, partition) {
         attempt,
         attemptsMax: 0,
         hasTotalOrder: false,
+        topicId: 0,
         idempotencyKey: idempotencyKeyOf(topic, record),
     };
 }

@@ -5,7 +5,7 @@ import { groupMember, OUTCOME, } from "../../client-core/group-member.js";
 import { runPartitions } from "../../client-core/group-scheduler.js";
 import { readStart } from "../arguments.js";
 import { warnOfLimit, withRetries } from "../transport/retry.js";
-import { Attempts } from "./attempts.js";
+import { Attempts, COMMITTED } from "./attempts.js";
 import { createGroup, groupCalls } from "./group-calls.js";
 import { readRunOptions } from "./run-options.js";
 /**
@@ -25,8 +25,14 @@ export async function run(call, group, handle, isBatch) {
     if (typeof handle !== "function")
         throw new TypeError("Cannot run a consumer group without a handler function");
     const handleOne = (jobs) => {
-        const { record, attempt, idempotencyKey, signal, retryAfter } = jobs[0];
-        return handle(record, { attempt, idempotencyKey, signal, retryAfter });
+        const { record, attempt, idempotencyKey, signal, retryAfter, transaction } = jobs[0];
+        return handle(record, {
+            attempt,
+            idempotencyKey,
+            signal,
+            retryAfter,
+            transaction,
+        });
     };
     const attempts = new Attempts(call, group, settings, isBatch ? handle : handleOne);
     const { shutdownMs } = settings;
@@ -130,6 +136,14 @@ class Worker {
             end = begun;
             member.settle(delivery, offsets, OUTCOME.released);
         };
+        /** The records that are done, and that no transaction has settled. */
+        const earlierOffsets = [];
+        const lease = {
+            name: member.topic,
+            deliveryId: delivery.id,
+            earlierOffsets,
+            ended: leaseEnded,
+        };
         let flushed;
         const cancel = clock.schedule(SLOW_MS, () => {
             release();
@@ -148,12 +162,20 @@ class Worker {
                 if (begun === end)
                     limit?.cancel(member);
                 delivery.openOffset = taken[0].record.offset;
-                const results = await this.#attempts.attempt(taken, leaseEnded);
+                const results = await this.#attempts.attempt(taken, lease);
                 if (results === undefined)
                     return;
-                for (const [at, { outcome, reason, delayMs }] of results.entries()) {
-                    const { offset } = taken[at].record;
-                    member.settle(delivery, [offset], outcome, reason, delayMs);
+                if (results.includes(COMMITTED)) {
+                    member.forgetDone(delivery);
+                    earlierOffsets.length = 0;
+                }
+                for (const [at, result] of results.entries()) {
+                    if (result === COMMITTED)
+                        continue;
+                    const { record, received } = taken[at];
+                    member.settle(delivery, [record.offset], result.outcome, result.reason, result.delayMs);
+                    if (result.outcome === OUTCOME.done)
+                        earlierOffsets.push(received.offset);
                 }
                 // Later records of its key must wait for it.
                 if (results.some(({ outcome }) => outcome !== OUTCOME.done))

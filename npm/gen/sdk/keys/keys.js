@@ -24,7 +24,7 @@ export async function latest(call, keys) {
     return records;
 }
 /** Reads the partition that the caller has named, or else the one that the server selects by the keys. */
-async function readSnapshot({ sender, options: { partition }, signal }, keys) {
+export async function readSnapshot({ sender, options: { partition }, signal }, keys) {
     const { name } = sender.topic;
     if (partition !== undefined) {
         const where = { name: partitionName(name, toCount(partition, "partition")), topicId: 0 };
@@ -47,7 +47,7 @@ async function readSnapshot({ sender, options: { partition }, signal }, keys) {
     }
 }
 /** @throws {SchemaError} */
-async function checkRecords(schema, records) {
+export async function checkRecords(schema, records) {
     if (schema === undefined)
         return;
     for (const record of records) {

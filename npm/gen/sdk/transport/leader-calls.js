@@ -1,7 +1,7 @@
 // Generated from src/sdk/transport/leader-calls.ts by "npm run generate". Do not edit.
 import { FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../base/routing-headers.js";
 import { Leaders, needsLeader } from "../../client-core/leaders.js";
-import { FieldCursor, numberIn } from "../../client-core/wire.js";
+import { contentsOf, FieldCursor, numberIn } from "../../client-core/wire.js";
 import { LogError } from "../log-error.js";
 import { ENVELOPE_HEAD_BYTES } from "./envelopes.js";
 import { FetchCalls } from "./fetch-calls.js";
@@ -34,11 +34,14 @@ export class LeaderCalls extends FetchCalls {
         });
     }
     post(server, method, format, body, signal, timeoutMs) {
-        if (!needsLeader(method))
+        // The partition of its settlement coordinates a transaction. Without one, the server chooses.
+        const isCommit = method === "TransactionService/Commit";
+        const routed = isCommit ? contentsOf(body, /* COMMIT_REQUEST_SETTLEMENT_TAG */ 0x2a)[0] : body;
+        if (!needsLeader(method) || routed === undefined)
             return super.post(server, method, format, body, signal, timeoutMs);
         const isStream = format !== "proto";
         // Every append of this client has a producer, so every call may be repeated.
-        return this.#leaders.call(partitionOf(body, isStream), method, true, async (attempt) => {
+        return this.#leaders.call(partitionOf(routed, isStream), method, true, async (attempt) => {
             const { leader, silence } = attempt;
             const url = leader?.url ?? server;
             const ending = silence === undefined ? signal : AbortSignal.any([signal, silence]);

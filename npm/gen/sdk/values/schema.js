@@ -31,6 +31,8 @@ export async function addData(schema, record) {
     }
     // It is not enumerable, so that the record can be copied and appended.
     Object.defineProperty(record, "data", {
+        // A batch may be passed to its handler again.
+        configurable: true,
         get() {
             if (result !== undefined)
                 return result.value;

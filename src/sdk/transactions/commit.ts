@@ -1,0 +1,90 @@
+/** Calls TransactionService.Commit until its outcome is known. docs/internals/append-rules.md has the rules. */
+import { onAbort } from "../../base/abortable.ts";
+import { Backoff, type JitterSource } from "../../base/backoff.ts";
+import { ByteWriter, concat } from "../../base/bytes.ts";
+import { pauseUnlessAborted } from "../../base/pause.ts";
+import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.ts";
+import { encodeDuration } from "../../client-core/wire.ts";
+import { COMMIT_REQUEST_RETRY_AGE_TAG } from "../../gen/fields.ts";
+import { canceled, LogError, toReport, withMore } from "../log-error.ts";
+import type { Session } from "../session.ts";
+import { type CommitRequest, encodeCommit } from "./request.ts";
+
+/** These refusals also hold for an earlier attempt that is still in the network. */
+const CONCLUSIVE = [...FAILED_CONDITIONS, "LEASE_LOST"];
+
+/** Whether a commit had no effect, and may succeed if the keys are read again. */
+export function isConflict(thrown: unknown): boolean {
+  return (
+    thrown instanceof LogError && !thrown.mayBeDone && FAILED_CONDITIONS.includes(thrown.reason)
+  );
+}
+
+export function conflictBackoff(random: JitterSource): Backoff {
+  return new Backoff(random, 5, 500);
+}
+
+/** @throws {LogError} with `mayBeDone` unless the transaction is certain to have no effect */
+export async function commit(
+  { calls, timeoutMs }: Session,
+  request: CommitRequest,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const { clock, random } = calls;
+  const hasEffect = request.outputs.length > 0 || request.settlement !== undefined;
+  const body = encodeCommit(request);
+  const backoff = new Backoff(random);
+  const startMs = clock.monotonicMs();
+  const ageMs = () => Math.ceil(clock.monotonicMs() - startMs);
+  let isUnknown = false;
+  let reported: LogError | undefined;
+  while (!signal?.aborted) {
+    const sent = reported ? withRetryAge(body, ageMs()) : body;
+    try {
+      const call = calls.callOnce("TransactionService/Commit", sent, timeoutMs - ageMs());
+      return await unlessAborted(call, signal);
+    } catch (thrown) {
+      const error = explained(calls.failureOf(thrown));
+      const { isRetryable, mayBeDone, reason } = error;
+      if (!mayBeDone && CONCLUSIVE.includes(reason)) throw error;
+      isUnknown ||= mayBeDone && hasEffect;
+      reported = toReport(error, reported);
+      const mayLearn = mayBeDone && reason !== undefined && reason !== "COMMIT_UNKNOWN";
+      const delayMs = backoff.nextDelayMs();
+      if (!(isRetryable || mayLearn) || ageMs() + delayMs >= timeoutMs)
+        throw withOutcome(reported, isUnknown);
+      await pauseUnlessAborted(clock, delayMs, signal);
+    }
+  }
+  throw withOutcome(canceled(signal, false), isUnknown);
+}
+
+function withRetryAge(body: Uint8Array, ageMs: number): Uint8Array {
+  const age = new ByteWriter().u8(COMMIT_REQUEST_RETRY_AGE_TAG).sized(encodeDuration(ageMs));
+  return concat([body, age.bytes]);
+}
+
+async function unlessAborted(call: Promise<unknown>, signal: AbortSignal | undefined) {
+  let stop = () => {};
+  await new Promise((resolve, reject) => {
+    if (signal) stop = onAbort(signal, () => reject(canceled(signal, true)));
+    call.then(resolve, reject);
+  }).finally(stop);
+}
+
+function explained(error: LogError): LogError {
+  if (error.code !== "unimplemented" && error.metadata["httpStatus"] !== "404") return error;
+  const message =
+    "Cannot commit the transaction: the server has no TransactionService; upgrade it to 0.11.0 or later";
+  return new LogError(message, { code: "unimplemented", reason: "UNIMPLEMENTED", cause: error });
+}
+
+function withOutcome(error: LogError, isUnknown: boolean): LogError {
+  if (!isUnknown) return withMore(error, { mayBeDone: false });
+  return new LogError(`The outcome of the transaction is unknown: ${error.message}`, {
+    ...error,
+    cause: error.cause,
+    metadata: { ...error.metadata, outcome: "unknown" },
+    mayBeDone: true,
+  });
+}

@@ -1,0 +1,50 @@
+import { pauseUnlessAborted } from "../../base/pause.ts";
+import { checkKnown, invalid } from "../input.ts";
+import { canceled } from "../log-error.ts";
+import type { Session } from "../session.ts";
+import type { Log } from "../types.ts";
+import { conflictBackoff, isConflict } from "./commit.ts";
+import { Staging } from "./staging.ts";
+
+export type TransactionArguments = Parameters<Log["transaction"]>;
+
+/** `Log.transaction`. @throws {LogError} and what `work` throws */
+export async function run(
+  log: Session,
+  ...[work, options = {}]: TransactionArguments
+): Promise<unknown> {
+  if (typeof work !== "function") throw invalid(work, "a transaction", "a function");
+  checkKnown(options, { signal: 1 });
+  const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
+  const backoff = conflictBackoff(log.calls.random);
+  for (
+    ;
+    !signal.aborted;
+    await pauseUnlessAborted(log.calls.clock, backoff.nextDelayMs(), signal)
+  ) {
+    const staging = new Staging(log, signal);
+    let result: unknown;
+    try {
+      result = await work(staging);
+      staging.end();
+      await staging.outputs();
+    } catch (thrown) {
+      staging.end();
+      if (await staging.wasInconsistent(signal)) continue;
+      throw thrown;
+    }
+    if (signal.aborted) break;
+    // `close` waits for a commit, because canceling it would leave its outcome unknown.
+    const committing = staging.commit(options.signal);
+    log.commits?.add(committing);
+    try {
+      await committing;
+      return result;
+    } catch (thrown) {
+      if (!isConflict(thrown)) throw thrown;
+    } finally {
+      log.commits?.delete(committing);
+    }
+  }
+  throw canceled(signal, false);
+}

@@ -1,0 +1,206 @@
+import { concat, EMPTY_BYTES } from "../../base/bytes.ts";
+import { partitionName, partitionOfKey, topicOfName } from "../../base/partitions.ts";
+import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { layoutOf } from "../../client-core/partition-layout.ts";
+import { CONSUMED_RECORD_RECORD_TAG } from "../../gen/fields.ts";
+import { NOTHING_APPENDED } from "../append/record-options.ts";
+import { toKey } from "../arguments.ts";
+import { checkKnown, invalid, toCount } from "../input.ts";
+import { checkRecords, readSnapshot, type SnapshotCall } from "../keys/keys.ts";
+import type { LogError } from "../log-error.ts";
+import { partitionRequired } from "../partition-errors.ts";
+import type { Session, TopicInternals } from "../session.ts";
+import type { AnyRecord, LogRecord, PartitionOption, Transaction } from "../types.ts";
+import { checkParts } from "../values/schema.ts";
+import { bytesOf, encodeParts, partsOf, Received } from "../values/values.ts";
+import { commit, isConflict } from "./commit.ts";
+import { type Condition, mayOverlap, type Output, type Settlement } from "./request.ts";
+
+const KEYS_MAX = 1_000;
+
+interface Staged extends Output {
+  /** The bytes of the key, joined. */
+  key: string;
+  /** Settles when the middleware and the schema have accepted the record. */
+  ready?: Promise<unknown> | undefined;
+}
+
+type Handle = { readonly name: string };
+
+/** Collects the outputs and conditions of one run of a handler or function, and commits them. */
+export class Staging implements Transaction {
+  readonly #log: Session | undefined;
+  readonly #signal: AbortSignal;
+  readonly #outputs: Staged[] = [];
+  /** The earliest read of each key. */
+  #conditions: Map<string, Condition> | undefined;
+  #snapshotCount = 0;
+  #isEnded = false;
+
+  /** @param log undefined for a test job, which is never committed @param signal cancels reads */
+  constructor(log: Session | undefined, signal: AbortSignal) {
+    this.#log = log;
+    this.#signal = signal;
+  }
+
+  get isUsed(): boolean {
+    return this.#outputs.length > 0 || this.#snapshotCount > 0;
+  }
+
+  append(handle: Handle, record: unknown, options: PartitionOption = {}): void {
+    const { log, schema, topic, name } = this.#open(handle, options);
+    const output: Staged = { topic, name, key: "", bytes: EMPTY_BYTES };
+    const encode = (one: AnyRecord) => {
+      const parts = partsOf(one, schema !== undefined);
+      if (parts.options !== undefined)
+        throw new TypeError(
+          "Cannot use id, delay or notBefore in a transaction: append only { key, value, headers }",
+        );
+      output.key = bytesOf(parts.key).join();
+      output.bytes = encodeParts(parts).subarray(1);
+      return schema && checkParts(schema, parts);
+    };
+    output.ready =
+      log.host.aroundAppend?.(handle.name, async (change) => {
+        await encode(change(record as AnyRecord));
+        return { ...NOTHING_APPENDED };
+      }) ?? encode(record as AnyRecord);
+    // `outputs` reports the error.
+    output.ready?.catch(() => {});
+    this.#outputs.push(output);
+  }
+
+  async latest<Read>(
+    handle: Handle,
+    keys: readonly (string | Uint8Array)[],
+    options: PartitionOption = {},
+  ): Promise<(Read | undefined)[]> {
+    const { log, schema, topic, name } = this.#open(handle, options);
+    if (!Array.isArray(keys) || keys.length > KEYS_MAX)
+      throw new TypeError(`Cannot read the keys: expected an array of up to ${KEYS_MAX}`);
+    // The conditions keep the keys, and the caller may reuse its buffers.
+    const wanted = keys.map((key) => Uint8Array.from(toKey(key)));
+    const staged = (await this.outputs()).filter((output) => mayOverlap(output, topic, name));
+    const found = new Map<Uint8Array, LogRecord | undefined>();
+    for (const key of wanted) {
+      const text = key.join();
+      const own = staged.findLast((output) => output.key === text);
+      if (own) found.set(key, stagedRecord(own));
+    }
+    const sender = { calls: log.calls, timeoutMs: log.timeoutMs, topic: handle };
+    const missing = wanted.filter((key) => !found.has(key));
+    if (missing.length > 0)
+      await this.#read({ sender, options, signal: this.#signal }, missing, found);
+    const records = wanted.map((key) => found.get(key));
+    await checkRecords(schema, records);
+    return records as (Read | undefined)[];
+  }
+
+  /** What has been staged so far. @throws the first error of middleware or a schema */
+  async outputs(): Promise<readonly Staged[]> {
+    const outputs = [...this.#outputs];
+    for (const { ready } of outputs) if (ready) await ready;
+    return outputs;
+  }
+
+  /** Discards what `work` has staged if it throws. Middleware may catch the error, or call the handler again. */
+  async undoOnError(work: () => unknown): Promise<unknown> {
+    const { length } = this.#outputs;
+    try {
+      return await work();
+    } catch (thrown) {
+      this.#outputs.length = Math.min(length, this.#outputs.length);
+      throw thrown;
+    }
+  }
+
+  /** Refuses all later reads and outputs. */
+  end(): void {
+    this.#isEnded = true;
+  }
+
+  /** @throws {LogError} */
+  async commit(signal: AbortSignal | undefined, settlement?: Settlement): Promise<void> {
+    const outputs = this.#outputs;
+    try {
+      await this.#send(outputs, signal, settlement);
+    } catch (thrown) {
+      const { reason, mayBeDone, metadata } = thrown as LogError;
+      if (reason !== "TOPIC_NOT_FOUND" || mayBeDone) throw thrown;
+      // The only partition of a topic has the topic's own name.
+      const first = partitionName(topicOfName(metadata["topic"] ?? ""), 0);
+      const misnamed = outputs.filter(({ name }) => name === first);
+      if (first !== metadata["topic"] || misnamed.length === 0) throw thrown;
+      for (const output of misnamed) output.name = output.topic;
+      await this.commit(signal, settlement);
+    }
+  }
+
+  /** Whether the reads may have seen a state that never existed. An error that was thrown after them then does not count. */
+  wasInconsistent(signal: AbortSignal): Promise<boolean> {
+    return this.#send([], signal).then(() => false, isConflict);
+  }
+
+  async #send(outputs: readonly Output[], signal?: AbortSignal, settlement?: Settlement) {
+    // A single read is consistent in itself.
+    if (outputs.length === 0 && settlement === undefined && this.#snapshotCount < 2) return;
+    const conditions = [...(this.#conditions?.values() ?? [])];
+    await commit(this.#log as Session, { outputs, conditions, settlement }, signal);
+  }
+
+  /** @throws {TypeError} */
+  #open(handle: Handle, options: PartitionOption) {
+    if (this.#isEnded)
+      throw new TypeError("Cannot use a transaction after its handler or function has ended");
+    const [log, schema] = (handle as Partial<TopicInternals>)?.internals?.() ?? [];
+    if (log === undefined || log.host !== (this.#log ?? log).host)
+      throw invalid(handle?.name ?? handle, "a topic", "a handle from the transaction's client");
+    checkKnown(options, { partition: 1 });
+    const { partition } = options;
+    const name =
+      partition === undefined
+        ? handle.name
+        : partitionName(handle.name, toCount(partition, "partition"));
+    return { log, schema, name, topic: topicOfName(handle.name) };
+  }
+
+  /** Reads keys of any partitions into `found`, and adds their conditions. */
+  async #read(
+    call: SnapshotCall,
+    keys: readonly Uint8Array[],
+    found: Map<Uint8Array, LogRecord | undefined>,
+  ): Promise<void> {
+    const topic = topicOfName(call.sender.topic.name);
+    try {
+      const { records, partition, topicId, readOffset: since = 0 } = await readSnapshot(call, keys);
+      const name = partition === undefined ? topic : partitionName(topic, partition);
+      this.#snapshotCount += 1;
+      this.#conditions ??= new Map();
+      for (const [at, key] of keys.entries()) {
+        found.set(key, records[at]);
+        const id = `${name} ${topicId} ${key.join()}`;
+        if (since <= (this.#conditions.get(id)?.since ?? since))
+          this.#conditions.set(id, { name, topicId, since, key });
+      }
+    } catch (thrown) {
+      const { reason, metadata } = Object(thrown) as LogError;
+      if (reason === "PARTITION_REQUIRED")
+        throw partitionRequired(topic, layoutOf(metadata), "read these keys in a transaction");
+      if (reason !== "KEYS_SPAN_PARTITIONS") throw thrown;
+      const partitions = keys.map((key) => partitionOfKey(key, layoutOf(metadata).partitionCount));
+      const parts = [...new Set(partitions)].map((one) =>
+        keys.filter((_, at) => partitions[at] === one),
+      );
+      if (parts.length < 2) throw thrown;
+      await Promise.all(parts.map((part) => this.#read(call, part, found)));
+    }
+  }
+}
+
+/** An output as a reader gets it. It has no offset and no append time yet. */
+export function stagedRecord({ bytes }: Output): LogRecord {
+  const message = concat([Uint8Array.of(CONSUMED_RECORD_RECORD_TAG), bytes]);
+  const record = new ConsumedRecord();
+  record.decode(message, 0, message.length);
+  return Object.assign(new Received(record), { offset: -1 });
+}
