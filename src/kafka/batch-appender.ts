@@ -11,9 +11,14 @@ import {
 } from "../service/kafka/append.ts";
 import { ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX } from "../service/limits.ts";
 import type { TopicRequest } from "../service/operation.ts";
-import { type ConvertedRecords, convertRecords } from "../storage/batches/from-kafka.ts";
+import {
+  type ConvertedRecords,
+  convertRecords,
+  invalidBatch,
+} from "../storage/batches/from-kafka.ts";
 import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { KEPT_BYTES_MIN, keepBatch } from "../storage/batches/stored-batch.ts";
+import { producerNumberOf } from "../topics/kafka-producers.ts";
 import type { KafkaProducerBatch } from "../topics/topics.ts";
 import type { KafkaCall } from "./call.ts";
 import type { FirstBatches } from "./first-batches.ts";
@@ -25,6 +30,9 @@ const TURN_BYTES = MIB;
 
 /** The memory that a converted record takes beyond its bytes: its span, and the spare room of its buffer. */
 const RECORD_COST_BYTES = 20;
+
+/** From this version on, a batch adds its partition to the transaction (KIP-890). */
+const ADDING_VERSION = 12;
 
 /** What the Produce requests of a server share. */
 export interface AppendState {
@@ -57,6 +65,8 @@ export class BatchAppender {
   #turnBytes = 0;
   /** What the batches have counted against the caller's rate limit. */
   meteredBytes = 0;
+  /** That of the request; empty if it has none. */
+  transactionalId = "";
 
   constructor(call: KafkaCall, shared: AppendState) {
     this.#call = call;
@@ -88,6 +98,7 @@ export class BatchAppender {
 
   async #append(address: TopicRequest, batch: Batch, kafkaProducer?: KafkaProducerBatch) {
     const call = this.#call;
+    const claim = batch.isTransactional ? this.#claimOf(batch) : undefined;
     const isPlain = batch.codec === 0 && batch.body.length < KEPT_BYTES_MIN;
     const mayKeep = !isPlain && (await this.#mayKeep(address, batch));
     let converted: Converted | undefined = await this.#convert(batch, mayKeep);
@@ -112,10 +123,23 @@ export class BatchAppender {
       records,
       hasNullKey,
       kafkaProducer,
+      claim,
     });
     // The proposal of a batch that has failed may still hold its records.
     result.then(release, () => {});
     return { result: result.finally(shrink) };
+  }
+
+  #claimOf({ producer }: Batch) {
+    const name = this.transactionalId;
+    if (name === "" || producer === undefined)
+      throw invalidBatch(
+        "transactions need a transactional ID, a producer ID and sequence numbers",
+      );
+    return {
+      producer: { name, producerId: producerNumberOf(producer.id), epoch: producer.epoch },
+      mode: this.#call.version >= ADDING_VERSION ? "begin" : "verify",
+    } as const;
   }
 
   /** With `LogAppendTime`, a producer's timestamps need not be valid. */

@@ -30,6 +30,8 @@ export interface KafkaContext {
 /** The state of a connection that its requests read and change. */
 export interface Session {
   readonly socket: KafkaSocket;
+  /** A later connection to this server has a higher one. */
+  readonly number: number;
   /** Has the credentials of the last successful authentication. */
   origin: Origin;
   /** Identifies the caller that SASL has authenticated. */

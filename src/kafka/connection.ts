@@ -4,6 +4,7 @@ import { assert, ProglogError } from "../base/errors.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import type { CallerMeter } from "../service/access/caller-meter.ts";
+import { KAFKA_SESSION_METHODS } from "../service/access/rules.ts";
 import type { ConnectionHold } from "../service/admission/connection-hold.ts";
 import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { Origin } from "../service/origin.ts";
@@ -54,6 +55,7 @@ export interface ConnectionHost extends KafkaContext {
  */
 export class KafkaConnection implements Session {
   readonly socket: KafkaSocket;
+  readonly number: number;
   origin: Origin;
   authenticated: string | undefined;
   sasl: Session["sasl"];
@@ -78,7 +80,11 @@ export class KafkaConnection implements Session {
   #current: KafkaCall | undefined;
   /** Resolves when the last request has been answered. It never rejects. */
   #answered: Promise<void> = Promise.resolve();
-  #meter: CallerMeter | undefined;
+  /** The meters of the last requests. An EndTxn must not wait for the quota that the records before it have used. */
+  readonly #meters: Record<"session" | "records", CallerMeter | undefined> = {
+    session: undefined,
+    records: undefined,
+  };
   #queuedBytes = 0;
   #isFinishing = false;
   #closingDelayMs = 0;
@@ -87,7 +93,8 @@ export class KafkaConnection implements Session {
   #activeMs: number;
   #cancelTimer = (): void => {};
 
-  constructor(socket: KafkaSocket, host: ConnectionHost) {
+  constructor(socket: KafkaSocket, host: ConnectionHost, number: number) {
+    this.number = number;
     this.socket = socket;
     this.origin = new KafkaOrigin(socket);
     this.#host = host;
@@ -207,8 +214,9 @@ export class KafkaConnection implements Session {
   async #enter(name: string, outlivesClient: boolean): Promise<KafkaCall> {
     const { clock } = this.#host.server;
     const arrivedMs = clock.monotonicMs();
+    const quota = KAFKA_SESSION_METHODS.has(`kafka/${name}`) ? "session" : "records";
     for (let isRetry = false; ; isRetry = true) {
-      const throttled = this.#meter?.whenFree(this.ending);
+      const throttled = this.#meters[quota]?.whenFree(this.ending);
       if (throttled !== undefined) await throttled;
       const call = new KafkaCall(name, this, this.#host);
       if (isRetry || throttled !== undefined) call.delayedMs = clock.monotonicMs() - arrivedMs;
@@ -216,7 +224,7 @@ export class KafkaConnection implements Session {
       const entering = call.enter();
       if (!outlivesClient) call.whenOver(this.#closed.whenAborted(() => call.close(false)));
       await entering;
-      this.#meter = call.meter ?? this.#meter;
+      this.#meters[quota] = call.meter ?? this.#meters[quota];
       const refusal = call.refusal ?? call.reason;
       if (refusal === undefined || (isDenial(refusal) && !call.isOver)) return call;
       call.close(true);

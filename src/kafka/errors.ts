@@ -10,6 +10,8 @@ export interface ErrorCodes {
   readonly byReason: Readonly<Partial<Record<Reason, KafkaCodeName>>>;
   /** For all other reasons. It must be a code after which clients retry. */
   readonly otherwise: KafkaCodeName;
+  /** For a write that may have taken effect. Default: REQUEST_TIMED_OUT, which does not claim a failure. */
+  readonly unknownOutcome?: KafkaCodeName;
 }
 
 /** The fields that report an error in most of Kafka's responses. */
@@ -23,10 +25,12 @@ const MESSAGE_CHARACTERS_MAX = 1_000;
 /** Later errors of a request have only their codes, so that the response is not much larger than the request. */
 export const MESSAGES_MAX = 1_000;
 
-/** A write whose outcome is unknown always gets REQUEST_TIMED_OUT, the only code that does not mean a failure. */
-export function errorFields(error: ProglogError, { byReason, otherwise }: ErrorCodes): ErrorFields {
+export function errorFields(
+  error: ProglogError,
+  { byReason, otherwise, unknownOutcome = "REQUEST_TIMED_OUT" }: ErrorCodes,
+): ErrorFields {
   let name = error instanceof KafkaError ? error.code : (byReason[error.reason] ?? otherwise);
-  if (error.metadata["outcome"] === "unknown") name = "REQUEST_TIMED_OUT";
+  if (error.metadata["outcome"] === "unknown") name = unknownOutcome;
   const errorMessage = shortened(error.message, MESSAGE_CHARACTERS_MAX);
   return { errorCode: KAFKA_CODES[name], errorMessage };
 }
@@ -65,13 +69,32 @@ export const READ_CODES: ErrorCodes = {
   otherwise: "NOT_LEADER_OR_FOLLOWER",
 };
 
-export function noTransactions(): KafkaError {
-  return new KafkaError(
-    "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
-    "UNIMPLEMENTED",
-    "proglog does not support transactions; remove transactional.id from the client's configuration",
-  );
-}
+/** The refusals of a transaction's coordinator, which also reach the requests to partitions. */
+export const OF_TRANSACTIONS: ErrorCodes["byReason"] = {
+  TRANSACTION_NOT_FOUND: "INVALID_PRODUCER_ID_MAPPING",
+  TRANSACTION_FENCED: "INVALID_PRODUCER_EPOCH",
+  TRANSACTION_STATE_INVALID: "INVALID_TXN_STATE",
+};
+
+/** librdkafka repeats a request for ever after most other codes, so a low feature level is reported as a denial too. */
+export const TRANSACTIONS_REFUSED: ErrorCodes["byReason"] = {
+  ...denialsAs("TRANSACTIONAL_ID_AUTHORIZATION_FAILED"),
+  FEATURE_LEVEL_LOW: "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+};
+
+/** After REQUEST_TIMED_OUT, librdkafka would abort a transaction that may have been committed, and Sarama would stop. */
+export const TRANSACTION_CODES: ErrorCodes = {
+  byReason: {
+    ...OF_TRANSACTIONS,
+    ...TRANSACTIONS_REFUSED,
+    NOT_LEADER: "NOT_COORDINATOR",
+    DRAINING: "NOT_COORDINATOR",
+    NO_QUORUM: "COORDINATOR_NOT_AVAILABLE",
+    TRANSACTION_PENDING: "CONCURRENT_TRANSACTIONS",
+  },
+  otherwise: "COORDINATOR_LOAD_IN_PROGRESS",
+  unknownOutcome: "COORDINATOR_LOAD_IN_PROGRESS",
+};
 
 /** For requests that are about the whole cluster. */
 export const CLUSTER_CODES: ErrorCodes = {

@@ -2,7 +2,7 @@ import { shortened } from "../base/errors.ts";
 import { KAFKA_CODES, KafkaError } from "../base/kafka-errors.ts";
 import { uuidOf } from "./addressing.ts";
 import type { KafkaCall } from "./call.ts";
-import { denialsAs, type ErrorCodes, type ErrorFields } from "./errors.ts";
+import { denialsAs, type ErrorCodes, type ErrorFields, OF_TRANSACTIONS } from "./errors.ts";
 
 /* What the APIs of groups share. */
 
@@ -11,6 +11,7 @@ const CLIENT_ID_CHARACTERS_MAX = 255;
 const GROUP_CODES: ErrorCodes = {
   byReason: {
     ...denialsAs("GROUP_AUTHORIZATION_FAILED"),
+    ...OF_TRANSACTIONS,
     NOT_LEADER: "NOT_COORDINATOR",
     DRAINING: "NOT_COORDINATOR",
   },

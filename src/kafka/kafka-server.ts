@@ -2,6 +2,7 @@ import { onAbort } from "../base/abortable.ts";
 import type { Random } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
 import type { Reason } from "../base/reasons.ts";
+import { ConnectionOrder } from "../service/kafka/transactions/connection-order.ts";
 import type { RemoteGroups } from "../service/remote-groups.ts";
 import type { RemoteTopics } from "../service/remote-topics.ts";
 import { classicGroupApis } from "./apis/classic-groups.ts";
@@ -20,6 +21,7 @@ import { saslApis } from "./apis/sasl.ts";
 import { shareFetchApis } from "./apis/share-fetch.ts";
 import { shareGroupApis } from "./apis/share-groups.ts";
 import { topicApis } from "./apis/topics.ts";
+import { transactionApis } from "./apis/transactions.ts";
 import { withApiVersions } from "./apis/versions.ts";
 import type { KafkaContext } from "./call.ts";
 import { type ConnectionHost, KafkaConnection } from "./connection.ts";
@@ -43,6 +45,7 @@ export interface KafkaServerOptions extends KafkaContext {
 export class KafkaServer {
   readonly #host: ConnectionHost;
   readonly #connections = new Set<KafkaConnection>();
+  readonly #order = new ConnectionOrder();
   readonly #loggedMs = new Map<string, number>();
 
   constructor(options: KafkaServerOptions) {
@@ -56,10 +59,11 @@ export class KafkaServer {
       ...configApis(admin),
       ...inventoryApis(),
       ...refusedApis(),
-      ...produceApis(server, random, warn),
+      ...produceApis(server, warn),
+      ...transactionApis({ order: this.#order, random, warn }),
       ...fetchApis(),
       ...listOffsetsApis(),
-      ...coordinatorApis(),
+      ...coordinatorApis(warn),
       ...classicGroupApis(),
       ...consumerGroupApis(),
       ...offsetApis(),
@@ -81,7 +85,7 @@ export class KafkaServer {
 
   /** Takes over a paused socket. Resolves when the connection has ended, and never rejects. */
   async serve(socket: KafkaSocket): Promise<void> {
-    const connection = new KafkaConnection(socket, this.#host);
+    const connection = new KafkaConnection(socket, this.#host, this.#order.open());
     if (this.#host.server.draining.aborted) connection.finish();
     this.#connections.add(connection);
     await connection.run();

@@ -1,11 +1,12 @@
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../base/codec.ts";
 import { assert } from "../base/errors.ts";
-import { refuse } from "./errors.ts";
-import { clientIdOf } from "./producer-owners.ts";
+import { type Refusal, refuse } from "./errors.ts";
+import { clientIdOf, ownerOf } from "./producer-owners.ts";
 import { ProducerSlots } from "./producer-slots.ts";
 import type { AppendedBatch, Verdict } from "./producers.ts";
 import type { KafkaProducerBatch } from "./topics.ts";
+import type { TransactionTable } from "./transactions/table.ts";
 
 /** Kafka's clients keep at most this many batches of a partition in flight. */
 const BATCHES_KEPT = 5;
@@ -36,6 +37,16 @@ const RESTORE_SEPARATOR = "@";
 
 const PRODUCERS = listOf(struct({ id: TEXT, producer: PRODUCER }));
 
+export interface KafkaProducerStatus {
+  readonly producerId: number;
+  readonly epoch: number;
+  /** The sequence number and the time of its last record. */
+  readonly lastSequence: number;
+  readonly appendTimeUs: number;
+  /** The first offset of its open transaction. */
+  readonly openOffset: number | undefined;
+}
+
 /**
  * The idempotent producers of Kafka's protocol in one partition (KIP-98). Unlike ours, they count records and not
  * batches, raise their epochs themselves, and are not opened first. They have a table of their own, because each start
@@ -52,16 +63,19 @@ export class KafkaProducerTable {
     return this.#slots.all.size;
   }
 
-  /** Whether the producer that was idle for longest appended its last batch before that time. */
-  hasIdle(beforeUs: number): boolean {
-    const [first] = this.#slots.all.values();
-    return first !== undefined && isIdle(first, beforeUs);
+  /** Whether {@link forgetIdle} would remove a producer. */
+  hasIdle(beforeUs: number, transactions?: TransactionTable): boolean {
+    const isPinned = pinnedBy(transactions);
+    for (const [id, producer] of this.#slots.all)
+      if (!isPinned?.(id, producer)) return isIdle(producer, beforeUs);
+    return false;
   }
 
-  /** Removes the producers that appended their last batch before that time. */
-  forgetIdle(beforeUs: number): void {
+  /** Removes the producers that appended their last batch before that time, and have no open transaction. */
+  forgetIdle(beforeUs: number, transactions?: TransactionTable): void {
+    const isPinned = pinnedBy(transactions);
     for (const [id, producer] of this.#slots.all)
-      if (isIdle(producer, beforeUs)) this.#slots.delete(id);
+      if (isIdle(producer, beforeUs) && !isPinned?.(id, producer)) this.#slots.delete(id);
   }
 
   /**
@@ -88,12 +102,34 @@ export class KafkaProducerTable {
   }
 
   /** Remembers a batch that {@link judge} has accepted. */
-  appended({ id, epoch, sequence }: KafkaProducerBatch, answer: AppendedBatch): void {
+  appended(
+    { id, epoch, sequence }: KafkaProducerBatch,
+    answer: AppendedBatch,
+    transactions?: TransactionTable,
+  ): void {
     const producer = this.#slots.all.get(id);
     assert(epoch >= (producer?.epoch ?? 0), "A fenced Kafka producer has appended a batch");
     const earlier = epoch === producer?.epoch ? producer.batches.slice(1 - BATCHES_KEPT) : [];
     const batches = [...earlier, { sequence, ...answer }];
-    this.#slots.use(id, { epoch, isRestored: false, batches });
+    const isPinned = producer === undefined ? pinnedBy(transactions) : undefined;
+    this.#slots.use(id, { epoch, isRestored: false, batches }, isPinned);
+  }
+
+  /** Leaves out the producers from before a restore. */
+  describe(transactions: TransactionTable): KafkaProducerStatus[] {
+    const open = openByProducer(transactions);
+    return [...this.#slots.all].flatMap(([id, { batches, epoch, isRestored }]) => {
+      const last = batches.at(-1);
+      if (isRestored || last === undefined) return [];
+      const openOffset = open.get(unownedNumberOf(id))?.records.nextFrom(0);
+      return {
+        producerId: producerNumberOf(id),
+        epoch,
+        lastSequence: (last.sequence + last.recordCount - 1) % SEQUENCE_END,
+        appendTimeUs: last.appendTimeUs,
+        openOffset: Number.isFinite(openOffset) ? openOffset : undefined,
+      };
+    });
   }
 
   /**
@@ -148,6 +184,39 @@ export class KafkaProducerTable {
     for (const { id, producer } of PRODUCERS.read(reader)) table.#slots.use(id, producer);
     return table;
   }
+}
+
+/** The producer ID as Kafka's requests have it. Those that the server assigns are below 2^53, and so exact. */
+export function producerNumberOf(storedId: string): number {
+  return Number.parseInt(clientIdOf(storedId), 16);
+}
+
+/** Why the producer cannot append outside a transaction; undefined if it can. */
+export function refusalOfPlainBatch(
+  { id }: KafkaProducerBatch,
+  transactions: TransactionTable,
+): Refusal | undefined {
+  if (transactions.openCount === 0 || !transactions.openOf(unownedNumberOf(id))) return undefined;
+  // The sender may not be the owner of the transactional ID, so the error does not name it.
+  const why = "the producer has an open transaction, and the batch is not transactional";
+  return refuse("TRANSACTION_STATE_INVALID", { transactionalId: "", why });
+}
+
+/** A producer with an owner cannot have a transaction, whatever ID it has chosen. */
+function unownedNumberOf(storedId: string): number {
+  return ownerOf(storedId) === undefined ? producerNumberOf(storedId) : -1;
+}
+
+function openByProducer(transactions: TransactionTable) {
+  return new Map(Array.from(transactions.open(), (open) => [open.producer?.producerId, open]));
+}
+
+/** A retry of a forgotten producer would be appended again, and its transaction would commit both copies. */
+function pinnedBy(transactions: TransactionTable | undefined) {
+  if (!transactions?.openCount) return undefined;
+  const open = openByProducer(transactions);
+  return (id: string, { isRestored }: Decoded<typeof PRODUCER>) =>
+    !isRestored && open.has(unownedNumberOf(id));
 }
 
 function isIdle({ batches }: Decoded<typeof PRODUCER>, beforeUs: number): boolean {

@@ -6,6 +6,8 @@ import { OwnerCounts, ownerOf } from "./producer-owners.ts";
  */
 export const PRODUCERS_MAX = 4_096;
 
+type IsPinned<Producer> = (id: string, producer: Producer) => boolean;
+
 /** A bounded map of producers by their stored IDs, in the order of their last use. */
 export class ProducerSlots<Producer> {
   readonly #producers = new Map<string, Producer>();
@@ -16,10 +18,13 @@ export class ProducerSlots<Producer> {
     return this.#producers;
   }
 
-  /** Adds or replaces a producer, as the one that was used last. */
-  use(id: string, producer: Producer): void {
+  /**
+   * Adds or replaces a producer, as the one that was used last.
+   * @param isPinned selects producers without an owner that must stay. They must be fewer than {@link PRODUCERS_MAX}
+   */
+  use(id: string, producer: Producer, isPinned?: IsPinned<Producer>): void {
     if (!this.#producers.delete(id)) {
-      const victim = this.#victimFor(id);
+      const victim = this.#victimFor(id, isPinned);
       if (victim !== undefined) this.delete(victim);
       this.#owned.change(id, 1);
     }
@@ -31,7 +36,7 @@ export class ProducerSlots<Producer> {
   }
 
   /** The producer that must make room for a new one; undefined if there is room. */
-  #victimFor(newId: string): string | undefined {
+  #victimFor(newId: string, isPinned?: IsPinned<Producer>): string | undefined {
     const ownedCount = this.#owned.total;
     if (ownerOf(newId) !== undefined) {
       return ownedCount < PRODUCERS_MAX
@@ -39,7 +44,8 @@ export class ProducerSlots<Producer> {
         : this.#owned.victimAmong(this.#producers.keys());
     }
     if (this.#producers.size - ownedCount < PRODUCERS_MAX) return undefined;
-    for (const id of this.#producers.keys()) if (ownerOf(id) === undefined) return id;
+    for (const [id, producer] of this.#producers)
+      if (ownerOf(id) === undefined && !isPinned?.(id, producer)) return id;
     return undefined;
   }
 }

@@ -10,7 +10,7 @@ import type { GroupOutcome, GroupTable, LeaderClock } from "./groups/table.ts";
 import { expiryInDoubt, latestTimeUs } from "./id-clock.ts";
 import { hasKafkaSchedule } from "./kafka-configs.ts";
 import type { KafkaOffsetTable } from "./kafka-offsets.ts";
-import { KafkaProducerTable } from "./kafka-producers.ts";
+import { KafkaProducerTable, refusalOfPlainBatch } from "./kafka-producers.ts";
 import type { KeyHash } from "./keys/hash.ts";
 import { forEachAppended } from "./marks.ts";
 import { clientIdOf } from "./producer-owners.ts";
@@ -373,7 +373,7 @@ export class TopicState {
       case "release":
         return this.#release(command);
       case "forget-kafka-producers":
-        data.kafkaProducers.forgetIdle(command.beforeUs);
+        data.kafkaProducers.forgetIdle(command.beforeUs, data.transactions);
         return { kind: "forgotten" };
       case "kafka-offset": {
         const verdict = data.kafkaOffsets.apply(command, command.clockUs);
@@ -433,7 +433,9 @@ export class TopicState {
   #append(command: AppendCommand, keys: LatestKeys): TopicOutcome {
     const data = this.#data;
     const { kafkaProducer, producer, recordCount, transaction } = command;
-    const ofTransaction = transaction && refusalOfAppend(data, transaction);
+    const ofTransaction = transaction
+      ? refusalOfAppend(data, transaction)
+      : kafkaProducer && refusalOfPlainBatch(kafkaProducer, data.transactions);
     if (ofTransaction !== undefined) return ofTransaction;
     if (kafkaProducer !== undefined) {
       const { answer, refusal } = data.kafkaProducers.judge(kafkaProducer, recordCount);
@@ -546,7 +548,11 @@ export class TopicState {
       data.producers.appended(producer, { firstOffset, recordCount, appendTimeUs });
     }
     if (kafkaProducer !== undefined) {
-      data.kafkaProducers.appended(kafkaProducer, { firstOffset, recordCount, appendTimeUs });
+      data.kafkaProducers.appended(
+        kafkaProducer,
+        { firstOffset, recordCount, appendTimeUs },
+        data.transactions,
+      );
     }
     const outcome: AppendedOutcome = {
       kind: "appended",

@@ -14,8 +14,6 @@ import * as MESSAGES from "../../src/kafka/gen/messages.ts";
 import {
   API_VERSIONS,
   DESCRIBE_CLUSTER,
-  FIND_COORDINATOR,
-  INIT_PRODUCER_ID,
   METADATA,
   PRODUCE,
   SASL_AUTHENTICATE,
@@ -54,12 +52,6 @@ test("versions are negotiated, and what cannot be answered closes the connection
     assert.deepEqual([topics[0]?.name, topics[0]?.partitions[0]?.leaderId], ["default", 1]);
   }
   assert.match((await client.call(DESCRIBE_CLUSTER, {})).clusterId, /^[\w-]{22}$/);
-  const transactional = [
-    await client.call(INIT_PRODUCER_ID, { transactionalId: "t" }),
-    await client.call(FIND_COORDINATOR, { keyType: 1 }, 3),
-  ];
-  for (const { errorCode } of transactional)
-    assert.equal(errorCode, CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
 
   const truncated = Buffer.concat([headOf(8, 3, 1), Buffer.alloc(4)]);
   for (const bytes of [headOf(9, 999, 0), headOf(9, 0, 2), headOf(3 * MIB, 3, 9), truncated]) {

@@ -102,7 +102,7 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
       [changed(16, 1), CODES.INVALID_RECORD, /message format 1/],
       [changed(61, 100), CODES.INVALID_RECORD, /truncated/],
       [Buffer.concat([keyed(), keyed()]), CODES.INVALID_RECORD, /exactly one batch/],
-      [keyed({}, { attributes: 16 }), CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, /transactions/],
+      [keyed({}, { attributes: 16 }), CODES.INVALID_RECORD, /transactions/],
       [keyed({}, { attributes: 32 }), CODES.INVALID_RECORD, /control/],
       [keyed({}, { attributes: 5 }), CODES.UNSUPPORTED_COMPRESSION_TYPE, /type 5/],
       [keyed({}, { attributes: 3 }), CODES.INVALID_RECORD, /lz4/],

@@ -11,7 +11,6 @@ import {
   DELETE_TOPICS,
   DESCRIBE_ACLS,
   FIND_COORDINATOR,
-  INIT_PRODUCER_ID,
   LIST_PARTITION_REASSIGNMENTS,
   METADATA,
 } from "../../src/kafka/gen/messages.ts";
@@ -165,15 +164,12 @@ test("topics are administered on one server", async (t) => {
       [await client.call(DESCRIBE_ACLS, {}), "SECURITY_DISABLED", /no Kafka ACLs/],
       [created.results[0], "SECURITY_DISABLED", /no Kafka ACLs/],
       [deleted.filterResults[0], "SECURITY_DISABLED", /no Kafka ACLs/],
-      [await found(1), "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", /transactions/],
       [await found(2), "INVALID_REQUEST", /Only groups/],
     ] as const;
     for (const [fields, code, message] of cases) {
       assert.equal(fields?.errorCode, CODES[code]);
       assert.match(fields.errorMessage ?? "", message);
     }
-    const { errorCode } = await client.call(INIT_PRODUCER_ID, { transactionalId: "t" });
-    assert.equal(errorCode, CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     assert.equal((await call("TopicService/GetTopic", { topic: "plain" })).outcome, "ok");
   });
 });

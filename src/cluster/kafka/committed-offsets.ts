@@ -25,9 +25,11 @@ export interface OffsetChange extends TopicPartition {
   readonly committed: Omit<CommittedOffset, "commitTimeUs"> | undefined;
 }
 
-export interface FoundOffset extends TopicPartition, CommittedOffset {
+export interface GroupPartition extends TopicPartition {
   readonly group: string;
 }
+
+export interface FoundOffset extends GroupPartition, CommittedOffset {}
 
 /**
  * The offsets that Kafka's consumer groups have committed. Each is in the replicated state of its partition, so these
@@ -45,13 +47,22 @@ export interface CommittedOffsets {
     stamp: CommitStamp,
     changes: readonly OffsetChange[],
   ): Promise<PromiseSettledResult<void>[]>;
-  /** Sees every change that was acknowledged before the call. A value is undefined if nothing is committed. */
+  /**
+   * Sees every change that was acknowledged before the call. A value is undefined if nothing is committed.
+   * @param mustBeStable a partition fails with TRANSACTION_PENDING if an open transaction has an offset of the group
+   */
   read(
     group: string,
     partitions: readonly TopicPartition[],
+    mustBeStable?: boolean,
   ): Promise<PromiseSettledResult<CommittedOffset | undefined>[]>;
   /** All offsets of a group, by default in all topics. @throws NO_QUORUM if some may be missing */
   find(group: string, topics?: readonly string[]): Promise<FoundOffset[]>;
+  /**
+   * The offsets of open transactions, by default of all groups. Call it before {@link find}, so that a transaction that
+   * commits in between is not missed by both. @throws NO_QUORUM if some may be missing
+   */
+  findPending(group?: string, topics?: readonly string[]): Promise<GroupPartition[]>;
   /** Each group that has offsets, with its topics and its latest commit. @throws NO_QUORUM if some may be missing */
   groups(): Promise<
     Map<string, { readonly topics: readonly string[]; readonly commitTimeUs: number }>

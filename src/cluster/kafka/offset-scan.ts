@@ -29,6 +29,8 @@ export interface OffsetScan {
   readonly missed: readonly CatalogueEntry[];
 }
 
+export type ScanKind = "scan" | "scanPending";
+
 /** The replicas of a server, by partition ID. */
 type ServerScan = ReadonlyMap<number, ReplicaOffsets>;
 
@@ -41,12 +43,13 @@ export async function scanOffsets(
   entries: readonly CatalogueEntry[],
   group: string | undefined,
   retryMs: number,
+  kind: ScanKind = "scan",
 ): Promise<OffsetScan> {
   const { catalogue, clock } = node;
   const endMs = clock.monotonicMs() + retryMs;
   const covered: OffsetScan["covered"][number][] = [];
   for (let open = entries; ; await pause(clock, RETRY_MS)) {
-    const scans = await scanServers(node, open, group);
+    const scans = await scanServers(node, open, group, kind);
     const isLast = clock.monotonicMs() >= endMs;
     // Meanwhile, a partition may have been deleted or moved.
     const current = open.flatMap(({ id }) => catalogue.state.byId(id) ?? []);
@@ -86,6 +89,7 @@ async function scanServers(
   node: LocalNode,
   entries: readonly CatalogueEntry[],
   group: string | undefined,
+  kind: ScanKind,
 ): Promise<ReadonlyMap<string, ServerScan>> {
   const partitionIds =
     entries.length > NAMED_PARTITIONS_MAX ? undefined : entries.map(({ id }) => id);
@@ -94,7 +98,7 @@ async function scanServers(
   await Promise.all(
     nodeIds.map(async (nodeId) => {
       if (node.directory.isUp(nodeId) === false) return;
-      const scan = await scanServer(node, nodeId, { group, partitionIds });
+      const scan = await scanServer(node, nodeId, kind, { group, partitionIds });
       if (scan !== undefined) scans.set(nodeId, scan);
     }),
   );
@@ -104,12 +108,13 @@ async function scanServers(
 async function scanServer(
   node: LocalNode,
   nodeId: string,
+  kind: ScanKind,
   selection: Omit<RequestOf<"scan">, "firstId">,
 ): Promise<ServerScan | undefined> {
   const replicas = new Map<number, ReplicaOffsets>();
   for (let firstId: number | undefined = 0; firstId !== undefined; ) {
     const request: RequestOf<"scan"> = { ...selection, firstId };
-    const page = await callServer(node, nodeId, "scan", request);
+    const page = await callServer(node, nodeId, kind, request);
     if (page instanceof ProglogError) return undefined;
     for (const replica of page.replicas) replicas.set(replica.partitionId, replica);
     firstId = page.nextId;

@@ -6,6 +6,7 @@ import { KIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { topicNotFound, topicRestoring } from "../../topics/errors.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../topics/kafka-offsets.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import type {
@@ -13,10 +14,11 @@ import type {
   CommittedOffset,
   CommittedOffsets,
   FoundOffset,
+  GroupPartition,
   OffsetChange,
   TopicPartition,
 } from "./committed-offsets.ts";
-import { type OffsetScan, scanOffsets } from "./offset-scan.ts";
+import { type OffsetScan, type ScanKind, scanOffsets } from "./offset-scan.ts";
 import type { PartitionLeaders } from "./partition-leaders.ts";
 import { callServer, resultOf } from "./peer-calls.ts";
 import type { PartitionResult } from "./peer-messages.ts";
@@ -88,10 +90,12 @@ export class PartitionOffsets implements CommittedOffsets {
   async read(
     group: string,
     partitions: readonly TopicPartition[],
+    mustBeStable = false,
   ): Promise<PromiseSettledResult<CommittedOffset | undefined>[]> {
+    const kind = mustBeStable && this.#mayHavePending ? "readStable" : "read";
     const tasks = await this.#atLeaders(partitions, (nodeId, sent) => {
       const partitionIds = sent.map(({ partitionId }) => partitionId);
-      return callServer(this.#node, nodeId, "read", { group, partitionIds });
+      return callServer(this.#node, nodeId, kind, { group, partitionIds });
     });
     return tasks.map(({ item, result }) => {
       const reason = errorOf(item, result);
@@ -103,6 +107,13 @@ export class PartitionOffsets implements CommittedOffsets {
   async find(group: string, topics?: readonly string[]): Promise<FoundOffset[]> {
     return (await this.#scanAll(group, topics)).flatMap(({ entry, replica }) =>
       replica.offsets.map((one) => ({ ...topicPartitionOf(entry), group, ...committedOf(one) })),
+    );
+  }
+
+  async findPending(group?: string, topics?: readonly string[]): Promise<GroupPartition[]> {
+    if (!this.#mayHavePending) return [];
+    return (await this.#scanAll(group, topics, "scanPending")).flatMap(({ entry, replica }) =>
+      replica.offsets.map((one) => ({ ...topicPartitionOf(entry), group: one.group })),
     );
   }
 
@@ -121,10 +132,16 @@ export class PartitionOffsets implements CommittedOffsets {
     return groups;
   }
 
+  /** The coordinator of transactions is created at feature level 15, so all servers then know the calls of that level. */
+  get #mayHavePending(): boolean {
+    return this.#node.catalogue.state.get(TRANSACTIONS_TOPIC_NAME) !== undefined;
+  }
+
   /** In ID order. */
   async #scanAll(
     group: string | undefined,
     topics?: readonly string[],
+    kind?: ScanKind,
   ): Promise<OffsetScan["covered"]> {
     const { catalogue, clock } = this.#node;
     const { state } = catalogue;
@@ -135,7 +152,7 @@ export class PartitionOffsets implements CommittedOffsets {
     }
     this.#partitionsInTurn += Math.max(entries.length, SCAN_PARTITIONS_MIN);
     await this.#turn;
-    const { covered, missed } = await scanOffsets(this.#node, entries, group, RETRY_MS_MAX);
+    const { covered, missed } = await scanOffsets(this.#node, entries, group, RETRY_MS_MAX, kind);
     const topic = missed[0]?.name;
     if (topic === undefined)
       return covered.toSorted((left, right) => left.entry.id - right.entry.id);
@@ -252,6 +269,11 @@ function errorOf(
       return topicNotFound(topic);
     case "restoring":
       return topicRestoring(topic);
+    case "unstable":
+      return new ProglogError(
+        "TRANSACTION_PENDING",
+        `${cannot}: an open transaction may change it`,
+      );
     case "fenced": {
       const message = `${cannot}: this server is no longer the coordinator`;
       return new ProglogError("FENCED", message, { metadata: { topic } });

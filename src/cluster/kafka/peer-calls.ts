@@ -98,36 +98,15 @@ const HANDLERS: Handlers = {
     });
   },
 
-  async read(node, { group, partitionIds }) {
-    const wanted = partitionIds.map((partitionId) => ({ partitionId }));
-    return await inLedPartitions(node, wanted, async ({ partition }, _, caller) => {
-      await partition.raft.readIndex(caller);
-      const { state } = partition.machine;
-      if (state.isRestoring) return resultOf("restoring");
-      return { ...resultOf("done"), committed: state.kafkaOffsets.get(group) };
-    });
-  },
+  read: (node, request) => read(node, request, false),
+  readStable: (node, request) => read(node, request, true),
 
   async lagSamples({ clock, kafkaLag }, { topicId, group }) {
     return kafkaLag.of(topicId, group, clock.monotonicMs());
   },
 
-  async scan(node, { group, partitionIds, firstId }) {
-    const topics =
-      partitionIds?.flatMap((id) => node.replicas.topic(id) ?? []) ?? node.replicas.topics();
-    const rest = topics.filter(({ entry }) => entry.id >= firstId);
-    const replicas: ReplicaOffsets[] = [];
-    let bytes = 0;
-    for (const topic of rest.sort((left, right) => left.entry.id - right.entry.id)) {
-      if (bytes >= PAGE_BYTES) return { replicas, nextId: topic.entry.id };
-      const replica = scanReplica(node, topic, group);
-      replicas.push(replica);
-      bytes += ITEM_BYTES;
-      for (const one of replica.offsets)
-        bytes += ITEM_BYTES + one.group.length + one.metadata.length;
-    }
-    return { replicas, nextId: undefined };
-  },
+  scan: (node, request) => scan(node, request, committedIn),
+  scanPending: (node, request) => scan(node, request, pendingIn),
 
   configure: storeGroupConfigs,
 
@@ -140,22 +119,72 @@ const HANDLERS: Handlers = {
   },
 };
 
+async function read(
+  node: LocalNode,
+  { group, partitionIds }: RequestOf<"read">,
+  mustBeStable: boolean,
+) {
+  const wanted = partitionIds.map((partitionId) => ({ partitionId }));
+  return await inLedPartitions(node, wanted, async ({ partition }, _, caller) => {
+    await partition.raft.readIndex(caller);
+    const { state } = partition.machine;
+    if (state.isRestoring) return resultOf("restoring");
+    if (mustBeStable && state.transactions.hasPendingOffset(group)) return resultOf("unstable");
+    return { ...resultOf("done"), committed: state.kafkaOffsets.get(group) };
+  });
+}
+
+async function scan(
+  node: LocalNode,
+  { group, partitionIds, firstId }: RequestOf<"scan">,
+  offsetsIn: typeof committedIn,
+) {
+  const topics =
+    partitionIds?.flatMap((id) => node.replicas.topic(id) ?? []) ?? node.replicas.topics();
+  const rest = topics.filter(({ entry }) => entry.id >= firstId);
+  const replicas: ReplicaOffsets[] = [];
+  let bytes = 0;
+  for (const topic of rest.sort((left, right) => left.entry.id - right.entry.id)) {
+    if (bytes >= PAGE_BYTES) return { replicas, nextId: topic.entry.id };
+    const replica = scanReplica(node, topic, offsetsIn(topic, group));
+    replicas.push(replica);
+    bytes += ITEM_BYTES;
+    for (const one of replica.offsets) bytes += ITEM_BYTES + one.group.length + one.metadata.length;
+  }
+  return { replicas, nextId: undefined };
+}
+
+function committedIn(
+  { partition }: OpenTopic,
+  group: string | undefined,
+): ReplicaOffsets["offsets"] {
+  const { kafkaOffsets } = partition.machine.state;
+  if (group === undefined)
+    return Array.from(kafkaOffsets.all(), (one) => ({ ...one, metadata: "" }));
+  const found = kafkaOffsets.get(group);
+  return found === undefined ? [] : [found];
+}
+
+function pendingIn({ partition }: OpenTopic, group: string | undefined): ReplicaOffsets["offsets"] {
+  return [...partition.machine.state.transactions.open()]
+    .flatMap(({ offsets }) => offsets)
+    .filter((one) => group === undefined || one.group === group)
+    .map((one) => ({ ...one, metadata: "", commitTimeUs: 0 }));
+}
+
 function scanReplica(
   { journal }: LocalNode,
   { partition }: OpenTopic,
-  group: string | undefined,
+  found: ReplicaOffsets["offsets"],
 ): ReplicaOffsets {
   const { partitionId, replicaId, raft } = partition;
-  const { kafkaOffsets, startOffset, nextOffset } = partition.machine.state;
-  const found = group === undefined ? undefined : kafkaOffsets.get(group);
-  const hasOffsets = group === undefined ? kafkaOffsets.count > 0 : found !== undefined;
+  const { startOffset, nextOffset } = partition.machine.state;
+  const hasOffsets = found.length > 0;
   const isApplied = raft.appliedIndex > 0 && raft.appliedIndex >= journal.lastIndex(replicaId);
   // After a start with many partitions, its election may not have begun yet.
   if (raft.leaderReplicaId === undefined && (hasOffsets || !isApplied)) raft.wake();
   const isLeader = raft.isLeaderReady;
-  let offsets: ReplicaOffsets["offsets"] = [];
-  if (isLeader && hasOffsets)
-    offsets = found ? [found] : Array.from(kafkaOffsets.all(), (one) => ({ ...one, metadata: "" }));
+  const offsets = isLeader ? found : [];
   const flags = { isLeader, isApplied, hasOffsets };
   return { partitionId, term: raft.term, ...flags, startOffset, nextOffset, offsets };
 }

@@ -26,6 +26,7 @@ const PARTITION_RESULT = struct({
     full: 4,
     restoring: 5,
     unavailable: 6,
+    unstable: 7,
   }),
   /** Why it is unavailable, or which memory is full. */
   problem: TEXT,
@@ -52,6 +53,22 @@ const REPLICA_OFFSETS = struct({
 
 export type ReplicaOffsets = Decoded<typeof REPLICA_OFFSETS>;
 
+const READ = {
+  request: struct({ group: TEXT, partitionIds: PARTITION_IDS }),
+  response: listOf(PARTITION_RESULT),
+};
+
+const SCAN = {
+  request: struct({
+    /** Undefined selects all, in both fields. */
+    group: optional(TEXT),
+    partitionIds: optional(PARTITION_IDS),
+    firstId: INTEGER,
+  }),
+  /** `nextId` is the `firstId` of the next page, if there is one. */
+  response: struct({ replicas: listOf(REPLICA_OFFSETS), nextId: optional(INTEGER) }),
+};
+
 export const KAFKA_CALLS = {
   /** Changes a group's offsets in partitions that the server leads. The response has a result for each. */
   change: {
@@ -70,23 +87,13 @@ export const KAFKA_CALLS = {
     response: listOf(PARTITION_RESULT),
   },
   /** Reads them, linearizably. */
-  read: {
-    tag: 2,
-    request: struct({ group: TEXT, partitionIds: PARTITION_IDS }),
-    response: listOf(PARTITION_RESULT),
-  },
+  read: { tag: 2, ...READ },
   /** Reports the replicas on the server in ID order, from `firstId` on, and wakes no quiesced leader. */
-  scan: {
-    tag: 3,
-    request: struct({
-      /** Undefined selects all, in both fields. */
-      group: optional(TEXT),
-      partitionIds: optional(PARTITION_IDS),
-      firstId: INTEGER,
-    }),
-    /** `nextId` is the `firstId` of the next page, if there is one. */
-    response: struct({ replicas: listOf(REPLICA_OFFSETS), nextId: optional(INTEGER) }),
-  },
+  scan: { tag: 3, ...SCAN },
+  /** As `read`, but a partition in which the group has a pending offset is `unstable`. Of feature level 15. */
+  readStable: { tag: 20, ...READ },
+  /** As `scan`, with the pending offsets of transactions in place of the committed ones. Of feature level 15. */
+  scanPending: { tag: 21, ...SCAN },
   /** The recent lag of a group in the partitions of a topic that the server has led, oldest first. Since 0.10.0. */
   lagSamples: {
     tag: 9,

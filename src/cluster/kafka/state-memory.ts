@@ -181,7 +181,8 @@ export class KafkaStateMemory {
     const command = { kind: "forget-kafka-producers", beforeUs } as const;
     const led = replicas().filter(
       ({ partition: { machine, raft } }) =>
-        raft.isLeaderReady && machine.state.kafkaProducers.hasIdle(beforeUs),
+        raft.isLeaderReady &&
+        machine.state.kafkaProducers.hasIdle(beforeUs, machine.state.transactions),
     );
     this.#isForgetting = true;
     // The next round repeats a proposal that fails.

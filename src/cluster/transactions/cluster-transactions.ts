@@ -15,6 +15,7 @@ export interface ClusterTransactions {
   readonly kafka: KafkaTransactions;
   /** The ID of the partition, or of the topic with one partition, that has this name. */
   partitionIdOf(name: string): number | undefined;
+  partitionNameOf(partitionId: number): string | undefined;
   /** See `PartitionCalls.call`. */
   call<K extends CallKind>(
     partitionId: number,

@@ -66,6 +66,10 @@ export class Transactions implements ClusterTransactions {
     return this.#node.catalogue.state.get(name)?.id;
   }
 
+  partitionNameOf(partitionId: number): string | undefined {
+    return this.#node.catalogue.state.byId(partitionId)?.name;
+  }
+
   async enlist<T>(
     partitionId: number,
     claim: Claim,

@@ -1,39 +1,50 @@
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { DESCRIBE_BROKERS } from "../../service/kafka/metadata.ts";
+import { FIND_TRANSACTION_COORDINATOR } from "../../service/kafka/transactions/coordination.ts";
 import { type Api, api } from "../api.ts";
 import { brokerFields } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
-import { denialsAs, type ErrorCodes, noTransactions } from "../errors.ts";
+import { denialsAs, type ErrorCodes, TRANSACTIONS_REFUSED } from "../errors.ts";
 import { FIND_COORDINATOR } from "../gen/messages.ts";
+import type { Warn } from "./produce.ts";
+import { logRefusal } from "./transactions.ts";
 
 const GROUP_KEY = 0;
 const TRANSACTION_KEY = 1;
 
-const CODES: ErrorCodes = {
+const GROUP_CODES: ErrorCodes = {
   byReason: denialsAs("GROUP_AUTHORIZATION_FAILED"),
   otherwise: "COORDINATOR_NOT_AVAILABLE",
+  unknownOutcome: "COORDINATOR_NOT_AVAILABLE",
 };
 
-export function coordinatorApis(): Api[] {
+const TRANSACTION_CODES: ErrorCodes = { ...GROUP_CODES, byReason: TRANSACTIONS_REFUSED };
+
+export function coordinatorApis(warn: Warn): Api[] {
   return [
     api(FIND_COORDINATOR, async ({ coordinatorKeys, keyType }, call) => {
-      const found = await findCoordinator(keyType, call).catch((thrown: unknown) => ({
-        ...call.report(thrown, CODES),
-        nodeId: -1,
-        port: -1,
-      }));
+      const found = await findCoordinator(keyType, call).catch((thrown: unknown) => {
+        logRefusal(thrown, call, warn);
+        const codes = keyType === TRANSACTION_KEY ? TRANSACTION_CODES : GROUP_CODES;
+        return { ...call.report(thrown, codes), nodeId: -1, port: -1 };
+      });
       return { ...found, coordinators: coordinatorKeys.map((key) => ({ key, ...found })) };
     }),
   ];
 }
 
-/** The leader of the catalogue coordinates all groups. */
+/** The leader of the catalogue coordinates all groups, and that of one hidden partition all transactions. */
 async function findCoordinator(keyType: number, call: KafkaCall) {
-  if (keyType === TRANSACTION_KEY) throw noTransactions();
-  if (keyType !== GROUP_KEY)
-    throw new KafkaError("INVALID_REQUEST", "UNIMPLEMENTED", "Only groups have a coordinator");
+  if (keyType !== GROUP_KEY && keyType !== TRANSACTION_KEY)
+    throw new KafkaError(
+      "INVALID_REQUEST",
+      "UNIMPLEMENTED",
+      "Only groups and transactions have a coordinator",
+    );
   const { brokers, controllerId } = await call.run(DESCRIBE_BROKERS, undefined);
-  const coordinator = brokers.find(({ id }) => id === controllerId);
+  const leaderId =
+    keyType === GROUP_KEY ? controllerId : await call.run(FIND_TRANSACTION_COORDINATOR, undefined);
+  const coordinator = brokers.find(({ id }) => id === leaderId);
   if (coordinator !== undefined) return brokerFields(coordinator, call);
-  throw new KafkaError("COORDINATOR_NOT_AVAILABLE", "NO_QUORUM", "The cluster has no leader");
+  throw new KafkaError("COORDINATOR_NOT_AVAILABLE", "NO_QUORUM", "No coordinator has been elected");
 }

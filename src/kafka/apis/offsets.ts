@@ -5,12 +5,13 @@ import {
   DELETE_OFFSETS,
   FETCH_OFFSETS,
   type FetchedOffset,
-  type NamedPartition,
 } from "../../service/kafka/groups/offsets.ts";
+import type { NamedPartition } from "../../service/kafka/named-partitions.ts";
+import { STAGE_OFFSETS } from "../../service/kafka/transactions/pending-offsets.ts";
 import { resolveTopic, type TopicReference, uuidOf } from "../addressing.ts";
 import { type Api, api } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
-import { denialsAs, type ErrorCodes } from "../errors.ts";
+import { denialsAs, type ErrorCodes, OF_TRANSACTIONS } from "../errors.ts";
 import {
   OFFSET_COMMIT,
   OFFSET_DELETE,
@@ -18,11 +19,19 @@ import {
   type OffsetCommitRequest,
   type OffsetDeleteRequest,
   type OffsetFetchRequest,
+  TXN_OFFSET_COMMIT,
+  type TxnOffsetCommitRequest,
 } from "../gen/messages.ts";
 import { memberOf, reportOfGroup } from "../group-fields.ts";
 import { NO_UUID } from "../wire/schema.ts";
+import { producerOf } from "./transactions.ts";
 
 const FETCH_VERSION_WITH_GROUPS = 8;
+/** From this version on, TxnOffsetCommit begins a transaction if none is open (KIP-890). */
+const BEGINNING_VERSION = 5;
+
+/** The memory of an offset on its way to its partition and to the transaction's coordinator, in list items. */
+const STAGED_OFFSET_ITEMS = 16;
 
 /** Groups of one request whose offsets are read at the same time. */
 const FETCHES_MAX = 8;
@@ -31,6 +40,7 @@ const FETCHES_MAX = 8;
 const PARTITION_CODES: ErrorCodes = {
   byReason: {
     ...denialsAs("TOPIC_AUTHORIZATION_FAILED"),
+    ...OF_TRANSACTIONS,
     TOPIC_NOT_FOUND: "UNKNOWN_TOPIC_OR_PARTITION",
     GROUP_LIMIT: "INVALID_COMMIT_OFFSET_SIZE",
     FENCED: "NOT_COORDINATOR",
@@ -38,30 +48,50 @@ const PARTITION_CODES: ErrorCodes = {
   otherwise: "COORDINATOR_LOAD_IN_PROGRESS",
 };
 
+type CommitFields = OffsetCommitRequest["topics"][number]["partitions"][number];
 type GroupFetch = OffsetFetchRequest["groups"][number];
 
 export function offsetApis(): Api[] {
   return [
     api(OFFSET_COMMIT, commitOffsets),
+    api(TXN_OFFSET_COMMIT, stageOffsets, { describedItems: stagedItemsOf }),
     api(OFFSET_FETCH, fetchOffsets, { describedItems: unnamedPartitionsOf }),
     api(OFFSET_DELETE, deleteOffsets),
   ];
 }
 
-async function commitOffsets(request: OffsetCommitRequest, call: KafkaCall) {
-  const { topics } = await changeOffsets(request.topics, call, (items) =>
-    call.run(COMMIT_OFFSETS, {
-      ...memberOf(request),
-      group: request.groupId,
-      generation: request.generationIdOrMemberEpoch,
-      commits: items.map(({ fields, named }) => ({
-        ...named,
-        offset: fields.committedOffset,
-        metadata: fields.committedMetadata ?? "",
-      })),
-    }),
+function commitOffsets(request: OffsetCommitRequest, call: KafkaCall) {
+  return changeOffsets(request.topics, call, (items) =>
+    call.run(COMMIT_OFFSETS, commitOf(request, items)),
   );
-  return { topics };
+}
+
+function stageOffsets(request: TxnOffsetCommitRequest, call: KafkaCall) {
+  const mode = call.version >= BEGINNING_VERSION ? "begin" : "extend";
+  return changeOffsets(request.topics, call, (items) =>
+    call.run(STAGE_OFFSETS, { ...commitOf(request, items), producer: producerOf(request), mode }),
+  );
+}
+
+function stagedItemsOf({ topics }: TxnOffsetCommitRequest, { service }: KafkaCall): number {
+  const count = topics.reduce((sum, { partitions }) => sum + partitions.length, 0);
+  return STAGED_OFFSET_ITEMS * Math.min(count, service.kafka.partitionCount);
+}
+
+function commitOf(
+  request: OffsetCommitRequest | TxnOffsetCommitRequest,
+  items: readonly { fields: CommitFields; named: NamedPartition }[],
+) {
+  return {
+    ...memberOf(request),
+    group: request.groupId,
+    generation: request.generationIdOrMemberEpoch,
+    commits: items.map(({ fields, named }) => ({
+      ...named,
+      offset: fields.committedOffset,
+      metadata: fields.committedMetadata ?? "",
+    })),
+  };
 }
 
 function deleteOffsets({ groupId: group, topics }: OffsetDeleteRequest, call: KafkaCall) {
@@ -106,24 +136,24 @@ function unnamedPartitionsOf(request: OffsetFetchRequest, { service, version }: 
 
 async function fetchOffsets(request: OffsetFetchRequest, call: KafkaCall) {
   call.limitTime();
-  const search = new OffsetSearch();
+  const shared = { search: new OffsetSearch(), mustBeStable: request.requireStable };
   if (call.version < FETCH_VERSION_WITH_GROUPS) {
     const topics = request.topics?.map((topic) => ({ ...topic, topicId: NO_UUID })) ?? null;
     const { groupId } = request;
-    return await fetchOfGroup({ groupId, memberId: null, memberEpoch: -1, topics }, search, call);
+    return await fetchOfGroup({ groupId, memberId: null, memberEpoch: -1, topics }, shared, call);
   }
   // What a request repeats is answered once, so that a small request cannot cause a huge response.
   const requested = [...new Map(request.groups.map((one) => [one.groupId, one])).values()];
   const groups = requested.map(({ groupId }) => ({ groupId }));
   await forEachOf([...requested.entries()], FETCHES_MAX, async ([at, group]) => {
-    groups[at] = await fetchOfGroup(group, search, call);
+    groups[at] = await fetchOfGroup(group, shared, call);
   });
   return { groups };
 }
 
 async function fetchOfGroup(
   { groupId, memberEpoch, memberId, topics }: GroupFetch,
-  search: OffsetSearch,
+  shared: { readonly search: OffsetSearch; readonly mustBeStable: boolean },
   call: KafkaCall,
 ) {
   const wanted = topics === null ? undefined : distinctTopics(topics, call);
@@ -134,7 +164,7 @@ async function fetchOfGroup(
   let fetched: FetchedOffset[] = [];
   let errorCode = 0;
   try {
-    fetched = await call.run(FETCH_OFFSETS, { ...member, group: groupId, partitions, search });
+    fetched = await call.run(FETCH_OFFSETS, { ...member, group: groupId, partitions, ...shared });
   } catch (thrown) {
     errorCode = reportOfGroup(call, thrown).errorCode;
   }

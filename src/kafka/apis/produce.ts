@@ -1,4 +1,4 @@
-import type { LogFields, Random } from "../../base/environment.ts";
+import type { LogFields } from "../../base/environment.ts";
 import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
 import { KAFKA_CODES, KafkaError } from "../../base/kafka-errors.ts";
 import type { Reason } from "../../base/reasons.ts";
@@ -9,20 +9,13 @@ import { GrowthBudget } from "../../service/admission/growth-budget.ts";
 import type { Reservation } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
 import { messageBytesMax, VALUES_MAX } from "../../service/limits.ts";
-import { AUTHORIZE } from "../../service/operation.ts";
 import { resolvePartition, topicIdOf } from "../addressing.ts";
-import { ANONYMOUS_ITEMS_MAX, type Api, api, SMALL_REQUEST_BYTES, TEXT_GROWTH } from "../api.ts";
+import { ANONYMOUS_ITEMS_MAX, type Api, TEXT_GROWTH } from "../api.ts";
 import { type AppendState, BatchAppender } from "../batch-appender.ts";
 import { type KafkaCall, TIMEOUT_MS_MAX } from "../call.ts";
-import {
-  denialsAs,
-  type ErrorCodes,
-  MESSAGES_MAX,
-  noTransactions,
-  OF_PARTITIONS,
-} from "../errors.ts";
+import { type ErrorCodes, MESSAGES_MAX, OF_PARTITIONS, OF_TRANSACTIONS } from "../errors.ts";
 import { FirstBatches } from "../first-batches.ts";
-import { INIT_PRODUCER_ID, PRODUCE, type ProduceResponse } from "../gen/messages.ts";
+import { PRODUCE, type ProduceResponse } from "../gen/messages.ts";
 import { type ProducedTopic, type ProduceHead, ProduceReader } from "../produce-reader.ts";
 import { Decompressor } from "../records/decompress.ts";
 import type { RequestBody } from "../request-body.ts";
@@ -32,6 +25,11 @@ import type { Init } from "../wire/schema.ts";
 const APPEND_CODES: ErrorCodes = {
   byReason: {
     ...OF_PARTITIONS,
+    ...OF_TRANSACTIONS,
+    // Older clients do not expect the codes of a coordinator here, and all retry after this one.
+    TRANSACTION_PENDING: "NOT_ENOUGH_REPLICAS",
+    TRANSACTION_LIMIT: "NOT_ENOUGH_REPLICAS",
+    TRANSACTIONS_DISABLED: "INVALID_RECORD",
     BATCH_TOO_LARGE: "MESSAGE_TOO_LARGE",
     RECORD_TOO_LARGE: "MESSAGE_TOO_LARGE",
     BATCH_EMPTY: "INVALID_RECORD",
@@ -56,11 +54,6 @@ const LOGGED_CODES: ReadonlySet<number> = new Set([
 /** Logs a warning, unless it was recently logged for the same reason. */
 export type Warn = (message: string, fields: LogFields & { readonly reason: Reason }) => void;
 
-const INIT_CODES: ErrorCodes = {
-  byReason: denialsAs("CLUSTER_AUTHORIZATION_FAILED"),
-  otherwise: "COORDINATOR_LOAD_IN_PROGRESS",
-};
-
 /** The memory of the result of a partition or a topic, as an object and in the response. */
 const RESULT_BYTES = 192;
 
@@ -73,7 +66,7 @@ const LIMIT_WAIT_PART = 0.5;
 /** Kafka's largest request, which its quotas let pass whole. */
 const OVERDRAFT_BYTES_MAX = 100 * MIB;
 
-export function produceApis({ clock }: ServerContext, random: Random, warn: Warn): Api[] {
+export function produceApis({ clock }: ServerContext, warn: Warn): Api[] {
   const state = {
     decompressor: new Decompressor(),
     firstBatches: new FirstBatches(clock),
@@ -91,20 +84,6 @@ export function produceApis({ clock }: ServerContext, random: Random, warn: Warn
       // librdkafka does not compress unless version 0 is listed (KAFKA-18659).
       announcedFrom: 0,
     },
-    // A partition learns of a producer from its first batch, so an ID only has to be unique.
-    api(
-      INIT_PRODUCER_ID,
-      async ({ transactionalId }, call) => {
-        try {
-          if (transactionalId !== null) throw noTransactions();
-          await call.run(AUTHORIZE, undefined);
-          return { producerId: random.safeInteger(), producerEpoch: 0 };
-        } catch (thrown) {
-          return { ...call.report(thrown, INIT_CODES), producerId: -1, producerEpoch: -1 };
-        }
-      },
-      { bytesMax: SMALL_REQUEST_BYTES },
-    ),
   ];
 }
 
@@ -159,6 +138,7 @@ class Produce {
     const isDenied = call.refusal !== undefined && call.lacksCredentials;
     const reader = new ProduceReader(this.#body, call, isDenied ? ANONYMOUS_ITEMS_MAX : VALUES_MAX);
     const head = await reader.head();
+    this.#appender.transactionalId = head.transactionalId ?? "";
     // With acks=0 the client would not learn that batches have timed out.
     call.limitTime(head.acks === 0 ? TIMEOUT_MS_MAX : head.timeoutMs);
     this.#stop = faultOf(head) ?? call.refusal;
@@ -321,8 +301,7 @@ class Produce {
   }
 }
 
-function faultOf({ acks, transactionalId }: ProduceHead): ProglogError | undefined {
-  if (transactionalId !== null && transactionalId !== "") return noTransactions();
+function faultOf({ acks }: ProduceHead): ProglogError | undefined {
   if (acks >= -1 && acks <= 1) return undefined;
   return new KafkaError("INVALID_REQUIRED_ACKS", "FIELD_INVALID", "acks must be -1, 0 or 1");
 }

@@ -12,6 +12,13 @@ export const UNSUPPORTED_VERSION_RESPONSE = {
   apiKeys: [{ apiKey: SPEC.key, minVersion: SPEC.first, maxVersion: SPEC.last }],
 };
 
+/** With this feature, clients raise their epoch with every transaction (KIP-890). Older ones refuse a minimum of 0. */
+const FEATURES = {
+  supportedFeatures: [{ name: "transaction.version", minVersion: 1, maxVersion: 2 }],
+  finalizedFeaturesEpoch: 1,
+  finalizedFeatures: [{ name: "transaction.version", minVersionLevel: 2, maxVersionLevel: 2 }],
+};
+
 /** Adds the API that lists all of them. */
 export function withApiVersions(others: readonly Api[]): readonly Api[] {
   const versions = api(
@@ -19,7 +26,7 @@ export function withApiVersions(others: readonly Api[]): readonly Api[] {
     async ({ clientSoftwareName }, call) => {
       call.session.codecs = codecsOfLibrary(clientSoftwareName);
       call.session.fetchesInTurn = /rdkafka|^confluent-kafka-/.test(clientSoftwareName);
-      return { apiKeys };
+      return { apiKeys, ...(call.service.kafka.hasTransactions && FEATURES) };
     },
     { bytesMax: SMALL_REQUEST_BYTES },
   );

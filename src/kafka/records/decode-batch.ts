@@ -9,7 +9,6 @@ import {
   MAGIC,
 } from "../../storage/batches/kafka-format.ts";
 import type { KafkaProducerBatch } from "../../topics/topics.ts";
-import { noTransactions } from "../errors.ts";
 
 /** A batch whose header and checksum are valid. */
 export interface Batch {
@@ -21,6 +20,7 @@ export interface Batch {
   readonly dropsTimes?: boolean;
   /** Undefined unless the producer is idempotent. */
   readonly producer: Omit<KafkaProducerBatch, "mayResume"> | undefined;
+  readonly isTransactional: boolean;
   readonly body: Uint8Array;
 }
 
@@ -40,7 +40,6 @@ export function readBatch(records: Uint8Array | null): Batch {
   }
   const attributes = bytes.readInt16BE(BATCH.attributesAt);
   if ((attributes & IS_CONTROL) !== 0) throw invalidBatch("clients cannot write control records");
-  if ((attributes & IS_TRANSACTIONAL) !== 0) throw noTransactions();
   const count = bytes.readInt32BE(BATCH.countAt);
   if (count < 1) throw invalidBatch("it has no records");
   if (bytes.readInt32BE(BATCH.lastOffsetDeltaAt) !== count - 1)
@@ -50,6 +49,7 @@ export function readBatch(records: Uint8Array | null): Batch {
     count,
     baseTimeMs: Number(bytes.readBigInt64BE(BATCH.baseTimeAt)),
     producer: producerOf(bytes),
+    isTransactional: (attributes & IS_TRANSACTIONAL) !== 0,
     body: bytes.subarray(BATCH.recordsAt),
   };
 }

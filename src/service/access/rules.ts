@@ -90,7 +90,7 @@ export function isAudited(needs: AccessRule): boolean {
   return needs.needs === "server";
 }
 
-/** The requests by which a Kafka client connects and stays in its group. They carry no records. */
+/** The requests by which a Kafka client connects, stays in its group and controls transactions. They carry no records. */
 export const KAFKA_SESSION_METHODS: ReadonlySet<string> = new Set([
   "kafka/ApiVersions",
   "kafka/SaslHandshake",
@@ -106,6 +106,11 @@ export const KAFKA_SESSION_METHODS: ReadonlySet<string> = new Set([
   "kafka/LeaveGroup",
   "kafka/OffsetCommit",
   "kafka/OffsetFetch",
+  "kafka/InitProducerId",
+  "kafka/AddPartitionsToTxn",
+  "kafka/AddOffsetsToTxn",
+  "kafka/TxnOffsetCommit",
+  "kafka/EndTxn",
 ]);
 
 const NOTHING = { needs: "nothing" } as const;
@@ -128,6 +133,8 @@ const CHANGE_GROUP = { ...CONSUME, isAudited: true } as const;
 const KAFKA_GROUP = { ...CONSUME, needs: "some topic" } as const;
 /** The coordinator decides which calls are administrative changes. */
 const CHANGE_KAFKA_GROUP = { ...KAFKA_GROUP, isAudited: true } as const;
+/** The operation authorizes the transactional ID and each topic (`service/kafka/transactions/id-access.ts`). */
+const KAFKA_TRANSACTION = { needs: "some topic", action: "produce" } as const;
 /** One of the many calls of a restore, which is logged with its first and its last call. */
 const RESTORE_STEP = { ...MANAGE, isAudited: false } as const;
 
@@ -228,6 +235,10 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/FindCoordinator": SOME_SIGHT,
   "kafka/InitProducerId": { ...APPEND, needs: "some topic" },
   "kafka/Produce": APPEND,
+  "kafka/AddPartitionsToTxn": KAFKA_TRANSACTION,
+  "kafka/AddOffsetsToTxn": KAFKA_TRANSACTION,
+  "kafka/TxnOffsetCommit": CHANGE_KAFKA_GROUP,
+  "kafka/EndTxn": KAFKA_TRANSACTION,
   "kafka/Fetch": READ,
   "kafka/ListOffsets": READ,
   "kafka/JoinGroup": KAFKA_GROUP,

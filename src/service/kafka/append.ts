@@ -1,14 +1,19 @@
 import { KafkaError } from "../../base/kafka-errors.ts";
+import type { Claim } from "../../cluster/transactions/messages.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
 import { ownedId } from "../../topics/producer-owners.ts";
-import { ANY_PART } from "../access/topic-use.ts";
+import { ANY_PART, wideUse } from "../access/topic-use.ts";
 import type { RequestLimits } from "../limits.ts";
 import { type AppendRequest, checkAppend, meterAppend, useOfBatch } from "../log/append.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../operation.ts";
+import { ownerOf } from "./transactions/id-access.ts";
+import { checkProducer } from "./transactions/names.ts";
 
 export interface KafkaAppendRequest extends AppendRequest {
   /** At least one record has a null key, as opposed to an empty one. */
   readonly hasNullKey: boolean;
+  /** Set if the batch belongs to a transaction. */
+  readonly claim?: Omit<Claim, "owner"> | undefined;
 }
 
 export interface KafkaAcknowledgement {
@@ -42,11 +47,15 @@ export const CHECK_KAFKA_APPEND = operation(
 /** Appends a batch of a Kafka producer, all of it or nothing. Batches are appended in the order of the calls. */
 export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> = {
   ...withUse(TO_THIS_LEADER, (request: KafkaAppendRequest, limits) =>
-    useOfBatch(request, kafkaLimits(limits)),
+    request.claim === undefined
+      ? useOfBatch(request, kafkaLimits(limits))
+      : wideUse("use transactions"),
   ),
 
   async serve(node, request, context) {
     checkAppend(request, kafkaLimits(context.server.limits));
+    const { claim } = request;
+    if (claim !== undefined) checkProducer(claim.producer);
     const topic = node.topicOf(request);
     if (request.hasNullKey && topic.info.effectiveSettings.compaction === 1) {
       const message = `Cannot append to topic "${request.topic}": it is compacted, so every record must have a key`;
@@ -59,7 +68,13 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
     if (request.kafkaProducer !== undefined)
       node.view.kafka.admitProducer(topic.info.id, ownedId(owner, request.kafkaProducer.id));
     const options = { caller: context, span, sender: context, owner };
-    const { appendTimeUs, firstOffset } = await topic.produce(request, options);
+    const { appendTimeUs, firstOffset } = await (claim === undefined
+      ? topic.produce(request, options)
+      : node.view.transactions.enlist(
+          topic.info.id,
+          { ...claim, owner: ownerOf(context) },
+          (transaction) => topic.produce({ ...request, transaction }, options),
+        ));
     const appendTimeMs = showsAppendTime(topic.info.settings)
       ? Math.floor(appendTimeUs / 1_000)
       : undefined;

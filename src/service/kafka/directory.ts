@@ -1,6 +1,6 @@
 import type { Abortable } from "../../base/abortable.ts";
 import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
-import { KAFKA_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
+import { KAFKA_LEVEL, needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { NodeSource } from "../node-source.ts";
 import { storedShareTopics } from "./groups/share-group.ts";
 
@@ -18,6 +18,11 @@ export class KafkaDirectory {
   /** This server as Kafka's clients see it. @throws STARTING */
   get broker(): KafkaBroker {
     return this.#node.view.kafka.self;
+  }
+
+  /** @throws STARTING */
+  get hasTransactions(): boolean {
+    return this.#node.view.access.featureLevel >= TRANSACTIONS_LEVEL;
   }
 
   /** Looks up a topic by its name or ID, so that the front end can address its partitions. */

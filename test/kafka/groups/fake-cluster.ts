@@ -109,6 +109,8 @@ export class FakeOffsets implements CommittedOffsets {
     return found;
   };
 
+  findPending: CommittedOffsets["findPending"] = async () => [];
+
   groups: CommittedOffsets["groups"] = async () =>
     new Map(Array.from(this.stored, ([group, one]) => [group, { ...one, topics: [one.topic] }]));
 }

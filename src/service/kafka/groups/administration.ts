@@ -1,7 +1,7 @@
 import { ProglogError } from "../../../base/errors.ts";
 import { ANYWHERE, operation } from "../../operation.ts";
 import type { AnyGroup } from "./coordinator.ts";
-import { checkGroupId, groupNotEmpty, groupNotFound } from "./errors.ts";
+import { checkGroupId, groupInTransaction, groupNotEmpty, groupNotFound } from "./errors.ts";
 import {
   audit,
   type GroupCall,
@@ -125,6 +125,8 @@ export const DELETE_KAFKA_GROUP = groupOperation(
     }
     checkEmpty();
     await coordinator.keeper.settled(id);
+    const pending = await search.findPending(view.kafka.offsets, id).catch(notLoaded);
+    if (pending.some(({ topic }) => requester.mayConsume(topic))) throw groupInTransaction();
     const found = await search.find(view.kafka.offsets, id).catch(notLoaded);
     await coordinator.stored(id);
     checkEmpty();

@@ -244,6 +244,12 @@ export class ClassicGroup extends Group<Member> {
     if ([...this.topics()].every(requester.mayConsume)) this.#renew(member);
   }
 
+  /** Producers treat REBALANCE_IN_PROGRESS as fatal, and their requests do not show that the member is alive. */
+  checkTransactionalCommit(name: MemberName, generation: number, requester: Requester): void {
+    const member = this.findOwn(name, requester);
+    if (generation !== this.#generation || member.isNew) throw illegalGeneration();
+  }
+
   override leave(name: MemberName, requester: Requester): boolean {
     if (this.#reserved.get(name.memberId)?.owner !== requester.owner)
       return super.leave(name, requester);

@@ -45,3 +45,8 @@ export function groupNotFound(message = "The group does not exist"): KafkaError 
 export function groupNotEmpty(): KafkaError {
   return invalid("The group has members; stop them first", "NON_EMPTY_GROUP");
 }
+
+export function groupInTransaction(): KafkaError {
+  const message = "An open transaction has offsets of the group; wait for its end, or abort it";
+  return new KafkaError("NON_EMPTY_GROUP", "TRANSACTION_PENDING", message);
+}

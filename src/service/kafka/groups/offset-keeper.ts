@@ -1,5 +1,6 @@
 import type { Clock } from "../../../base/environment.ts";
 import type {
+  CommitStamp,
   CommittedOffsets,
   FoundOffset,
   OffsetChange,
@@ -74,9 +75,25 @@ export class OffsetKeeper {
    * @returns the error of each change, or undefined
    */
   change(group: string, changes: readonly OffsetChange[]): Promise<unknown[]> {
+    this.#noteChange(group);
+    return this.#send(group, changes);
+  }
+
+  /** Orders the offsets of a transaction among the other changes. The caller sends them, within {@link track}. */
+  stampPending(group: string, partitions: readonly TopicPartition[]): CommitStamp {
+    this.#noteChange(group);
+    for (const partition of partitions) this.forget(group, partition);
+    return this.#nextStamp();
+  }
+
+  #noteChange(group: string): void {
     this.noteUse(group);
     if (this.#rewriting === group) this.#rewriting = undefined;
-    return this.#send(group, changes);
+  }
+
+  #nextStamp(): CommitStamp {
+    this.#sequence += 1;
+    return { term: this.#term, sequence: this.#sequence };
   }
 
   async #send(group: string, changes: readonly OffsetChange[]): Promise<unknown[]> {
@@ -84,11 +101,9 @@ export class OffsetKeeper {
     const needed = [...latest].filter(([, change]) => !this.isUnchanged(group, change));
     if (needed.length === 0) return changes.map(() => undefined);
     const sent = needed.map(([key, change]) => this.#remember(key, change));
-    this.#sequence += 1;
-    const stamp = { term: this.#term, sequence: this.#sequence };
     const sending = this.#offsets.change(
       group,
-      stamp,
+      this.#nextStamp(),
       needed.map(([, change]) => change),
     );
     const results = await this.track(group, sending);
@@ -138,7 +153,8 @@ export class OffsetKeeper {
       if (hasMembers(group) || before?.has(group) === false) {
         if (ageMs >= RENEWAL_MS) await this.#rewrite(group, topics, renewalOf, () => true);
       } else if (commitTimeUs <= expiredBeforeUs && isIdle()) {
-        await this.#rewrite(group, topics, deletionOf, isIdle);
+        const isOld = (one: FoundOffset) => one.commitTimeUs <= expiredBeforeUs;
+        await this.#rewrite(group, topics, deletionOf, (found) => isIdle() && found.every(isOld));
       }
     }
   }
@@ -148,12 +164,15 @@ export class OffsetKeeper {
     group: string,
     topics: readonly string[],
     changeOf: (found: FoundOffset) => OffsetChange,
-    isStillDue: () => boolean,
+    isStillDue: (found: readonly FoundOffset[]) => boolean,
   ): Promise<void> {
     this.#rewriting = group;
     await this.settled(group);
+    // A change would supersede the offsets of an open transaction, whose input would then be processed twice.
+    if ((await this.#offsets.findPending(group, topics)).length > 0) return;
     const found = await this.#offsets.find(group, topics);
-    if (this.#rewriting === group && isStillDue()) await this.#send(group, found.map(changeOf));
+    if (this.#rewriting === group && isStillDue(found))
+      await this.#send(group, found.map(changeOf));
   }
 
   #remember(key: string, { committed }: OffsetChange): Sent | undefined {

@@ -1,5 +1,9 @@
 import { ProglogError } from "../../../base/errors.ts";
-import type { CommittedOffsets, FoundOffset } from "../../../cluster/kafka/committed-offsets.ts";
+import type {
+  CommittedOffsets,
+  FoundOffset,
+  GroupPartition,
+} from "../../../cluster/kafka/committed-offsets.ts";
 
 /** Up to so many groups are looked up one by one, which does not depend on the partitions of other groups. */
 export const SINGLE_LOOKUPS_MAX = 8;
@@ -14,6 +18,13 @@ export class OffsetSearch {
   #lookupCount = 0;
   /** Resolves to undefined if some offsets are unavailable, which need not concern the groups of this request. */
   #groups: Promise<Groups | undefined> | undefined;
+  #pending: Promise<Map<string, GroupPartition[]>> | undefined;
+
+  /** See `CommittedOffsets.findPending`. */
+  async findPending(offsets: CommittedOffsets, group: string): Promise<GroupPartition[]> {
+    this.#pending ??= offsets.findPending().then((all) => Map.groupBy(all, (one) => one.group));
+    return (await this.#pending).get(group) ?? [];
+  }
 
   /** Sees every commit that was acknowledged before the request. @throws NO_QUORUM */
   async find(offsets: CommittedOffsets, group: string): Promise<FoundOffset[]> {

@@ -7,8 +7,15 @@ import type {
 } from "../../../cluster/kafka/committed-offsets.ts";
 import { topicNotFound } from "../../../topics/errors.ts";
 import type { Connection } from "../../origin.ts";
-import { keyOf } from "./assignors.ts";
-import { groupNotEmpty, groupNotFound, invalid, unknownMember } from "./errors.ts";
+import { locatePartitions, type NamedPartition } from "../named-partitions.ts";
+import { keyOf, type PartitionKey } from "./assignors.ts";
+import {
+  groupInTransaction,
+  groupNotEmpty,
+  groupNotFound,
+  invalid,
+  unknownMember,
+} from "./errors.ts";
 import type { MemberName } from "./group.ts";
 import { audit, type GroupCall, type GroupRequest, groupOperation } from "./group-operation.ts";
 import { deletionOf } from "./offset-keeper.ts";
@@ -22,13 +29,6 @@ export const OFFSET_METADATA_BYTES_MAX = 4_096;
 /** A consumer that assigns partitions to itself commits as an administrator does, but every few seconds. */
 const AUDIT_INTERVAL_MS = 60_000;
 
-export interface NamedPartition {
-  readonly topic: string;
-  /** If it is set, only the topic with this ID is accepted. */
-  readonly topicId?: number | undefined;
-  readonly partition: number;
-}
-
 interface Commit extends NamedPartition {
   /** A negative offset deletes the committed one. */
   readonly offset: number;
@@ -40,7 +40,7 @@ interface MemberRequest extends GroupRequest, MemberName {
   readonly generation: number;
 }
 
-interface CommitRequest extends MemberRequest {
+export interface CommitRequest extends MemberRequest {
   readonly commits: readonly Commit[];
 }
 
@@ -48,6 +48,8 @@ interface FetchRequest extends MemberRequest {
   /** Undefined selects all that have an offset, in the topics that the caller may consume. */
   readonly partitions: readonly NamedPartition[] | undefined;
   readonly search: OffsetSearch;
+  /** An offset that an open transaction may change is reported as an error (KIP-447). */
+  readonly mustBeStable: boolean;
 }
 
 interface DeleteRequest extends GroupRequest {
@@ -68,6 +70,14 @@ export const COMMIT_OFFSETS = groupOperation((request: CommitRequest, call) =>
   call.coordinator.keeper.track(request.group, commit(request, call)),
 );
 
+/** As {@link COMMIT_OFFSETS}, for an administrator. */
+export const RESET_OFFSETS = groupOperation(async (request: CommitRequest, call) => {
+  const { keeper } = call.coordinator;
+  await keeper.settled(request.group);
+  await checkNonePending(request.group, request.commits, call);
+  return await keeper.track(request.group, commit(request, call));
+});
+
 /** Fails as a whole if any offset is unknown, because a client that is told of none starts from another position. */
 export const FETCH_OFFSETS = groupOperation(
   async (request: FetchRequest, call): Promise<FetchedOffset[]> => {
@@ -79,19 +89,19 @@ export const FETCH_OFFSETS = groupOperation(
     const group = coordinator.group(id);
     if (group?.type === "consumer" && request.generation >= 0)
       group.checkCommit(request, request.generation, requester);
-    if (partitions === undefined) {
-      const found = await request.search.find(view.kafka.offsets, id).catch(notLoaded);
-      const shown = found.filter(({ topic }) => requester.mayConsume(topic));
-      return shown.map((committed) => ({ ...committed, committed }));
-    }
+    if (partitions === undefined) return await fetchAll(request, call).catch(notLoaded);
     const located = locateAll(partitions, call);
-    const results = await forValid(located, (valid) => view.kafka.offsets.read(id, valid));
+    const results = await forValid(located, (valid) =>
+      view.kafka.offsets.read(id, valid, request.mustBeStable),
+    );
     return partitions.map((partition, at) => {
       const result = results[at];
       if (result instanceof ProglogError)
         return hasReason(result, "TOPIC_NOT_FOUND") ? partition : { ...partition, error: result };
-      if (result?.status !== "fulfilled") return notLoaded(result?.reason);
-      return { ...partition, committed: result.value };
+      if (result?.status === "fulfilled") return { ...partition, committed: result.value };
+      if (hasReason(result?.reason, "TRANSACTION_PENDING"))
+        return { ...partition, error: unstable() };
+      return notLoaded(result?.reason);
     });
   },
 );
@@ -102,6 +112,7 @@ export const DELETE_OFFSETS = groupOperation(
     const { context, coordinator, requester, view } = call;
     await coordinator.confirm();
     await coordinator.keeper.settled(id);
+    await checkNonePending(id, partitions, call);
     if (coordinator.group(id) === undefined) {
       const found = await view.kafka.offsets.find(id).catch(notLoaded);
       if (!found.some(({ topic }) => requester.mayConsume(topic))) throw groupNotFound();
@@ -124,25 +135,15 @@ export const DELETE_OFFSETS = groupOperation(
 /** A commit is checked and stamped in one step, so a member that loses a partition cannot overwrite its next owner. */
 async function commit(request: CommitRequest, call: GroupCall): Promise<unknown[]> {
   const { coordinator, requester, view } = call;
-  const { commits, generation, group: id } = request;
+  const { generation, group: id } = request;
   await coordinator.confirm();
   const isOutside = generation < 0 && request.memberId === "";
   // The next coordinator must not revive members that would overwrite this commit.
   if (isOutside) await coordinator.stored(id);
   const group = coordinator.group(id);
   if (group === undefined ? generation >= 0 : isOutside) throw unknownMember();
-  const changes = locateAll(commits, call).map((located, at) =>
-    located instanceof ProglogError ? located : changeOf(located, commits[at] as Commit),
-  );
-  const keys = changes.flatMap((one) =>
-    one instanceof ProglogError ? [] : keyOf(one.topicId, one.partition),
-  );
-  group?.checkCommit(request, generation, requester, keys);
-  const replaced = group?.type === "consumer" ? group.replacedAmong(request, keys) : undefined;
-  const current = changes.map((one) =>
-    one instanceof ProglogError || !replaced?.has(keyOf(one.topicId, one.partition))
-      ? one
-      : topicNotFound(one.topic),
+  const current = checkedChanges(request, call, (keys) =>
+    group?.checkCommit(request, generation, requester, keys),
   );
   return await forValid(current, (valid) => {
     if (group === undefined) {
@@ -155,6 +156,62 @@ async function commit(request: CommitRequest, call: GroupCall): Promise<unknown[
   });
 }
 
+/** The change or the error of each commit. @param checkMember throws unless the sender may commit in those partitions */
+export function checkedChanges(
+  request: CommitRequest,
+  call: GroupCall,
+  checkMember: (keys: PartitionKey[]) => void,
+): (OffsetChange | ProglogError)[] {
+  const { commits, memberId } = request;
+  const group = call.coordinator.group(request.group);
+  const changes = locateAll(commits, call).map((located, at) =>
+    located instanceof ProglogError ? located : changeOf(located, commits[at] as Commit),
+  );
+  const keys = changes.flatMap((one) =>
+    one instanceof ProglogError ? [] : keyOf(one.topicId, one.partition),
+  );
+  checkMember(keys);
+  const replaced =
+    group?.type === "consumer" && memberId !== "" ? group.replacedAmong(request, keys) : undefined;
+  return changes.map((one) =>
+    one instanceof ProglogError || !replaced?.has(keyOf(one.topicId, one.partition))
+      ? one
+      : topicNotFound(one.topic),
+  );
+}
+
+/** An administrator's change would supersede the offsets of an open transaction. @throws NON_EMPTY_GROUP */
+async function checkNonePending(
+  group: string,
+  partitions: readonly NamedPartition[],
+  { requester, view }: GroupCall,
+): Promise<void> {
+  const topics = [...new Set(partitions.map(({ topic }) => topic))].filter(requester.mayConsume);
+  const pending = await view.kafka.offsets.findPending(group, topics).catch(notLoaded);
+  if (pending.length > 0) throw groupInTransaction();
+}
+
+async function fetchAll(
+  { group, mustBeStable, search }: FetchRequest,
+  { requester, view }: GroupCall,
+): Promise<FetchedOffset[]> {
+  const pending = mustBeStable ? await search.findPending(view.kafka.offsets, group) : [];
+  const all = new Map<PartitionKey, FetchedOffset>();
+  for (const one of await search.find(view.kafka.offsets, group))
+    all.set(keyOf(one.topicId, one.partition), { ...one, committed: one });
+  for (const one of pending)
+    all.set(keyOf(one.topicId, one.partition), { ...one, error: unstable() });
+  return [...all.values()].filter(({ topic }) => requester.mayConsume(topic));
+}
+
+function unstable(): KafkaError {
+  return new KafkaError(
+    "UNSTABLE_OFFSET_COMMIT",
+    "TRANSACTION_PENDING",
+    "An open transaction may change the offset",
+  );
+}
+
 function changeOf(partition: TopicPartition, { metadata, offset }: Commit) {
   if (Buffer.byteLength(metadata) > OFFSET_METADATA_BYTES_MAX) {
     const message = `The metadata of an offset must have at most ${OFFSET_METADATA_BYTES_MAX} bytes`;
@@ -165,7 +222,7 @@ function changeOf(partition: TopicPartition, { metadata, offset }: Commit) {
   return { ...partition, committed: offset < 0 ? undefined : { offset, metadata } };
 }
 
-function auditReset(group: string, changes: readonly OffsetChange[], call: GroupCall): void {
+export function auditReset(group: string, changes: readonly OffsetChange[], call: GroupCall): void {
   const { context, coordinator } = call;
   if (changes.every((change) => coordinator.keeper.isUnchanged(group, change))) return;
   const atMs = context.server.clock.monotonicMs();
@@ -175,33 +232,12 @@ function auditReset(group: string, changes: readonly OffsetChange[], call: Group
   audit(context, group, topicsOf(changes));
 }
 
-/** Authorizes each topic once, and then finds the partitions. */
 function locateAll(partitions: readonly NamedPartition[], { requester, view }: GroupCall) {
-  const find = (name: string) => {
-    try {
-      requester.needTopics([name]);
-      return view.kafka.topic(name) ?? topicNotFound(name);
-    } catch (thrown) {
-      if (thrown instanceof ProglogError) return thrown;
-      throw thrown;
-    }
-  };
-  const names = new Set(partitions.map(({ topic }) => topic));
-  const topics = new Map(Array.from(names, (name) => [name, find(name)]));
-  let missing: ProglogError | undefined;
-  return partitions.map(({ partition, topic, topicId }): TopicPartition | ProglogError => {
-    const found = topics.get(topic);
-    if (found instanceof ProglogError) return found;
-    const isFound = found !== undefined && (topicId ?? found.id) === found.id;
-    if (isFound && partition >= 0 && partition < found.partitionCount)
-      return { topic, topicId: found.id, partition };
-    missing ??= new ProglogError("TOPIC_NOT_FOUND", "The topic has no such partition");
-    return missing;
-  });
+  return locatePartitions(partitions, view, (topic) => requester.needTopics([topic]));
 }
 
 /** Runs `work`, synchronously, on the items that are not errors, and puts its results in their places. */
-async function forValid<Item, Result>(
+export async function forValid<Item, Result>(
   items: readonly (Item | ProglogError)[],
   work: (valid: Item[]) => Promise<Result[]>,
 ): Promise<(Result | ProglogError | undefined)[]> {

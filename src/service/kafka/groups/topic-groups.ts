@@ -30,7 +30,7 @@ import { LeaderSearch, sharedWaitEndMs } from "../../routing/leader-search.ts";
 import { type Attempt, type Forward, SPANNED_PARTITION_BYTES } from "../../service.ts";
 import { checkGroupId } from "./errors.ts";
 import { groupCall } from "./group-operation.ts";
-import { COMMIT_OFFSETS, DELETE_OFFSETS } from "./offsets.ts";
+import { DELETE_OFFSETS, RESET_OFFSETS } from "./offsets.ts";
 import { requesterOf } from "./requester.ts";
 import { membershipIn, type TopicMembership } from "./topic-membership.ts";
 
@@ -127,7 +127,7 @@ export const RESET_KAFKA_OFFSETS = inTopic(true, async (request: ResetRequest, s
       completed(
         scope,
         commits,
-        COMMIT_OFFSETS.serve(node, { ...outsider, commits }, context, "leader"),
+        RESET_OFFSETS.serve(node, { ...outsider, commits }, context, "leader"),
       ),
     there: (attempt) => remote.commit(attempt, name, offsets),
   });
@@ -343,7 +343,8 @@ function restated(thrown: unknown, { context, name: { topic, group }, node }: Sc
   const what = `Cannot change the offsets of Kafka group "${visibleLine(group)}"`;
   if (thrown instanceof KafkaError && IN_USE.has(thrown.code)) {
     const isShare = groupCall(node.view, context).coordinator.group(group)?.type === "share";
-    const why = isShare ? "it is a share group" : "it has members";
+    let why = isShare ? "it is a share group" : "it has members";
+    if (thrown.reason === "TRANSACTION_PENDING") why = "an open transaction has offsets of it";
     return new ProglogError("GROUP_IN_USE", `${what}: ${why}`, { metadata: { topic, group } });
   }
   if (!hasReason(thrown, "FENCED")) return context.toError(thrown);
