@@ -3,6 +3,7 @@ import { ByteReader, ByteWriter, concat, MalformedBytesError } from "../base/byt
 import { hasReason, madeByNewer, ProglogError } from "../base/errors.ts";
 import type { Generations } from "../base/generations.ts";
 import { HOUR_MS, MIB } from "../base/units.ts";
+import type { CapturedTransactions } from "../storage/record-block.ts";
 import type { CompactedRange } from "./compacted-ranges.ts";
 import { hashInSteps } from "./hashing.ts";
 import type { StateLayout } from "./state-layout.ts";
@@ -63,6 +64,8 @@ export interface ArchivedState {
   readonly bytes: Uint8Array;
   /** Where the complete state is. `StateObjects.load` reads it. */
   readonly large?: LargeState | undefined;
+  /** Absent if no transaction had used the topic, or if a version before 0.11.0 wrote the head. */
+  readonly transactions?: CapturedTransactions | undefined;
 }
 
 /** A state whose bytes are mostly in objects that several heads share. */

@@ -48,7 +48,8 @@ export interface TransferOptions {
   readonly onProgress?: ((progress: RestoredTopic) => void) | undefined;
 }
 
-export interface RestoredTopic extends Pick<RestorePlan, "savedStartOffset" | "flaw" | "isAtEnd"> {
+export interface RestoredTopic
+  extends Pick<RestorePlan, "savedStartOffset" | "flaw" | "isAtEnd" | "cut"> {
   readonly name: string;
   readonly startOffset: number;
   readonly nextOffset: number;
@@ -168,6 +169,7 @@ export class RecordTransfer {
   #progress(): RestoredTopic {
     const { name, plan, newestTimeUs } = this.#planned;
     const { startOffset, savedStartOffset, flaw, isAtEnd, state } = plan;
+    const isWhole = flaw === undefined && this.#lost.size === 0;
     return {
       name,
       startOffset,
@@ -184,6 +186,7 @@ export class RecordTransfer {
       extent: this.#extent,
       lost: [...this.#lost.values()].sort((left, right) => left.first - right.first),
       notes: this.#notes,
+      cut: isWhole ? plan.cut : { ...plan.cut, completeUs: 0 },
     };
   }
 

@@ -180,7 +180,7 @@ class Rebuilding {
         if (topic.startOffset <= from) throw error;
       });
       if (read === undefined) continue;
-      if (hasRemovedRecords(read.block)) {
+      if (hasRemovedRecords(read)) {
         // The rule of an upload: a tombstone that has gone since the older parts were read must not be missed.
         const mayRevive = read.marksBefore > Math.max(patch.basis.marksBefore, from);
         patch.needsRenewal = mayRevive && wanted === "any";

@@ -6,6 +6,7 @@ import { type ArchivedState, stateOf, unlessDamaged } from "./heads.ts";
 import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
+import { describeHeld } from "./transaction-cuts.ts";
 
 /** Heads that are kept in memory: each plan searches them. */
 const CACHED_BYTES_MAX = 16 * MIB;
@@ -22,6 +23,8 @@ export interface RestorableTimes {
   readonly spans: readonly RestorableSpan[];
   /** A restore without a time is exact. */
   readonly isLatestExact: boolean;
+  /** The acknowledged records that the last backup lacks, if there are any. */
+  readonly held?: { readonly count: number; readonly description: string };
 }
 
 /** @param damaged keys of objects */
@@ -61,7 +64,10 @@ export async function findRestorableTimes(
       spans.push(open);
     } else open = undefined;
   }
-  return { spans, isLatestExact: await isExact(undefined) };
+  const last = archive.head?.state;
+  const [count, description] = [last?.transactions?.heldCount ?? 0, last && describeHeld(last)];
+  const held = description !== undefined && { held: { count, description } };
+  return { spans, isLatestExact: await isExact(undefined), ...held };
 }
 
 /** Such a backup has the time of its last record. Later records may have that time too, which only they can show. */

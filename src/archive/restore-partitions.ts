@@ -31,6 +31,7 @@ import { headDamageOf, type RestorePlan, RestorePlanner } from "./restore-plan.t
 import { type AlignedState, SharedState, withPartitionCount } from "./shared-state.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
+import { NOTHING_RESTORED } from "./transaction-cuts.ts";
 
 /** Where a partitioned topic is restored to. */
 export interface PartitionedTarget {
@@ -175,6 +176,7 @@ function emptyPlan(state: ArchivedState): RestorePlan {
     flaw: undefined,
     isAtEnd: true,
     notes: [],
+    cut: NOTHING_RESTORED,
   };
 }
 

@@ -11,6 +11,7 @@ import {
 import { RecordTimes } from "./record-times.ts";
 import { emptyBlock, type PartReader, type Slice, within } from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
+import { cutAt, cutBetween, describeHeld, type TransactionCut } from "./transaction-cuts.ts";
 
 /** Which records and which state a restore gives to the new topic. */
 export interface RestorePlan {
@@ -28,6 +29,7 @@ export interface RestorePlan {
   readonly isAtEnd: boolean;
   /** See `RestoredTopic`. */
   readonly notes: readonly string[];
+  readonly cut: TransactionCut;
   /** See {@link RestorePlanner.planPartition}: it ends at the time of {@link state}. */
   readonly isEarlier?: true;
 }
@@ -421,7 +423,14 @@ export class RestorePlanner {
     const isAfterOrigin = origin !== undefined && origin.timeUs <= (untilUs ?? origin.timeUs);
     const began = before?.state ?? (isAfterOrigin ? origin : undefined);
     const resets = untilUs === undefined ? [] : await this.#resetsOf(neighbours);
-    const planUpTo = async (endOffset: number, doubt?: string): Promise<RestorePlan> => {
+    /** @param last the backup after which the plan knows no records */
+    const planUpTo = async (
+      endOffset: number,
+      last: ArchivedState | undefined,
+      doubt?: string,
+    ): Promise<RestorePlan> => {
+      const held = last && describeHeld(last, untilUs);
+      const lacking = untilUs === undefined ? undefined : held && `the archive lacks ${held}`;
       const savedStartOffset = Math.min(began?.startOffset ?? 0, endOffset);
       const startOffset = Math.max(savedStartOffset, wholeFrom(view.slices, endOffset));
       const isAtEnd = life === this.#newest.life && endOffset === this.#newest.state.nextOffset;
@@ -431,7 +440,10 @@ export class RestorePlanner {
       const flaw =
         startOffset > savedStartOffset
           ? `the archive lacks the records before offset ${startOffset}, and the topic may have begun at offset ${savedStartOffset}`
-          : (doubt ?? (await this.#findCompacted(view, startOffset, endOffset)) ?? lostHead);
+          : (doubt ??
+            (await this.#findCompacted(view, startOffset, endOffset)) ??
+            lostHead ??
+            lacking);
       const source = sourceOf(this.#head, view.marksBefore, life, untilUs, flaw);
       const { slices } = view;
       const notes = await this.#times.findLateRecords(
@@ -446,6 +458,9 @@ export class RestorePlanner {
           `has its first offset, settings and consumer groups as of ${printTime(state.timeUs)}, because a backup near that time is damaged: ${damage.metadata["key"]}`,
         );
       }
+      if (held !== undefined && untilUs === undefined) notes.push(`lacks ${held}`);
+      const isBetween = untilUs !== undefined && after !== undefined;
+      const cut = isBetween ? cutBetween(known, after.state, untilUs, endOffset) : cutAt(state);
       return {
         source,
         slices,
@@ -456,16 +471,27 @@ export class RestorePlanner {
         flaw,
         isAtEnd,
         notes,
+        cut,
       };
     };
-    if (untilUs === undefined || before === this.#newest) return await planUpTo(state.nextOffset);
+    if (untilUs === undefined || before === this.#newest)
+      return await planUpTo(state.nextOffset, state);
     const { endOffset, doubt } = await this.#findEnd(view, neighbours, resets, untilUs);
-    const plan = await planUpTo(endOffset, this.#findLostEnd(neighbours, untilUs) ?? doubt);
+    const last = [this.#newest, after, before].find(
+      (one) => one?.life === life && one.state.nextOffset === this.#endOfLife(life),
+    );
+    const plan = await planUpTo(
+      endOffset,
+      last?.state,
+      this.#findLostEnd(neighbours, untilUs) ?? doubt,
+    );
     // At the very time of a backup its end is known, whatever happened to the records after it, unless the archive shows
     // that one of those is of that time too.
     const isBackup = plan.flaw !== undefined && known?.timeUs === untilUs;
-    const endsThere = isBackup && (isSnapshot || endOffset === known.nextOffset);
-    return endsThere ? await planUpTo(known.nextOffset) : plan;
+    const endsThere =
+      isBackup &&
+      (isSnapshot || endOffset <= (known.transactions?.logEndOffset ?? known.nextOffset));
+    return endsThere ? await planUpTo(known.nextOffset, known) : plan;
   }
 
   /** The offsets at which append times were set back, rising, as far as the backups from `before` on know them. */
@@ -518,11 +544,12 @@ export class RestorePlanner {
 
   /** The offset after the last record that was appended by then, and why there may have been more. */
   async #findEnd(
-    { slices }: RecordView,
+    view: RecordView,
     { life, before, after }: Neighbours,
     resets: readonly number[],
     untilUs: number,
   ) {
+    const { slices } = view;
     const lifeEnd = this.#endOfLife(life);
     const { lastAppendTimeUs } = after ?? {};
     const afterEnd = after?.state.nextOffset ?? lifeEnd;
@@ -539,20 +566,27 @@ export class RestorePlanner {
         from = reset;
         break;
       }
-      if (first?.offset !== reset) unknownReset ??= reset;
+      if (first === undefined || this.#mayLack(view, reset, first.offset)) unknownReset ??= reset;
     }
     const isBounded = from < afterEnd && (lastAppendTimeUs ?? 0) > untilUs;
     const nextReset = resets.find((reset) => reset > from) ?? lifeEnd;
     const limit = Math.min(isBounded ? afterEnd : lifeEnd, nextReset);
     const { endOffset, lateOffset } = await this.#times.findEnd(slices, from, limit, untilUs);
-    const unknown =
-      endOffset < lateOffset
-        ? `at offsets ${endOffset} to ${lateOffset - 1}`
-        : unknownReset !== undefined &&
-          `from offset ${unknownReset} on, where append times were set back,`;
+    const unknown = this.#mayLack(view, endOffset, lateOffset)
+      ? `at offsets ${endOffset} to ${lateOffset - 1}`
+      : unknownReset !== undefined &&
+        `from offset ${unknownReset} on, where append times were set back,`;
     if (!unknown) return { endOffset, doubt: undefined };
     const doubt = `the records ${unknown} may have been appended by then, but are not in the archive`;
     return { endOffset, doubt };
+  }
+
+  /** Whether a range without archived records may have had any. If a backup read it uncompacted, they were aborted. */
+  #mayLack({ slices, compacted }: RecordView, from: number, to: number): boolean {
+    if (from >= to) return false;
+    if (this.#newest.state.transactions === undefined || wholeFrom(slices, to) > from) return true;
+    const lost = this.#times.lost.map(({ first, end }) => [first, end] as const);
+    return [...compacted, ...lost].some(([first, end]) => first < to && end > from);
   }
 
   /** The next offset of the last backup of a life. */
@@ -635,9 +669,12 @@ function viewOf({ parts, compacted, marksBefore }: ArchivedRecords, endOffset: n
 function continued(older: RecordView, newer: RecordView | undefined): RecordView {
   if (newer === undefined) return older;
   const { endOffset } = newer;
+  const isCompacted = newer.compacted.some(([, end]) => end > older.endOffset);
   return {
     slices: [...older.slices, ...within(newer.slices, older.endOffset, endOffset)],
-    compacted: [...older.compacted, [older.endOffset, Number.POSITIVE_INFINITY]],
+    compacted: isCompacted
+      ? [...older.compacted, [older.endOffset, Number.POSITIVE_INFINITY]]
+      : older.compacted,
     marksBefore: older.marksBefore,
     endOffset,
   };

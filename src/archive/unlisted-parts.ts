@@ -31,7 +31,7 @@ interface UnlistedParts {
 export async function findUnlisted(
   archive: TopicArchive,
   head: ArchiveHead,
-  { startOffset, nextOffset, state }: CapturedTopic,
+  { startOffset, nextOffset, state, transactions }: CapturedTopic,
   { beforePart }: RepairLimits,
 ): Promise<UnlistedParts> {
   const { compactedTo } = orderOf(state, nextOffset);
@@ -54,7 +54,8 @@ export async function findUnlisted(
   const candidates = objects.filter(({ first }) => mayRelist && first >= from && first < removedTo);
   const relisted: ArchivedPart[] = [];
   let next = from;
-  for (const part of await provenParts(archive, candidates, beforePart)) {
+  const abortedFrom = transactions === undefined ? Number.POSITIVE_INFINITY : compactedTo;
+  for (const part of await provenParts(archive, candidates, abortedFrom, beforePart)) {
     // A gap is allowed only where the topic has no records to fill it.
     if (next >= removedTo || part.first > Math.max(next, startOffset)) break;
     if (part.first < next || part.end > nextOffset) continue;
@@ -79,11 +80,13 @@ export async function findUnlisted(
 
 /**
  * Those of the parts that are exact without a head: they are intact, and none of their records was removed.
+ * @param abortedFrom gaps from this offset on are aborted records
  * @returns none if two parts have different records at an offset, because the topic lost its end between their uploads
  */
 async function provenParts(
   archive: TopicArchive,
   parts: readonly ArchivedPart[],
+  abortedFrom: number,
   beforePart: RepairLimits["beforePart"],
 ): Promise<readonly ArchivedPart[]> {
   // If two parts differ, they differ at the last offset that they share, and one of them ends there.
@@ -99,13 +102,16 @@ async function provenParts(
       const { firstOffset, endOffset } = blockHeader(block);
       if (!ends.some((end) => firstOffset < end && end <= endOffset)) continue;
       const { offsets, appendTimesUs } = decodeBlock(block);
-      for (const [at, offset] of offsets.entries()) {
-        if (!lastOffsets.has(offset)) continue;
-        if (timesUs.has(offset) && timesUs.get(offset) !== appendTimesUs[at]) return [];
-        timesUs.set(offset, appendTimesUs[at]);
+      for (const offset of lastOffsets) {
+        if (offset < firstOffset || offset >= endOffset) continue;
+        const timeUs = appendTimesUs[offsets.indexOf(offset)];
+        if (timeUs === undefined && offset < abortedFrom) continue;
+        if (timesUs.has(offset) && timesUs.get(offset) !== timeUs) return [];
+        timesUs.set(offset, timeUs);
       }
     }
-    if (!blocks.some(hasRemovedRecords)) proven.push(part);
+    if (part.first >= abortedFrom || !blocks.some((block) => hasRemovedRecords({ block })))
+      proven.push(part);
   }
   return proven;
 }

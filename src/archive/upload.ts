@@ -44,6 +44,8 @@ export interface BackedUpTopic {
   readonly startOffset: number;
   /** The archive has everything below this offset. */
   readonly nextOffset: number;
+  /** Says what the backup lacks after that offset. */
+  readonly transactions?: CapturedTopic["transactions"];
   readonly uploadedBytes: number;
   /** Why records were uploaded again: the archive was damaged, or did not fit the topic. */
   readonly fault?: string | undefined;
@@ -138,7 +140,7 @@ export async function backUpTopic(
       if (archive.damage !== undefined || verification?.damage.length) {
         verification = await readBack("recheck");
       }
-      const nextOffset = archive.head?.state?.nextOffset ?? 0;
+      const { nextOffset = 0, transactions } = archive.head?.state ?? {};
       const { startOffset } = captured;
       return {
         name,
@@ -147,6 +149,7 @@ export async function backUpTopic(
         topicId,
         startOffset,
         nextOffset,
+        transactions,
         uploadedBytes: uploadedBytes + archive.repairedBytes,
         fault: fault ?? archive.damage,
         damage: verification?.damage ?? [],
@@ -269,8 +272,15 @@ export class Upload {
     if (isCompactedPast(records, nextOffset)) return false;
     if (this.#isSaved(records)) return true;
     const { parts, damaged } = await mergedParts(this.#archive, records.parts, this.#source);
-    const { timeUs, topicsMade, state: bytes } = this.#captured;
-    const whole = { timeUs, startOffset, nextOffset, topicsMade, bytes };
+    const { timeUs, topicsMade, transactions, state: bytes } = this.#captured;
+    const whole = {
+      timeUs,
+      startOffset,
+      nextOffset,
+      topicsMade,
+      bytes,
+      ...(transactions && { transactions }),
+    };
     const { states } = this.#archive;
     const state = this.#captured.hasStateObjects ? await states.save(whole, head.state) : whole;
     const origin = head.state === undefined ? { timeUs, startOffset } : head.origin;
@@ -286,11 +296,12 @@ export class Upload {
   /** True when the newest head says the same. A later time is news: it proves that nothing was appended until then. */
   #isSaved(records: ArchivedRecords): boolean {
     const { head } = this.#archive;
-    const { state, nextOffset, timeUs } = this.#captured;
+    const { state, nextOffset, timeUs, transactions } = this.#captured;
     const isComplete = head?.state?.nextOffset === nextOffset && head.renewal === undefined;
     if (!isComplete || endOf(records) !== endOf(head)) return false;
     const { large, bytes } = head.state;
     if (head.state.timeUs < timeUs) return false;
+    if (JSON.stringify(head.state.transactions) !== JSON.stringify(transactions)) return false;
     return large === undefined ? bytesEqual(bytes, state) : large.sha256 === hashOf([state]);
   }
 
@@ -332,6 +343,7 @@ export class Upload {
     }
     let bytes = 0;
     let end = first;
+    let sparse: Uint8Array | undefined;
     while (end < nextOffset && bytes <= PART_BYTES - BLOCK_BYTES_MAX) {
       const next = await this.#source.read(end, nextOffset);
       if (isFirst && blocks.length === 0) marksBefore = next.marksBefore;
@@ -339,11 +351,11 @@ export class Upload {
       const { cleanOffset = Number.POSITIVE_INFINITY } = next;
       if (read !== undefined && cleanOffset < read.cleanOffset) read = { ...read, cleanOffset };
       blocks.push(next.block);
+      if (hasRemovedRecords(next)) sparse ??= next.block;
       bytes += next.block.length;
       this.#doneOffsets += next.endOffset - end;
       end = next.endOffset;
     }
-    const sparse = blocks.find(hasRemovedRecords);
     if (sparse !== undefined) {
       // After the blocks were read: compaction may have advanced since this upload began.
       const now = await this.#source.capture();
@@ -555,7 +567,9 @@ async function findLostEnd(archive: TopicArchive, { parts }: ArchivedRecords, so
   const isLost = async (at: number, fits: (present: RecordBlock) => boolean) => {
     if (at < startOffset) return false;
     if (at >= nextOffset) return true;
-    const present = decodeBlock((await source.read(at, at + 1)).block);
+    const { block, abortedCount } = await source.read(at, at + 1);
+    if (abortedCount === 1) return at === offset;
+    const present = decodeBlock(block);
     // Compaction may have removed it.
     return present.count > 0 && !fits(present);
   };

@@ -141,6 +141,8 @@ export interface CompactedTopic {
   readonly replicaId: number;
   /** Below this offset each key has one record at most there, also after a power cut. */
   readonly cleanOffset: number;
+  /** Below this one it has no aborted record, also after a power cut. */
+  readonly erasedEnd: number;
 }
 
 export function topicSetOf(entries: readonly { readonly id: number }[]): TopicSet {

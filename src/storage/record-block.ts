@@ -32,6 +32,7 @@ export interface CapturedTopic {
   /** By the clock of the topic's leader, and not before the last record's append time. */
   readonly timeUs: number;
   readonly startOffset: number;
+  /** The stable offset. */
   readonly nextOffset: number;
   readonly diskBytes: number;
   /** How many topics the cluster has made. */
@@ -42,6 +43,18 @@ export interface CapturedTopic {
   readonly hasPartLists: boolean;
   /** All servers of the cluster can read archives with state objects. */
   readonly hasStateObjects?: boolean;
+  /** Absent if no transaction has used the topic. */
+  readonly transactions?: CapturedTransactions | undefined;
+}
+
+/** See `CapturedTransactions` in backup_service.proto. */
+export interface CapturedTransactions {
+  readonly lastUseUs: number;
+  readonly openSinceUs?: number | undefined;
+  readonly hasConsumers: boolean;
+  readonly logEndOffset: number;
+  readonly heldCount: number;
+  readonly heldSinceUs?: number | undefined;
 }
 
 /** Records of a topic as backups read them. */
@@ -54,6 +67,8 @@ export interface ArchivedBlock {
   readonly marksBefore: number;
   /** How far the replica was compacted; 0 while it was still removing records. Undefined: the source does not say. */
   readonly cleanOffset?: number | undefined;
+  /** The offsets without a record that are known to be those of aborted transactions. */
+  readonly abortedCount?: number;
 }
 
 /**
@@ -65,7 +80,7 @@ export interface ArchivedBlock {
  *     [bodies of all records]
  *
  * Numbers are varints. The first record counts from the first offset and from time 0. Offsets without a record were
- * removed by compaction.
+ * removed by compaction, or aborted.
  *
  * What follows the record count is the block's content. Version 2 has `[size of the content][zstd frame of the content]`
  * in its place. Two servers may compress the same content to different bytes.
@@ -328,10 +343,13 @@ export function decodeBlock(encoded: Uint8Array): RecordBlock {
   return { ...records, firstOffset, endOffset, isCompressed };
 }
 
-/** True when an offset of the block has no record. Reads only the header, and does not verify the checksum. */
-export function hasRemovedRecords(bytes: Uint8Array): boolean {
-  const { firstOffset, endOffset, count } = blockHeader(bytes);
-  return count < endOffset - firstOffset;
+/** True when an offset of the block has no record, apart from so many aborted ones. It reads only the header. */
+export function hasRemovedRecords({
+  block,
+  abortedCount = 0,
+}: Pick<ArchivedBlock, "block" | "abortedCount">): boolean {
+  const { firstOffset, endOffset, count } = blockHeader(block);
+  return count + abortedCount < endOffset - firstOffset;
 }
 
 /** The frames of a block that a topic's log takes as one batch: of removed records too. */

@@ -32,6 +32,8 @@ export interface Rewriting {
 export interface Repairing extends Pick<Rewriting, "mayReplace"> {
   /** Damaged records below this offset are not needed, and become removed ones. Peers may not have them. */
   readonly neededFrom: number;
+  /** Selects records that are not written, although this replica or the peer has them. */
+  readonly isRemoved?: Rewriting["isRemoved"];
   /** A peer's frames of [first, end), one for each offset. It may end early, but not before the first. */
   copy(first: number, end: number): AsyncIterable<StoredFrames>;
 }
@@ -64,7 +66,7 @@ async function writeAnew(
  */
 async function writeRepaired(old: Segment, made: Segment, repairing: Repairing): Promise<number> {
   const writer = new SparseWriter(made);
-  const selection = { isRemoved: () => false, end: old.nextOffset };
+  const selection = { isRemoved: repairing.isRemoved ?? (() => false), end: old.nextOffset };
   let damagedFrom = Number.POSITIVE_INFINITY;
   while (writer.nextOffset < old.nextOffset) {
     const offset = toOffset(writer.nextOffset);

@@ -42,18 +42,33 @@ export interface CompactionHost {
   save(): Promise<void>;
 }
 
-/** What a step removes: superseded records below `end`, and tombstones below `marksEnd`. */
+/** What a step removes: superseded and aborted records below `end`, and tombstones below `marksEnd`. */
 interface Step {
   readonly end: number;
   readonly marksEnd: number;
 }
 
 /** What a step has found in a group of segments. */
-interface Removal {
-  /** The offsets of the records to remove, ascending. */
+interface Removal extends Tally {
+  /** The offsets of the committed records to remove, ascending. */
   readonly offsets: ArrayLike<number>;
+}
+
+/** What a scan counts beside the keys. */
+interface Tally {
   /** Records that the replica that sent these segments had already removed. */
   readonly goneBefore: number;
+  /** The aborted records, which are all removed. */
+  readonly abortedCount: number;
+}
+
+const NO_TALLY: Tally = { goneBefore: 0, abortedCount: 0 };
+
+function sumOf(left: Tally, right = NO_TALLY): Tally {
+  return {
+    goneBefore: left.goneBefore + right.goneBefore,
+    abortedCount: left.abortedCount + right.abortedCount,
+  };
 }
 
 /**
@@ -157,7 +172,7 @@ export class Compactor {
       const groupEnd = Math.min(group.end, end);
       const visit = (run: FrameRun) => finder.visit(run, groupEnd, offsets);
       while (next < groupEnd) next = (await this.#readWith(next, groupEnd, host, visit)).next;
-      return { offsets, goneBefore: 0 };
+      return { offsets, ...NO_TALLY };
     });
     this.#topic.recent.dropBefore(end);
     // A repair may have brought back a copy.
@@ -195,9 +210,10 @@ export class Compactor {
         if (isGone) offsets.push(offset);
         else if (key.isDeletion) markCount += 1;
       };
-      let goneBefore = 0;
-      for (const segment of segments) goneBefore += await this.#scan(segment, end, host, visit);
-      return { offsets, goneBefore };
+      let tally = NO_TALLY;
+      for (const segment of segments)
+        tally = sumOf(tally, await this.#scan(segment, end, host, visit));
+      return { offsets, ...tally };
     });
     return { end, marksEnd, markCount };
   }
@@ -214,14 +230,14 @@ export class Compactor {
       const bases = all.map(({ base }) => base);
       const keys = new SpilledKeys(file, { keyBytesMax, seed, bases, marksEnd });
       const flushing = { pace: (bytes: number) => file.flush().then(() => host.pace(bytes)) };
-      const gone = new Map<number, number>();
+      const tallies = new Map<number, Tally>();
       for (const segment of all) {
-        gone.set(segment.base, await this.#scan(segment, end, flushing, keys.add));
+        tallies.set(segment.base, await this.#scan(segment, end, flushing, keys.add));
       }
       await keys.resolve();
       await this.#remove(end, host, async (group) => ({
         offsets: await keys.removedIn(group.base, group.end),
-        goneBefore: group.segments.reduce((sum, { base }) => sum + (gone.get(base) ?? 0), 0),
+        ...group.segments.reduce((sum, { base }) => sumOf(sum, tallies.get(base)), NO_TALLY),
       }));
       return { ...step, markCount: keys.markCount };
     };
@@ -246,9 +262,9 @@ export class Compactor {
     let groups = groupsFrom(0);
     for (let group = groups.shift(); group !== undefined; group = groups.shift()) {
       const removal = await find(group);
-      if (removal.offsets.length === 0 && !group.isWorthWhile) continue;
+      if (removal.offsets.length + removal.abortedCount === 0 && !group.isWorthWhile) continue;
       try {
-        await host.withRoom(() => this.#rewrite(group, removal, host));
+        await host.withRoom(() => this.#rewrite(group, end, removal, host));
       } catch (error) {
         // Retention has deleted a segment of the group. A step that started over could lose that race every time.
         const isTrimmed = hasReason(error, "DRAINING") && group.base < this.#log.firstOffset;
@@ -258,14 +274,20 @@ export class Compactor {
     }
   }
 
-  async #rewrite(group: SegmentGroup, removal: Removal, host: CompactionHost): Promise<void> {
-    const { offsets, goneBefore } = removal;
+  async #rewrite(
+    group: SegmentGroup,
+    end: number,
+    removal: Removal,
+    host: CompactionHost,
+  ): Promise<void> {
+    const { offsets, goneBefore, abortedCount } = removal;
+    const { aborted } = this.#topic.state.transactions;
     const freedBytes = await repairing(this.#topic, () => {
       let at = 0;
       return this.#log.rewrite(group.base, group.end, {
         isRemoved(offset) {
           while ((offsets[at] ?? offset) < offset) at += 1;
-          return offsets[at] === offset;
+          return offsets[at] === offset || (offset < end && aborted.has(offset));
         },
         compresses: this.#topic.state.settings.compression === 1,
         pace: (bytes) => host.pace(bytes),
@@ -275,27 +297,36 @@ export class Compactor {
     const { done } = this;
     this.#log.compacted = {
       ...done,
-      removedRecords: done.removedRecords + offsets.length + goneBefore,
+      removedRecords: done.removedRecords + offsets.length + goneBefore + abortedCount,
       freedBytes: done.freedBytes + freedBytes,
     };
     await host.save();
   }
 
-  /** Visits the keys of a segment below `end`. @returns see {@link Removal.goneBefore} */
-  async #scan(segment: SegmentInfo, end: number, pacer: Pacer, visit: VisitKey): Promise<number> {
+  /** Visits the keys of a segment below `end`. */
+  async #scan(segment: SegmentInfo, end: number, pacer: Pacer, visit: VisitKey): Promise<Tally> {
     const segmentEnd = Math.min(end, segment.nextOffset);
-    let goneCount = 0;
+    let [goneCount, abortedCount] = [0, 0];
     for (let next: number = segment.base; next < segmentEnd; ) {
       const read = await this.#read(next, segmentEnd, pacer, visit);
       goneCount += read.goneCount;
+      abortedCount += read.abortedCount;
       next = read.next;
     }
-    return isCopy(segment) ? goneCount : 0;
+    return { goneBefore: isCopy(segment) ? goneCount : 0, abortedCount };
   }
 
-  /** Reads some records from `from` on, and calls `visit` for each that has a key. */
-  #read(from: number, end: number, pacer: Pacer, visit: VisitKey): Promise<ReadProgress> {
-    return this.#readWith(from, end, pacer, (run) => visitKeys(run, end, visit));
+  /** Reads some records from `from` on, and calls `visit` for each committed one that has a key. */
+  async #read(from: number, end: number, pacer: Pacer, visit: VisitKey) {
+    const { aborted } = this.#topic.state.transactions;
+    let abortedCount = 0;
+    const skips = (offset: number) => {
+      if (!aborted.has(offset)) return false;
+      abortedCount += 1;
+      return true;
+    };
+    const read = await this.#readWith(from, end, pacer, (run) => visitKeys(run, end, visit, skips));
+    return { ...read, abortedCount };
   }
 
   /** @param visit returns the number of records below `end` */
@@ -307,26 +338,26 @@ export class Compactor {
   ): Promise<ReadProgress> {
     const start = Math.max(from, this.#log.firstOffset);
     if (start >= end) return { next: end, goneCount: 0 };
-    const run = await this.#readRun(start, end);
+    const run = await readPiece(this.#topic, start, end);
     const recordCount = visit(run);
     await pacer.pace(run.endAt);
     const next = Math.min(run.resumeOffset, end);
     return { next, goneCount: next - start - recordCount };
   }
+}
 
-  #readRun(start: number, end: number): Promise<FrameRun> {
-    const limits = { bytesMax: PIECE_BYTES, recordsMax: end - start, end: toOffset(end) };
-    return repairing(this.#topic, async () => {
-      const run =
-        (await this.#log.readRun(toOffset(start), limits)) ??
-        decodeFrames(await this.#log.readFrames(toOffset(start), limits));
-      if (run.resumeOffset > start) return run;
-      throw storeCorrupt(
-        `Cannot compact the records starting at offset ${start}: they are corrupt`,
-        { offset: start },
-      );
+/** Reads some records from the files, including aborted ones. */
+export function readPiece(topic: StoredTopic, start: number, end: number): Promise<FrameRun> {
+  const limits = { bytesMax: PIECE_BYTES, recordsMax: end - start, end: toOffset(end) };
+  return repairing(topic, async () => {
+    const run =
+      (await topic.log.readRun(toOffset(start), limits)) ??
+      decodeFrames(await topic.log.readFrames(toOffset(start), limits));
+    if (run.resumeOffset > start) return run;
+    throw storeCorrupt(`Cannot compact the records starting at offset ${start}: they are corrupt`, {
+      offset: start,
     });
-  }
+  });
 }
 
 /** Works again after a damaged record was repaired, as often as it then gets further. */
@@ -413,10 +444,16 @@ const key: RecordKey = { start: 0, end: 0, isDeletion: false };
 const copy: FoundCopy = { originalOffset: 0, start: 0 };
 
 /** Calls `visit` for each record below `end` that has a key. @returns the number of records below `end` */
-function visitKeys(run: FrameRun, end: number, visit: VisitKey): number {
+function visitKeys(
+  run: FrameRun,
+  end: number,
+  visit: VisitKey,
+  skips: (offset: number) => boolean,
+): number {
   const { bytes, starts, ends, offsets, count } = run;
   let record = 0;
   for (; record < count && offsets[record]! < end; record += 1) {
+    if (skips(offsets[record]!)) continue;
     const start = starts[record]!;
     const recordEnd = ends[record]!;
     if (findKey(bytes, start, recordEnd, key)) visit(bytes, key, offsets[record]!);
@@ -470,7 +507,8 @@ export async function nextEnd(
   const pastCopies = (offset: number) => (mayErase ? state.delays.copies.skip(offset) : offset);
   const windowStart = pastCopies(state.nextOffset - Math.max(1, conflictWindowRecords));
   const isScheduled = hasKafkaSchedule(settings);
-  let end = isScheduled ? pastCopies(state.nextOffset - 1) : windowStart;
+  const reach = isScheduled ? pastCopies(state.nextOffset - 1) : windowStart;
+  let end = Math.min(reach, state.stableOffset);
   if (end <= from || replica.compactor.isDue) return last;
   if (compactionMinLagMs > 0) {
     if (!isClockTrusted) return last;

@@ -25,6 +25,9 @@ export interface Verdict {
 
 const NEXT: Verdict = {};
 
+/** Stands for an answer that is no longer known. No retry matches it (`restored-retries.ts`). */
+const NO_ANSWER: AppendedBatch = { firstOffset: 0, recordCount: 0, appendTimeUs: 0 };
+
 function refused(reason: Reason, id: string, values: MetadataValues = {}): Verdict {
   return { refusal: refuse(reason, { producerId: clientIdOf(id), ...values }) };
 }
@@ -88,6 +91,19 @@ export class ProducerTable {
     const keptCount = Math.min(producer.nextSequence, IN_FLIGHT_MAX);
     assert(producer.answers.length === keptCount, "A producer's responses do not fit its sequence");
     this.#slots.use(id, producer);
+  }
+
+  /** Forgets the batches that end after `offset`, for a backup that lacks them. Their retries must not be acknowledged. */
+  forgetFrom(offset: number): void {
+    for (const producer of this.#slots.all.values()) {
+      const { answers } = producer;
+      for (const [at, { firstOffset, recordCount }] of answers.entries()) {
+        if (firstOffset + recordCount <= offset) continue;
+        answers[at] = NO_ANSWER;
+        producer.nextSequence -= 1;
+      }
+      answers.length = Math.min(producer.nextSequence, IN_FLIGHT_MAX);
+    }
   }
 
   /** Begins `epoch`, which must be above all epochs before. */

@@ -39,6 +39,7 @@ import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import { type TopicOutcome, TopicState } from "./topic-state.ts";
 import type { CompactionProgress, DeletionMarks, TopicStatus } from "./topics.ts";
+import { AbortedEraser } from "./transactions/eraser.ts";
 
 /**
  * After a trim the kept records of the open segment move to a new one if they are at most this part of its records,
@@ -104,6 +105,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   readonly conflicts: ConflictWindow;
   readonly compactor: Compactor;
   readonly compressor: Compressor;
+  readonly eraser: AbortedEraser;
   readonly #options: ReplicaOptions;
   /** Invariant: after each entry, the log has every record below `state.nextOffset`. Only a copy takes it further. */
   readonly #log: Log;
@@ -135,6 +137,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     const mayReplace = () => this.mayReplaceFiles;
     this.compactor = new Compactor(options, mayReplace);
     this.compressor = new Compressor(options, mayReplace);
+    this.eraser = new AbortedEraser(options, mayReplace);
     this.#savedCompacted = log.compacted;
     this.effectiveSettings = this.#configure();
   }

@@ -19,6 +19,8 @@ import type { TopicState } from "./topic-state.ts";
 const COUNTER_MAX = 2 ** 53 - 2 ** 49;
 /** A block stores twice the difference of two times. */
 const TIME_US_MAX = 2 ** 52 - 1;
+/** Pending offsets are committed even if Kafka's offsets then exceed their limits, which they do by less than this factor. */
+const OVERDRAFT = 3;
 
 /** @throws MalformedBytesError */
 function checkRange(what: string, value: number, max = COUNTER_MAX): void {
@@ -43,8 +45,12 @@ export function checkRestoredState(state: TopicState): void {
   checkRange("consumer group clock", nowMs);
   checkRange("last delivery ID", lastDeliveryId);
   checkRange("last fencing token", lastFencingToken);
-  checkRange("number of Kafka's groups", state.kafkaOffsets.count, KAFKA_GROUPS_MAX);
-  checkRange("size of Kafka's offsets", state.kafkaOffsets.bytes, KAFKA_OFFSETS_BYTES_MAX);
+  checkRange("number of Kafka's groups", state.kafkaOffsets.count, OVERDRAFT * KAFKA_GROUPS_MAX);
+  checkRange(
+    "size of Kafka's offsets",
+    state.kafkaOffsets.bytes,
+    OVERDRAFT * KAFKA_OFFSETS_BYTES_MAX,
+  );
   checkRange("number of kept copies", state.erasure.kept.length, KEPT_COPIES_MAX);
   for (const group of state.groups.all()) checkGroup(group, lastDeliveryId);
 }

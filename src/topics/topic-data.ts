@@ -141,6 +141,14 @@ export function raiseStartOffset(data: TopicData, offset: number): void {
   data.timeResets = data.timeResets.filter((reset) => reset > data.startOffset);
 }
 
+/**
+ * No command removes a record from this offset on. It is the stable offset, except that it does not depend on the first
+ * offset, which `TopicReplica.captureTrim` may have raised before the command is applied again.
+ */
+export function removableEndOf({ nextOffset, transactions }: TopicData): number {
+  return Math.min(nextOffset, transactions.firstOpenOffset);
+}
+
 interface Section<T> {
   /** A tag is never changed or reused. */
   readonly tag: number;

@@ -27,6 +27,7 @@ import {
   NOT_COMPACTED,
   newTopicData,
   raiseStartOffset,
+  removableEndOf,
   type TopicData,
   type TopicExtent,
 } from "./topic-data.ts";
@@ -215,9 +216,10 @@ export class TopicState {
     return this.#data.archived;
   }
 
-  /** Offsets below this one may lack a record, because of compaction or because the archive of a restore lacked it. */
+  /** Offsets below this one may lack a record, because it was compacted or erased, or the archive of a restore lacked it. */
   get gapEnd(): number {
-    return Math.max(this.#data.compaction.endOffset, this.#data.restore?.gapEnd ?? 0);
+    const { compaction, restore, transactions } = this.#data;
+    return Math.max(compaction.endOffset, restore?.gapEnd ?? 0, transactions.erasedEnd);
   }
 
   /** A restore has written no record from this offset on. It is the end of the restore, or a later offset. */
@@ -604,7 +606,7 @@ export class TopicState {
 
   #trim(beforeOffset: number): TopicOutcome {
     const data = this.#data;
-    const { startOffset: firstOffset, nextOffset } = data;
+    const [firstOffset, nextOffset] = [data.startOffset, removableEndOf(data)];
     if (beforeOffset > nextOffset) {
       return refuse("OFFSET_OUT_OF_RANGE", { offset: beforeOffset, firstOffset, nextOffset });
     }
@@ -647,7 +649,7 @@ export class TopicState {
     const { clockUs, endOffset, cleanOffset, marksBefore } = command;
     const point = data.compaction;
     const fitsPoint = cleanOffset <= point.endOffset && marksBefore <= point.cleanOffset;
-    if (endOffset > data.nextOffset || !fitsPoint) {
+    if (endOffset > removableEndOf(data) || !fitsPoint) {
       return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
     }
     if (hasKafkaSchedule(data.settings) && endOffset > this.conflictWindowStart)

@@ -78,15 +78,22 @@ export function remoteTopic(
     const read = await repeat((client) => client.readBlock(request)).catch(
       rethrow("OFFSET_OUT_OF_RANGE"),
     );
-    const { block, endOffset: next, marksBefore } = read;
-    const cleanOffset = read.cleanOffset === undefined ? undefined : Number(read.cleanOffset);
-    return { block, endOffset: Number(next), marksBefore: Number(marksBefore), cleanOffset };
+    const { block, endOffset: next, marksBefore, abortedRecords: abortedCount } = read;
+    const cleanOffset = optionalNumber(read.cleanOffset);
+    return {
+      block,
+      endOffset: Number(next),
+      marksBefore: Number(marksBefore),
+      cleanOffset,
+      abortedCount,
+    };
   };
   return {
     async capture() {
       const request = { topic, topicId, acceptCompression: true, acceptGenerations: true };
       const captured = await repeat((client) => client.captureTopic(request));
       topicId = captured.topicId;
+      const { transactions } = captured;
       const generations = captured.generations.map((one) => ({
         id: Number(one.topicId),
         partitionCount: one.partitionCount,
@@ -107,6 +114,14 @@ export function remoteTopic(
         state: captured.state,
         hasPartLists: captured.partLists,
         hasStateObjects: captured.stateObjects,
+        transactions: transactions && {
+          lastUseUs: Number(transactions.lastUseTimeUnixUs),
+          openSinceUs: optionalNumber(transactions.openSinceUnixUs),
+          hasConsumers: transactions.hasConsumers,
+          logEndOffset: Number(transactions.logEndOffset),
+          heldCount: Number(transactions.heldRecords),
+          heldSinceUs: optionalNumber(transactions.heldSinceUnixUs),
+        },
       };
     },
     async read(firstOffset, endOffset) {
@@ -122,6 +137,10 @@ export function remoteTopic(
       return read;
     },
   };
+}
+
+function optionalNumber(value: bigint | undefined): number | undefined {
+  return value === undefined ? undefined : Number(value);
 }
 
 /** A larger state is sent in pieces. They are as large as the blocks of records. */

@@ -152,7 +152,14 @@ async function backUpPartitions(
       continue;
     }
     try {
-      saved.push(await save(topic.name, topic.source));
+      const done = await save(topic.name, topic.source);
+      saved.push(done);
+      if (done.transactions?.heldCount) {
+        notes.push(
+          `Topic ${topic.name}: to save the records from offset ${done.nextOffset} on, start the server and let the transaction end, or import them: ${RUNBOOK}`,
+        );
+        context.exitCode = EXIT.failed;
+      }
       if (topic.lastEntry !== undefined) {
         const { term, index } = topic.lastEntry;
         notes.push(`Topic ${topic.name}: the last Raft entry has term ${term} and index ${index}`);

@@ -64,7 +64,8 @@ export function printSaved(
   const [first] = saved;
   if (first === undefined) return;
   const lines = saved.map(
-    ({ name, clusterId, topicId, startOffset, nextOffset, uploadedBytes }) => {
+    ({ name, clusterId, topicId, startOffset, nextOffset, uploadedBytes, transactions }) => {
+      const heldRecords = transactions?.heldCount ?? 0;
       return toJson({
         ...nameFields(name),
         clusterId,
@@ -72,6 +73,7 @@ export function printSaved(
         startOffset,
         nextOffset,
         uploadedBytes,
+        ...(heldRecords > 0 && { heldRecords }),
       });
     },
   );

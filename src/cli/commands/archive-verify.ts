@@ -85,6 +85,7 @@ async function verifyCluster(
 ): Promise<readonly string[]> {
   const mode = options.isFull ? "full" : "quick";
   const [rows, names, problems]: [Cell[][], string[], string[]] = [[], [], []];
+  const notes: string[] = [];
   let progress = `Listing cluster ${clusterId}`;
   const endProgress = context.showProgress("none", () => progress);
   const onProgress = (name: string, doneBytes: number, bytes: number) => {
@@ -96,6 +97,8 @@ async function verifyCluster(
       rows.push(rowOf(topic));
       if (topic.name !== undefined) names.push(topic.name);
       problems.push(...problemsOf(topic));
+      if (topic.held)
+        notes.push(`Topic ${topic.name}: its last backup lacks ${topic.held.description}`);
       if (!context.isJson) continue;
       context.print(JSON.stringify({ kind: "topic", clusterId, mode, ...jsonOf(topic) }), "");
       await context.stdout.flush();
@@ -118,7 +121,7 @@ async function verifyCluster(
     context.print("", `Cluster ${clusterId} (${how})\n${table(HEAD, rows)}${lists}`);
   }
   await context.stdout.flush();
-  for (const problem of problems) context.say(problem);
+  for (const line of [...notes, ...problems]) context.say(line);
   if (problems.length > 0) context.exitCode = EXIT.failed;
   return names;
 }
@@ -166,6 +169,7 @@ function jsonOf(topic: VerifiedTopic) {
     bytes: `${bytes}`,
     verifiedTimeUs: verifiedUs?.toString(),
     latestRestorable: topic.isLatestExact,
+    heldRecords: topic.held?.count.toString(),
     restorable: spans.map(({ fromUs, toUs, backups }) => {
       return { fromTimeUs: `${fromUs}`, toTimeUs: `${toUs}`, backups };
     }),

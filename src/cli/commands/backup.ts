@@ -5,6 +5,7 @@ import { purgeDeletedTopics } from "../../archive/purge.ts";
 import { readBackCluster } from "../../archive/read-back.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import type { TopicSource } from "../../archive/topic-source.ts";
+import { describeHeld } from "../../archive/transaction-cuts.ts";
 import { type BackedUpTopic, backUpTopic } from "../../archive/upload.ts";
 import { describeDamage } from "../../archive/verify.ts";
 import { forEachOf } from "../../base/for-each.ts";
@@ -67,6 +68,7 @@ export const backupCommand: Command = {
   ],
   details: [
     "Each topic is saved as a consistent snapshot of its records, settings, consumer groups, producers and fencing tokens. Topics are saved one after another, so their snapshots can be minutes apart. The partitions of a topic are saved at different times too.",
+    "A snapshot omits aborted records, and ends before the first record of an open transaction. The command reports the acknowledged records after it, which a later run saves.",
     "To resume an interrupted backup, run the command again.",
     "With --from-dir, the backup includes the journal, even entries that the server did not know were committed. The backup gets its own cluster ID, so it never modifies the cluster's archive in TARGET. The command reports what may be missing. If it has to skip a topic, it exits with code 1, and the other topics can still be restored.",
   ],
@@ -204,6 +206,8 @@ async function saveTopic(
       { verifiesAll, onReadBack: (doneBytes, bytes) => show(0, doneBytes / Math.max(1, bytes)) },
     ),
   );
+  const held = describeHeld(done);
+  if (held !== undefined) context.say(`Topic ${name} was saved without ${held}`);
   if (done.fault !== undefined) {
     context.say(`Topic ${name} was copied again where its archive did not match it. ${done.fault}`);
   }

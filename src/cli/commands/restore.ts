@@ -36,7 +36,7 @@ import {
   withProgress,
 } from "../backup/backup-output.ts";
 import { restoreAccess } from "../backup/restore-access.ts";
-import { describeDifferences, describeRetention } from "../backup/restore-report.ts";
+import { describeDifferences, describeRetention, describeSplit } from "../backup/restore-report.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
@@ -143,6 +143,7 @@ export const restoreCommand: Command = {
         }
         const lostIds = lostPartitionIds(topics);
         const options = { name, untilUs, mayBeInexact, allowsMissing, keepsRecords, lostIds };
+        const restored: RestoredTopic[] = [];
         await each([...new Set(names)], context, async (named) => {
           const topic = await choice.topicNamed(named, isAll, mayBeInexact);
           if (topic === undefined) {
@@ -154,8 +155,12 @@ export const restoreCommand: Command = {
             return context.say(`Topic ${named} is left out, because it has no complete backup`);
           for (const line of await describeChoice(topic, choice, untilUs)) context.say(line);
           const only = namedPartitions(topic, given);
-          await restoreChosen(topic, { ...options, store, server, only }, context);
+          restored.push(
+            ...(await restoreChosen(topic, { ...options, store, server, only }, context)),
+          );
         });
+        const split = describeSplit(restored);
+        if (split !== undefined) context.say(split);
         if (!isAll) return;
         // Last, since the caller may not exist in the restored access.
         const access = { isAdded: input.has("access"), mayBeInexact };
@@ -206,7 +211,7 @@ async function restoreChosen(
   topic: ChosenTopic,
   restore: Restore,
   context: CommandContext,
-): Promise<void> {
+): Promise<RestoredTopic[]> {
   const { store, server, keepsRecords, untilUs, name = topic.name } = restore;
   const work = topic.partitions === undefined ? restorePlain : restorePartitioned;
   const restored = await work(topic, restore, context);
@@ -224,6 +229,7 @@ async function restoreChosen(
   const warning = isNew && !keepsRecords && (await describeRetention(name, restored, server));
   if (warning) context.say(warning);
   printRestored(name, restored, topic.partitions && topic.partitionCount, context);
+  return restored;
 }
 
 async function restorePlain(

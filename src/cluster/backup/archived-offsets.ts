@@ -52,8 +52,7 @@ export class ArchivedOffsets {
   }
 
   unarchivedCount(led: LedArchive): number {
-    const { startOffset, nextOffset } = led.open.partition.machine.state;
-    return Math.max(0, nextOffset - Math.max(startOffset, this.knownTo(led)));
+    return acknowledgedFrom(led.open, this.knownTo(led));
   }
 
   /** Proposes what this leader knows, if the topic's state says something else. A failure is left to the next call. */
@@ -137,6 +136,12 @@ export class ArchivedOffsets {
     led.distrust();
     return false;
   }
+}
+
+/** The records from `offset` on, including those that an open transaction holds back, but not its own. */
+export function acknowledgedFrom({ partition }: OpenTopic, offset: number): number {
+  const { startOffset, nextOffset, transactions } = partition.machine.state;
+  return transactions.countCommitted(Math.max(startOffset, offset), nextOffset);
 }
 
 /** True if the head that is known here, and the parts with these offsets, are still in the store. */

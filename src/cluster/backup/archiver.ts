@@ -9,10 +9,12 @@
  * | `archived-offsets.ts` | Replicates how far each topic is archived, and confirms it before retention removes records. |
  * | `cluster-list.ts` | Saves the list of topics, tokens and grants. |
  * | `last-uploads.ts` | Uploads the last interval before a stop or a deletion. |
+ * | `quiet-heads.ts` | Has unchanged topics saved once more when transactions pause. |
  * | `archive-cleanup.ts` | Deletes what has expired. |
  * | `archive-verifier.ts` | Reads the archive back, and has damage repaired. |
  */
 
+import { isServerTopic } from "../../base/topic-names.ts";
 import type { ArchiveReport, ArchiveStatus } from "../cluster-view.ts";
 import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
@@ -25,6 +27,7 @@ import { ArchivedOffsets } from "./archived-offsets.ts";
 import { ClusterList } from "./cluster-list.ts";
 import { LastUploads } from "./last-uploads.ts";
 import { LedArchive } from "./led-archive.ts";
+import { QuietHeads } from "./quiet-heads.ts";
 import { UploadTurns } from "./upload-turns.ts";
 
 /** Time between two looks at the catalogue and at the leaderships. A look makes no request unless these have changed. */
@@ -46,6 +49,7 @@ export class Archiver {
   readonly #membership: ArchiveMembership;
   readonly #list: ClusterList;
   readonly #cleanup: ArchiveCleanup;
+  readonly #quietHeads: QuietHeads;
   readonly #verifier: ArchiveVerifier;
   readonly #turns = new UploadTurns();
   readonly #led = new Map<number, LedArchive>();
@@ -57,6 +61,7 @@ export class Archiver {
     this.#session = new ArchiveSession(node, options === "off" ? undefined : options);
     this.#list = new ClusterList(this.#session);
     this.#cleanup = new ArchiveCleanup(this.#session);
+    this.#quietHeads = new QuietHeads(node);
     this.#verifier = new ArchiveVerifier(this.#session, this.#list);
     this.#membership = new ArchiveMembership(this.#session, options === "off", {
       isLastUploadLost: () => this.#isLastUploadLost(),
@@ -72,6 +77,7 @@ export class Archiver {
       membership: this.#membership,
       offsets: this.offsets,
       list: this.#list,
+      quietHeads: this.#quietHeads,
       ledTopics: () => this.#refresh(),
     });
   }
@@ -158,7 +164,7 @@ export class Archiver {
     );
     const led = this.#node.replicas
       .topics()
-      .filter(({ partition }) => partition.raft.isLeaderReady);
+      .filter(({ entry, partition }) => partition.raft.isLeaderReady && !isServerTopic(entry.name));
     return { ...report, unverifiedCount: led.length - report.verifiedCount };
   }
 
@@ -204,7 +210,7 @@ export class Archiver {
       const { entry, partition } = open;
       if (this.#led.has(entry.id) || !partition.raft.isLeaderReady) continue;
       if (partition.isStopped || partition.machine.state.isRestoring) continue;
-      if (catalogue.state.byId(entry.id) === undefined) continue;
+      if (isServerTopic(entry.name) || catalogue.state.byId(entry.id) === undefined) continue;
       const onEnd = () => void this.offsets.record(led);
       const led: LedArchive = new LedArchive(this.#session, this.#turns, open, onEnd);
       this.#led.set(entry.id, led);
@@ -238,7 +244,8 @@ export class Archiver {
     const topics = this.#refresh();
     const { isListWriter } = this.#membership;
     if (isIdentified) {
-      for (const led of topics) if (led.isDue || led.isChanged) void led.save();
+      this.#quietHeads.request(topics);
+      for (const led of topics) if (led.isDue || led.isChanged || led.isOutdated) void led.save();
       if (isListWriter) void this.#list.save();
     }
     // Also if the check has failed: it writes, and the archive's disk may be full.

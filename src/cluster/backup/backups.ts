@@ -69,6 +69,7 @@ import type {
   TopicInfo,
   Waiting,
 } from "../../topics/topics.ts";
+import { captureStable } from "../../topics/transactions/stable-state.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import {
   checkExisting,
@@ -125,7 +126,7 @@ export class ClusterBackups implements TopicBackups {
         metadata: { field: "accept_generations" },
       });
     }
-    return captureTopic(this.#node, open, reader);
+    return await captureTopic(this.#node, open, reader);
   }
 
   read(
@@ -134,7 +135,8 @@ export class ClusterBackups implements TopicBackups {
     endOffset: number,
     reader?: BackupReader,
   ): Promise<ArchivedBlock> {
-    return readBlock(topic, firstOffset, endOffset, reader);
+    const state = this.#node.replicas.topic(topic.info.id)?.partition.machine.state;
+    return readBlock(topic, state, firstOffset, endOffset, reader);
   }
 
   findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[] {
@@ -332,9 +334,10 @@ function bytesOf(command: RestoringCommand): number {
   return command.kind === "restore-state" ? command.piece.length : command.state.length;
 }
 
-/** See `TopicBackups.read`. */
+/** See `TopicBackups.read`. @param state undefined if the replica has been closed */
 export async function readBlock(
   topic: BlockSource,
+  state: TopicState | undefined,
   firstOffset: number,
   before: number,
   { acceptsCompression = true }: BackupReader = {},
@@ -356,7 +359,8 @@ export async function readBlock(
   run.giveBack?.();
   const compresses = acceptsCompression && topic.info.effectiveSettings.compression === 1;
   const block = compresses ? compressBlock(plain) : plain;
-  return { block, endOffset, marksBefore: topic.marks.marksBefore, cleanOffset };
+  const abortedCount = state?.transactions.aborted.countBetween(firstOffset, endOffset) ?? 0;
+  return { block, endOffset, marksBefore: topic.marks.marksBefore, cleanOffset, abortedCount };
 }
 
 function cleanOffsetOf({ compaction, marks }: BlockSource): number {
@@ -367,15 +371,15 @@ function cleanOffsetOf({ compaction, marks }: BlockSource): number {
   return cleanOffset < endOffset || hasTombstones || compaction.isErasing ? 0 : endOffset;
 }
 
-/** The state as it is now. @throws TOPIC_RESTORING */
-export function captureTopic(
+/** The state as it is at the call, up to the stable offset. @throws TOPIC_RESTORING */
+export async function captureTopic(
   { clock, hasLevel, catalogue: { state: catalogue } }: LocalNode,
   { entry, partition }: OpenTopic,
   { acceptsCompression = true }: BackupReader = {},
-): CapturedTopic {
+): Promise<CapturedTopic> {
   const { state, status } = partition.machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
-  const { startOffset, nextOffset, lastAppendTimeUs = 0 } = state;
+  const { startOffset, lastAppendTimeUs = 0 } = state;
   const nowUs = clock.wallUs();
   const omitted = acceptsCompression ? [] : (["compression"] as const);
   const settings = withLayout(state.settings, entry.generations);
@@ -394,16 +398,15 @@ export function captureTopic(
     // so it must not be the time of this snapshot.
     timeUs: nowUs < lastAppendTimeUs ? lastAppendTimeUs + 1 : nowUs,
     startOffset,
-    nextOffset,
     // It is compared with the size of the archive.
     diskBytes:
       acceptsCompression && state.settings.compression === 1
         ? status.diskBytes
         : status.decodedBytes,
     topicsMade: catalogue.topicsMade,
-    state: state.encode("backup", TOPIC_SETTING_TABLE.change(settings, {}, omitted)),
     hasPartLists: hasLevel(PART_LISTS_LEVEL),
     hasStateObjects: hasLevel(STATE_OBJECTS_LEVEL),
+    ...(await captureStable(partition.machine, TOPIC_SETTING_TABLE.change(settings, {}, omitted))),
   };
 }
 

@@ -102,7 +102,9 @@ export class ClusterList {
   #list(): Omit<ArchivedCluster, "timeUs"> {
     const { state } = this.#session.node.catalogue;
     const topics = listedTopics(
-      state.entries().map(({ name, id, generations }) => ({ name, topicId: id, generations })),
+      state
+        .clientEntries()
+        .map(({ name, id, generations }) => ({ name, topicId: id, generations })),
     );
     const writer = new ByteWriter();
     if (state.access.isGuarded) state.access.write(writer);

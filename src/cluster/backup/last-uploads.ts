@@ -4,9 +4,10 @@ import type { OpenTopic } from "../replicas/reconciler.ts";
 import { atMost } from "../waiting.ts";
 import type { ArchiveMembership } from "./archive-membership.ts";
 import type { ArchiveSession } from "./archive-session.ts";
-import type { ArchivedOffsets } from "./archived-offsets.ts";
+import { type ArchivedOffsets, acknowledgedFrom } from "./archived-offsets.ts";
 import type { ClusterList } from "./cluster-list.ts";
 import type { LedArchive } from "./led-archive.ts";
+import type { QuietHeads } from "./quiet-heads.ts";
 
 /** The longest wait for the last uploads. A stop waits twice: before it transfers its leaderships, and at its end. */
 const FLUSH_MS_MAX = 5_000;
@@ -21,6 +22,7 @@ interface ArchiverParts {
   readonly membership: ArchiveMembership;
   readonly offsets: ArchivedOffsets;
   readonly list: ClusterList;
+  readonly quietHeads: QuietHeads;
   /** The topics that this node leads now. */
   readonly ledTopics: () => readonly LedArchive[];
 }
@@ -38,10 +40,11 @@ export class LastUploads {
    * @returns the IDs of the topics that are completely in the cluster's archive
    */
   flush({ topicIds, timeoutMs }: FlushRequest): Promise<readonly number[]> {
-    const { ledTopics, membership } = this.#parts;
+    const { ledTopics, membership, quietHeads } = this.#parts;
     const wanted = new Set(topicIds);
     const isAll = wanted.size === 0;
     const topics = ledTopics().filter(({ open }) => isAll || wanted.has(open.entry.id));
+    if (isAll) quietHeads.request(topics, true);
     return this.#upload(topics, isAll && membership.isListWriter, timeoutMs);
   }
 
@@ -154,10 +157,10 @@ export class LastUploads {
   #unsavedOfOther(open: OpenTopic): number | undefined {
     const { session, offsets } = this.#parts;
     const { raft, machine } = open.partition;
-    const { startOffset, nextOffset, isRestoring } = machine.state;
+    const { isRestoring } = machine.state;
     const isRecorded = session.node.catalogue.state.archive.archiveId !== "";
     if (raft.leaderReplicaId !== undefined || isRestoring || !isRecorded) return undefined;
-    const count = nextOffset - Math.max(startOffset, offsets.of(open));
+    const count = acknowledgedFrom(open, offsets.of(open));
     return count > 0 ? count : undefined;
   }
 }

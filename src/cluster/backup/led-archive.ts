@@ -37,6 +37,8 @@ export class LedArchive {
   uploadedMs: number | undefined;
   /** The next round uploads even if the topic has not changed. */
   isDue = false;
+  /** The archive should have a head of this time or later: see `QuietHeads`. */
+  wantedUs = 0;
   /** All records, read again in the background. The next upload replaces the archived ones with them. */
   renewal: Renewal | "reading" | undefined;
   tidiedMs: number;
@@ -91,6 +93,12 @@ export class LedArchive {
     );
   }
 
+  /** True if a new head would reach {@link wantedUs}, and the last one does not. */
+  get isOutdated(): boolean {
+    const savedUs = this.#archive?.head?.state?.timeUs ?? 0;
+    return savedUs < this.wantedUs && this.wantedUs <= this.#session.node.clock.wallUs();
+  }
+
   /** True if this leader has completed an upload, and the topic has changed since. */
   get isKnownChanged(): boolean {
     return this.#savedIndex >= 0 && this.isChanged;
@@ -141,8 +149,8 @@ export class LedArchive {
       this.#savedIndex >= changedIndex && (this.#savedGenerationCount ?? 0) >= generationCount;
     // An upload in progress may have captured the topic earlier.
     if (!isSaved()) await this.#saving;
-    if (!isSaved()) await this.save();
-    return isSaved();
+    if (!isSaved() || this.isOutdated) await this.save();
+    return isSaved() && !this.#archive?.head?.state?.transactions?.heldCount;
   }
 
   /** Compares the archive with the topic now, repairs what it can, and writes a new head. */
@@ -171,7 +179,7 @@ export class LedArchive {
   async dateFrom(archivedOffset: number): Promise<void> {
     const { clock } = this.#session.node;
     const { state, reader } = this.open.partition.machine;
-    const { startOffset, nextOffset: endOffset } = state;
+    const { startOffset, stableOffset: endOffset } = state;
     const oldest = Math.max(archivedOffset, startOffset);
     if (oldest >= endOffset || oldest === this.#datedOffset) return;
     const limits = { recordsMax: 1, bytesMax: 1, endOffset };
@@ -187,9 +195,10 @@ export class LedArchive {
     return {
       capture: async () => {
         await this.open.partition.raft.readIndex(caller);
-        return captureTopic(node, this.open);
+        return await captureTopic(node, this.open);
       },
-      read: (first, end) => readBlock(this.open.handle, first, end),
+      read: (first, end) =>
+        readBlock(this.open.handle, this.open.partition.machine.state, first, end),
     };
   }
 
@@ -211,8 +220,8 @@ export class LedArchive {
       await raft.readIndex(caller);
       // Both in one turn of the event loop: what comes later is for the next round.
       const { changedIndex } = machine;
-      const captured = captureTopic(node, this.open);
       const savedMs = node.clock.monotonicMs();
+      const captured = await captureTopic(node, this.open);
       const upload = this.#uploadOf(archive, captured, nextTurn);
       const isDone = await upload.run().finally(() => {
         this.#session.uploadedBytes += upload.uploadedBytes;
@@ -224,7 +233,8 @@ export class LedArchive {
       if (!isDone) continue;
       this.#savedIndex = changedIndex;
       this.#savedGenerationCount = captured.generations?.length;
-      this.savedMs = savedMs;
+      const heldUs = captured.timeUs - (captured.transactions?.heldSinceUs ?? captured.timeUs);
+      this.savedMs = savedMs - heldUs / 1_000;
       this.isTidy = false;
       this.isDue = typeof this.renewal === "object" || archive.postponed.size > 0;
       return;

@@ -89,13 +89,13 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
   }
   await catalogue.open(replicaId, server.firstTopicId);
   await catalogue.replica.raft.recover();
-  const committed = state.entries();
+  const committed = state.clientEntries();
   const changeCount = await applyRest(journal, catalogue.replica);
   if (state.clusterId === "") throw neverJoined(server.nodeId);
   // A deletion that may never have been committed must not cost the last copy of a topic.
   const held = new Set(journal.replicas().map(({ partitionId }) => partitionId));
   const deleted = committed.filter(({ id }) => state.byId(id) === undefined && held.has(id));
-  const entries = [...deleted, ...state.entries()];
+  const entries = [...deleted, ...state.clientEntries()];
   await replicas.recover(entries);
   // An only voter leads now, and would let leases expire.
   for (const { partition } of replicas.topics()) partition.raft.stop(onlyRead());
@@ -182,13 +182,20 @@ async function recoverTopic(
     return { ...topic, missing: error.message };
   }
   if (machine.state.isRestoring) return { ...topic, missing: "its restore had not finished" };
+  const hasOthers = raft.conf.voters.some((voter) => voter !== partition.replicaId);
   const source: TopicSource = {
-    capture: async () => ({ ...captureTopic(node, open), clusterId: archiveId }),
-    read: (first, end) => readBlock(handle, first, end),
+    async capture() {
+      const captured = { ...(await captureTopic(node, open)), clusterId: archiveId };
+      const { transactions } = captured;
+      if (!hasOthers || transactions === undefined) return captured;
+      // This replica may have missed transactions that the replicas of other partitions here have.
+      const { openSinceUs = transactions.lastUseUs } = transactions;
+      return { ...captured, transactions: { ...transactions, openSinceUs } };
+    },
+    read: (first, end) => readBlock(handle, machine.state, first, end),
   };
   const index = journal.lastIndex(partition.replicaId);
   const term = journal.termAt(partition.replicaId, index) ?? 0;
-  const hasOthers = raft.conf.voters.some((voter) => voter !== partition.replicaId);
   return { ...topic, source, doubts, lastEntry: hasOthers ? { term, index } : undefined };
 }
 

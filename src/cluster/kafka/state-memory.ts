@@ -5,6 +5,8 @@ import { type HasLevel, KAFKA_IDLE_PRODUCERS_LEVEL } from "../../metadata/featur
 import { KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import { COMMIT_ID_BYTES } from "../../topics/transactions/decisions.ts";
+import { ABORTED_RANGES_KEPT } from "../../topics/transactions/eraser.ts";
+import { RANGE_BYTES } from "../../topics/transactions/table.ts";
 import type { LocalTopic, TopicPartition } from "../replicas/topic-partition.ts";
 
 /** When memory is short, a producer is forgotten after this time without a batch. Clients stop retrying much sooner. */
@@ -22,6 +24,8 @@ const PROPOSAL_BYTES = 256;
 const TRANSACTIONS_PART = 1 / 2;
 const TRANSACTIONAL_IDS_PART = 1 / 2;
 const COMMIT_IDS_PART = 1 / 4;
+/** Aborted records are erased early when their ranges use more than this part. */
+const ABORTED_PART = TRANSACTIONS_PART / 4;
 
 interface LocalReplica {
   readonly entry: LocalTopic;
@@ -136,6 +140,17 @@ export class KafkaStateMemory {
 
   get transactionalIdBytesMax(): number {
     return Math.floor(this.#options.bytesMax * TRANSACTIONAL_IDS_PART);
+  }
+
+  /** The aborted ranges that a partition may keep now. If memory is short, those that have any get equal shares. */
+  abortedRangesMax(): number {
+    const counts = this.#options
+      .replicas()
+      .map(({ partition }) => partition.machine.state.transactions.aborted.rangeCount)
+      .filter((count) => count > 0);
+    const totalMax = (this.#options.bytesMax * ABORTED_PART) / RANGE_BYTES;
+    if (counts.reduce((sum, count) => sum + count, 0) <= totalMax) return ABORTED_RANGES_KEPT;
+    return Math.min(ABORTED_RANGES_KEPT, totalMax / counts.length);
   }
 
   /** @throws TRANSACTION_LIMIT */

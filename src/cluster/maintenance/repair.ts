@@ -44,7 +44,7 @@ interface RepairedPartition {
     "role" | "conf" | "transferLeadership" | "sentSnapshots"
   >;
   readonly machine: {
-    readonly state: Pick<TopicState, "gapEnd" | "startOffset">;
+    readonly state: Pick<TopicState, "gapEnd" | "startOffset" | "transactions">;
     readonly mayReplaceFiles: boolean;
   };
 }
@@ -163,7 +163,9 @@ export class ReplicaRepair implements RecordRepair {
         wide.firstOffset === segment.firstOffset && wide.endOffset === segment.endOffset;
       const copied = await this.#copyAll(wide, sources);
       // Frames below this offset may be shorter in one of the two replicas.
-      const { gapEnd } = partition.machine.state;
+      const { gapEnd, transactions } = partition.machine.state;
+      if (wide.firstOffset < transactions.erasedEnd)
+        return await this.#rewrite(range.firstOffset, sources, partition);
       const mayRewrite = gapEnd > 0 && usableCount(copied, gapEnd) === copied.frames.length;
       if (await isRepaired(this.#log.repair(copied), isAll && !mayRewrite)) return;
       if (mayRewrite) return await this.#rewrite(range.firstOffset, sources, partition);
@@ -175,10 +177,17 @@ export class ReplicaRepair implements RecordRepair {
     sources: readonly Source[],
     { machine, raft }: RepairedPartition,
   ): Promise<void> {
+    const { state } = machine;
+    const { erasedEnd, forgottenEnd } = state.transactions;
+    // The peer may still have aborted records that are erased here, so their ranges must not change meanwhile.
+    const isSameErasure = () =>
+      state.transactions.erasedEnd === erasedEnd &&
+      state.transactions.forgottenEnd === forgottenEnd;
     return this.#log.repairSegment(toOffset(offset), {
       // A snapshot that is being sent may begin before a later trim.
       neededFrom: raft.sentSnapshots.isIdle ? machine.state.startOffset : 0,
-      mayReplace: () => machine.mayReplaceFiles,
+      isRemoved: (at) => state.transactions.isErased(at),
+      mayReplace: () => machine.mayReplaceFiles && isSameErasure(),
       copy: (firstOffset, endOffset) =>
         this.#copySome({ firstOffset, endOffset }, sources, machine.state.gapEnd),
     });

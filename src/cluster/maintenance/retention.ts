@@ -21,16 +21,18 @@ import { pauseUnlessAborted } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
 import { DOUBTED_CLOCK_LEVEL, ERASURE_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
-import { membersOf } from "../../raft/core.ts";
 import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/append-times.ts";
 import { type CompactionHost, nextEnd } from "../../topics/compactor.ts";
 import { nextErasure } from "../../topics/delays/erasure.ts";
 import { segmentBytesOf, trimByAge, trimBySize } from "../../topics/retention.ts";
+import { nextErasedEnd } from "../../topics/transactions/eraser.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { propose } from "../transactions/propose.ts";
 import { repeat } from "../waiting.ts";
+import { ReplicaReports } from "./replica-reports.ts";
 
 /** What compaction and compression read and write, of all topics together. */
 const BYTES_PER_SECOND_MAX = 32 * MIB;
@@ -43,11 +45,6 @@ const WORKER_SIZE_FACTORS = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY,
 
 /** Shorter pauses are saved up. */
 const PAUSE_MS_MIN = 10;
-
-const ANSWER_MS = 2_000;
-
-/** What the other servers say of their replicas, asked once in a round. */
-type Reports = Map<string, Promise<ReadonlyMap<number, number>>>;
 
 /**
  * Removes what topics need not keep. The leader of a topic trims it to its retention, and decides how far it is
@@ -153,7 +150,8 @@ export class Retention {
       ? await trimByAge(input, ({ nextOffset }) => replica.timeAt(nextOffset - 1))
       : startOffset;
     const expired = Math.min(byAge, replica.state.delays.waiting.oldestOffset);
-    const beforeOffset = Math.min(Math.max(expired, trimBySize(input)), this.#heldFrom(topic));
+    const wanted = Math.max(expired, trimBySize(input));
+    const beforeOffset = Math.min(wanted, this.#heldFrom(topic), replica.state.stableOffset);
     if (beforeOffset <= startOffset) return;
     if (!(await this.#mayRemove(topic, startOffset, beforeOffset))) return;
     await handle.trim(beforeOffset);
@@ -232,17 +230,22 @@ export class Retention {
   // --- Compaction: the leader's part ---
 
   async #planCompaction(): Promise<void> {
-    const reports: Reports = new Map();
+    const reports = new ReplicaReports(this.#node, this.#abort.signal);
+    const rangesMax = this.#node.kafkaMemory.abortedRangesMax();
     for (const topic of this.#node.replicas.topics()) {
       if (this.#abort.signal.aborted) return;
       const { effectiveSettings, state } = topic.partition.machine;
+      if (topic.partition.raft.isLeaderReady && !state.transactions.isUnused)
+        await this.#planErasure(topic, reports, rangesMax).catch((error) =>
+          this.#report(topic, error),
+        );
       if (effectiveSettings.compaction === 0 || state.isRestoring) continue;
       if (!topic.partition.raft.isLeaderReady || !this.#node.hasLevel(KEYS_LEVEL)) continue;
       await this.#planTopic(topic, reports).catch((error) => this.#report(topic, error));
     }
   }
 
-  async #planTopic(topic: OpenTopic, reports: Reports): Promise<void> {
+  async #planTopic(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
     const { machine: replica } = topic.partition;
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
@@ -271,7 +274,7 @@ export class Retention {
    * back. After that it stays for the topic's deletion retention, so that readers see it, and until all consumer groups have
    * finished it: their members are not told to begin anew, as a reader is that has missed a mark.
    */
-  async #nextMarks(topic: OpenTopic, reports: Reports, nowUs: number) {
+  async #nextMarks(topic: OpenTopic, reports: ReplicaReports, nowUs: number) {
     const { machine: replica } = topic.partition;
     const { endOffset, cleanOffset, cleanTimeUs, marksBefore } = replica.state.compaction;
     const { compactor, effectiveSettings } = replica;
@@ -279,42 +282,25 @@ export class Retention {
       const isSeen = nowUs - cleanTimeUs >= effectiveSettings.deletionRetentionMs * 1_000;
       const { finishedTo = cleanOffset } = replica.state.groups;
       const mayGo = isSeen && finishedTo >= cleanOffset && this.#node.clockWatch.isTrusted;
-      const isClean = mayGo && (await this.#isCleanEverywhere(topic, cleanOffset, reports));
+      const isClean = mayGo && (await reports.haveReached(topic, "cleanOffset", cleanOffset));
       return { cleanOffset, marksBefore: isClean ? cleanOffset : marksBefore };
     }
     const hasMarks = compactor.done.markCount > 0 && endOffset > cleanOffset;
-    const isClean = hasMarks && (await this.#isCleanEverywhere(topic, endOffset, reports));
+    const isClean = hasMarks && (await reports.haveReached(topic, "cleanOffset", endOffset));
     return { cleanOffset: isClean ? endOffset : cleanOffset, marksBefore };
   }
 
-  /** True when every replica says that it has one record of each key at most below `offset`, on its disk. */
-  async #isCleanEverywhere(
-    { entry, partition }: OpenTopic,
-    offset: number,
-    reports: Reports,
-  ): Promise<boolean> {
-    if (partition.machine.savedCleanOffset < offset) return false;
-    for (const replicaId of membersOf(partition.raft.conf)) {
-      if (replicaId === partition.replicaId) continue;
-      const nodeId = this.#node.raft.nodeOf(entry.id, replicaId);
-      if (nodeId === undefined) return false;
-      const clean = await this.#askOnce(nodeId, reports);
-      if ((clean.get(replicaId) ?? 0) < offset) return false;
+  /** See `topics/transactions/eraser.ts`. */
+  async #planErasure(topic: OpenTopic, reports: ReplicaReports, rangesMax: number): Promise<void> {
+    const { state } = topic.partition.machine;
+    const { erasedEnd, forgottenEnd } = state.transactions;
+    if (forgottenEnd === erasedEnd) {
+      const endOffset = nextErasedEnd(state, rangesMax);
+      if (endOffset !== undefined)
+        await propose(topic, { kind: "erase-aborted", endOffset }, "done");
+    } else if (await reports.haveReached(topic, "erasedEnd", erasedEnd)) {
+      await propose(topic, { kind: "forget-aborted", endOffset: erasedEnd }, "done");
     }
-    return true;
-  }
-
-  #askOnce(nodeId: string, reports: Reports): Promise<ReadonlyMap<number, number>> {
-    const known = reports.get(nodeId);
-    if (known !== undefined) return known;
-    const options = { timeoutMs: ANSWER_MS, signal: this.#abort.signal };
-    const asked = this.#node.peers.report(nodeId, options).then(
-      ({ compacted = [] }) => new Map(compacted.map((one) => [one.replicaId, one.cleanOffset])),
-      // Nothing is known of the replicas of a server that is down.
-      () => new Map<number, number>(),
-    );
-    reports.set(nodeId, asked);
-    return asked;
   }
 
   // --- Compaction: every replica's part ---
@@ -324,7 +310,8 @@ export class Retention {
     for (const topic of this.#node.replicas.topics()) {
       const { entry, partition } = topic;
       if (this.#abort.signal.aborted) return;
-      if (partition.isStopped || !partition.machine.compactor.isDue || !isFree(partition)) continue;
+      const { compactor, eraser } = partition.machine;
+      if (partition.isStopped || !(compactor.isDue || eraser.isDue) || !isFree(partition)) continue;
       if (this.#compacting.has(entry.id) || partition.machine.status.decodedBytes > topicBytesMax)
         continue;
       this.#compacting.add(entry.id);
@@ -334,7 +321,7 @@ export class Retention {
   }
 
   async #compact(topic: OpenTopic): Promise<void> {
-    const { compactor } = topic.partition.machine;
+    const { compactor, eraser } = topic.partition.machine;
     const before = compactor.done;
     const removed = () => ({
       removedRecords: compactor.done.removedRecords - before.removedRecords,
@@ -343,6 +330,7 @@ export class Retention {
     try {
       await this.#refuseShortDisk(largestSegmentBytes(topic));
       await compactor.run(this.#hostOf(topic));
+      await eraser.run(this.#hostOf(topic));
       this.#failed.delete(topic.entry.id);
       const { cleanOffset } = compactor.done;
       const fields = { topic: topic.entry.name, cleanOffset, ...removed() };
@@ -447,7 +435,10 @@ export class Retention {
   }
 
   async #save(topic: OpenTopic): Promise<void> {
-    if (await topic.partition.checkpoint()) return;
+    const isSaved = await topic.partition.checkpoint();
+    // A stopped replica skips its checkpoint.
+    if (topic.partition.isStopped) this.#refuseBusy(topic);
+    if (isSaved) return;
     throw new ProglogError(
       "DISK_FULL",
       "Compaction or compression is postponed: there is no disk space for a checkpoint",

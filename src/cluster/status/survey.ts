@@ -132,8 +132,15 @@ export class Survey {
   #compacted(): readonly CompactedTopic[] {
     const partitions = this.#node.replicas.topics().map(({ partition }) => partition);
     return partitions
-      .filter(({ machine }) => machine.state.compaction.endOffset > 0)
-      .map(({ replicaId, machine }) => ({ replicaId, cleanOffset: machine.savedCleanOffset }));
+      .filter(
+        ({ machine: { state } }) =>
+          state.compaction.endOffset > 0 || state.transactions.erasedEnd > 0,
+      )
+      .map(({ replicaId, machine }) => ({
+        replicaId,
+        cleanOffset: machine.savedCleanOffset,
+        erasedEnd: machine.eraser.savedEnd,
+      }));
   }
 
   /** The state of the cluster by the reports of its members. Takes at most {@link ANSWER_MS}. */

@@ -499,9 +499,10 @@ export function fromServerReport(report: ServerReport) {
     diverged: [...(report.diverged ?? [])],
     ...(report.quarantined && { quarantined: fromTopicSet(report.quarantined) }),
     ...(load && { load: toLoadMessage(load) }),
-    compacted: (report.compacted ?? []).map(({ replicaId, cleanOffset }) => ({
+    compacted: (report.compacted ?? []).map(({ replicaId, cleanOffset, erasedEnd }) => ({
       replicaId: BigInt(replicaId),
       cleanOffset: BigInt(cleanOffset),
+      erasedEnd: BigInt(erasedEnd),
     })),
     stoppedGroups: report.stoppedGroups.map(({ topic, group }) => ({ topic, group })),
     failedGroups: [...(report.failedGroups ?? [])],
@@ -532,9 +533,10 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     ...(message.diverged.length > 0 && { diverged: message.diverged }),
     ...(message.quarantined && { quarantined: toTopicSet(message.quarantined) }),
     load: fromLoadMessage(load),
-    compacted: message.compacted.map(({ replicaId, cleanOffset }) => ({
+    compacted: message.compacted.map(({ replicaId, cleanOffset, erasedEnd }) => ({
       replicaId: toSafe(replicaId),
       cleanOffset: toSafe(cleanOffset),
+      erasedEnd: toSafe(erasedEnd),
     })),
     stoppedGroups: message.stoppedGroups.map(({ topic, group }) => ({ topic, group })),
     ...(message.failedGroups.length > 0 && {

@@ -14,7 +14,11 @@ import {
   RESTORE_BLOCK,
   RESTORE_STATE,
 } from "../../service/backups.ts";
-import { blockRecordCount, decompressedBytesOf } from "../../storage/record-block.ts";
+import {
+  blockRecordCount,
+  type CapturedTransactions,
+  decompressedBytesOf,
+} from "../../storage/record-block.ts";
 import { toTopicRequest } from "../fields.ts";
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";
@@ -36,6 +40,17 @@ function toCaptureRequest(message: CaptureTopicRequest) {
   return { ...toBackupRequest(message), acceptsGenerations: message.acceptGenerations };
 }
 
+function fromTransactions({ openSinceUs, heldSinceUs, ...captured }: CapturedTransactions) {
+  return {
+    lastUseTimeUnixUs: BigInt(captured.lastUseUs),
+    hasConsumers: captured.hasConsumers,
+    logEndOffset: BigInt(captured.logEndOffset),
+    heldRecords: BigInt(captured.heldCount),
+    ...(openSinceUs !== undefined && { openSinceUnixUs: BigInt(openSinceUs) }),
+    ...(heldSinceUs !== undefined && { heldSinceUnixUs: BigInt(heldSinceUs) }),
+  };
+}
+
 /** `proglog.v1.BackupService`, by the local names of its methods. */
 export function backupService(): Readonly<Record<string, Method>> {
   const { method } = BackupService;
@@ -49,6 +64,7 @@ export function backupService(): Readonly<Record<string, Method>> {
       diskBytes: BigInt(captured.diskBytes),
       topicsMade: BigInt(captured.topicsMade),
       state: captured.state,
+      ...(captured.transactions && { transactions: fromTransactions(captured.transactions) }),
       partLists: captured.hasPartLists,
       stateObjects: captured.hasStateObjects === true,
       createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
@@ -69,8 +85,9 @@ export function backupService(): Readonly<Record<string, Method>> {
           firstOffset: Number(message.firstOffset),
           endOffset: Number(message.endOffset),
         }),
-        ({ block, endOffset, marksBefore, cleanOffset }) => ({
+        ({ block, endOffset, marksBefore, cleanOffset, abortedCount = 0 }) => ({
           block,
+          abortedRecords: abortedCount,
           endOffset: BigInt(endOffset),
           marksBefore: BigInt(marksBefore),
           ...(cleanOffset !== undefined && { cleanOffset: BigInt(cleanOffset) }),

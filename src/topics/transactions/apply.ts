@@ -1,7 +1,7 @@
 /* Applies the commands of transactions to a topic's state. Like all of `TopicState.apply`, this is deterministic. */
 import { type Refusal, refuse } from "../errors.ts";
 import type { KafkaOffsetVerdict } from "../kafka-offsets.ts";
-import type { TopicData } from "../topic-data.ts";
+import { removableEndOf, type TopicData } from "../topic-data.ts";
 import type { Enlistment, TransactionCommand } from "./commands.ts";
 import { pending } from "./errors.ts";
 import {
@@ -36,6 +36,10 @@ export function applyTransactionCommand(
       return DONE;
     case "stage-offset":
       return stageOffset(data, command, clockUs);
+    case "erase-aborted":
+      return eraseAborted(data, command.endOffset);
+    case "forget-aborted":
+      return forgetAborted(data, command.endOffset);
     case "commit":
       // A leader in between may have told a participant that the transaction is aborted.
       if (command.term !== term) return pending("its coordinator has changed");
@@ -83,6 +87,22 @@ function stageOffset(
       verdict: "done",
     }
   );
+}
+
+function eraseAborted(data: TopicData, endOffset: number): TransactionOutcome {
+  if (endOffset > removableEndOf(data)) return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
+  data.transactions.erasedEnd = Math.max(data.transactions.erasedEnd, endOffset);
+  // Replicas erase at different times, so no condition may depend on these records any more.
+  data.conflictFloor = Math.max(data.conflictFloor, endOffset);
+  return DONE;
+}
+
+function forgetAborted({ transactions }: TopicData, endOffset: number): TransactionOutcome {
+  if (endOffset > transactions.erasedEnd)
+    return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
+  transactions.forgottenEnd = Math.max(transactions.forgottenEnd, endOffset);
+  transactions.forgetAborted(endOffset);
+  return DONE;
 }
 
 /** The settlement and the decision are one step, so no lease has to be held for a transaction. */

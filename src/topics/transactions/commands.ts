@@ -72,6 +72,9 @@ const COMMANDS = {
   // The commands of a participant.
   end: [1, struct({ key: TRANSACTION_KEY, isCommitted: FLAG })],
   "stage-offset": [2, struct({ enlistment: ENLISTMENT, pending: PENDING_OFFSET })],
+  /** See `eraser.ts`. */
+  "erase-aborted": [3, struct({ endOffset: INTEGER })],
+  "forget-aborted": [4, struct({ endOffset: INTEGER })],
 
   // The commands of a coordinator.
   /**

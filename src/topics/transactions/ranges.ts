@@ -18,6 +18,11 @@ export class ExactRanges {
     return this.#ends.at(-1) ?? 0;
   }
 
+  /** The offset after the range with that index. */
+  endOf(index: number): number {
+    return elementAt(this.#ends, index);
+  }
+
   /** The lowest offset of the set from `offset` on; infinity if there is none. */
   nextFrom(offset: number): number {
     return Math.max(offset, this.#firsts[this.#indexOf(offset)] ?? Number.POSITIVE_INFINITY);

@@ -49,6 +49,8 @@ const TABLE = struct({
   endedCount: INTEGER,
   ended: listOf(INTEGER),
   aborted: codecOf(ExactRanges),
+  erasedEnd: INTEGER,
+  forgottenEnd: INTEGER,
   open: listOf(
     struct({
       key: TRANSACTION_KEY,
@@ -65,6 +67,10 @@ const TABLE = struct({
 export class TransactionTable {
   /** When a transaction last changed the records, offsets or consumer groups of the partition; 0 if none has. */
   lastUseUs = 0;
+  /** Replicas remove the aborted records below this offset from their files: see `eraser.ts`. */
+  erasedEnd = 0;
+  /** All replicas have done so below this offset, and the ranges are dropped. It is at most {@link erasedEnd}. */
+  forgottenEnd = 0;
   #aborted = new ExactRanges();
   readonly #open = new Map<string, OpenTransaction>();
   #endedCount = 0;
@@ -102,6 +108,11 @@ export class TransactionTable {
   get memoryBytes(): number {
     const openBytes = this.#open.size * OPEN_TRANSACTION_BYTES + this.#offsetBytes;
     return openBytes + this.rangeCount * RANGE_BYTES + this.#ended.length * NUMBER_BYTES;
+  }
+
+  /** Whether the record is aborted, and must not be written to a file again. */
+  isErased(offset: number): boolean {
+    return offset < this.erasedEnd && this.#aborted.has(offset);
   }
 
   /** The oldest comes first. */
@@ -193,9 +204,9 @@ export class TransactionTable {
 
   /** Bytes: see {@link TABLE}. */
   encode(writer: ByteWriter): void {
-    const { lastUseUs, endedCount } = this;
-    const [ended, aborted] = [this.#ended, this.#aborted];
-    TABLE.write(writer, { lastUseUs, endedCount, ended, aborted, open: [...this.open()] });
+    const { lastUseUs, endedCount, erasedEnd, forgottenEnd } = this;
+    const [ended, aborted, open] = [this.#ended, this.#aborted, [...this.open()]];
+    TABLE.write(writer, { lastUseUs, endedCount, ended, aborted, erasedEnd, forgottenEnd, open });
   }
 
   static decode(reader: ByteReader): TransactionTable {
@@ -205,6 +216,8 @@ export class TransactionTable {
     table.#endedCount = saved.endedCount;
     table.#ended = [...saved.ended];
     table.#aborted = saved.aborted;
+    table.erasedEnd = saved.erasedEnd;
+    table.forgottenEnd = saved.forgottenEnd;
     for (const open of saved.open) {
       table.#open.set(textOf(open.key), open);
       table.#openRangeCount += open.records.rangeCount;

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/backup_service.proto.
  */
 export const file_proglog_v1_backup_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIm4KE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSGgoSYWNjZXB0X2NvbXByZXNzaW9uGAMgASgIEhoKEmFjY2VwdF9nZW5lcmF0aW9ucxgEIAEoCCLQAgoUQ2FwdHVyZVRvcGljUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIcChRjYXB0dXJlX3RpbWVfdW5peF91cxgDIAEoAxIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEwoLbmV4dF9vZmZzZXQYBSABKAQSEwoLdG9waWNzX21hZGUYBiABKAQSDQoFc3RhdGUYByABKAwSEgoKZGlza19ieXRlcxgIIAEoBBISCgpwYXJ0X2xpc3RzGAkgASgIEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYCiABKAMSFwoPcGFydGl0aW9uX2NvdW50GAsgASgNEhUKDXN0YXRlX29iamVjdHMYDCABKAgSMAoLZ2VuZXJhdGlvbnMYDSADKAsyGy5wcm9nbG9nLnYxLlRvcGljR2VuZXJhdGlvbiJZCg9Ub3BpY0dlbmVyYXRpb24SEAoIdG9waWNfaWQYASABKAQSFwoPcGFydGl0aW9uX2NvdW50GAIgASgNEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYAyABKAMieQoQUmVhZEJsb2NrUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIaChJhY2NlcHRfY29tcHJlc3Npb24YBSABKAgieAoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQFCDwoNX2NsZWFuX29mZnNldCJBChhGaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCgl0b3BpY19pZHMYAiADKAQiLgoZRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZRIRCgl0b3BpY19pZHMYASADKAQiWAoTQmVnaW5SZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVzdGF0ZRgCIAEoDBITCgt0b3BpY3NfbWFkZRgDIAEoBBIOCgZzb3VyY2UYBCABKAkiWQoUQmVnaW5SZXN0b3JlUmVzcG9uc2USEAoIdG9waWNfaWQYASABKAQSFAoMc3RhdGVfcGllY2VzGAIgASgIEhkKEWNvbXByZXNzZWRfYmxvY2tzGAMgASgIIlUKE1Jlc3RvcmVCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEg0KBWJsb2NrGAQgASgMIjwKFFJlc3RvcmVCbG9ja1Jlc3BvbnNlEhMKC25leHRfb2Zmc2V0GAEgASgEEg8KB2lzX2RvbmUYAiABKAgijgEKE1Jlc3RvcmVTdGF0ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhAKCHN0YXRlX2lkGAQgASgJEhMKC3RvdGFsX2J5dGVzGAUgASgEEhAKCHBvc2l0aW9uGAYgASgEEg0KBXBpZWNlGAcgASgMIi0KFFJlc3RvcmVTdGF0ZVJlc3BvbnNlEhUKDW5leHRfcG9zaXRpb24YASABKAQikwEKE0NoZWNrUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhQKDGZpcnN0X29mZnNldBgEIAEoBBISCgplbmRfb2Zmc2V0GAUgASgEEhAKCGNoZWNrc3VtGAYgASgHEg8KB2lnbm9yZWQYByABKAwieAoUQ2hlY2tSZXN0b3JlUmVzcG9uc2USDwoHaXNfZG9uZRgBIAEoCBIQCghpc19lcXVhbBgCIAEoCBIUCgxyZWNvcmRfY291bnQYAyABKA0SFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhEKCWV4YWN0X2VuZBgFIAEoCCKTAQoRRW5kUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhIKCmVuZF9vZmZzZXQYBCABKAQSDQoFc3RhdGUYBSABKAwSFAoMa2VlcF9yZWNvcmRzGAYgASgIEhQKDGZpcnN0X29mZnNldBgHIAEoBCIUChJFbmRSZXN0b3JlUmVzcG9uc2UyzwUKDUJhY2t1cFNlcnZpY2USVgoMQ2FwdHVyZVRvcGljEh8ucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXF1ZXN0GiAucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXNwb25zZSIDkAIBEk0KCVJlYWRCbG9jaxIcLnByb2dsb2cudjEuUmVhZEJsb2NrUmVxdWVzdBodLnByb2dsb2cudjEuUmVhZEJsb2NrUmVzcG9uc2UiA5ACARJlChFGaW5kRGVsZXRlZFRvcGljcxIkLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0GiUucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlIgOQAgESVgoMQmVnaW5SZXN0b3JlEh8ucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXNwb25zZSIDkAICElYKDFJlc3RvcmVCbG9jaxIfLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVxdWVzdBogLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlU3RhdGUSHy5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlc3BvbnNlIgOQAgISVgoMQ2hlY2tSZXN0b3JlEh8ucHJvZ2xvZy52MS5DaGVja1Jlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5DaGVja1Jlc3RvcmVSZXNwb25zZSIDkAICElAKCkVuZFJlc3RvcmUSHS5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVzcG9uc2UiA5ACAkICUAFiBnByb3RvMw");
+  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIm4KE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSGgoSYWNjZXB0X2NvbXByZXNzaW9uGAMgASgIEhoKEmFjY2VwdF9nZW5lcmF0aW9ucxgEIAEoCCKIAwoUQ2FwdHVyZVRvcGljUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIcChRjYXB0dXJlX3RpbWVfdW5peF91cxgDIAEoAxIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEwoLbmV4dF9vZmZzZXQYBSABKAQSEwoLdG9waWNzX21hZGUYBiABKAQSDQoFc3RhdGUYByABKAwSEgoKZGlza19ieXRlcxgIIAEoBBISCgpwYXJ0X2xpc3RzGAkgASgIEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYCiABKAMSFwoPcGFydGl0aW9uX2NvdW50GAsgASgNEhUKDXN0YXRlX29iamVjdHMYDCABKAgSMAoLZ2VuZXJhdGlvbnMYDSADKAsyGy5wcm9nbG9nLnYxLlRvcGljR2VuZXJhdGlvbhI2Cgx0cmFuc2FjdGlvbnMYDiABKAsyIC5wcm9nbG9nLnYxLkNhcHR1cmVkVHJhbnNhY3Rpb25zIuoBChRDYXB0dXJlZFRyYW5zYWN0aW9ucxIdChVsYXN0X3VzZV90aW1lX3VuaXhfdXMYASABKAMSHwoSb3Blbl9zaW5jZV91bml4X3VzGAIgASgDSACIAQESFQoNaGFzX2NvbnN1bWVycxgDIAEoCBIWCg5sb2dfZW5kX29mZnNldBgEIAEoBBIUCgxoZWxkX3JlY29yZHMYBSABKAQSHwoSaGVsZF9zaW5jZV91bml4X3VzGAYgASgDSAGIAQFCFQoTX29wZW5fc2luY2VfdW5peF91c0IVChNfaGVsZF9zaW5jZV91bml4X3VzIlkKD1RvcGljR2VuZXJhdGlvbhIQCgh0b3BpY19pZBgBIAEoBBIXCg9wYXJ0aXRpb25fY291bnQYAiABKA0SGwoTY3JlYXRlX3RpbWVfdW5peF91cxgDIAEoAyJ5ChBSZWFkQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhoKEmFjY2VwdF9jb21wcmVzc2lvbhgFIAEoCCKRAQoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQESFwoPYWJvcnRlZF9yZWNvcmRzGAUgASgNQg8KDV9jbGVhbl9vZmZzZXQiQQoYRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJdG9waWNfaWRzGAIgAygEIi4KGUZpbmREZWxldGVkVG9waWNzUmVzcG9uc2USEQoJdG9waWNfaWRzGAEgAygEIlgKE0JlZ2luUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RhdGUYAiABKAwSEwoLdG9waWNzX21hZGUYAyABKAQSDgoGc291cmNlGAQgASgJIlkKFEJlZ2luUmVzdG9yZVJlc3BvbnNlEhAKCHRvcGljX2lkGAEgASgEEhQKDHN0YXRlX3BpZWNlcxgCIAEoCBIZChFjb21wcmVzc2VkX2Jsb2NrcxgDIAEoCCJVChNSZXN0b3JlQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRINCgVibG9jaxgEIAEoDCI8ChRSZXN0b3JlQmxvY2tSZXNwb25zZRITCgtuZXh0X29mZnNldBgBIAEoBBIPCgdpc19kb25lGAIgASgIIo4BChNSZXN0b3JlU3RhdGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIQCghzdGF0ZV9pZBgEIAEoCRITCgt0b3RhbF9ieXRlcxgFIAEoBBIQCghwb3NpdGlvbhgGIAEoBBINCgVwaWVjZRgHIAEoDCItChRSZXN0b3JlU3RhdGVSZXNwb25zZRIVCg1uZXh0X3Bvc2l0aW9uGAEgASgEIpMBChNDaGVja1Jlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEgoKZW5kX29mZnNldBgFIAEoBBIQCghjaGVja3N1bRgGIAEoBxIPCgdpZ25vcmVkGAcgASgMIngKFENoZWNrUmVzdG9yZVJlc3BvbnNlEg8KB2lzX2RvbmUYASABKAgSEAoIaXNfZXF1YWwYAiABKAgSFAoMcmVjb3JkX2NvdW50GAMgASgNEhQKDGZpcnN0X29mZnNldBgEIAEoBBIRCglleGFjdF9lbmQYBSABKAgikwEKEUVuZFJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRISCgplbmRfb2Zmc2V0GAQgASgEEg0KBXN0YXRlGAUgASgMEhQKDGtlZXBfcmVjb3JkcxgGIAEoCBIUCgxmaXJzdF9vZmZzZXQYByABKAQiFAoSRW5kUmVzdG9yZVJlc3BvbnNlMs8FCg1CYWNrdXBTZXJ2aWNlElYKDENhcHR1cmVUb3BpYxIfLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVxdWVzdBogLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVzcG9uc2UiA5ACARJNCglSZWFkQmxvY2sSHC5wcm9nbG9nLnYxLlJlYWRCbG9ja1JlcXVlc3QaHS5wcm9nbG9nLnYxLlJlYWRCbG9ja1Jlc3BvbnNlIgOQAgESZQoRRmluZERlbGV0ZWRUb3BpY3MSJC5wcm9nbG9nLnYxLkZpbmREZWxldGVkVG9waWNzUmVxdWVzdBolLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZSIDkAIBElYKDEJlZ2luUmVzdG9yZRIfLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlQmxvY2sSHy5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1JlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1Jlc3BvbnNlIgOQAgISVgoMUmVzdG9yZVN0YXRlEh8ucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXNwb25zZSIDkAICElYKDENoZWNrUmVzdG9yZRIfLnByb2dsb2cudjEuQ2hlY2tSZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQ2hlY2tSZXN0b3JlUmVzcG9uc2UiA5ACAhJQCgpFbmRSZXN0b3JlEh0ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVxdWVzdBoeLnByb2dsb2cudjEuRW5kUmVzdG9yZVJlc3BvbnNlIgOQAgJCAlABYgZwcm90bzM");
 
 /**
  * Request message for BackupService.CaptureTopic.
@@ -90,7 +90,8 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
   firstOffset: bigint;
 
   /**
-   * Offset that the next appended record will receive.
+   * Offset at which the snapshot ends: the first offset of an open transaction, or else the
+   * offset that the next appended record will receive.
    *
    * @generated from field: uint64 next_offset = 5;
    */
@@ -152,6 +153,13 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
    * @generated from field: repeated proglog.v1.TopicGeneration generations = 13;
    */
   generations: TopicGeneration[];
+
+  /**
+   * Set if a transaction has ever used the topic.
+   *
+   * @generated from field: proglog.v1.CapturedTransactions transactions = 14;
+   */
+  transactions?: CapturedTransactions | undefined;
 };
 
 /**
@@ -160,6 +168,64 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
  */
 export const CaptureTopicResponseSchema: GenMessage<CaptureTopicResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_backup_service, 1);
+
+/**
+ * CapturedTransactions says what a snapshot lacks because of open transactions, and lets a
+ * restore find out whether it may have split one.
+ *
+ * @generated from message proglog.v1.CapturedTransactions
+ */
+export type CapturedTransactions = Message<"proglog.v1.CapturedTransactions"> & {
+  /**
+   * Time at which a transaction last changed the topic's records, offsets or consumer groups.
+   *
+   * @generated from field: int64 last_use_time_unix_us = 1;
+   */
+  lastUseTimeUnixUs: bigint;
+
+  /**
+   * Time at which the oldest open transaction began to use the topic, if there is one.
+   *
+   * @generated from field: optional int64 open_since_unix_us = 2;
+   */
+  openSinceUnixUs?: bigint | undefined;
+
+  /**
+   * True if the topic has consumer groups, or has had offsets of Kafka's groups.
+   *
+   * @generated from field: bool has_consumers = 3;
+   */
+  hasConsumers: boolean;
+
+  /**
+   * Offset that the next appended record will receive.
+   *
+   * @generated from field: uint64 log_end_offset = 4;
+   */
+  logEndOffset: bigint;
+
+  /**
+   * Number of acknowledged records that the snapshot lacks because they follow a record of an
+   * open transaction. The records of open and aborted transactions do not count.
+   *
+   * @generated from field: uint64 held_records = 5;
+   */
+  heldRecords: bigint;
+
+  /**
+   * Append time of the first of those records, if there is one.
+   *
+   * @generated from field: optional int64 held_since_unix_us = 6;
+   */
+  heldSinceUnixUs?: bigint | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.CapturedTransactions.
+ * Use `create(CapturedTransactionsSchema)` to create a new message.
+ */
+export const CapturedTransactionsSchema: GenMessage<CapturedTransactions> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 2);
 
 /**
  * TopicGeneration describes a topic from its creation, or from an addition of partitions,
@@ -195,7 +261,7 @@ export type TopicGeneration = Message<"proglog.v1.TopicGeneration"> & {
  * Use `create(TopicGenerationSchema)` to create a new message.
  */
 export const TopicGenerationSchema: GenMessage<TopicGeneration> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 2);
+  messageDesc(file_proglog_v1_backup_service, 3);
 
 /**
  * Request message for BackupService.ReadBlock.
@@ -246,7 +312,7 @@ export type ReadBlockRequest = Message<"proglog.v1.ReadBlockRequest"> & {
  * Use `create(ReadBlockRequestSchema)` to create a new message.
  */
 export const ReadBlockRequestSchema: GenMessage<ReadBlockRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 3);
+  messageDesc(file_proglog_v1_backup_service, 4);
 
 /**
  * Response message for BackupService.ReadBlock.
@@ -282,6 +348,13 @@ export type ReadBlockResponse = Message<"proglog.v1.ReadBlockResponse"> & {
    * @generated from field: optional uint64 clean_offset = 4;
    */
   cleanOffset?: bigint | undefined;
+
+  /**
+   * Number of offsets in the block that are known to lack a record because it was aborted.
+   *
+   * @generated from field: uint32 aborted_records = 5;
+   */
+  abortedRecords: number;
 };
 
 /**
@@ -289,7 +362,7 @@ export type ReadBlockResponse = Message<"proglog.v1.ReadBlockResponse"> & {
  * Use `create(ReadBlockResponseSchema)` to create a new message.
  */
 export const ReadBlockResponseSchema: GenMessage<ReadBlockResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 4);
+  messageDesc(file_proglog_v1_backup_service, 5);
 
 /**
  * Request message for BackupService.FindDeletedTopics.
@@ -317,7 +390,7 @@ export type FindDeletedTopicsRequest = Message<"proglog.v1.FindDeletedTopicsRequ
  * Use `create(FindDeletedTopicsRequestSchema)` to create a new message.
  */
 export const FindDeletedTopicsRequestSchema: GenMessage<FindDeletedTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 5);
+  messageDesc(file_proglog_v1_backup_service, 6);
 
 /**
  * Response message for BackupService.FindDeletedTopics.
@@ -338,7 +411,7 @@ export type FindDeletedTopicsResponse = Message<"proglog.v1.FindDeletedTopicsRes
  * Use `create(FindDeletedTopicsResponseSchema)` to create a new message.
  */
 export const FindDeletedTopicsResponseSchema: GenMessage<FindDeletedTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 6);
+  messageDesc(file_proglog_v1_backup_service, 7);
 
 /**
  * Request message for BackupService.BeginRestore.
@@ -384,7 +457,7 @@ export type BeginRestoreRequest = Message<"proglog.v1.BeginRestoreRequest"> & {
  * Use `create(BeginRestoreRequestSchema)` to create a new message.
  */
 export const BeginRestoreRequestSchema: GenMessage<BeginRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 7);
+  messageDesc(file_proglog_v1_backup_service, 8);
 
 /**
  * Response message for BackupService.BeginRestore.
@@ -419,7 +492,7 @@ export type BeginRestoreResponse = Message<"proglog.v1.BeginRestoreResponse"> & 
  * Use `create(BeginRestoreResponseSchema)` to create a new message.
  */
 export const BeginRestoreResponseSchema: GenMessage<BeginRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 8);
+  messageDesc(file_proglog_v1_backup_service, 9);
 
 /**
  * Request message for BackupService.RestoreBlock.
@@ -465,7 +538,7 @@ export type RestoreBlockRequest = Message<"proglog.v1.RestoreBlockRequest"> & {
  * Use `create(RestoreBlockRequestSchema)` to create a new message.
  */
 export const RestoreBlockRequestSchema: GenMessage<RestoreBlockRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 9);
+  messageDesc(file_proglog_v1_backup_service, 10);
 
 /**
  * Response message for BackupService.RestoreBlock.
@@ -493,7 +566,7 @@ export type RestoreBlockResponse = Message<"proglog.v1.RestoreBlockResponse"> & 
  * Use `create(RestoreBlockResponseSchema)` to create a new message.
  */
 export const RestoreBlockResponseSchema: GenMessage<RestoreBlockResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 10);
+  messageDesc(file_proglog_v1_backup_service, 11);
 
 /**
  * Request message for BackupService.RestoreState.
@@ -557,7 +630,7 @@ export type RestoreStateRequest = Message<"proglog.v1.RestoreStateRequest"> & {
  * Use `create(RestoreStateRequestSchema)` to create a new message.
  */
 export const RestoreStateRequestSchema: GenMessage<RestoreStateRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 11);
+  messageDesc(file_proglog_v1_backup_service, 12);
 
 /**
  * Response message for BackupService.RestoreState.
@@ -578,7 +651,7 @@ export type RestoreStateResponse = Message<"proglog.v1.RestoreStateResponse"> & 
  * Use `create(RestoreStateResponseSchema)` to create a new message.
  */
 export const RestoreStateResponseSchema: GenMessage<RestoreStateResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 12);
+  messageDesc(file_proglog_v1_backup_service, 13);
 
 /**
  * Request message for BackupService.CheckRestore.
@@ -642,7 +715,7 @@ export type CheckRestoreRequest = Message<"proglog.v1.CheckRestoreRequest"> & {
  * Use `create(CheckRestoreRequestSchema)` to create a new message.
  */
 export const CheckRestoreRequestSchema: GenMessage<CheckRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 13);
+  messageDesc(file_proglog_v1_backup_service, 14);
 
 /**
  * Response message for BackupService.CheckRestore.
@@ -692,7 +765,7 @@ export type CheckRestoreResponse = Message<"proglog.v1.CheckRestoreResponse"> & 
  * Use `create(CheckRestoreResponseSchema)` to create a new message.
  */
 export const CheckRestoreResponseSchema: GenMessage<CheckRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 14);
+  messageDesc(file_proglog_v1_backup_service, 15);
 
 /**
  * Request message for BackupService.EndRestore.
@@ -757,7 +830,7 @@ export type EndRestoreRequest = Message<"proglog.v1.EndRestoreRequest"> & {
  * Use `create(EndRestoreRequestSchema)` to create a new message.
  */
 export const EndRestoreRequestSchema: GenMessage<EndRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 15);
+  messageDesc(file_proglog_v1_backup_service, 16);
 
 /**
  * Response message for BackupService.EndRestore.
@@ -772,7 +845,7 @@ export type EndRestoreResponse = Message<"proglog.v1.EndRestoreResponse"> & {
  * Use `create(EndRestoreResponseSchema)` to create a new message.
  */
 export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 16);
+  messageDesc(file_proglog_v1_backup_service, 17);
 
 /**
  * BackupService is the API behind `proglog backup` and `proglog restore`. Applications that

@@ -1,0 +1,130 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Node } from "../../../src/cluster/node.ts";
+import { RANGE_BYTES } from "../../../src/topics/transactions/table.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { appendAborted, appendOpen } from "../../support/simulated/held-transactions.ts";
+import { startNode, texts } from "../../support/simulated/node.ts";
+import { readToEnd } from "../../support/topic-reads.ts";
+import { toBody, toText } from "../../topics/compaction/mirror.ts";
+
+const ROUND_MS = 1_000;
+const SETTINGS = { retentionIntervalMs: ROUND_MS };
+/** Memory is short above one aborted range. */
+const SHORT = { settings: { ...SETTINGS, kafkaStateBytesMax: 8 * RANGE_BYTES } };
+
+/** `a=1` is a value, and `a` a tombstone. */
+function bodies(...records: string[]): Uint8Array[] {
+  return records.map((text) => text.split("=")).map(([key = "", value]) => toBody({ key, value }));
+}
+
+/** What the replica has, including open and aborted records. */
+async function stored(node: Node): Promise<string[]> {
+  const { uncommitted } = node.topics.topic("t");
+  const records = await readToEnd(uncommitted, 0, { recordsMax: 100, bytesMax: 10_000 });
+  return records.map(({ body }) => toText(body));
+}
+
+function rangeCountOf(node: Node): number {
+  return node.work.replicas.find("t").partition.machine.state.transactions.rangeCount;
+}
+
+const KEPT = ["k=0", "k=1", "k=2", "k=3"];
+
+async function appendWithAborts(node: Node): Promise<void> {
+  for (const kept of KEPT) {
+    await appendAborted(node, "t", bodies(`x=${"aborted ".repeat(10)}`));
+    await node.topics.topic("t").produce({ records: bodies(kept) });
+  }
+}
+
+for (const [where, compactionKeyBytesMax] of [
+  ["in memory", 1e6],
+  ["on disk", 4],
+] as const) {
+  test(`compaction ${where} removes aborted records, and stops at an open transaction`, async (t) => {
+    const { node, clock } = await startNode({ settings: { ...SETTINGS, compactionKeyBytesMax } });
+    t.after(() => node.close());
+    const compacted = { compaction: 1, compactionMaxLagMs: ROUND_MS, conflictWindowRecords: 1 };
+    await node.topics.create("t", { ...compacted, maxSegmentRecords: 2 });
+    const topic = node.topics.topic("t");
+    await topic.produce({ records: bodies("a=1", "b=1", "c=0", "c=1") });
+    await appendAborted(node, "t", bodies("a=aborted", "b", "=aborted"));
+    const end = await appendOpen(node, "t", bodies("a=open"));
+    await topic.produce({ records: bodies("c=2", "=last") });
+    await clock.advance(5 * ROUND_MS);
+    assert.deepEqual(await stored(node), ["a=1", "b=1", "c=1", "a=open", "c=2", "=last"]);
+    assert.deepEqual([topic.compaction?.removedRecords, topic.compaction?.markCount], [4, 0]);
+    const beyond = { endOffset: 8, cleanOffset: 0, marksBefore: 0 };
+    await assert.rejects(node.work.replicas.find("t").handle.compact(beyond), {
+      reason: "OFFSET_OUT_OF_RANGE",
+    });
+    await end("commit");
+    await clock.advance(5 * ROUND_MS);
+    assert.deepEqual(await stored(node), ["b=1", "a=open", "c=2", "=last"]);
+  });
+}
+
+test("retention and trims stop at an open transaction", async (t) => {
+  const { node, clock } = await startNode({ settings: SETTINGS });
+  t.after(() => node.close());
+  await node.topics.create("t", { retentionAgeMs: ROUND_MS });
+  const topic = node.topics.topic("t");
+  await topic.produce({ records: texts("old") });
+  const end = await appendOpen(node, "t", texts("open"));
+  await clock.advance(4 * ROUND_MS);
+  assert.equal(topic.status().firstOffset, 1);
+  await assert.rejects(topic.trim(2), { reason: "OFFSET_OUT_OF_RANGE" });
+  await end("abort");
+  await clock.advance(2 * ROUND_MS);
+  assert.deepEqual([topic.status().firstOffset, rangeCountOf(node)], [2, 0]);
+});
+
+test("an erasure reaches into compressed segments, and leaves the end of the conflict window", async (t) => {
+  const { node, clock, fs } = await startNode({ settings: SETTINGS });
+  await node.topics.create("t", { compression: 1, maxSegmentRecords: 4 });
+  await appendWithAborts(node);
+  await clock.advance(5 * ROUND_MS);
+  assert.equal(rangeCountOf(node), 4, "memory is not short");
+  await node.close();
+
+  const next = await startNode({ ...SHORT, fs, clock, seed: 2 });
+  t.after(() => next.node.close());
+  await clock.advance(5 * ROUND_MS);
+  assert.equal(rangeCountOf(next.node), 1);
+  assert.deepEqual((await stored(next.node)).toSpliced(3, 1), KEPT);
+  const topic = next.node.topics.topic("t");
+  assert.equal(await topic.resolve({ at: "last", count: 3 }), 3);
+  const appendIf = (since: number) =>
+    topic.produce({ records: bodies("y=1"), unchanged: { since, keys: texts("y") } });
+  await assert.rejects(appendIf(4), { reason: "CONDITION_EXPIRED" });
+  await appendIf(5);
+});
+
+test("ranges stay until every replica has erased their records, and no repair brings one back", async (t) => {
+  const cluster = await Several.three(1, SHORT);
+  t.after(() => cluster.closeAll());
+  await cluster.create("t", { conflictWindowRecords: 1 });
+  const leader = await cluster.leads("t");
+  const [slow = "", damaged = ""] = ["a", "b", "c"].filter((name) => name !== leader.name);
+  await cluster.stop(slow);
+  await cluster.start(slow, { settings: { retentionIntervalMs: 1e9 } });
+  await cluster.run(appendWithAborts(leader.node));
+  await cluster.clock.advance(5 * ROUND_MS);
+  assert.deepEqual(await cluster.run(stored(leader.node)), KEPT);
+  assert.equal((await cluster.run(stored(cluster.node(slow)))).length, 8);
+  assert.equal(rangeCountOf(leader.node), 4);
+
+  cluster.cutPower(leader.name);
+  const path = cluster.files(damaged, "t").find((file) => file.endsWith("00.1.log"));
+  await cluster.damage(damaged, path ?? assert.fail("no rewritten segment"), 10);
+  assert.deepEqual(await cluster.run(stored(cluster.node(damaged))), KEPT);
+
+  await cluster.start(leader.name, SHORT);
+  await cluster.stop(slow);
+  await cluster.start(slow, SHORT);
+  await cluster.until(() => cluster.running().every(({ node }) => rangeCountOf(node) === 0));
+  for (const { node } of cluster.running()) assert.deepEqual(await cluster.run(stored(node)), KEPT);
+});
