@@ -6,7 +6,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
-import { addMiddleware, connect, type Log, SchemaError, type Transaction } from "proglog";
+import {
+  addMiddleware,
+  connect,
+  type Handler,
+  type Log,
+  SchemaError,
+  type Transaction,
+} from "proglog";
 import { createAdmin } from "proglog/admin";
 import { testJob } from "proglog/test-helpers";
 import { simulate } from "proglog/testing";
@@ -119,6 +126,32 @@ test("an invalid output fails the whole transaction, and one that has ended is r
   const ended = await log.transaction((transaction) => transaction);
   assert.throws(() => ended.append(topic, "late"), /has ended/);
   assert.deepEqual(await textsOf(topic.read()), []);
+});
+
+test("a delivery is committed after its topic has grown, but not in a new topic of its name", async () => {
+  const admin = createAdmin(log);
+  const output = await log.createTopic("results");
+  const runOnce = async (name: string, meanwhile: (transaction: Transaction) => Promise<void>) => {
+    const topic = await log.createQueue(name, "g");
+    await topic.append("input");
+    const stop = new AbortController();
+    const handle: Handler = (_, { transaction }) => {
+      stop.abort();
+      return meanwhile(transaction);
+    };
+    await topic.group("g").run(handle, { signal: stop.signal });
+  };
+  await runOnce("growing", async (transaction) => {
+    await admin.addPartitions("growing", 2, { partitioning: "client" });
+    transaction.append(output, "grown");
+  });
+  await runOnce("replaced", async (transaction) => {
+    await admin.deleteTopic("replaced");
+    // This leaves an unfinished record with the same offset and delivery ID.
+    await runOnce("replaced", () => Promise.reject(new Error("not now")));
+    transaction.append(output, "replaced");
+  });
+  assert.deepEqual(await textsOf(output.read()), ["grown"]);
 });
 
 test("a test job shows what its handler has staged", async () => {

@@ -32,7 +32,9 @@ export function coordinatorOf({
   conditions,
   settlement,
 }: Omit<CommitRequest, "topic">): TopicRequest {
-  const first = settlement ?? appends[0] ?? conditions[0];
+  // Routing would refuse the ID of a delivery from before the topic grew. `serve` checks it against the partition.
+  if (settlement !== undefined) return { topic: settlement.topic, topicId: 0 };
+  const first = appends[0] ?? conditions[0];
   if (first !== undefined) return { topic: first.topic, topicId: first.topicId ?? 0 };
   throw fieldError("appends", "a transaction needs an append, a condition or a settlement");
 }
@@ -70,7 +72,8 @@ export const COMMIT: Operation<CommitRequest, readonly CommittedRange[] | undefi
       settlement: request.settlement && checkSettlement(request.settlement),
       plan: () => plan.parts(context),
     };
-    const { id } = node.topicOf(request).info;
+    const { topicId = 0 } = request.settlement ?? request;
+    const { id } = node.topicOf({ ...request, topicId }).info;
     const committed = await node.view.transactions.commit(id, transaction, context);
     if (committed === undefined) return undefined;
     return Array.from(committed, ([partitionId, { firstOffset, lastOffset }]) => {
