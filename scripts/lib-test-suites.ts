@@ -29,6 +29,7 @@ const SUITES = {
   rest: { paths: ["test/"] },
   "e2e:upgrade": system("test/e2e/upgrade.test.ts"),
   "e2e:released-growth": system("test/e2e/released-growth.test.ts"),
+  "e2e:released-readers": system("test/e2e/released-readers.test.ts"),
   "e2e:released-partitions": system("test/e2e/released-partitions.test.ts"),
   "e2e:upgrade-first": system("test/e2e/upgrade-first.test.ts"),
   "e2e:cluster": system("test/e2e/cluster.test.ts"),

@@ -291,6 +291,33 @@ test("only protobuf layers know protobuf, and no file re-exports another folder"
   assert.deepEqual(faults, []);
 });
 
+/** The files that can see the records of open and aborted transactions, and why they need to. */
+const UNFILTERED_READERS = {
+  "cluster/maintenance/repair.ts": "It replaces damaged frames.",
+  "cluster/maintenance/scrubber.ts": "It verifies checksums.",
+  "cluster/peers/peer-requests.ts": "It copies the log to other replicas.",
+  "service/kafka/read.ts": "It serves read_uncommitted.",
+  "service/log/narrow-append.ts": "Conditions count open and aborted records.",
+  "service/log/stable-offset.ts": "It finds the keys for which a read must wait.",
+  "topics/compactor.ts": "It rewrites files, and consults the aborted ranges itself.",
+  "topics/delays/releaser.ts": "A delayed record can become due behind an open transaction.",
+  "topics/reader.ts": "It is the filter.",
+  "topics/replica.ts": "The key index and the conflict window cover all records.",
+  "topics/topic.ts": "It provides the view, and compares retries with their first attempts.",
+  "topics/topics.ts": "It declares the view.",
+  "topics/transactions/stable-state.ts": "It finds the due copies that a backup omits.",
+};
+
+test("only the listed files read a topic without the filter of transactions", async () => {
+  const view = /\buncommitted\b(?! [a-z])/;
+  const files = /\b(log|recent)\.read(Run|Frames|Batches|Entry|One)\(|\b(log|machine)\.stored\(/;
+  const found = [...(await sources())]
+    .filter(([path]) => !/^(gen|storage)\//.test(path))
+    .filter(([, text]) => [view, files].some((pattern) => pattern.test(withoutComments(text))))
+    .map(([path]) => path);
+  assert.deepEqual(found.sort(), Object.keys(UNFILTERED_READERS));
+});
+
 test("client-core/ runs on every runtime", async () => {
   const faults: string[] = [];
   for (const [path, text] of await sources()) {

@@ -4,6 +4,7 @@ import type { Growth } from "../topics/topics.ts";
 import { ANY_PART } from "./access/topic-use.ts";
 import type { StartRequest } from "./log/selection.ts";
 import { resolveStart, toOffset } from "./log/selection.ts";
+import { preferCommitted } from "./log/stable-offset.ts";
 import type { ConsistentRead, PageRequest, TopicRequest } from "./operation.ts";
 import {
   ANYWHERE,
@@ -27,7 +28,10 @@ export const CREATE_TOPIC = operation(
 
 export const GET_TOPIC = operation(OF_END, async (node, request: ConsistentRead, caller, need) => {
   const topic = node.topicOf(request);
-  if (need === "leader") await topic.confirm({ caller });
+  if (need === "leader") {
+    await topic.confirm({ caller });
+    await preferCommitted(topic, {}, caller);
+  }
   const { info, compaction, deduplication } = topic;
   return {
     info,

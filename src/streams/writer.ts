@@ -5,6 +5,7 @@ import { pauseUnlessAborted } from "../base/pause.ts";
 import { MIB } from "../base/units.ts";
 import type { RequestContext, ServerContext } from "../service/context.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits } from "../service/limits.ts";
+import { heldByTransaction } from "../service/log/stable-offset.ts";
 import { fieldError } from "../service/request-errors.ts";
 import { idOfRecord } from "../topics/names.ts";
 import type { RecordFields } from "../topics/record.ts";
@@ -50,6 +51,8 @@ const REMEMBERED_BYTES_MAX = 4 * MIB;
 
 /** Attempts at a write while others write to the same stream. */
 const ATTEMPTS_MAX = 100;
+/** Attempts that conflict although the topic has not advanced for readers, which means that a transaction is open. */
+const STALLED_ATTEMPTS_MAX = 10;
 
 /** After so many records of the topic, or after an hour, an append writes the state of its stream again. */
 const STATE_RECORDS_MAX = 100_000;
@@ -491,6 +494,7 @@ export class StreamWriter {
     // Only a write shows whether the remembered state is current.
     let known = early && remembered;
     let batch = early;
+    let [stalledOffset, stalledCount] = [-1, 0];
     for (let attempts = 1; ; attempts += 1) {
       if (known === undefined || batch === undefined) {
         known = await this.#log.look(place, call);
@@ -508,6 +512,10 @@ export class StreamWriter {
       } catch (thrown) {
         this.#forget(id);
         if (!isAmong(thrown, CONFLICTS) || attempts >= ATTEMPTS_MAX) throw thrown;
+        stalledCount = known.readOffset === stalledOffset ? stalledCount + 1 : 1;
+        stalledOffset = known.readOffset;
+        if (stalledCount === STALLED_ATTEMPTS_MAX)
+          throw heldByTransaction(`write to stream "${place.key}"`, place.topic, stalledOffset);
         known = undefined;
       }
     }

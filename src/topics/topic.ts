@@ -499,6 +499,10 @@ export class TopicHandle implements Topic {
     return new TopicKeyedRecords(this, reader, keys, this.#clock, key);
   }
 
+  get outcomes(): Topic["outcomes"] {
+    return this.#replica.state.transactions;
+  }
+
   get uncommitted(): TopicView {
     const { uncommitted: reader, keys } = this.#replica;
     this.#uncommitted ??= {

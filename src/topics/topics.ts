@@ -22,6 +22,7 @@ import type {
   TopicSettings,
 } from "./settings.ts";
 import type { Enlistment } from "./transactions/commands.ts";
+import type { TransactionTable } from "./transactions/table.ts";
 import type { TopicUsage } from "./usage.ts";
 
 /**
@@ -452,6 +453,8 @@ export interface Topic extends TopicView {
    * aborted transactions, and ends where the log does. `test/architecture.test.ts` lists its users.
    */
   readonly uncommitted: TopicView;
+  /** What is known about the records from the stable offset on. */
+  readonly outcomes: Pick<TransactionTable, "countCommitted" | "firstOpenOffset" | "firstOpenUs">;
   /** As it is now: ask again after an update. */
   readonly info: TopicInfo;
   /** Undefined unless it is a partition of a partitioned topic. */
@@ -508,8 +511,8 @@ export interface RecordSource {
   /** True if it is known to have been restored under the name that it had in the backup. */
   readonly hasArchivedName?: boolean;
   /**
-   * Resolves when everything that was acknowledged before the call is applied here. Later reads are linearizable, and
-   * an offset that is out of range then is out of range on every replica.
+   * Resolves when everything that was acknowledged before the call is applied here. An offset that is out of range then is
+   * out of range on every replica. Later reads are linearizable if they also wait as in `service/log/stable-offset.ts`.
    * @throws NOT_LEADER, NO_QUORUM, TOPIC_NOT_FOUND, CANCELED, DEADLINE_EXCEEDED
    */
   confirm(options?: Waiting): Promise<void>;

@@ -25,6 +25,7 @@ import type {
   Waiting,
   WaitingReader,
 } from "../../src/topics/topics.ts";
+import { TransactionTable } from "../../src/topics/transactions/table.ts";
 import { TopicUsage } from "../../src/topics/usage.ts";
 import { listOf } from "./spans.ts";
 import type { ReadRecords, StoredRecord } from "./topic-reads.ts";
@@ -99,6 +100,8 @@ export class FakeTopic implements Topic {
   /** What {@link marks} says: compaction removes nothing here. */
   marks = { cleanOffset: 0, marksBefore: 0 };
   compaction: CompactionProgress | undefined;
+
+  readonly outcomes = new TransactionTable();
 
   get uncommitted(): this {
     return this;
@@ -341,6 +344,8 @@ class FakeKeyedRecords implements KeyedRecords {
   get usage(): TopicUsage {
     return this.#topic.usage;
   }
+
+  readonly outcomes = new TransactionTable();
 
   get uncommitted(): this {
     return this;

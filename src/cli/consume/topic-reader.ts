@@ -8,6 +8,7 @@ import {
 } from "../../client-core/partitioned-reader.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import { read, type Selection } from "../../client-core/reader.ts";
+import { CONSUME_STREAM_REQUEST_CONSISTENCY_TAG } from "../../gen/fields.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { connectCalls, consumeCall } from "../client/connect-calls.ts";
 import { failureOf } from "../client/failure.ts";
@@ -217,7 +218,7 @@ function mergePartitions(
     follows: isFollowing,
     calls: {
       ...connectCalls(...streams),
-      consume: consumeCall(server.transport, timeoutMs),
+      consume: upToStableOffset(consumeCall(server.transport, timeoutMs), context),
       inPartition: (cause, partition) => {
         if (signal.aborted) return signal.reason;
         const failure = failureOf(cause);
@@ -245,6 +246,27 @@ function mergePartitions(
       if (!isEmpty) yield* reader.messages();
     },
     mark: () => reader.mark(),
+  };
+}
+
+/** Appended to a ConsumeRequest, it replaces the request's consistency. */
+const DEFAULT_CONSISTENCY = Uint8Array.of(CONSUME_STREAM_REQUEST_CONSISTENCY_TAG, 0);
+
+/** A long transaction makes linearizable reads fail. The command then reads up to that transaction, and says so. */
+function upToStableOffset(
+  consume: ReturnType<typeof consumeCall>,
+  context: CommandContext,
+): typeof consume {
+  let isBlocked = false;
+  return async (request, signal) => {
+    try {
+      if (!isBlocked) return await consume(request, signal);
+    } catch (thrown) {
+      if (failureOf(thrown).reason !== "TRANSACTION_PENDING") throw thrown;
+      if (!isBlocked) context.say("The output omits the records that follow an open transaction");
+      isBlocked = true;
+    }
+    return await consume(Buffer.concat([request, DEFAULT_CONSISTENCY]), signal);
   };
 }
 

@@ -262,7 +262,7 @@ class Fetch {
         sizeOfBatch: (batch, isZstdTopic) => sizeOfStored(batch, this.#consumer, isZstdTopic),
       });
       source.partition = fetched.partition;
-      source.firstOffset = fetched.firstOffset;
+      source.firstOffset = fetched.status.firstOffset;
       source.endOffset = fetched.endOffset;
       source.stableOffset = fetched.status.nextOffset;
       source.highWatermark = fetched.status.logEndOffset;

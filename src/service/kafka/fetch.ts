@@ -44,7 +44,6 @@ export type Fetched = Readonly<Omit<PartitionRead, "read">>;
 
 class PartitionRead {
   readonly parts: FetchedPart[] = [];
-  readonly firstOffset: number;
   /** The topic's config `compression.type` is `zstd`. */
   readonly isZstdTopic: boolean;
   readonly showsAppendTime: boolean;
@@ -67,7 +66,6 @@ class PartitionRead {
     this.#topic = isolatedView(topic, request);
     this.status = status;
     this.#request = request;
-    this.firstOffset = status.firstOffset;
     const { effectiveSettings } = topic.info;
     this.recordBytesMax = effectiveSettings.maxRecordBytes;
     this.isZstdTopic = effectiveSettings["compression.type"] === "zstd";

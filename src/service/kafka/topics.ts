@@ -95,7 +95,7 @@ export const DELETE_KAFKA_RECORDS = operation(
       const message = `Cannot delete the records before offset ${before}: it is negative`;
       throw new KafkaError("OFFSET_OUT_OF_RANGE", "FIELD_INVALID", message);
     }
-    const beforeOffset = before === "end" ? topic.status().logEndOffset : before;
+    const beforeOffset = before === "end" ? topic.status().nextOffset : before;
     return await TRIM_TOPIC.serve(node, { ...request, beforeOffset }, caller, need);
   },
 );

@@ -18,6 +18,7 @@ import { operation, TO_LEADER, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { appendBatch, useOfCheckedBatch } from "./narrow-append.ts";
+import { delayConflict } from "./stable-offset.ts";
 
 export interface AppendRequest extends TopicRequest, ProduceBatch {
   /** Stored records (`topics/record.ts`), which have not been validated yet. {@link checkAppend} may replace them. */
@@ -57,7 +58,10 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
     const caller = context.deadlineMs === undefined ? undefined : context;
     const { span } = context;
     const owner = context.access.producerOwner;
-    return appendBatch(node.topicOf(request), request, { caller, span, sender: context, owner });
+    const topic = node.topicOf(request);
+    const appending = appendBatch(topic, request, { caller, span, sender: context, owner });
+    if (request.unchanged === undefined) return appending;
+    return appending.catch((thrown: unknown) => delayConflict(topic, thrown, context));
   },
 
   meterRequest: meterAppend,

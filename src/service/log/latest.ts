@@ -12,6 +12,7 @@ import { readNewestFirst } from "./newest-first.ts";
 import { toOffset } from "./selection.ts";
 import type { RecordSlice, ResponseSizes, SliceLimits } from "./slices.ts";
 import { emptySlice } from "./slices.ts";
+import { requireCommitted, requireDecided } from "./stable-offset.ts";
 
 export interface LatestRequest extends ConsistentRead {
   readonly keys: readonly Uint8Array[];
@@ -49,10 +50,13 @@ export const LOOK_UP = operation(
       throw fieldError(`keys[${empty}]`, "expected 1 to 1,024 bytes, got an empty key");
     const topic = node.topicOf(request);
     if (need === "leader") await topic.confirm({ caller: context });
+    if (need === "leader" && request.readOffset === undefined)
+      await requireCommitted(topic, { keys: request.keys }, context);
     const readOffset =
       request.readOffset === undefined
         ? topic.status().nextOffset
         : await topic.resolve({ at: "offset", offset: toOffset(topic, request.readOffset) });
+    await requireDecided(topic, { keys: request.keys, before: readOffset }, context);
     const max = context.responseBytesMax(request.sizes.answerBytesMax);
     const bytesMax = toCount(request.bytesMax, { fallback: max, max });
     const limits = { recordsMax: 1, bytesMax, measure: request.sizes.measure };

@@ -17,6 +17,7 @@ import { readNewestFirst } from "./newest-first.ts";
 import type { Selection } from "./selection.ts";
 import { BY_SELECTION, resolveStart, sourceOf } from "./selection.ts";
 import type { RecordSlice } from "./slices.ts";
+import { requireCommitted } from "./stable-offset.ts";
 
 export interface ReadRequest extends Selection {
   /** 0 selects the default. */
@@ -52,7 +53,7 @@ export const READ: Operation<ReadRequest, ReadResult> = {
       measure: request.sizes.measure,
     };
     const source = sourceOf(topic, request);
-    const offset = await resolveStart(source, request, context, need);
+    const offset = await resolveStart(topic, request, context, need);
     const deletions = new DeletionWatch(topic, request, offset);
     let slice: RecordSlice;
     if (request.isNewestFirst) {
@@ -93,6 +94,12 @@ export const READ_VALUE: Operation<ValueRequest, Uint8Array> = {
   async serve(node, request, context, need) {
     const topic = node.topicOf(request);
     if (need === "leader") await topic.confirm({ caller: context });
+    const offset = Number(request.offset);
+    if (
+      offset < topic.status().logEndOffset &&
+      topic.outcomes.countCommitted(offset, offset + 1) > 0
+    )
+      await requireCommitted(topic, { before: offset + 1 }, context);
     return await context.reserving(() => readValue(topic, request.offset));
   },
 

@@ -1,12 +1,13 @@
-import type { Abortable } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
 import type { RecordSource, StartPlace, Topic } from "../../topics/topics.ts";
 import { useOfKeys } from "../access/topic-use.ts";
+import type { RequestContext } from "../context.ts";
 import type { ConsistentRead, Rule, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import type { ResponseSizes } from "./slices.ts";
+import { preferCommitted, requireCommitted, requireDecided } from "./stable-offset.ts";
 
 /** Where a read begins. An offset of 2^53 or more is a bigint, and is always out of range. */
 export type Start =
@@ -38,23 +39,37 @@ export const BY_SELECTION: Rule<Selection> = {
   },
 };
 
-export function sourceOf(topic: Topic, { key }: Selection): RecordSource {
-  return key.length === 0 ? topic : topic.ofKey(key);
+export function sourceOf(topic: Topic, { key }: Partial<Selection>): RecordSource {
+  return key === undefined || key.length === 0 ? topic : topic.ofKey(key);
 }
 
 /**
  * Returns the offset at which a request begins to read.
- * @param need with "leader", the read sees everything that was acknowledged before
- * @throws OFFSET_OUT_OF_RANGE; what `Topic.confirm` throws
+ * @param need with "leader", the read sees everything that was acknowledged before. If a long transaction prevents that, a
+ *   request that has asked for this consistency fails, and any other takes the stable offset as the end of the topic.
+ * @throws OFFSET_OUT_OF_RANGE, TRANSACTION_PENDING; what `Topic.confirm` throws
  */
 export async function resolveStart(
-  source: RecordSource,
-  { start, isNewestFirst = false }: StartRequest & { readonly isNewestFirst?: boolean },
-  caller: Abortable,
+  topic: Topic,
+  request: StartRequest & Partial<Selection> & { readonly endOffset?: number | undefined },
+  context: RequestContext,
   need: TopicNeed,
 ): Promise<number> {
-  if (need === "leader") await source.confirm({ caller });
-  return await source.resolve(placeOf(source, start, isNewestFirst), { caller });
+  const { consistency, endOffset, isNewestFirst = false, key, start } = request;
+  const source = sourceOf(topic, request);
+  const keys = key && [key];
+  if (need === "leader") {
+    await topic.confirm({ caller: context });
+    const wanted = { keys, before: isNewestFirst ? undefined : endOffset };
+    const hasOffset = start?.at === "offset";
+    if (consistency === "leader" && !(isNewestFirst && hasOffset))
+      await requireCommitted(topic, wanted, context);
+    else if (start === undefined ? isNewestFirst : !hasOffset)
+      await preferCommitted(topic, wanted, context);
+  }
+  const offset = await source.resolve(placeOf(source, start, isNewestFirst), { caller: context });
+  if (isNewestFirst) await requireDecided(topic, { keys, before: offset }, context);
+  return offset;
 }
 
 function placeOf(

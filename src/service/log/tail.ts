@@ -59,7 +59,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       endOffset,
       measure: sizes.measure,
     };
-    const offset = await resolveStart(source, request, context, need);
+    const offset = await resolveStart(topic, request, context, need);
     const deletions = new DeletionWatch(topic, request, offset);
     const position = {
       topicId: topic.info.id,

@@ -267,7 +267,11 @@ function isDeposed(thrown: unknown): boolean {
 }
 
 function isBeyondEnd(thrown: unknown): boolean {
-  return hasReason(thrown, "OFFSET_OUT_OF_RANGE") || hasReason(thrown, "OFFSET_NOT_FOUND");
+  return (
+    hasReason(thrown, "OFFSET_OUT_OF_RANGE") ||
+    hasReason(thrown, "OFFSET_NOT_FOUND") ||
+    hasReason(thrown, "TRANSACTION_PENDING")
+  );
 }
 
 /** True for errors that may only mean that the cluster metadata on this server is behind. */

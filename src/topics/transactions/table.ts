@@ -93,6 +93,13 @@ export class TransactionTable {
     return this.#firstOpenOffset;
   }
 
+  /** When the transaction with {@link firstOpenOffset} first used this partition. */
+  get firstOpenUs(): number {
+    for (const { beginUs, records } of this.#open.values())
+      if (records.nextFrom(0) === this.#firstOpenOffset) return beginUs;
+    return 0;
+  }
+
   get openCount(): number {
     return this.#open.size;
   }

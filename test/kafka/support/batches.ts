@@ -134,10 +134,20 @@ export async function fetchFrom(
   client: WireClient,
   topic: string,
   fetchOffset: number,
-  { partition = 0, maxWaitMs = 0, minBytes = 1, partitionMaxBytes = 1 << 20 } = {},
+  {
+    partition = 0,
+    maxWaitMs = 0,
+    minBytes = 1,
+    partitionMaxBytes = 1 << 20,
+    isolationLevel = 0,
+  } = {},
 ) {
   const topics = [{ topic, partitions: [{ partition, fetchOffset, partitionMaxBytes }] }];
-  const { responses } = await client.call(FETCH, { maxWaitMs, minBytes, topics }, 12);
+  const { responses } = await client.call(
+    FETCH,
+    { isolationLevel, maxWaitMs, minBytes, topics },
+    12,
+  );
   const found = responses[0]?.partitions[0] ?? assert.fail("The response has no partition");
   return { ...found, ...readBatches(found.records) };
 }

@@ -5,7 +5,7 @@ import type { Node } from "../../../src/cluster/node.ts";
 
 let sequence = 0;
 
-function partitionsOf({ cluster }: Node, topic: string) {
+function partitionsOf({ cluster }: Pick<Node, "cluster">, topic: string) {
   const { id: topicId, partitionCount } = cluster.kafka.topic(topic) ?? assert.fail(topic);
   return Array.from({ length: partitionCount }, (_, partition) => ({ topic, topicId, partition }));
 }
@@ -16,7 +16,7 @@ function partitionsOf({ cluster }: Node, topic: string) {
  * @returns "ok" or the reason of the error, for each
  */
 export async function commit(
-  node: Node,
+  node: Pick<Node, "cluster">,
   group: string,
   topic: string,
   offsets: readonly (number | null)[],

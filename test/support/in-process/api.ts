@@ -70,6 +70,7 @@ export async function startApi(
   });
   const listener = await openPort(t, handler.onStream, {
     isAnonymous: handler.isAnonymous,
+    onKafka: handler.onKafka,
     ...listenOptions,
   });
   t.after(() => handler.close());

@@ -45,6 +45,9 @@ export async function startNodeApi(
     get port() {
       return port;
     },
+    get topics() {
+      return node.topics;
+    },
     get cluster() {
       return node.cluster;
     },

@@ -21,6 +21,7 @@ import type {
   TopicStatus,
   WaitingReader,
 } from "../../../src/topics/topics.ts";
+import type { Enlistment } from "../../../src/topics/transactions/commands.ts";
 import { TopicUsage } from "../../../src/topics/usage.ts";
 import { checkedOptions } from "../../storage/fixture.ts";
 import { plainHost } from "../compaction/mirror.ts";
@@ -89,13 +90,13 @@ export class KeyedTopic implements RecordSource {
     this.appendRecords(recordsOf(keys));
   }
 
-  appendRecords(records: RecordSpans): void {
+  appendRecords(records: RecordSpans, transaction?: Enlistment): void {
     const conditions = {
       expectedNextOffset: undefined,
       producer: undefined,
       fencingToken: undefined,
     };
-    this.#apply({ kind: "append", records, ...conditions });
+    this.#apply({ kind: "append", records, transaction, ...conditions });
   }
 
   async trim(beforeOffset: number): Promise<void> {

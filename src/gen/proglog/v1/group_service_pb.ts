@@ -251,8 +251,9 @@ export type GroupStatus = Message<"proglog.v1.GroupStatus"> & {
   /**
    * Consumer lag: the number of records that the group still has to process. It includes
    * records from `position` onward, in flight, awaiting redelivery, and blocked behind
-   * earlier records of their key. It excludes dead letters, and may include records that
-   * compaction has removed. While `blocked_records` is not set, it is a lower bound.
+   * earlier records of their key. It excludes dead letters and the records of open and
+   * aborted transactions, and may include records that compaction has removed. While
+   * `blocked_records` is not set, it is a lower bound.
    *
    * @generated from field: uint64 lag_records = 2;
    */
@@ -1629,7 +1630,7 @@ export type ReceiveResponse = Message<"proglog.v1.ReceiveResponse"> & {
    * True if nothing is in flight or left to deliver: every record up to the end of the
    * topic is done, dead-lettered, or blocked behind a dead letter with the same key. It can
    * remain false briefly after that point, and for as long as the group is held at one of
-   * its limits.
+   * its limits. It is false while committed records wait behind an open transaction.
    *
    * @generated from field: bool all_settled = 8;
    */

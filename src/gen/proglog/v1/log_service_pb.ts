@@ -41,8 +41,9 @@ export type ProduceRequest = Message<"proglog.v1.ProduceRequest"> & {
 
   /**
    * If set, the batch is appended only if this is the topic's next offset. 0 requires that
-   * nothing has ever been appended. The copies that the server appends when delayed records
-   * are due do not count if nothing follows them; `first_offset` is then higher than this.
+   * nothing has ever been appended. Aborted records, and the copies that the server appends
+   * when delayed records are due, do not count if nothing follows them; `first_offset` is
+   * then higher than this. The records of open transactions count.
    *
    * @generated from field: optional uint64 expected_next_offset = 3;
    */
@@ -81,7 +82,8 @@ export type ProduceRequest = Message<"proglog.v1.ProduceRequest"> & {
    *
    * Requires `topic_id`. Set `producer` as well, or a retry after a lost response conflicts
    * with the records of its own first attempt. In rare cases, a record with a different key
-   * causes a false conflict; read again and retry.
+   * causes a false conflict; read again and retry. The records of open and aborted
+   * transactions count as changes.
    *
    * @generated from field: repeated bytes unchanged_keys = 10;
    */
@@ -577,7 +579,8 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
 
   /**
    * Offset after the last record that the responding replica can return. It equals
-   * `resume_offset` when the reader has caught up.
+   * `resume_offset` when the reader has caught up. While a transaction is open, it is the
+   * stable offset, and is below `resume_offset` if the read started above it.
    *
    * @generated from field: uint64 high_watermark = 3;
    */
@@ -828,7 +831,7 @@ export type GetLatestRequest = Message<"proglog.v1.GetLatestRequest"> & {
   /**
    * If set, the topic is read as of this offset, ignoring records at or after it. This is
    * typically the `read_offset` of an earlier response. The default is the end of the
-   * topic.
+   * topic, or its stable offset while a transaction is open.
    *
    * @generated from field: optional uint64 read_offset = 3;
    */

@@ -274,6 +274,13 @@ export const DurabilitySchema: GenEnum<Durability> = /*@__PURE__*/
  * ReadConsistency specifies how up to date a read must be. At every level, reads return
  * only committed records and never skip any.
  *
+ * For readers, a partition ends at its stable offset: the first offset of its oldest open
+ * transaction. Aborted records are gaps. An acknowledged record can lie above that offset.
+ * GetLatest, and a read or FindOffset that specifies LINEARIZABLE, wait up to one second for
+ * such a record of their keys, and then fail with TRANSACTION_PENDING. GetTopic, and other
+ * requests that are linearizable only by default, wait until the transaction is one second
+ * old, and then take the stable offset as the end.
+ *
  * @generated from enum proglog.v1.ReadConsistency
  */
 export const ReadConsistency = {
@@ -305,6 +312,13 @@ export const ReadConsistency = {
 /**
  * ReadConsistency specifies how up to date a read must be. At every level, reads return
  * only committed records and never skip any.
+ *
+ * For readers, a partition ends at its stable offset: the first offset of its oldest open
+ * transaction. Aborted records are gaps. An acknowledged record can lie above that offset.
+ * GetLatest, and a read or FindOffset that specifies LINEARIZABLE, wait up to one second for
+ * such a record of their keys, and then fail with TRANSACTION_PENDING. GetTopic, and other
+ * requests that are linearizable only by default, wait until the transaction is one second
+ * old, and then take the stable offset as the end.
  *
  * @generated from enum proglog.v1.ReadConsistency
  */

@@ -301,7 +301,7 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
 
   /**
    * Offset that the next appended record will receive. It equals `first_offset` if the
-   * topic is empty.
+   * topic is empty. While a transaction is open, it is the stable offset instead.
    *
    * @generated from field: uint64 next_offset = 2;
    */
@@ -1038,7 +1038,8 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
   firstOffset: bigint;
 
   /**
-   * Offset that the next appended record will receive.
+   * Offset that the next appended record will receive, or the stable offset while a
+   * transaction is open.
    *
    * @generated from field: uint64 next_offset = 3;
    */

@@ -309,7 +309,12 @@ async function findOffsets(
   const [partition = 0] = partitions;
   const { offset } = start;
   const firstOffset = await find(partition, undefined);
-  const nextOffset = await find(partition, { at: "last", count: 0 });
+  let nextOffset = await find(partition, { at: "last", count: 0 });
+  if (offset > nextOffset) {
+    // That is the stable offset, and the log may continue with an open transaction.
+    const progress = await node.view.kafka.progress(scope.name.topic, scope.name.group);
+    nextOffset = Math.max(nextOffset, progress.partitions[0]?.status?.nextOffset ?? 0);
+  }
   if (offset >= firstOffset && offset <= nextOffset) return [{ partition, offset: Number(offset) }];
   throw new ProglogError(
     "OFFSET_OUT_OF_RANGE",
