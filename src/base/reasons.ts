@@ -212,7 +212,7 @@ const TABLE = {
   },
   GROUP_IN_USE: {
     code: "failed_precondition",
-    when: "The offsets of a consumer group of Kafka's clients cannot be changed, because it has members, or because its ID is that of a share group.",
+    when: "The offsets of a consumer group of Kafka's clients cannot be changed, because it has members, an open transaction has offsets of it, or its ID is that of a share group.",
     fix: "Stop the consumers. One that has crashed remains a member until its session expires.",
     metadata: ["topic", "group"],
   },

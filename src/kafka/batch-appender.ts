@@ -18,7 +18,6 @@ import {
 } from "../storage/batches/from-kafka.ts";
 import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { KEPT_BYTES_MIN, keepBatch } from "../storage/batches/stored-batch.ts";
-import { producerNumberOf } from "../topics/kafka-producers.ts";
 import type { KafkaProducerBatch } from "../topics/topics.ts";
 import type { KafkaCall } from "./call.ts";
 import type { FirstBatches } from "./first-batches.ts";
@@ -137,7 +136,7 @@ export class BatchAppender {
         "transactions need a transactional ID, a producer ID and sequence numbers",
       );
     return {
-      producer: { name, producerId: producerNumberOf(producer.id), epoch: producer.epoch },
+      producer: { name, producerId: Number.parseInt(producer.id, 16), epoch: producer.epoch },
       mode: this.#call.version >= ADDING_VERSION ? "begin" : "verify",
     } as const;
   }

@@ -21,6 +21,7 @@ import { saslApis } from "./apis/sasl.ts";
 import { shareFetchApis } from "./apis/share-fetch.ts";
 import { shareGroupApis } from "./apis/share-groups.ts";
 import { topicApis } from "./apis/topics.ts";
+import { transactionAdminApis } from "./apis/transaction-admin.ts";
 import { transactionApis } from "./apis/transactions.ts";
 import { withApiVersions } from "./apis/versions.ts";
 import type { KafkaContext } from "./call.ts";
@@ -61,6 +62,7 @@ export class KafkaServer {
       ...refusedApis(),
       ...produceApis(server, warn),
       ...transactionApis({ order: this.#order, random, warn }),
+      ...transactionAdminApis(),
       ...fetchApis(),
       ...listOffsetsApis(),
       ...coordinatorApis(warn),

@@ -187,7 +187,7 @@ export class KafkaProducerTable {
 }
 
 /** The producer ID as Kafka's requests have it. Those that the server assigns are below 2^53, and so exact. */
-export function producerNumberOf(storedId: string): number {
+function producerNumberOf(storedId: string): number {
   return Number.parseInt(clientIdOf(storedId), 16);
 }
 

@@ -16,6 +16,7 @@ import { ENTRANCES } from "./matrix/entrances.ts";
 import { HANDSHAKE_APIS, KAFKA_CASES, KAFKA_GUARD_NAMES } from "./matrix/kafka-cases.ts";
 import { createGroup, NO_GROUP } from "./matrix/kafka-groups.ts";
 import { answerOf, faultsOfRefusal, KafkaMatrix } from "./matrix/kafka-matrix.ts";
+import { beginTransaction } from "./matrix/kafka-transactions.ts";
 import { Matrix } from "./matrix/matrix.ts";
 import { PARTITION } from "./matrix/requests.ts";
 
@@ -163,10 +164,11 @@ test("without a policy, Kafka's APIs refuse a caller that has no fitting grant a
   const client = await connect(admin);
   const { controllerId, topics } = await client.call(METADATA, { topics: [{ name: "hidden" }] });
   const topic = { name: "hidden", topicId: topics[0]?.topicId ?? "", newName: "new" };
+  const { identity } = await beginTransaction([client], "empty", topic.name);
   const faults: string[] = [];
   for (const row of KAFKA_ROWS.filter(({ rule }) => rule !== "identity")) {
     const group = row.group ? await createGroup(client, row.group, topic.name) : NO_GROUP;
-    const subject = { ...topic, ...group, brokerId: controllerId };
+    const subject = { ...topic, ...group, ...identity, brokerId: controllerId };
     for (const header of row.rule === "some sight" ? [undefined] : [undefined, reader]) {
       const answer = await answerOf(row.send(await connect(header), subject));
       faults.push(

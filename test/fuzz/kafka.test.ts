@@ -13,6 +13,11 @@ import { convertRecords } from "../../src/storage/batches/from-kafka.ts";
 import { findRecordFault } from "../../src/topics/record.ts";
 import { batchOf, withChecksum } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
+import {
+  addPartitionsRequest,
+  startProducer,
+  TRANSACTIONAL,
+} from "../kafka/support/transactions.ts";
 import { encodeRequest, WireClient } from "../kafka/support/wire-client.ts";
 import { changes, mutate } from "./support/mutations.ts";
 import { runs } from "./support/runs.ts";
@@ -30,6 +35,7 @@ const SNAPPY = Buffer.from("140c616263643e0400", "hex");
 const LZ4 = Buffer.from("04224d18604082080000004c6162636404000000000000", "hex");
 
 const BATCHES = [
+  batchOf(RECORDS, { attributes: TRANSACTIONAL, producer: { id: 2 ** 62, sequence: 0 } }),
   batchOf(RECORDS, { producer: { id: 1, sequence: 0 } }),
   batchOf(RECORDS, { attributes: 1, compress: (body) => gzipSync(body) }),
   batchOf(RECORDS, { attributes: 2, compress: () => SNAPPY }),
@@ -94,11 +100,22 @@ function messageOf(fields: readonly Field[]): fc.Arbitrary<object> {
 }
 
 test("no request causes an internal error", async (t) => {
-  const { call, lines, server } = await startKafka(t, () => ({ "topics-max": "20" }));
+  const { call, connect, lines, server } = await startKafka(t, () => ({ "topics-max": "20" }));
+  // Random numbers would never get past the check of the producer. The other APIs would end its epoch.
+  const { identity } = await startProducer(await connect(), "known");
+  const { v3AndBelowTopics: _, ...ofAdding } = addPartitionsRequest(identity, "", []);
+  const known = new Map<ApiSpec, object>([
+    [messages.ADD_PARTITIONS_TO_TXN, ofAdding],
+    [messages.TXN_OFFSET_COMMIT, { ...identity, generationIdOrMemberEpoch: -1 }],
+  ]);
   const requests = Object.values<ApiSpec>(messages).map((spec) =>
     fc
-      .tuple(messageOf(spec.request), fc.integer({ min: spec.first, max: spec.last }))
-      .map(([request, version]) => encodeRequest(spec, request, version)),
+      .tuple(
+        messageOf(spec.request),
+        fc.integer({ min: spec.first, max: spec.last }),
+        fc.constantFrom(known.get(spec), {}),
+      )
+      .map(([request, version, valid]) => encodeRequest(spec, { ...request, ...valid }, version)),
   );
   const damages = fc.option(changes(2), { freq: 2 });
   const property = fc.asyncProperty(fc.oneof(...requests), damages, async (request, damage) => {

@@ -4,6 +4,7 @@ import type { Generations } from "../../base/generations.ts";
 import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
+import type { TopicState } from "../../topics/topic-state.ts";
 import type { CommittedOffset, CommittedOffsets } from "./committed-offsets.ts";
 import type { MissingTopics } from "./missing-topics.ts";
 
@@ -105,6 +106,10 @@ export interface KafkaCluster {
   readonly hasCompression: boolean;
   /** Counts the memory of a producer that is new to a partition here. @throws RATE_LIMITED if there is no room */
   admitProducer(partitionId: number, storedId: string): void;
+  /** The producers and transactions of the replica on this server. They may be outdated. */
+  producerState(
+    partitionId: number,
+  ): Pick<TopicState, "kafkaProducers" | "transactions" | "transactionalIds"> | undefined;
   /** Begins to coordinate groups in the catalogue's current term. @throws NOT_LEADER */
   beginCoordinating(): CoordinatorTerm;
   /** A group as this server's catalogue has it. */

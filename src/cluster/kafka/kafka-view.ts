@@ -133,6 +133,10 @@ export class KafkaView implements KafkaCluster {
     if (replica !== undefined) this.#node.kafkaMemory.admitProducer(replica, storedId);
   }
 
+  producerState(partitionId: number): ReturnType<KafkaCluster["producerState"]> {
+    return this.#node.replicas.topic(partitionId)?.partition.machine.state;
+  }
+
   get storesConfigs(): boolean {
     return this.#node.hasLevel(KAFKA_SETTINGS_LEVEL);
   }

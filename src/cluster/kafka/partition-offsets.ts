@@ -4,9 +4,9 @@ import { pause } from "../../base/pause.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { KIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
+import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { topicNotFound, topicRestoring } from "../../topics/errors.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../topics/kafka-offsets.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import type {
@@ -92,7 +92,7 @@ export class PartitionOffsets implements CommittedOffsets {
     partitions: readonly TopicPartition[],
     mustBeStable = false,
   ): Promise<PromiseSettledResult<CommittedOffset | undefined>[]> {
-    const kind = mustBeStable && this.#mayHavePending ? "readStable" : "read";
+    const kind = mustBeStable && this.#node.hasLevel(TRANSACTIONS_LEVEL) ? "readStable" : "read";
     const tasks = await this.#atLeaders(partitions, (nodeId, sent) => {
       const partitionIds = sent.map(({ partitionId }) => partitionId);
       return callServer(this.#node, nodeId, kind, { group, partitionIds });
@@ -111,7 +111,7 @@ export class PartitionOffsets implements CommittedOffsets {
   }
 
   async findPending(group?: string, topics?: readonly string[]): Promise<GroupPartition[]> {
-    if (!this.#mayHavePending) return [];
+    if (!this.#node.hasLevel(TRANSACTIONS_LEVEL)) return [];
     return (await this.#scanAll(group, topics, "scanPending")).flatMap(({ entry, replica }) =>
       replica.offsets.map((one) => ({ ...topicPartitionOf(entry), group: one.group })),
     );
@@ -130,11 +130,6 @@ export class PartitionOffsets implements CommittedOffsets {
       }
     }
     return groups;
-  }
-
-  /** The coordinator of transactions is created at feature level 15, so all servers then know the calls of that level. */
-  get #mayHavePending(): boolean {
-    return this.#node.catalogue.state.get(TRANSACTIONS_TOPIC_NAME) !== undefined;
   }
 
   /** In ID order. */

@@ -1,6 +1,8 @@
 import type { Abortable } from "../../base/abortable.ts";
+import { partitionName } from "../../base/partitions.ts";
 import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
 import { KAFKA_LEVEL, needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import type { NodeSource } from "../node-source.ts";
 import { storedShareTopics } from "./groups/share-group.ts";
 
@@ -33,6 +35,30 @@ export class KafkaDirectory {
   /** The partitions of all topics together, for estimates of memory. */
   get partitionCount(): number {
     return this.#node.cluster?.kafka.partitionCount ?? 0;
+  }
+
+  /** The producers of a partition here, for estimates of memory. */
+  producerCount(topic: string, partition: number): number {
+    if (this.findTopic(topic) === undefined) return 0;
+    const state = this.#stateOf(partitionName(topic, partition)) ?? this.#stateOf(topic);
+    return state?.kafkaProducers.count ?? 0;
+  }
+
+  /** For estimates of memory. */
+  get transactionalIdCount(): number {
+    return this.#stateOf(TRANSACTIONS_TOPIC_NAME)?.transactionalIds.all.size ?? 0;
+  }
+
+  /** The partitions of the ID's open transaction, for estimates of memory. */
+  participantCount(transactionalId: string): number {
+    const id = this.#stateOf(TRANSACTIONS_TOPIC_NAME)?.transactionalIds.all.get(transactionalId);
+    return id?.open?.partitionIds.length ?? 0;
+  }
+
+  #stateOf(name: string) {
+    const { kafka, transactions } = this.#node.view;
+    const id = transactions.partitionIdOf(name);
+    return id === undefined ? undefined : kafka.producerState(id);
   }
 
   /** As `KafkaCluster.backlogProgress`, for all topics of a share group. */

@@ -4,8 +4,10 @@ import type { ApiSpec, Init } from "../../../src/kafka/wire/schema.ts";
 import { BROKER_RESOURCE, TOPIC_RESOURCE } from "../../kafka/support/admin.ts";
 import { batchOf } from "../../kafka/support/batches.ts";
 import { GROUP_RESOURCE } from "../../kafka/support/shares.ts";
+import { addPartitionsRequest, TRANSACTIONAL } from "../../kafka/support/transactions.ts";
 import { encodeRequest, type WireClient } from "../../kafka/support/wire-client.ts";
 import { type GroupKind, type GroupSubject, joinRequest, newGroupId } from "./kafka-groups.ts";
+import type { TransactionKind, TransactionSubject } from "./kafka-transactions.ts";
 import { GROUP, KEY, newName, PARTITION } from "./requests.ts";
 import type { NarrowRule } from "./rules.ts";
 
@@ -24,7 +26,7 @@ export type KafkaRule =
   | "identity";
 
 /** What a request is about. It may or may not exist. */
-export interface Subject extends GroupSubject {
+export interface Subject extends GroupSubject, TransactionSubject {
   readonly name: string;
   readonly topicId: string;
   /** A name that no topic has. The grants that cover `name` cover it too. */
@@ -43,13 +45,15 @@ export interface KafkaCase {
   /** The request names the topic by its ID only. */
   readonly isById?: true;
   /** The request names no topic, and the response omits this unless the caller may see it. */
-  readonly lists?: "name" | "topicId" | "groupId";
+  readonly lists?: "name" | "topicId" | "groupId" | "transactionalId";
   /** The group that the request needs. */
   readonly group?: GroupKind;
+  /** The transaction that the request needs. */
+  readonly transaction?: TransactionKind;
   /** The caller that may send it, if the creator of the group may not. */
   readonly holder?: string;
   /** A caller without access is told this in place of a denial. */
-  readonly hiddenAs?: "GROUP_ID_NOT_FOUND";
+  readonly hiddenAs?: "GROUP_ID_NOT_FOUND" | "INVALID_PRODUCER_ID_MAPPING";
   /** An authorized request changes the state. */
   readonly changes?: true;
   /** Only one server serves it. The other answers with this code. */
@@ -286,6 +290,76 @@ const SHARE_CASES: readonly KafkaCase[] = [
   }),
 ];
 
+const OPEN = { transaction: "empty", elsewhere: "NOT_COORDINATOR" } as const;
+const WRITTEN = { ...AT_LEADER, transaction: "with a record", changes: true } as const;
+
+function partitionOf({ name }: Subject) {
+  return { topics: [{ name, partitionIndexes: [PARTITION] }] };
+}
+
+function produceInTransaction({
+  name,
+  producerEpoch: epoch,
+  producerId: id,
+  transactionalId,
+}: Subject) {
+  const records = batchOf([{ key: KEY }], {
+    attributes: TRANSACTIONAL,
+    producer: { id, epoch, sequence: 1 },
+  });
+  return {
+    transactionalId,
+    acks: -1,
+    topicData: [{ name, partitionData: [{ index: PARTITION, records }] }],
+  };
+}
+
+const TRANSACTION_CASES: readonly KafkaCase[] = [
+  of(
+    APIS.INIT_PRODUCER_ID,
+    "produce",
+    ({ transactionalId }) => ({ transactionalId, transactionTimeoutMs: 1 }),
+    { ...OPEN, variant: "of a Txn", changes: true },
+  ),
+  of(APIS.ADD_PARTITIONS_TO_TXN, "produce", (one) => addPartitionsRequest(one, one.name, [0]), {
+    ...OPEN,
+    version: 3,
+    changes: true,
+  }),
+  of(APIS.ADD_OFFSETS_TO_TXN, "produce", (one) => one, {
+    ...OPEN,
+    hiddenAs: "INVALID_PRODUCER_ID_MAPPING",
+  }),
+  of(APIS.TXN_OFFSET_COMMIT, "consume", (one) => ({ ...one, ...commit(one) }), {
+    ...OPEN,
+    ...EMPTY,
+    isById: true,
+    changes: true,
+  }),
+  of(APIS.END_TXN, "produce", (one) => one, { ...OPEN, changes: true }),
+  of(
+    APIS.DESCRIBE_TRANSACTIONS,
+    "produce",
+    (one) => ({ transactionalIds: [one.transactionalId] }),
+    OPEN,
+  ),
+  of(APIS.LIST_TRANSACTIONS, "produce", () => ({}), {
+    ...OPEN,
+    lists: "transactionalId",
+    elsewhere: "omitted",
+  }),
+  of(APIS.DESCRIBE_PRODUCERS, "consume", partitionOf, AT_LEADER),
+  of(APIS.PRODUCE, "produce", produceInTransaction, {
+    ...WRITTEN,
+    version: 12,
+    variant: "in a Txn",
+  }),
+  of(APIS.WRITE_TXN_MARKERS, "manage", (one) => ({ markers: [{ ...one, ...partitionOf(one) }] }), {
+    ...WRITTEN,
+    holder: "only-manage",
+  }),
+];
+
 /** `matrix.test.ts` checks these by themselves, because they precede authentication. */
 export const HANDSHAKE_APIS = [APIS.API_VERSIONS, APIS.SASL_HANDSHAKE, APIS.SASL_AUTHENTICATE];
 
@@ -380,6 +454,7 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
 
   ...GROUP_CASES,
   ...SHARE_CASES,
+  ...TRANSACTION_CASES,
 
   of(APIS.DESCRIBE_ACLS, "identity", () => ({}), { allowed: "SECURITY_DISABLED" }),
   of(APIS.CREATE_ACLS, "identity", () => ({ creations: [{}] }), { allowed: "SECURITY_DISABLED" }),

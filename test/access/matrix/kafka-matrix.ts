@@ -7,13 +7,14 @@ import { bearer, type Credential, KINDS, TOPIC_ACTIONS } from "./callers.ts";
 import type { GuardedCluster } from "./cluster.ts";
 import type { KafkaCase, Subject } from "./kafka-cases.ts";
 import { createGroup, NO_GROUP, stateOfGroup } from "./kafka-groups.ts";
+import { beginTransaction, NO_TRANSACTION, stateOfTransaction } from "./kafka-transactions.ts";
 import type { Matrix } from "./matrix.ts";
 import { PARTITION_COUNT, type Scene, SECRET } from "./requests.ts";
 
 const NOBODY: Credential = { name: "no credential", headers: {} };
 
 const CLOSED = "closed";
-const DENIED = /^(?:TOPIC|GROUP|CLUSTER)_AUTHORIZATION_FAILED$/;
+const DENIED = /^(?:TOPIC|GROUP|CLUSTER|TRANSACTIONAL_ID)_AUTHORIZATION_FAILED$/;
 
 /** A caller that must be refused. */
 interface Column {
@@ -115,10 +116,24 @@ export class KafkaMatrix {
     return client;
   }
 
-  /** Rows share a topic until one of them may have changed it. Each gets a new group if it needs one. */
+  /** Rows share a topic until one of them may have changed it. Each gets a new group or transaction if it needs one. */
   async scene(row?: KafkaCase): Promise<KafkaScene> {
     this.#scene ??= await this.#newScene();
-    const scene = this.#scene;
+    const scene = await this.#withGroup(this.#scene, row);
+    if (row?.transaction === undefined) return scene;
+    const kind = KINDS[this.#turn++ % KINDS.length] ?? assert.fail();
+    const owner = this.#cluster.credential(kind, row.group ? "all-but-manage" : "only-produce");
+    const clients = await Promise.all([0, 1].map((server) => this.clientOf(server, owner)));
+    const { coordinator, identity } = await beginTransaction(
+      clients,
+      row.transaction,
+      scene.scene.name,
+    );
+    const subjects = scene.subjects.map((one) => ({ ...one, ...identity }));
+    return { ...scene, owner, subjects, ...(row.group === undefined && { coordinator }) };
+  }
+
+  async #withGroup(scene: KafkaScene, row: KafkaCase | undefined): Promise<KafkaScene> {
     if (row?.group === undefined) return scene;
     const kind = KINDS[this.#turn++ % KINDS.length] ?? assert.fail();
     const owner = this.#cluster.credential(kind, "only-consume");
@@ -127,8 +142,8 @@ export class KafkaMatrix {
     return { ...scene, owner, subjects: scene.subjects.map((one) => ({ ...one, ...group })) };
   }
 
-  spoil({ changes, group }: KafkaCase): void {
-    if (changes && group === undefined) this.#scene = undefined;
+  spoil({ changes, group, transaction }: KafkaCase): void {
+    if (changes && group === undefined && transaction !== "empty") this.#scene = undefined;
   }
 
   /** A partitioned topic with records, as the requests to each server name it. */
@@ -143,7 +158,14 @@ export class KafkaMatrix {
     const newName = scene.newTopicName();
     const subjects = this.#cluster.servers.map(({ address }) => {
       const broker = brokers.find(({ port }) => address.endsWith(`:${port}`)) ?? assert.fail();
-      return { ...NO_GROUP, name: scene.name, topicId, newName, brokerId: broker.nodeId };
+      return {
+        ...NO_GROUP,
+        ...NO_TRANSACTION,
+        name: scene.name,
+        topicId,
+        newName,
+        brokerId: broker.nodeId,
+      };
     });
     const coordinator = subjects.findIndex(({ brokerId }) => brokerId === controllerId);
     return { scene, subjects, coordinator };
@@ -221,13 +243,16 @@ export class KafkaMatrix {
   }
 
   async snapshot({ coordinator, owner, scene, subjects }: KafkaScene): Promise<string> {
-    if (owner !== undefined) {
-      const admin = await this.clientOf(
-        coordinator,
-        this.#cluster.credential("token", "only-admin"),
+    const adminAt = (server: number) =>
+      this.clientOf(server, this.#cluster.credential("token", "only-admin"));
+    if (subjects[0]?.transactionalId) {
+      const states = subjects.map(async (one, server) =>
+        stateOfTransaction(await adminAt(server), one),
       );
-      return await stateOfGroup(admin, subjects[0]?.groupId ?? "");
+      return (await Promise.all(states)).join();
     }
+    if (owner !== undefined)
+      return await stateOfGroup(await adminAt(coordinator), subjects[0]?.groupId ?? "");
     await this.#cluster.settle();
     return await this.#cluster.snapshot(scene.name, PARTITION_COUNT);
   }
@@ -310,9 +335,9 @@ export interface KafkaScene {
   readonly scene: Scene;
   /** By the number of the server. */
   readonly subjects: readonly Subject[];
-  /** The number of the server that coordinates groups. */
+  /** The number of the server that coordinates groups, or else the transaction. */
   readonly coordinator: number;
-  /** The caller that has created the group, if there is one. */
+  /** The caller that has created the group or the transaction, if there is one. */
   readonly owner?: Credential;
 }
 

@@ -79,3 +79,27 @@ test("a clock that has jumped ahead does not expire the offsets of a group that 
   clock.jumpWall(30 * DAY_MS * 1_000);
   assert.deepEqual([await pass(2), await pass(5), await pass(2)], [1, 1, 0]);
 });
+
+test("neither renewal nor expiry changes an offset that a transaction holds or has just committed", async () => {
+  const clock = new SimClock();
+  const offsets = new FakeOffsets(clock);
+  const keeper = new OffsetKeeper(offsets, 1, clock, 100_000);
+  const pass = async (hasMembers: boolean) => {
+    await clock.advance(9 * DAY_MS);
+    await keeper.expire(() => hasMembers);
+  };
+  await keeper.change("g", commitOf(1));
+  offsets.afterFind = async () => keeper.stampPending("g", commitOf(2));
+  await pass(true);
+  offsets.afterFind = async () => {};
+  offsets.findPending = async () => [...offsets.stored.values()];
+  for (const hasMembers of [true, false, false]) await pass(hasMembers);
+  assert.equal(offsets.changeCount, 1);
+
+  offsets.findPending = async () => {
+    await offsets.change("g", { term: 1, sequence: 2 }, commitOf(2));
+    return [];
+  };
+  await pass(false);
+  assert.equal(offsets.stored.get("g")?.offset, 2);
+});

@@ -19,7 +19,7 @@ import type { Scene } from "./scene.ts";
 /* Most requests cost the most if each of their items fails, so their rows name topics or groups that do not exist. */
 
 /** The topic of {@link wide}. End users may consume topics with this prefix. */
-const WIDE = "kafka-wide";
+export const WIDE = "kafka-wide";
 
 /** Leaves room for the other items and fields of a request. */
 const SPARE_ITEMS = 16;
@@ -43,7 +43,7 @@ interface Options extends Partial<Omit<Row, "name" | "prepare">> {
 type RequestOf<Request> = (sizes: Sizes) => Init<Request>;
 
 /** @param prepare creates the state that the request needs */
-function prepared<Request>(
+export function prepared<Request>(
   spec: ApiSpec<Request, unknown>,
   { variant, version, ...more }: Options,
   prepare: (scene: Scene) => Promise<RequestOf<NoInfer<Request>>>,
@@ -63,7 +63,7 @@ function prepared<Request>(
 }
 
 /** A row that needs no state but the topic {@link WIDE}. */
-function row<Request>(
+export function row<Request>(
   spec: ApiSpec<Request, unknown>,
   options: Options,
   requestOf: RequestOf<NoInfer<Request>>,
@@ -82,17 +82,17 @@ function sizesOf({ scale }: Scene, { name, secret }: Caller): Sizes {
   return { items: items - SPARE_ITEMS, bytes: bytes - SPARE_BYTES, callerName: name };
 }
 
-function list<T>(length: number, itemOf: (at: number) => T): T[] {
+export function list<T>(length: number, itemOf: (at: number) => T): T[] {
   return Array.from({ length }, (_, at) => itemOf(at));
 }
 
 /** Distinct names that no topic or group has. */
-function names(count: number): string[] {
+export function names(count: number): string[] {
   return list(count, (at) => `kafka${at.toString(36)}`);
 }
 
 /** An empty topic with many partitions. @returns their number */
-function wide(scene: Scene): Promise<number> {
+export function wide(scene: Scene): Promise<number> {
   return scene.once(WIDE, async () => {
     const partitions = Math.min(1_000, 2 * scene.scale.listItems);
     const settings = { partitions, partitioning: Partitioning.CLIENT };
@@ -102,7 +102,10 @@ function wide(scene: Scene): Promise<number> {
 }
 
 /** Runs `use` with a connection of the caller that has a token. */
-async function withToken<T>(scene: Scene, use: (client: WireClient) => Promise<T>): Promise<T> {
+export async function withToken<T>(
+  scene: Scene,
+  use: (client: WireClient) => Promise<T>,
+): Promise<T> {
   const client = await WireClient.connect(scene.address);
   const caller = (await scene.callers()).find(({ name }) => name === "token");
   await client.authenticate(caller?.secret ?? "");
@@ -145,7 +148,7 @@ function offsetsOf({ items }: Sizes) {
   return { groupId: "kafka-offsets", topics: [{ name: WIDE, partitions }] };
 }
 
-const NO_TOPIC = { expected: /^UNKNOWN_TOPIC_OR_PARTITION$/ };
+export const NO_TOPIC = { expected: /^UNKNOWN_TOPIC_OR_PARTITION$/ };
 const NO_MEMBER = { expected: /^UNKNOWN_MEMBER_ID$/ };
 const NO_GROUP = { expected: /^GROUP_ID_NOT_FOUND$/ };
 const NO_ACLS = { expected: /^SECURITY_DISABLED$/ };

@@ -1,10 +1,17 @@
 import { KAFKA_ROWS } from "./kafka-rows.ts";
+import { KAFKA_TRANSACTION_ROWS } from "./kafka-transaction-rows.ts";
 import { PAGE_ROWS } from "./page-rows.ts";
 import type { Row } from "./row.ts";
 import { RPC_ROWS } from "./rpc-rows.ts";
 import { STREAM_ROWS } from "./stream-rows.ts";
 
-export const ROWS: readonly Row[] = [...RPC_ROWS, ...STREAM_ROWS, ...PAGE_ROWS, ...KAFKA_ROWS];
+export const ROWS: readonly Row[] = [
+  ...RPC_ROWS,
+  ...STREAM_ROWS,
+  ...PAGE_ROWS,
+  ...KAFKA_ROWS,
+  ...KAFKA_TRANSACTION_ROWS,
+];
 
 /** `ONLY=Receive` selects the rows whose name matches that regular expression. */
 export const SELECTED_ROWS = ROWS.filter(({ name }) =>

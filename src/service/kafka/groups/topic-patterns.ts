@@ -5,7 +5,7 @@ import { isSameList } from "./subscription.ts";
  * One heartbeat matches names until it has taken this many steps, which are about two milliseconds. The next one continues.
  * A name takes at most one step for each of its characters and each instruction of the pattern.
  */
-const TURN_STEPS = 500_000;
+export const TURN_STEPS = 500_000;
 
 /** How far a pattern has been matched. Members keep it, so it counts towards their memory, and nobody can evict it. */
 export interface PatternMatch {

@@ -40,7 +40,6 @@ export class ConnectionOrder {
   }
 
   note(use: Use): void {
-    if (use.term < this.#term) return;
     this.#enter(use.term);
     const key = keyOf(use);
     const newest = Math.max(use.connection, this.#newest.get(key) ?? 0);

@@ -3,6 +3,7 @@ import {
   type Caller,
   denied,
   mayDo,
+  mayKnow,
   quoted,
   refusal,
   refusalOf,
@@ -61,10 +62,13 @@ export class IdAccess {
     // The owner may have had other grants when it began the open transaction.
     return (
       isSuccessor &&
-      outputsOf(this.#view, id, id.open?.partitionIds).every((name) =>
-        mayDo(caller, "produce", topicOfName(name)),
-      )
+      outputsOf(this.#view, id).every((name) => mayDo(caller, "produce", topicOfName(name)))
     );
+  }
+
+  mayKnow(topic: string): boolean {
+    const { caller } = this.#context.access;
+    return caller === undefined || mayKnow(caller, topic);
   }
 
   /** The error names no topic, because the caller may not know of it. */
@@ -97,14 +101,13 @@ export class IdAccess {
   }
 }
 
-/** The names of a transaction's partitions, without those of topics in which the ID has only committed offsets. */
+/** The names of the open transaction's partitions, without those of topics in which the ID has only committed offsets. */
 export function outputsOf(
   { transactions }: ClusterView,
-  { topics }: TransactionalId,
-  partitionIds: readonly number[] = [],
+  { open, topics }: TransactionalId,
 ): string[] {
   const outputs = new Set(topics.flatMap(({ isSource, topic }) => (isSource ? [] : topic)));
-  return partitionIds
+  return (open?.partitionIds ?? [])
     .flatMap((id) => transactions.partitionNameOf(id) ?? [])
     .filter((name) => outputs.has(topicOfName(name)));
 }

@@ -1,0 +1,173 @@
+/* Listing, describing and aborting transactions, for Kafka's tools. */
+import { ProglogError } from "../../../base/errors.ts";
+import { KafkaError } from "../../../base/kafka-errors.ts";
+import { parsePartitionName } from "../../../base/partitions.ts";
+import { pause } from "../../../base/pause.ts";
+import type { ClusterView } from "../../../cluster/cluster-view.ts";
+import { topicNotFound } from "../../../topics/errors.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../topics/names.ts";
+import type { ProducerEpoch } from "../../../topics/transactions/commands.ts";
+import type { CoordinatorState } from "../../../topics/transactions/kafka-rules.ts";
+import type { TransactionalId } from "../../../topics/transactions/transactional-ids.ts";
+import type { RequestContext } from "../../context.ts";
+import type { NodeSource } from "../../node-source.ts";
+import { ANYWHERE, AT_LEADER_ONLY, operation, type TopicRequest } from "../../operation.ts";
+import { compilePattern, loadPatternCompiler } from "../groups/pattern-compiler.ts";
+import { TURN_STEPS } from "../groups/topic-patterns.ts";
+import { IdAccess, outputsOf } from "./id-access.ts";
+
+/** Kafka's names. The last two never occur here. */
+export const TRANSACTION_STATES = [
+  "Empty",
+  "Ongoing",
+  "PrepareCommit",
+  "PrepareAbort",
+  "CompleteCommit",
+  "CompleteAbort",
+  "PrepareEpochFence",
+  "Dead",
+] as const;
+
+type TransactionState = (typeof TRANSACTION_STATES)[number];
+
+/** The cost of authorizing an ID, and each of its topics, in the steps of matching a pattern. */
+const CHECK_STEPS = 200;
+
+/** An empty filter, or a negative duration, selects all. */
+interface ListRequest {
+  readonly states: ReadonlySet<string>;
+  readonly producerIds: ReadonlySet<number>;
+  readonly openMsMin: number;
+  readonly pattern: string;
+}
+
+interface MarkerRequest extends TopicRequest, ProducerEpoch {
+  readonly isCommitted: boolean;
+}
+
+/** Clients ask every broker and combine the results, so only the coordinator lists any. */
+export const LIST_TRANSACTIONAL_IDS = operation(
+  ANYWHERE,
+  async ({ view }, request: ListRequest, context) => {
+    const { clock } = context.server;
+    const access = new IdAccess(view, context);
+    access.needSomeTopic();
+    if (request.pattern !== "") await loadPatternCompiler();
+    const expression = request.pattern === "" ? undefined : compilePattern(request.pattern);
+    if (!(await isCoordinator(view, context))) return [];
+    const candidates = select(await view.transactions.kafka.read(context), request, clock.wallUs());
+    const listed: typeof candidates = [];
+    let steps = 0;
+    for (const candidate of candidates) {
+      const { id } = candidate;
+      if (access.mayUse(id) && expression?.matches(id.name) !== false) listed.push(candidate);
+      steps +=
+        CHECK_STEPS * (1 + id.topics.length) + id.name.length * (expression?.programSize() ?? 0);
+      if (steps < TURN_STEPS) continue;
+      steps = 0;
+      await pause(clock, 0);
+      if (context.reason !== undefined) throw context.reason;
+    }
+    return listed;
+  },
+);
+
+/** Returns a function that describes one ID, or throws why it cannot. */
+export const DESCRIBE_TRANSACTIONAL_IDS = operation(
+  ANYWHERE,
+  async ({ view }, _request: unknown, context) => {
+    const access = new IdAccess(view, context);
+    access.needSomeTopic();
+    const coordinator = await view.transactions.kafka.read(context);
+    return (name: string) => {
+      const id = coordinator.transactionalIds.all.get(name);
+      if (id === undefined)
+        throw new KafkaError(
+          "TRANSACTIONAL_ID_NOT_FOUND",
+          "TRANSACTION_NOT_FOUND",
+          "The transactional ID does not exist",
+        );
+      access.needId(id);
+      const partitions = outputsOf(view, id)
+        .map((topic) => parsePartitionName(topic) ?? { topic, partition: 0 })
+        .filter(({ topic }) => access.mayKnow(topic));
+      return { id, state: stateOf(coordinator, id), partitions };
+    };
+  },
+);
+
+export const DESCRIBE_KAFKA_PRODUCERS = operation(
+  AT_LEADER_ONLY,
+  async (node, request: TopicRequest, context) => {
+    const { kafkaProducers, transactions } = await readProducers(node, request, context);
+    return kafkaProducers.describe(transactions);
+  },
+);
+
+/** Aborts the transaction that a producer has open in the partition. Its coordinator does so in all partitions. */
+export const WRITE_MARKER = operation(
+  { ...AT_LEADER_ONLY, isWrite: true },
+  async (node, request: MarkerRequest, context) => {
+    if (request.isCommitted)
+      throw new KafkaError(
+        "INVALID_REQUEST",
+        "FIELD_INVALID",
+        "Only its producer can commit a transaction",
+      );
+    const open = (await readProducers(node, request, context)).transactions.openOf(
+      request.producerId,
+    );
+    if (open?.producer === undefined)
+      throw new ProglogError(
+        "TRANSACTION_STATE_INVALID",
+        "The producer has no open transaction in the partition",
+      );
+    if (open.producer.epoch !== request.epoch)
+      throw new ProglogError("TRANSACTION_FENCED", "The open transaction has another epoch");
+    const { coordinatorId, number } = open.key;
+    await node.view.transactions.call(coordinatorId, "abort", { name: open.producer.name, number });
+  },
+);
+
+async function readProducers(node: NodeSource, request: TopicRequest, caller: RequestContext) {
+  const topic = node.topicOf(request);
+  await topic.confirm({ caller });
+  const state = node.view.kafka.producerState(topic.info.id);
+  if (state === undefined) throw topicNotFound(request.topic);
+  return state;
+}
+
+/** @throws NO_QUORUM if no server may list the IDs, because the client would conclude that there are none */
+async function isCoordinator(view: ClusterView, caller: RequestContext): Promise<boolean> {
+  const exists = () => view.transactions.partitionIdOf(TRANSACTIONS_TOPIC_NAME) !== undefined;
+  if (!exists()) await view.confirmCatalogue({ caller });
+  if (!exists()) return false;
+  const leaderId = await view.transactions.kafka.find();
+  if (leaderId !== undefined) return leaderId === view.kafka.self.id;
+  throw new ProglogError("NO_QUORUM", "Cannot list transactions: their coordinator has no leader");
+}
+
+function select(
+  coordinator: CoordinatorState,
+  { openMsMin, producerIds, states }: ListRequest,
+  nowUs: number,
+) {
+  const isOldEnough = ({ open }: TransactionalId) =>
+    openMsMin < 0 || (open !== undefined && Math.max(0, nowUs - open.beginUs) >= openMsMin * 1_000);
+  return [...coordinator.transactionalIds.all.values()]
+    .filter((id) => isOldEnough(id) && (producerIds.size === 0 || producerIds.has(id.producerId)))
+    .map((id) => ({ id, state: stateOf(coordinator, id) }))
+    .filter(({ state }) => states.size === 0 || states.has(state));
+}
+
+function stateOf(
+  { decisions }: CoordinatorState,
+  { last, open, previous }: TransactionalId,
+): TransactionState {
+  if (open !== undefined) return "Ongoing";
+  const outcome = last?.isCommitted ? "Commit" : "Abort";
+  if (last !== undefined && decisions.pending.has(last.number)) return `Prepare${outcome}`;
+  if (last?.isOfThisEpoch) return `Complete${outcome}`;
+  if (previous === undefined || previous.cause === "init") return "Empty";
+  return previous.cause === "commit" ? "CompleteCommit" : "CompleteAbort";
+}
