@@ -24,6 +24,10 @@ export type Feature =
   | "empty fields"
   | "idempotence"
   | "transactions"
+  /** The application decides when and how a transaction ends. */
+  | "aborts"
+  /** It keeps trying while the coordinator moves or is slow. */
+  | "transaction retries"
   /** A group commits its position, which lies past a transaction marker, and not the offset after its last record. */
   | "commits past markers"
   | "snappy"
@@ -110,7 +114,15 @@ export const CLIENTS: readonly Client[] = [
     tools: ["kcat"],
     isSmoke: !IS_SHORT_RUN,
     // Debian's kcat can send only unsigned JWTs with OAUTHBEARER.
-    lacks: ["create", "timestamps", "KIP-848", "share groups", "OAUTHBEARER"],
+    lacks: [
+      "create",
+      "timestamps",
+      "aborts",
+      "transaction retries",
+      "KIP-848",
+      "share groups",
+      "OAUTHBEARER",
+    ],
     prepare: async () => new KcatDriver(),
   },
   {
@@ -167,7 +179,15 @@ export const CLIENTS: readonly Client[] = [
     name: "kafkajs",
     tools: ["npm"],
     isSmoke: true,
-    lacks: ["null headers", "snappy", "lz4", "zstd", "KIP-848", "share groups"],
+    lacks: [
+      "null headers",
+      "transaction retries",
+      "snappy",
+      "lz4",
+      "zstd",
+      "KIP-848",
+      "share groups",
+    ],
     prepare: () => javaScriptDriver("kafkajs.js"),
   },
   {

@@ -8,6 +8,8 @@ import { createInterface } from "node:readline";
 
 export type Codec = "gzip" | "snappy" | "lz4" | "zstd";
 
+export type Ending = "commit" | "abort" | "fence";
+
 export interface Header {
   readonly name: string;
   readonly value: string | null;
@@ -49,7 +51,13 @@ export type Operation =
   /** Responds with the offset of the first record, after all records have been acknowledged. */
   | ({ readonly operation: "produce"; readonly records: readonly NewRecord[] } & ProduceOptions)
   /** Reads partition 0 from an offset, until it has at least `count` records. */
-  | { readonly operation: "assign"; readonly offset: number; readonly count: number }
+  | {
+      readonly operation: "assign";
+      readonly offset: number;
+      readonly count: number;
+      /** Selects `read_committed` in a client that has another default. */
+      readonly committed?: true;
+    }
   /** Joins a group that starts at the earliest offsets, reads at least `count` records, commits and leaves. */
   | {
       readonly operation: "group";
@@ -59,8 +67,11 @@ export type Operation =
     }
   /** Responds with the first offset of partition 0 whose timestamp is not lower. */
   | { readonly operation: "time"; readonly timestamp: number }
-  /** Initializes a transactional producer, and begins a transaction. */
-  | { readonly operation: "transaction" }
+  /**
+   * Runs one transaction for each ending, with one producer. Each sends the name of its ending to partition 0, and waits for
+   * the acknowledgement. For `fence`, a second producer with the same ID starts before the first one tries to commit.
+   */
+  | { readonly operation: "transaction"; readonly endings: readonly Ending[] }
   /**
    * Reads at least `count` records in a share group, and accepts them. With `explicit`, a record's value says what to do
    * with its first delivery: `release` it, `reject` it, or `renew` it before accepting it, if the client can.

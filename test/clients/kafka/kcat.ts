@@ -69,9 +69,12 @@ export class KcatDriver implements Driver {
         ]);
         return { offset: Number(/offset (-?\d+)/.exec(stdout)?.[1]) };
       }
-      case "transaction":
-        await this.#run(request, ["-P", "-t", topic, "-X", `transactional.id=${request.clientId}`]);
+      case "transaction": {
+        // kcat commits at the end of its input.
+        const args = ["-P", "-t", topic, "-X", `transactional.id=${request.clientId}`];
+        for (const ending of request.endings) await this.#run(request, args, `${ending}\n`);
         return {};
+      }
       default:
         throw new Error(`kcat cannot perform "${request.operation}"`);
     }

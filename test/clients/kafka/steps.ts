@@ -14,6 +14,7 @@ import { runBuildStep } from "../support/test-client.ts";
 import {
   type Codec,
   type ConsumedRecord,
+  type Ending,
   type NewRecord,
   RESPONSE_MS_MAX,
   type Response,
@@ -107,7 +108,7 @@ export const STEPS: readonly Step<Servers>[] = [
   { name: "gaps", run: readCompactedTopic },
   { name: "delayed records", run: readDelayedRecords },
   { name: "curl", run: readRecordOfCurl },
-  { name: "transaction", needs: "transactions", run: failToBeginTransaction },
+  { name: "transaction", needs: "transactions", run: transact },
   SHARE_STEP,
 ];
 
@@ -410,10 +411,43 @@ async function readRecordOfCurl(session: Session, servers: Servers): Promise<voi
   );
 }
 
-/** A client that retried would report a timeout instead, or would not finish. */
-async function failToBeginTransaction(session: Session, servers: Servers): Promise<void> {
-  await servers.create(session.name);
-  // kafkajs replaces every error of FindCoordinator with a message of its own.
-  const expected = /transactional.?id.?authorization|^Failed to find group coordinator$/i;
-  await session.expectError({ operation: "transaction" }, expected);
+/** A stalled machine can cause an election, so a client that fails after one gets a second attempt. */
+async function transact(session: Session, servers: Servers): Promise<void> {
+  await endTransactions(session, servers, session.name).catch((error: unknown) => {
+    if (session.has("transaction retries")) throw error;
+    return endTransactions(session, servers, `${session.name}-again`);
+  });
+}
+
+/** The fenced producer leaves its transaction open, so the last record is visible only if its successor has aborted that. */
+async function endTransactions(session: Session, servers: Servers, topic: string): Promise<void> {
+  await servers.create(topic);
+  const endings: Ending[] = session.has("aborts")
+    ? ["commit", "abort", "commit", "fence"]
+    : ["commit"];
+  const transactions = { operation: "transaction", topic, endings } as const;
+  if (session.has("aborts"))
+    await session.expectError(transactions, /fenced|old epoch|newer producer/i);
+  else await session.perform(transactions);
+  assert.ok(
+    servers.relays.requests(session.name, "EndTxn").length >= endings.length,
+    "The client failed before its last commit",
+  );
+  await servers.append(topic, [{ value: bytes("plain") }]);
+
+  const expected = [...[...endings, "plain"].entries()].filter(
+    ([, value]) => value === "commit" || value === "plain",
+  );
+  const count = expected.length;
+  const { records } = await session.perform({
+    operation: "assign",
+    topic,
+    offset: 0,
+    count,
+    committed: true,
+  });
+  assert.deepEqual(
+    records?.map(({ offset, value }) => [offset, value]),
+    expected,
+  );
 }

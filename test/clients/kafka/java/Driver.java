@@ -46,6 +46,8 @@ public final class Driver {
       String batching,
       long offset,
       int count,
+      boolean committed,
+      List<String> endings,
       String group,
       String protocol,
       boolean explicit,
@@ -92,7 +94,7 @@ public final class Driver {
       case "assign" -> readPartition(config, request);
       case "group" -> readInGroup(config, request);
       case "time" -> findOffset(config, request);
-      case "transaction" -> beginTransaction(config, request);
+      case "transaction" -> transact(config, request);
       case "share" -> readInShareGroup(config, request);
       default -> throw new IllegalArgumentException("Unknown operation " + request.operation());
     };
@@ -167,16 +169,33 @@ public final class Driver {
     }
   }
 
-  private static Map<String, ?> beginTransaction(Map<String, Object> config, Request request) {
+  private static Map<String, ?> transact(Map<String, Object> config, Request request)
+      throws Exception {
     config.put("transactional.id", request.clientId());
     try (var producer = newProducer(config)) {
       producer.initTransactions();
-      producer.beginTransaction();
+      for (String ending : request.endings()) {
+        producer.beginTransaction();
+        producer.send(new ProducerRecord<>(request.topic(), ending)).get();
+        if (ending.equals("fence")) {
+          try (var successor = newProducer(config)) {
+            successor.initTransactions();
+          }
+        }
+        if (ending.equals("abort")) {
+          producer.abortTransaction();
+        } else {
+          producer.commitTransaction();
+        }
+      }
       return Map.of();
     }
   }
 
   private static Map<String, ?> readPartition(Map<String, Object> config, Request request) {
+    if (request.committed()) {
+      config.put("isolation.level", "read_committed");
+    }
     try (var consumer = newConsumer(config)) {
       var partition = new TopicPartition(request.topic(), 0);
       consumer.assign(List.of(partition));

@@ -105,8 +105,14 @@ function findOffset(request) {
 
 function transaction(request) {
   const options = { idempotent: true, transactionalId: request.clientId };
-  return using(connect(request).producer(options), async (producer) => {
-    await producer.transaction();
+  const withProducer = (use) => using(connect(request).producer(options), use);
+  return withProducer(async (producer) => {
+    for (const ending of request.endings) {
+      const open = await producer.transaction();
+      await open.send({ topic: request.topic, messages: [{ value: ending }] });
+      if (ending === "fence") await withProducer((successor) => successor.transaction());
+      await (ending === "abort" ? open.abort() : open.commit());
+    }
     return {};
   });
 }

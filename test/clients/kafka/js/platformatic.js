@@ -2,6 +2,9 @@
 import { Admin, Consumer, Producer } from "@platformatic/kafka";
 import { batchesOf, serve, tlsOptions, toBytes, toText } from "./serve.js";
 
+/** By default the client claims producer ID 0, with which it cannot take over an existing transactional ID. */
+const NO_PRODUCER = { producerId: -1n, producerEpoch: -1 };
+
 /** Creates a client of this class for the duration of `use`. */
 async function using(Client, { brokers, clientId, security }, options, use) {
   const sasl = {
@@ -98,9 +101,18 @@ function time(request) {
 }
 
 function transaction(request) {
-  const options = { idempotent: true, transactionalId: request.clientId };
+  // The timeout of requests, 5 s by default, is also that of transactions.
+  const options = { idempotent: true, transactionalId: request.clientId, timeout: 60_000 };
   return using(Producer, request, options, async (producer) => {
-    await producer.beginTransaction();
+    for (const ending of request.endings) {
+      const open = await producer.beginTransaction();
+      await open.send({ messages: [{ topic: request.topic, value: toBytes(ending) }] });
+      if (ending === "fence")
+        await using(Producer, request, options, (successor) =>
+          successor.beginTransaction(NO_PRODUCER),
+        );
+      await (ending === "abort" ? open.abort() : open.commit());
+    }
     return {};
   });
 }

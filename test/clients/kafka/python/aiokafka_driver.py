@@ -8,7 +8,7 @@ from aiokafka.abc import AbstractTokenProvider
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.errors import for_code
 
-from serve import connection_options, polled_records, send_arguments, serve
+from serve import connection_options, isolation_options, polled_records, send_arguments, serve
 
 BATCHING = {
     "small": {"max_batch_size": 1024},
@@ -65,7 +65,7 @@ async def collect(consumer, count):
 
 
 async def assign(request):
-    async with connect(AIOKafkaConsumer, request) as consumer:
+    async with connect(AIOKafkaConsumer, request, **isolation_options(request)) as consumer:
         partition = TopicPartition(request["topic"], 0)
         consumer.assign([partition])
         consumer.seek(partition, request["offset"])
@@ -89,8 +89,18 @@ async def find_offset(request):
 
 
 async def transaction(request):
-    async with connect(AIOKafkaProducer, request, transactional_id=request["clientId"]) as producer:
-        await producer.begin_transaction()
+    options = {"transactional_id": request["clientId"]}
+    async with connect(AIOKafkaProducer, request, **options) as producer:
+        for ending in request["endings"]:
+            await producer.begin_transaction()
+            await producer.send_and_wait(request["topic"], ending.encode())
+            if ending == "fence":
+                async with connect(AIOKafkaProducer, request, **options):
+                    pass
+            if ending == "abort":
+                await producer.abort_transaction()
+            else:
+                await producer.commit_transaction()
     return {}
 
 

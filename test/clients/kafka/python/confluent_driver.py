@@ -148,9 +148,19 @@ def find_offset(request):
 
 
 def transaction(request):
-    producer = Producer(connection_config(request) | {"transactional.id": request["clientId"]})
+    config = connection_config(request) | {"transactional.id": request["clientId"]}
+    producer = Producer(config)
     producer.init_transactions()
-    producer.begin_transaction()
+    for ending in request["endings"]:
+        producer.begin_transaction()
+        producer.produce(request["topic"], ending)
+        producer.flush()
+        if ending == "fence":
+            Producer(config).init_transactions()
+        if ending == "abort":
+            producer.abort_transaction()
+        else:
+            producer.commit_transaction()
     return {}
 
 

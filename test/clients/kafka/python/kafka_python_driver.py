@@ -5,7 +5,7 @@ from contextlib import closing
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
-from serve import connection_options, polled_records, send_arguments, serve
+from serve import connection_options, isolation_options, polled_records, send_arguments, serve
 
 BATCHING = {
     "small": {"batch_size": 1024},
@@ -50,7 +50,7 @@ def collect(consumer, count):
 
 
 def assign(request):
-    with connect(KafkaConsumer, request) as consumer:
+    with connect(KafkaConsumer, request, **isolation_options(request)) as consumer:
         partition = TopicPartition(request["topic"], 0)
         consumer.assign([partition])
         consumer.seek(partition, request["offset"])
@@ -74,9 +74,19 @@ def find_offset(request):
 
 
 def transaction(request):
-    with connect(KafkaProducer, request, transactional_id=request["clientId"]) as producer:
+    options = {"transactional_id": request["clientId"]}
+    with connect(KafkaProducer, request, **options) as producer:
         producer.init_transactions()
-        producer.begin_transaction()
+        for ending in request["endings"]:
+            producer.begin_transaction()
+            producer.send(request["topic"], ending.encode()).get()
+            if ending == "fence":
+                with connect(KafkaProducer, request, **options) as successor:
+                    successor.init_transactions()
+            if ending == "abort":
+                producer.abort_transaction()
+            else:
+                producer.commit_transaction()
     return {}
 
 

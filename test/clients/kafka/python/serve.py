@@ -65,6 +65,10 @@ def connection_options(request, token_provider):
     return options
 
 
+def isolation_options(request):
+    return {"isolation_level": "read_committed"} if "committed" in request else {}
+
+
 def send_arguments(record):
     return {
         "partition": record["partition"],

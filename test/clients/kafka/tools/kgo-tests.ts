@@ -35,6 +35,7 @@ export const PASSING: readonly string[] = [
   "TestShareGroupAckOnClose",
   "TestShareGroupETL",
   "TestShareGroupOffsetsAdmin",
+  "TestTxnEtl",
   "TestUnknownGroupOffsetFetchPinned",
 ];
 
@@ -56,10 +57,6 @@ export const KNOWN_FAILURES: Readonly<Record<string, KnownResult>> = {
   TestPooling: {
     reason: "It expects to use its pool for decompression. proglog serves records uncompressed.",
     prints: /did not put decompress/,
-  },
-  TestTxnEtl: {
-    reason: "proglog has no transactions.",
-    prints: /TRANSACTIONAL_ID_AUTHORIZATION_FAILED/,
   },
 };
 

@@ -64,7 +64,7 @@ func perform(request driver.Request) (response driver.Response, err error) {
 			response.Offset = records[0].Offset
 		}
 	case "transaction":
-		err = client.BeginTransaction()
+		err = transact(client, request)
 	default:
 		err = fmt.Errorf("unknown operation %q", request.Operation)
 	}
@@ -109,6 +109,9 @@ func operationOptions(request driver.Request) (options []kgo.Opt) {
 		}
 	case "assign":
 		options = append(options, startAt(kgo.NewOffset().At(request.Offset)))
+		if request.Committed {
+			options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		}
 	case "time":
 		options = append(options, startAt(kgo.NewOffset().AfterMilli(request.Timestamp)))
 	case "group":
@@ -165,6 +168,32 @@ func produce(client *kgo.Client, request driver.Request) (firstOffset int64, err
 		return 0, err
 	}
 	return records[0].Offset, nil
+}
+
+func transact(client *kgo.Client, request driver.Request) error {
+	for _, ending := range request.Endings {
+		if err := client.BeginTransaction(); err != nil {
+			return err
+		}
+		record := &kgo.Record{Topic: request.Topic, Value: []byte(ending)}
+		if err := client.ProduceSync(ctx, record).FirstErr(); err != nil {
+			return err
+		}
+		if ending == "fence" {
+			successor, err := kgo.NewClient(client.Opts()...)
+			if err != nil {
+				return err
+			}
+			defer successor.Close()
+			if _, _, err := successor.ProducerID(ctx); err != nil {
+				return err
+			}
+		}
+		if err := client.EndTransaction(ctx, ending != "abort"); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func share(client *kgo.Client, request driver.Request) ([]driver.Record, error) {

@@ -39,8 +39,7 @@ func perform(request driver.Request) (response driver.Response, err error) {
 	case "time":
 		response.Offset, err = client.GetOffset(request.Topic, 0, request.Timestamp)
 	case "transaction":
-		// The constructor requests the producer ID.
-		_, err = sarama.NewSyncProducerFromClient(client)
+		err = transact(client, request)
 	default:
 		err = fmt.Errorf("unknown operation %q", request.Operation)
 	}
@@ -61,6 +60,9 @@ func configure(request driver.Request) (config *sarama.Config, err error) {
 	config.Consumer.Return.Errors = true
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 
+	if request.Committed {
+		config.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
 	if request.Operation == "transaction" {
 		config.Producer.Transaction.ID = request.ClientID
 	}
@@ -129,6 +131,39 @@ func produce(client sarama.Client, request driver.Request) (firstOffset int64, e
 		return 0, failures[0]
 	}
 	return messages[0].Offset, err
+}
+
+func transact(client sarama.Client, request driver.Request) error {
+	producer, err := sarama.NewSyncProducerFromClient(client)
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	for _, ending := range request.Endings {
+		if err := producer.BeginTxn(); err != nil {
+			return err
+		}
+		message := &sarama.ProducerMessage{Topic: request.Topic, Value: sarama.StringEncoder(ending)}
+		if _, _, err := producer.SendMessage(message); err != nil {
+			return err
+		}
+		if ending == "fence" {
+			// The constructor requests the producer ID.
+			successor, err := sarama.NewSyncProducer(request.Brokers, client.Config())
+			if err != nil {
+				return err
+			}
+			defer successor.Close()
+		}
+		end := producer.CommitTxn
+		if ending == "abort" {
+			end = producer.AbortTxn
+		}
+		if err := end(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func readPartition(client sarama.Client, request driver.Request) (records []driver.Record, err error) {

@@ -26,6 +26,8 @@ type Request struct {
 	Batching    string
 	Offset      int64
 	Count       int
+	Committed   bool
+	Endings     []string
 	Group       string
 	Protocol    string
 	Explicit    bool
