@@ -1,4 +1,5 @@
 import { ProglogError } from "../base/errors.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
 import { CATALOGUE_PARTITION_ID } from "./catalogue-state.ts";
 import type { ClusterLayout, PlannedPartition } from "./layout.ts";
 import { type PartitionPlan, type PlaceProposal, planPartition, proposalOf } from "./placement.ts";
@@ -36,7 +37,8 @@ export function planRebalance(layout: ClusterLayout): Rebalancing {
 
 /**
  * Which leaderships shall be transferred: away from draining servers, and each to the preferred leader of its
- * partition, when that is up. That of `_cluster` moves only away from a draining one.
+ * partition, when that is up. Those of `_cluster` and of the coordinator of transactions move only away from a draining one,
+ * because some Kafka clients fail a commit when their coordinator moves.
  */
 export function planLeaders(layout: ClusterLayout): PlannedTransfer[] {
   const model = new PlacementModel(layout);
@@ -44,7 +46,8 @@ export function planLeaders(layout: ClusterLayout): PlannedTransfer[] {
     const { partitionId, name: topic } = partition;
     const leader = model.leaderOf(partitionId);
     if (leader === undefined) return [];
-    let target = partitionId === CATALOGUE_PARTITION_ID ? leader : layout.preferred.of(partitionId);
+    const stays = partitionId === CATALOGUE_PARTITION_ID || topic === TRANSACTIONS_TOPIC_NAME;
+    let target = stays ? leader : layout.preferred.of(partitionId);
     if (!model.isActive(leader)) {
       const able = ableToLead(model, partition).filter((nodeId) => model.isUp(nodeId));
       if (target === undefined || !able.includes(target)) target = able[0];

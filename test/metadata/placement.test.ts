@@ -5,6 +5,7 @@ import { test } from "node:test";
 import type { WantedPlace } from "../../src/metadata/members.ts";
 import { planTopic, replicaCountOf } from "../../src/metadata/placement.ts";
 import { planLeaders, planRebalance } from "../../src/metadata/rebalance.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../src/topics/names.ts";
 import fc from "../support/fast-check.ts";
 import { events, PlacementWorld, spreadOf } from "./placement-world.ts";
 
@@ -304,3 +305,25 @@ test("leaders leave draining nodes, and are spread as far as votes are", () => {
 function isOn(places: readonly WantedPlace[], nodeId: string): boolean {
   return places.some((place) => place.nodeId === nodeId);
 }
+
+test("the coordinator of transactions moves only away from a draining server", () => {
+  const world = new PlacementWorld();
+  world.join();
+  world.join();
+  const [name, places] = [TRANSACTIONS_TOPIC_NAME, planTopic(world.layout(), 3)];
+  world.apply({
+    kind: "create",
+    name,
+    topicCountMax: 9,
+    settings: { replicationFactor: 3 },
+    places,
+  });
+  const isMoved = () => planLeaders(world.layout()).some(({ topic }) => topic === name);
+  for (const { nodeId } of places) {
+    world.leaders.set(world.state.get(name)?.id ?? assert.fail(), nodeId);
+    assert.equal(isMoved(), false);
+    world.apply({ kind: "updateServer", nodeId, state: "draining" });
+    assert.equal(isMoved(), true);
+    world.apply({ kind: "updateServer", nodeId, state: "active" });
+  }
+});
