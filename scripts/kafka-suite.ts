@@ -21,6 +21,7 @@ import {
   SHARES_SUITE,
 } from "../test/clients/kafka/client-suites.ts";
 import { COMPARISON_SUITE } from "../test/clients/kafka/comparison/comparison-suite.ts";
+import { EXACTLY_ONCE_SUITE } from "../test/clients/kafka/exactly-once/exactly-once-suite.ts";
 import { GUIDE_SUITE } from "../test/clients/kafka/guide-suite.ts";
 import type { Suite, SuiteRun } from "../test/clients/kafka/suite.ts";
 import { COMMANDS_SUITE } from "../test/clients/kafka/tools/commands-suite.ts";
@@ -63,6 +64,7 @@ const SUITES: readonly Suite[] = [
   SPRING_SUITE,
   FLINK_SUITE,
   SPARK_SUITE,
+  EXACTLY_ONCE_SUITE,
   VERIFIABLE_SUITE,
 ];
 

@@ -78,6 +78,12 @@ const RELEASE_STEPS = [
     count: countOptional("kafka-shares"),
     minutesMax: 20,
   },
+  {
+    name: "kafka-exactly-once",
+    command: ["node", "scripts/kafka-suite.ts", "exactly-once", "commands", "--optional"],
+    count: countOptional("kafka-exactly-once"),
+    minutesMax: 60,
+  },
   // Each of about 150 rows starts a server, and floods it for several seconds.
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
   ...testSteps("clients:go-jobs", "e2e:released-growth", "e2e:released-readers", "e2e:partitions"),

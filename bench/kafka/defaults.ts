@@ -20,6 +20,9 @@ export const KAFKA_DEFAULTS: System = {
   configure: (setup, program) =>
     configureKafka(setup, program, [
       `min.insync.replicas=${Math.floor(setup.all.length / 2) + 1}`,
+      // These are the defaults on three servers. One server cannot meet them.
+      `transaction.state.log.replication.factor=${setup.all.length}`,
+      `transaction.state.log.min.isr=${Math.min(setup.all.length, 2)}`,
       // Otherwise Kafka removes a deleted topic's files a minute later, during another turn.
       "log.segment.delete.delay.ms=100",
       "log.initial.task.delay.ms=100",
@@ -44,7 +47,22 @@ export function workloadOf(serverCount: number, codec: string): string {
   return `${serverCount}-${codec}`;
 }
 
-export function defaultsStage(serverCount: number, options: DefaultsOptions): Stage {
+/** Measures one system once. */
+export type Turn = (
+  comparison: Comparison,
+  deployment: Deployment,
+  codec: string,
+  options: DefaultsOptions,
+) => Promise<Sample>;
+
+export function defaultsStage(
+  serverCount: number,
+  options: DefaultsOptions,
+  turns: { readonly warmUp: Turn; readonly measured: Turn } = {
+    warmUp: takeTurn,
+    measured: takeTurn,
+  },
+): Stage {
   let warm: readonly Deployment[] = [];
   return {
     serverCount,
@@ -53,10 +71,12 @@ export function defaultsStage(serverCount: number, options: DefaultsOptions): St
       async measure(comparison, deployments, isFirst) {
         if (isFirst) {
           warm = await comparison.prepare("warm-up", deployments, (one) =>
-            warmUp(comparison, one, options),
+            warmUp(comparison, one, options, turns.warmUp),
           );
         }
-        await comparison.measure(this.id, warm, (one) => takeTurn(comparison, one, codec, options));
+        await comparison.measure(this.id, warm, (one) =>
+          turns.measured(comparison, one, codec, options),
+        );
       },
     })),
   };
@@ -73,6 +93,7 @@ async function warmUp(
   comparison: Comparison,
   deployment: Deployment,
   options: DefaultsOptions,
+  take: Turn,
 ): Promise<void> {
   const { codecs, warmUpSeconds } = options;
   await awaitAllServers(deployment);
@@ -80,7 +101,7 @@ async function warmUp(
   process.stderr.write(`Warming up ${deployment.system.title}\n`);
   const endMs = performance.now() + warmUpSeconds * (deployment.servers.length > 1 ? 2_000 : 1_000);
   for (let turn = 0; turn < codecs.length || performance.now() < endMs; turn += 1) {
-    await takeTurn(comparison, deployment, codecs[turn % codecs.length] ?? "", options);
+    await take(comparison, deployment, codecs[turn % codecs.length] ?? "", options);
   }
 }
 
@@ -117,7 +138,7 @@ function takeTurn(
 }
 
 /** Names each figure `ACTION.FIGURE`. */
-function mediansOf(action: string, samples: readonly Sample[]): Sample {
+export function mediansOf(action: string, samples: readonly Sample[]): Sample {
   return Object.fromEntries(
     Object.keys(samples[0] ?? {}).map((name) => [
       `${action}.${name}`,
@@ -136,7 +157,7 @@ interface Topic {
 let topicCount = 0;
 
 /** Resolves when the topic's files are gone, so that neither their compression nor their removal slows the next turn. */
-async function withTopic(
+export async function withTopic(
   deployment: Deployment,
   compressionType: string,
   body: (topic: Topic) => Promise<Sample>,

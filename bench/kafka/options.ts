@@ -1,22 +1,26 @@
 import { parseArgs } from "node:util";
 import { select } from "../compare/setup.ts";
 import { CODECS, type DefaultsOptions } from "./defaults.ts";
+import { TRANSACTION_CODECS } from "./transactions.ts";
 
 export const USAGE = `Usage: npm run bench:kafka -- [OPTIONS]
 
 Measures Kafka's clients against proglog and against Apache Kafka, and prints the tables. The systems
-take turns, and proglog always syncs before it responds. There are two parts:
+take turns, and proglog always syncs before it responds. There are three parts:
 
   defaults   Kafka has its defaults and does not sync. franz-go sends keyed JSON to 12 partitions
              with each codec, on one server and on three. It takes about 11 minutes.
   synced     One broker syncs every request. Kafka's performance tools and franz-go use one
              partition. It takes about 4 minutes.
+  transactions
+             Like defaults, but franz-go also commits a transaction every 100 ms. It takes about
+             8 minutes. It runs only with --parts transactions, and is published on its own.
 
 A run of all workloads on an executable also rewrites docs/reference/benchmarks.md, the README's
 figures, the chart and the results in bench/kafka, unless it has --quick, --rate, --reads or
 --compression-type.
 
-  --parts LIST        default: both, or the part that --servers, --codecs or --run applies to
+  --parts LIST        default: the first two, or the one that --servers, --codecs or --run implies
   --systems LIST      default proglog,kafka
   --baseline FILE     add another proglog executable as a system, which is not published
   --executable FILE   measure this executable instead of building one
@@ -39,6 +43,8 @@ Options of the part defaults:
   --compression-type VALUE
                       the topics' compression.type, such as producer or uncompressed
 
+The part transactions has --servers, --codecs (default ${TRANSACTION_CODECS}), --warm-up and --compression-type.
+
 Options of the part synced:
   --run PATTERN       only the workloads that match this regular expression. Their names are
                       CLIENT-ACTION-BYTES, from java or go, produce or consume, and 100 or 1024
@@ -46,7 +52,10 @@ Options of the part synced:
 
 const TEXT = { type: "string" } as const;
 
-const PARTS = ["defaults", "synced"] as const;
+/** The parts that run by default, and are published together. */
+const MAIN_PARTS = ["defaults", "synced"] as const;
+const PARTS = [...MAIN_PARTS, "transactions"] as const;
+export type MainPartName = (typeof MAIN_PARTS)[number];
 export type PartName = (typeof PARTS)[number];
 
 export function parseOptions() {
@@ -90,15 +99,15 @@ export function choose<Item>(kind: string, list: string | undefined, all: readon
 
 export function partsOf(options: Options): PartName[] {
   const own = { defaults: ["servers", "codecs"], synced: ["run"] };
-  const implied = PARTS.filter((part) => own[part].some((name) => name in options));
-  return options.parts === undefined && implied.length > 0
-    ? implied
-    : choose("part", options.parts, PARTS);
+  if (options.parts !== undefined) return choose("part", options.parts, PARTS);
+  const implied = MAIN_PARTS.filter((part) => own[part].some((name) => name in options));
+  return implied.length > 0 ? implied : [...MAIN_PARTS];
 }
 
 /** Whether the run measures what the published pages describe. */
 export function isPublished(options: Options): boolean {
-  const selections = ["parts", "systems", "servers", "codecs", "run"];
+  if (options.parts !== undefined && options.parts !== "transactions") return false;
+  const selections = ["systems", "servers", "codecs", "run"];
   const variations = ["sources", "profile", "rate", "reads", "compression-type"];
   return !options.quick && ![...selections, ...variations].some((name) => name in options);
 }

@@ -1,4 +1,4 @@
-/** Derives the published files from the results of both parts. */
+/** Derives the published files from the results of the parts. */
 import { readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { fillSections, PAGES } from "../compare/publish.ts";
@@ -10,7 +10,7 @@ import {
   withoutBaseline,
 } from "../compare/results.ts";
 import { chartOf } from "./chart.ts";
-import type { PartName } from "./options.ts";
+import type { MainPartName, PartName } from "./options.ts";
 import {
   DEFAULTS_ROWS,
   defaultsSections,
@@ -18,9 +18,12 @@ import {
   SYNCED_ROWS,
   summaryOf,
   syncedSections,
+  TRANSACTION_ROWS,
+  transactionSections,
 } from "./tables.ts";
 
 export const RESULTS_DIR = "bench/kafka";
+const PAGE_PATH = "docs/reference/benchmarks.md";
 const CHART_PATH = "docs/images/kafka-benchmarks.svg";
 const CHART_TEXT =
   "Records per second of proglog, of Kafka with its defaults, and of Kafka configured to sync";
@@ -29,13 +32,16 @@ export function resultsPath(dir: string, part: PartName): string {
   return join(dir, `${part}.jsonl`);
 }
 
-export function readResults(dir: string): Record<PartName, Results> {
-  const read = (part: PartName) => decodeResults(readFileSync(resultsPath(dir, part), "utf8"));
-  return { defaults: read("defaults"), synced: read("synced") };
+export function readResults(dir: string): Record<MainPartName, Results> {
+  return { defaults: readPart(dir, "defaults"), synced: readPart(dir, "synced") };
+}
+
+export function readPart(dir: string, part: PartName): Results {
+  return decodeResults(readFileSync(resultsPath(dir, part), "utf8"));
 }
 
 /** @returns the content of each published file, by its path. @throws if a workload was not measured */
-export function publishedFiles(all: Record<PartName, Results>): Map<string, string> {
+export function publishedFiles(all: Record<MainPartName, Results>): Map<string, string> {
   const [defaults, synced] = [withoutBaseline(all.defaults), withoutBaseline(all.synced)];
   assertComplete(defaults, DEFAULTS_ROWS);
   assertComplete(synced, SYNCED_ROWS);
@@ -59,10 +65,21 @@ export function publishedFiles(all: Record<PartName, Results>): Map<string, stri
   ]);
 }
 
+/** As {@link publishedFiles}, for the part `transactions`. */
+export function transactionFiles(measured: Results): Map<string, string> {
+  const results = withoutBaseline(measured);
+  assertComplete(results, TRANSACTION_ROWS);
+  const page = readFileSync(PAGE_PATH, "utf8");
+  return new Map([
+    [resultsPath(RESULTS_DIR, "transactions"), encodeResults(results)],
+    [PAGE_PATH, fillSections(page, transactionSections(results), "transactions-bench")],
+  ]);
+}
+
 function assertComplete(results: Results, rows: readonly Row[]): void {
   for (const { workload, label } of rows) {
     for (const system of ["proglog", "kafka"]) {
-      // Every turn of either part has this figure.
+      // Every turn of every part has this figure.
       if (roundsOf(results, workload, system, "peakMb").length > 0) continue;
       throw new Error(
         `Cannot publish: ${system} has no result for "${label}". Run with --continue`,

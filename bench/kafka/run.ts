@@ -20,12 +20,13 @@ import {
   partsOf,
   USAGE,
 } from "./options.ts";
-import { publishedFiles, readResults, resultsPath } from "./publish.ts";
+import { publishedFiles, readPart, readResults, resultsPath, transactionFiles } from "./publish.ts";
 import { completedMeasurements, runStage, type Stage } from "./stage.ts";
 import { syncedStage } from "./synced.ts";
 import { allWorkloads } from "./synced-workloads.ts";
-import { defaultsSections, syncedSections } from "./tables.ts";
+import { defaultsSections, syncedSections, transactionSections } from "./tables.ts";
 import { ToolRunner } from "./tool-runner.ts";
+import { LIGHT_RATE, TRANSACTION_CODECS, TRANSACTION_TURNS } from "./transactions.ts";
 
 interface Part {
   readonly name: PartName;
@@ -54,6 +55,23 @@ function defaultsPart(options: Options): Part {
     ],
     stages: serverCounts.map((count) => defaultsStage(count, own)),
     sectionsOf: defaultsSections,
+  };
+}
+
+function transactionsPart(options: Options): Part {
+  const own = defaultsOptionsOf({ codecs: TRANSACTION_CODECS.join(","), ...options });
+  const settings = settingsOf(options, { rounds: 3, seconds: 2 });
+  const serverCounts = choose("number of servers", options.servers, SERVER_COUNTS);
+  return {
+    name: "transactions",
+    kafka: KAFKA_DEFAULTS,
+    settings,
+    notes: [
+      `Fixed rate: ${formatNumber(LIGHT_RATE)} records/s, for ${settings.seconds} s in each round`,
+      `Warm-up of each system: at least ${own.warmUpSeconds} s on one server, and twice that on three`,
+    ],
+    stages: serverCounts.map((count) => defaultsStage(count, own, TRANSACTION_TURNS)),
+    sectionsOf: transactionSections,
   };
 }
 
@@ -91,9 +109,8 @@ function ownSystem(name: string, program: Program): System {
 }
 
 async function measure(options: Options, bench: Bench): Promise<void> {
-  const parts = partsOf(options).map((name) =>
-    name === "defaults" ? defaultsPart(options) : syncedPart(options, bench),
-  );
+  const builders = { defaults: defaultsPart, synced: syncedPart, transactions: transactionsPart };
+  const parts = partsOf(options).map((name) => builders[name](options, bench));
   const names = choose("system", options.systems, ["proglog", "kafka"]);
   const machine = checkMachine();
   mkdirSync(options["results-dir"], { recursive: true });
@@ -131,17 +148,18 @@ async function measure(options: Options, bench: Bench): Promise<void> {
       [...failures, "To repeat only the failed workloads, add --continue."].join("\n"),
     );
   }
-  if (isPublished(options)) publish(options["results-dir"]);
+  if (isPublished(options)) publish(options, options["results-dir"]);
 }
 
-function publish(dir: string): void {
-  writeFiles(publishedFiles(readResults(dir)));
+function publish({ parts }: Options, dir: string): void {
+  if (parts === "transactions") writeFiles(transactionFiles(readPart(dir, parts)));
+  else writeFiles(publishedFiles(readResults(dir)));
 }
 
 try {
   const options = parseOptions();
   if (options.help) process.stdout.write(USAGE);
-  else if (options.from !== undefined) publish(options.from);
+  else if (options.from !== undefined) publish(options, options.from);
   else await withBench("kafka", (bench) => measure(options, bench));
 } catch (error) {
   process.stderr.write(`${(error as Error).message}\n`);

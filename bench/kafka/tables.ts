@@ -3,6 +3,7 @@ import { formatNumber, type Results, roundsOf } from "../compare/results.ts";
 import { markdownTable, NOT_MEASURED } from "../compare/tables.ts";
 import { median } from "../rpc/rounds.ts";
 import { CODECS, SERVER_COUNTS, workloadOf } from "./defaults.ts";
+import { TRANSACTION_CODECS } from "./transactions.ts";
 
 export interface Row {
   readonly workload: string;
@@ -13,12 +14,17 @@ export function serversLabel(serverCount: number): string {
   return serverCount === 1 ? "One server" : "Three servers";
 }
 
-export const DEFAULTS_ROWS: readonly Row[] = SERVER_COUNTS.flatMap((count) =>
-  CODECS.map((codec) => ({
-    workload: workloadOf(count, codec),
-    label: `${serversLabel(count)}, ${codec}`,
-  })),
-);
+function rowsOf(codecs: readonly string[]): readonly Row[] {
+  return SERVER_COUNTS.flatMap((count) =>
+    codecs.map((codec) => ({
+      workload: workloadOf(count, codec),
+      label: `${serversLabel(count)}, ${codec}`,
+    })),
+  );
+}
+
+export const DEFAULTS_ROWS = rowsOf(CODECS);
+export const TRANSACTION_ROWS = rowsOf(TRANSACTION_CODECS);
 
 export const SYNCED_ROWS: readonly Row[] = [
   ["java-produce", "`kafka-producer-perf-test`"],
@@ -112,6 +118,28 @@ export function syncedSections(results: Results): Record<string, string> {
       ...figures(results, "cpuUs", "CPU µs/record"),
     ]),
     "synced-peaks": peaksOf(results, [{ label: serversLabel(1), workloads }]),
+  };
+}
+
+export function transactionSections(results: Results): Record<string, string> {
+  const table = (heading: string, ...columns: Column[][]) =>
+    tableOf(heading, DEFAULTS_ROWS, columns.flat());
+  const latency = (heading: string, load: string) =>
+    table(
+      heading,
+      figures(results, `${load}.commitP50Ms`, "commit ms", `${load}.commitP90Ms`),
+      figures(results, `${load}.endP50Ms`, "EndTxn ms", `${load}.endP90Ms`),
+    );
+  return {
+    method: methodOf(results),
+    rates: table(
+      "Transactional (idempotent)",
+      figures(results, "full.recordsPerSecond", "records/s", "idempotent.recordsPerSecond"),
+      figures(results, "rateRatio", "ratio"),
+      figures(results, "full.serverCpuUs", "CPU µs/record", "idempotent.serverCpuUs"),
+    ),
+    full: latency("Full speed, p50 (p90)", "full"),
+    light: latency("Fixed rate, p50 (p90)", "light"),
   };
 }
 

@@ -14,6 +14,7 @@ const CLASSES = {
   "kafka-console-share-consumer": "consumer.ConsoleShareConsumer",
   "kafka-delete-records": "DeleteRecordsCommand",
   "kafka-get-offsets": "GetOffsetShell",
+  "kafka-transactions": "TransactionsCommand",
   "kafka-log-dirs": "LogDirsCommand",
   "kafka-producer-perf-test": "ProducerPerformance",
   "kafka-consumer-perf-test": "ConsumerPerformance",

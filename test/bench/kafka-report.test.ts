@@ -11,9 +11,15 @@ import {
   RESULTS_DIR,
   readResults,
   resultsPath,
+  transactionFiles,
 } from "../../bench/kafka/publish.ts";
 import { completedMeasurements } from "../../bench/kafka/stage.ts";
-import { DEFAULTS_ROWS, type Row, SYNCED_ROWS } from "../../bench/kafka/tables.ts";
+import {
+  DEFAULTS_ROWS,
+  type Row,
+  SYNCED_ROWS,
+  TRANSACTION_ROWS,
+} from "../../bench/kafka/tables.ts";
 
 // Goal: the comparison with Kafka publishes only complete runs, and attributes each figure to the right configuration.
 // Method: the writers run on recorded and on invented results. Nothing is measured.
@@ -63,6 +69,20 @@ test("a comparison with Kafka that lacks a result is not published", () => {
     () => publishedFiles({ defaults: incomplete, synced }),
     /kafka has no result for "Three servers, zstd"/,
   );
+});
+
+test("transactions are published beside the idempotent rate, and only if they are complete", () => {
+  const results = invent(TRANSACTION_ROWS, {
+    "full.recordsPerSecond": 45,
+    "idempotent.recordsPerSecond": 50,
+    "full.commitP50Ms": 1,
+    "light.commitP50Ms": 1,
+    peakMb: 30,
+  });
+  const page = transactionFiles(results).get("docs/reference/benchmarks.md") ?? "";
+  assert.match(page, /\| Three servers, lz4 \| 45 \(50\) \| 100 \(100\) \|/);
+  const measurements = results.measurements.slice(0, -1);
+  assert.throws(() => transactionFiles({ ...results, measurements }), /kafka has no result/);
 });
 
 test("a continued run keeps only the workloads that all systems completed with the same options", (t) => {

@@ -28,11 +28,14 @@ const runMax = 2 * time.Minute
 type result map[string]float64
 
 var modes = map[string]func(context.Context, options) (result, error){
-	"create":  createTopic,
-	"delete":  deleteTopic,
-	"produce": produce,
-	"steady":  produceSteadily,
-	"consume": consume,
+	"create":            createTopic,
+	"delete":            deleteTopic,
+	"produce":           produce,
+	"steady":            produceSteadily,
+	"consume":           consume,
+	"transact":          transact,
+	"transact-steady":   transactSteadily,
+	"consume-committed": consumeCommitted,
 }
 
 var codecs = map[string]kgo.CompressionCodec{
@@ -48,7 +51,7 @@ type options struct {
 	addrs                               []string
 	pids                                measure.Processes
 	partitions, records, bytes, rate    int
-	dur                                 time.Duration
+	dur, commitEvery                    time.Duration
 }
 
 // connect returns a client that lives until the process exits.
@@ -82,7 +85,7 @@ func parseFlags() (options, error) {
 	var o options
 	addrs := flag.String("addr", "127.0.0.1:8400", "loopback addresses of all servers, separated by commas")
 	flag.Func("pids", "processes whose CPU time is measured, separated by commas (Linux)", o.pids.Add)
-	flag.StringVar(&o.mode, "mode", "produce", "create, delete, produce, steady or consume")
+	flag.StringVar(&o.mode, "mode", "produce", "create, delete, produce, steady, consume, transact, transact-steady or consume-committed")
 	flag.StringVar(&o.topic, "topic", "orders", "the topic")
 	flag.StringVar(&o.codec, "codec", "none", "none, gzip, snappy, lz4 or zstd (produce, steady)")
 	flag.StringVar(&o.compressionType, "compression-type", "", "the topic's compression.type (create)")
@@ -91,6 +94,7 @@ func parseFlags() (options, error) {
 	flag.IntVar(&o.bytes, "bytes", 0, "bytes of all keys and values in the topic (consume)")
 	flag.IntVar(&o.rate, "rate", 5000, "records per second (steady)")
 	flag.DurationVar(&o.dur, "dur", time.Second, "how long records are sent (produce, steady)")
+	flag.DurationVar(&o.commitEvery, "commit-every", 100*time.Millisecond, "how long a transaction sends records")
 	flag.Parse()
 	o.addrs = strings.Split(*addrs, ",")
 	for _, addr := range o.addrs {
@@ -104,8 +108,8 @@ func parseFlags() (options, error) {
 		return o, fmt.Errorf("unknown mode %q", o.mode)
 	case !isCodec:
 		return o, fmt.Errorf("unknown codec %q", o.codec)
-	case o.rate < 1 || o.dur <= 0:
-		return o, fmt.Errorf("-rate and -dur must be positive")
+	case o.rate < 1 || o.dur <= 0 || o.commitEvery <= 0:
+		return o, fmt.Errorf("-rate, -dur and -commit-every must be positive")
 	}
 	return o, nil
 }

@@ -3,9 +3,8 @@ import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 import { CLIENTS } from "./clients.ts";
 import { createTopicsWithEndGap, END_GAP_STEPS } from "./end-gap-steps.ts";
 import { installKcat } from "./install.ts";
-import { Relays } from "./relay.ts";
 import { SECURITY_STEPS, withSecureServer } from "./security-steps.ts";
-import { withServers } from "./servers.ts";
+import { withRelays } from "./servers.ts";
 import { MORE_SHARE_STEPS } from "./share-steps.ts";
 import { Session, type Step, sessionName } from "./step.ts";
 import { Servers, STEPS } from "./steps.ts";
@@ -63,18 +62,9 @@ async function withRelayedServers(
   size: number,
   use: (servers: Servers) => Promise<void>,
 ): Promise<void> {
-  const relays = new Relays();
-  const options = {
-    size,
-    // The servers also look for compaction work at this interval.
-    flags: ["--retention-interval", "1s"],
-    flagsOf: async (address: string) => ["--kafka-advertise", await relays.add(address)],
-  };
-  try {
-    await withServers(name, options, (cluster) => use(new Servers(cluster, relays)));
-  } finally {
-    relays.close();
-  }
+  // The servers also look for compaction work at this interval.
+  const flags = ["--retention-interval", "1s"];
+  await withRelays(name, { size, flags }, (cluster, relays) => use(new Servers(cluster, relays)));
 }
 
 /** The steps that the command line selects, for clients that are installed. */

@@ -9,6 +9,9 @@ export const API_KEYS = {
   Produce: 0,
   Fetch: 1,
   JoinGroup: 11,
+  EndTxn: 26,
+  EndTxn: 26,
+  TxnOffsetCommit: 28,
   ConsumerGroupHeartbeat: 68,
 } as const;
 
@@ -31,6 +34,18 @@ export interface SeenBatch {
   readonly body: Buffer;
 }
 
+export interface StallPoint {
+  readonly api: keyof typeof API_KEYS;
+  /** The first message that the relay drops. */
+  readonly side: "request" | "response";
+}
+
+export interface Stall extends StallPoint {
+  readonly text: string;
+  /** The address of the connection's server, once the message has been dropped. */
+  server?: string;
+}
+
 export class Relays {
   /** The addresses at which the relays listen. */
   readonly addresses: string[] = [];
@@ -39,12 +54,13 @@ export class Relays {
   /** By client ID. */
   readonly #requests = new Map<string, SeenRequest[]>();
   readonly #losing = new Set<string>();
+  #nextStall: Stall | undefined;
 
   /** Starts a relay to a server on this machine. @returns its address */
   async add(target: string): Promise<string> {
     const port = Number(target.split(":")[1]);
     const server = createServer({ noDelay: true }, (client) =>
-      this.#relay(client, connect({ host: "127.0.0.1", port, noDelay: true })),
+      this.#relay(client, connect({ host: "127.0.0.1", port, noDelay: true }), target),
     );
     this.#servers.push(server);
     await once(server.listen(0, "127.0.0.1"), "listening");
@@ -68,12 +84,18 @@ export class Relays {
     this.#losing.add(clientId);
   }
 
+  /** Stalls the connection of the next such request that contains `text`, until one of its ends closes it. */
+  stall(point: StallPoint, text: string): Stall {
+    this.#nextStall = { ...point, text };
+    return this.#nextStall;
+  }
+
   close(): void {
     for (const server of this.#servers) server.close();
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  #relay(client: Socket, server: Socket): void {
+  #relay(client: Socket, server: Socket, target: string): void {
     for (const socket of [client, server]) {
       this.#sockets.add(socket);
       // An error also closes the socket.
@@ -84,21 +106,40 @@ export class Relays {
       });
     }
     let isLosing = false;
+    let stall: Stall | undefined;
     let unread: Buffer = Buffer.alloc(0);
     client.on("data", (chunk: Buffer) => {
       unread = Buffer.concat([unread, chunk]);
       while (unread.length >= 4 && unread.length >= 4 + unread.readInt32BE(0)) {
         const end = 4 + unread.readInt32BE(0);
         const clientId = this.#record(unread.subarray(4, end));
+        stall ??= this.#takeStall(unread.subarray(4, end));
         unread = unread.subarray(end);
         if (this.#losing.has(clientId) && this.requests(clientId, "Produce").length === 2) {
           this.#losing.delete(clientId);
           isLosing = true;
         }
       }
-      server.write(chunk);
+      if (stall?.side === "request") stall.server = target;
+      else server.write(chunk);
     });
-    server.on("data", (chunk: Buffer) => (isLosing ? client.destroy() : client.write(chunk)));
+    server.on("data", (chunk: Buffer) => {
+      if (stall !== undefined) stall.server = target;
+      else if (isLosing) client.destroy();
+      else client.write(chunk);
+    });
+    server.on("close", () => {
+      // There was no response to drop, so the stall waits for another request.
+      if (stall !== undefined && stall.server === undefined) this.#nextStall = stall;
+    });
+  }
+
+  #takeStall(request: Buffer): Stall | undefined {
+    const stall = this.#nextStall;
+    if (stall === undefined || request.readInt16BE(0) !== API_KEYS[stall.api]) return undefined;
+    if (!request.includes(stall.text)) return undefined;
+    this.#nextStall = undefined;
+    return stall;
   }
 
   /** A request begins with `[API key: 2][version: 2][correlation ID: 4][length: 2][client ID]`. @returns the client ID */

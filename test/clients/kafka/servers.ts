@@ -2,6 +2,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { type ClusterOptions, ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { BUILT } from "./install.ts";
+import { Relays } from "./relay.ts";
 
 /**
  * Runs `use` with a new cluster of one or three servers, and stops them afterwards. Their data and logs stay in
@@ -21,5 +22,20 @@ export async function withServers<T>(
     return await use(cluster, cluster.nodes.map(({ address }) => address).join(","));
   } finally {
     await cluster.close();
+  }
+}
+
+/** As {@link withServers}, but each server advertises a relay to Kafka's clients. */
+export async function withRelays(
+  name: string,
+  options: { readonly size: number; readonly flags?: readonly string[] },
+  use: (cluster: ClusterProcesses, relays: Relays) => Promise<void>,
+): Promise<void> {
+  const relays = new Relays();
+  const flagsOf = async (address: string) => ["--kafka-advertise", await relays.add(address)];
+  try {
+    await withServers(name, { ...options, flagsOf }, (cluster) => use(cluster, relays));
+  } finally {
+    relays.close();
   }
 }

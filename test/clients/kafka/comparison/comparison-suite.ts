@@ -22,6 +22,7 @@ import { type Scenario, ServerUnderTest } from "./scenario.ts";
 import { SHARE_SCENARIOS } from "./share-scenarios.ts";
 import { TOOL_SCENARIOS } from "./tool-scenarios.ts";
 import { TOPIC_SCENARIOS } from "./topic-scenarios.ts";
+import { TRANSACTION_SCENARIOS } from "./transaction-scenarios.ts";
 
 const SCENARIOS = [
   ...RECORD_SCENARIOS,
@@ -29,6 +30,7 @@ const SCENARIOS = [
   ...TOOL_SCENARIOS,
   ...GROUP_SCENARIOS,
   ...SHARE_SCENARIOS,
+  ...TRANSACTION_SCENARIOS,
   ...CLIENT_SCENARIOS,
 ];
 

@@ -13,15 +13,13 @@ import {
 } from "./scenario.ts";
 
 const { ALTER_CONFIGS, API_VERSIONS, CREATE_PARTITIONS, CREATE_TOPICS, DELETE_TOPICS } = messages;
-const { DESCRIBE_CLUSTER, DESCRIBE_CONFIGS, FIND_COORDINATOR, INCREMENTAL_ALTER_CONFIGS } =
-  messages;
+const { DESCRIBE_CLUSTER, DESCRIBE_CONFIGS, INCREMENTAL_ALTER_CONFIGS } = messages;
 
 type Settings = Readonly<Record<string, string>>;
 
 const TOPIC_RESOURCE = 2;
 const BROKER_RESOURCE = 4;
 const TOPIC_SOURCE = 1;
-const TRANSACTION_COORDINATOR = 1;
 const OPERATIONS = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
 /** The value of a field with authorized operations that the server has not filled in. */
 const NO_OPERATIONS = -(2 ** 31);
@@ -60,13 +58,6 @@ async function describeServer(server: ServerUnderTest): Promise<void> {
   const acls = { resourceTypeFilter: 1, patternTypeFilter: 1, operation: 1, permissionType: 1 };
   server.note("DescribeAcls", outcome(await server.call(messages.DESCRIBE_ACLS, acls, 3)));
 
-  const key = { key: "transactional", keyType: TRANSACTION_COORDINATOR };
-  let found = "";
-  await settled(true, async () => {
-    found = outcome(await server.call(FIND_COORDINATOR, key, 3));
-    return !found.includes("NOT_AVAILABLE");
-  });
-  server.note("FindCoordinator for a transaction", found);
   const configs = [{ name: "log.cleaner.threads", value: "1" }];
   const resources = [{ resourceType: BROKER_RESOURCE, resourceName: "", configs }];
   const changed = await server.call(

@@ -7,6 +7,7 @@ import { eventually } from "../../../support/eventually.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
 import { installTools, JAVA_TOOLS } from "./java.ts";
+import { openTransaction } from "./requests.ts";
 
 /** Runs a tool. @param args separated by spaces. @returns its output */
 type Run = (tool: Tool, args: string) => Promise<string>;
@@ -15,6 +16,7 @@ interface Context {
   readonly run: Run;
   readonly size: number;
   readonly dir: string;
+  readonly bootstrap: string;
 }
 
 const CHECKS: Readonly<Record<string, (context: Context) => Promise<void>>> = {
@@ -133,6 +135,37 @@ const CHECKS: Readonly<Record<string, (context: Context) => Promise<void>>> = {
     assert.doesNotMatch(await groups("--list"), /^Mailer$/m);
   },
 
+  async "kafka-transactions"({ run, bootstrap }) {
+    await createWithRecords(run, "held");
+    const transactions = (args: string) => run("kafka-transactions", args);
+    const describe = () => transactions("describe --transactional-id holder");
+    const partition = "--topic held --partition 0";
+    const producerId = await openTransaction(bootstrap, "holder", "held");
+    assert.match(
+      await transactions("list"),
+      new RegExp(`^holder\\s+\\d+\\s+${producerId}\\s+Ongoing`, "m"),
+    );
+    assert.match(await describe(), /\sOngoing\s.*\sheld-0/);
+    assert.match(
+      await transactions(`describe-producers ${partition}`),
+      new RegExp(`^${producerId}\\s.*\\s10\\s*$`, "m"),
+    );
+    // It prints only its header, because a transaction that the coordinator knows does not hang.
+    assert.match(
+      await transactions(`find-hanging ${partition} --max-transaction-timeout 0`),
+      /^Topic\s.*$/,
+    );
+    await transactions(`abort ${partition} --start-offset 10`);
+    assert.match(await describe(), /\sCompleteAbort\s/);
+
+    await openTransaction(bootstrap, "holder", "held");
+    await transactions("forceTerminateTransaction --transactionalId holder");
+    const records = "--num-records 1 --payload-monotonic --throughput -1 --transactional-id other";
+    await run("kafka-producer-perf-test", `--topic held ${records}`);
+    const read = "--isolation-level read_committed --offset 9 --max-messages 2 --timeout-ms 60000";
+    assert.match(await run("kafka-console-consumer", `${partition} ${read}`), /^9\n0$/m);
+  },
+
   async "kafka-delete-records"({ run, dir }) {
     await createWithRecords(run, "trimmed");
     const file = join(dir, "offsets.json");
@@ -171,7 +204,7 @@ export const COMMANDS_SUITE: Suite = {
       const tools = new ToolRunner(command);
       const run: Run = (tool, args) => tools.run(tool, bootstrap, args.split(" "));
       for (const [name, check] of Object.entries(CHECKS)) {
-        await suite.check(name, () => check({ run, size, dir }));
+        await suite.check(name, () => check({ run, size, dir, bootstrap }));
       }
       tools.close();
     });

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import { runCommand } from "../../../support/child-process/server.ts";
 import { runBuildStep } from "../../support/test-client.ts";
 import { BUILT, GO_FLAGS, GO_MODULE } from "../install.ts";
@@ -21,30 +22,38 @@ export const KGO_SUITE: Suite = {
   sizes: [1, 3],
   async run(run) {
     if (!run.hasTools("kgo", ["go"])) return;
-    const build = ["go", "test", "-c", "-vet=off", ...GO_FLAGS, "-o", PROGRAM];
-    await runBuildStep([...build, "github.com/twmb/franz-go/pkg/kgo"], {
-      cwd: GO_MODULE,
-      env: { CGO_ENABLED: "0" },
-    });
-    await withServers("kgo", { size: run.size }, async ({ dir }, bootstrap) => {
+    await buildKgoTests();
+    await withServers("kgo", { size: run.size }, async (cluster, bootstrap) => {
       // The tests of patterns need an internal topic to skip. proglog stores offsets with each partition, and has none.
       await createTopic(bootstrap, "__consumer_offsets", 1);
-      const env = {
-        KGO_SEEDS: bootstrap,
-        KGO_TEST_RF: `${run.size}`,
-        KGO_TEST_RECORDS: `${RECORD_COUNT}`,
-      };
       const names = [...PASSING, ...Object.keys({ ...KNOWN_FAILURES, ...KNOWN_SKIPS })].values();
       const runTests = async () => {
-        for (const name of names) await run.check(name, () => runTest(name, env, dir));
+        for (const name of names) await run.check(name, () => runKgoTest(name, cluster, bootstrap));
       };
       await Promise.all(Array.from({ length: TESTS_AT_ONCE }, runTests));
     });
   },
 };
 
+export async function buildKgoTests(): Promise<void> {
+  const build = ["go", "test", "-c", "-vet=off", ...GO_FLAGS, "-o", PROGRAM];
+  await runBuildStep([...build, "github.com/twmb/franz-go/pkg/kgo"], {
+    cwd: GO_MODULE,
+    env: { CGO_ENABLED: "0" },
+  });
+}
+
 /** Each test has its own process, because a timeout or a panic ends all tests of a process. */
-async function runTest(name: string, env: Record<string, string>, dir: string): Promise<void> {
+export async function runKgoTest(
+  name: string,
+  { dir, nodes }: ClusterProcesses,
+  bootstrap: string,
+): Promise<void> {
+  const env = {
+    KGO_SEEDS: bootstrap,
+    KGO_TEST_RF: `${nodes.length}`,
+    KGO_TEST_RECORDS: `${RECORD_COUNT}`,
+  };
   const [failure, skip] = [KNOWN_FAILURES[name], KNOWN_SKIPS[name]];
   const timeout = failure === undefined ? TIMEOUTS.passing : TIMEOUTS.failing;
   const args = ["-test.v", `-test.run=^${name}$`, `-test.timeout=${timeout}`];

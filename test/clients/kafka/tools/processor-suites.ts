@@ -6,11 +6,12 @@ import { writeRecipe } from "./recipes.ts";
 import { numbered, produceLines, readLines } from "./records.ts";
 import { committedOffsets, createTopic } from "./requests.ts";
 
-const FLINK = [
+export const FLINK = [
   ...["clients", "streaming-java", "connector-base"].map(
     (name) => `org.apache.flink:flink-${name}:2.2.1`,
   ),
   "org.apache.flink:flink-connector-kafka:5.0.0-2.2",
+  "org.slf4j:slf4j-simple:1.7.36",
 ];
 const SPARK = ["sql", "sql-kafka-0-10"].map((name) => `org.apache.spark:spark-${name}_2.13:4.3.0`);
 

@@ -3,11 +3,19 @@ import assert from "node:assert/strict";
 import {
   CREATE_TOPICS,
   FIND_COORDINATOR,
+  INIT_PRODUCER_ID,
   METADATA,
   OFFSET_FETCH,
+  PRODUCE,
 } from "../../../../src/kafka/gen/messages.ts";
 import type { ApiSpec, Init } from "../../../../src/kafka/wire/schema.ts";
+import { batchOf } from "../../../kafka/support/batches.ts";
 import { WireClient } from "../../../kafka/support/wire-client.ts";
+import { eventually } from "../../../support/eventually.ts";
+
+export const TRANSACTION_COORDINATOR = 1;
+/** An attribute of a batch. */
+export const TRANSACTIONAL = 16;
 
 const REQUEST_MS_MAX = 30_000;
 
@@ -85,4 +93,34 @@ export async function committedOffsets(
     assert.ok(found?.errorCode === 0, `OffsetFetch failed for partition ${index}`);
     return found.committedOffset;
   });
+}
+
+/** Leaves a transaction open, with one record in partition 0. @returns the producer ID */
+export async function openTransaction(
+  bootstrap: string,
+  transactionalId: string,
+  name: string,
+): Promise<number> {
+  const [address = ""] = bootstrap.split(",");
+  const { producerId: id, producerEpoch: epoch } = await eventually("a producer ID", async () => {
+    const key = { key: transactionalId, keyType: TRANSACTION_COORDINATOR };
+    const { errorCode, host, port } = await request(address, FIND_COORDINATOR, key, 3);
+    if (errorCode !== 0) return false;
+    const fields = { transactionalId, transactionTimeoutMs: 600_000 };
+    const response = await request(`${host}:${port}`, INIT_PRODUCER_ID, fields, 4);
+    return response.errorCode === 0 && response;
+  });
+  const records = batchOf(["open"], {
+    attributes: TRANSACTIONAL,
+    producer: { id, epoch, sequence: 0 },
+  });
+  const topicData = [{ name, partitionData: [{ index: 0, records }] }];
+  const produce = async () => {
+    const [leader = address] = (await findLeaders(address, [name])).partitions;
+    const fields = { transactionalId, acks: -1, timeoutMs: REQUEST_MS_MAX, topicData };
+    return (await request(leader, PRODUCE, fields, 12)).responses[0]?.partitionResponses[0]
+      ?.errorCode;
+  };
+  await eventually("the transaction's record", produce, { is: 0 });
+  return id;
 }

@@ -10,9 +10,11 @@ import { installFrameworks, JAVA_TOOLS, JavaPrograms } from "./java.ts";
 import { numbered, produceLines, readLines } from "./records.ts";
 import { createTopic } from "./requests.ts";
 
-const DEMO = "org.apache.kafka.streams.examples.wordcount.WordCountDemo";
-const INPUT = "streams-plaintext-input";
-const OUTPUT = "streams-wordcount-output";
+export const WORD_COUNT = {
+  main: "org.apache.kafka.streams.examples.wordcount.WordCountDemo",
+  input: "streams-plaintext-input",
+  output: "streams-wordcount-output",
+} as const;
 const LINES = numbered(300, (index) => `all a${index % 7} b${index % 31}`);
 
 export const STREAMS_SUITE: Suite = {
@@ -28,9 +30,10 @@ export const STREAMS_SUITE: Suite = {
 };
 
 async function countWords({ dir }: ClusterProcesses, bootstrap: string): Promise<void> {
+  const { main, input, output } = WORD_COUNT;
   const java = await installFrameworks();
-  await createTopic(bootstrap, INPUT, 3);
-  await createTopic(bootstrap, OUTPUT, 1);
+  await createTopic(bootstrap, input, 3);
+  await createTopic(bootstrap, output, 1);
   const [config, stateDir] = [join(dir, "streams.properties"), join(dir, "state")];
   // Streams does not leave its group when it stops, so the second start waits for the session to expire.
   const settings = [
@@ -43,17 +46,17 @@ async function countWords({ dir }: ClusterProcesses, bootstrap: string): Promise
   await JavaPrograms.during(dir, async (programs) => {
     const expected = new Map<string, number>();
     const addLines = async () => {
-      await produceLines(bootstrap, INPUT, LINES, ["-X", "sticky.partitioning.linger.ms=0"]);
+      await produceLines(bootstrap, input, LINES, ["-X", "sticky.partitioning.linger.ms=0"]);
       for (const word of LINES.flatMap((line) => line.split(" "))) {
         expected.set(word, (expected.get(word) ?? 0) + 1);
       }
       await programs.eventually("the counts", async () => {
-        const updates = await readLines(bootstrap, OUTPUT, "%k %s", ["-s", "value=>q"]);
+        const updates = await readLines(bootstrap, output, "%k %s", ["-s", "value=>q"]);
         const pairs = updates.map((line) => line.split(" "));
         assert.deepEqual(new Map(pairs.map(([word, count]) => [word, Number(count)])), expected);
       });
     };
-    const demo = programs.start("demo", java, [DEMO, config]);
+    const demo = programs.start("demo", java, [main, config]);
     await addLines();
     await demo.kill("SIGTERM");
     rmSync(stateDir, { recursive: true });
