@@ -10,6 +10,7 @@ import { KafkaCall } from "../../src/kafka/call.ts";
 import { FETCH, LIST_OFFSETS, PRODUCE } from "../../src/kafka/gen/messages.ts";
 import { Failures } from "../../src/service/failures.ts";
 import { ClientTimeIndex } from "../../src/topics/client-times.ts";
+import { TopicReader } from "../../src/topics/reader.ts";
 import { TopicHandle } from "../../src/topics/topic.ts";
 import type { RecordRun } from "../../src/topics/topics.ts";
 import { eventually } from "../support/eventually.ts";
@@ -107,15 +108,15 @@ test("a server with little memory", async (t) => {
   });
 
   await t.test("a Fetch stops reading when its response is full", async () => {
-    const { readTail } = TopicHandle.prototype;
-    const read = new Set<TopicHandle>();
-    TopicHandle.prototype.readTail = function (...args) {
+    const { readTail } = TopicReader.prototype;
+    const read = new Set<TopicReader>();
+    TopicReader.prototype.readTail = function (...args) {
       read.add(this);
       return readTail.apply(this, args);
     };
     const request = { topics: [{ topic: "wide", partitions }] };
     await (await connect()).call(FETCH, request, 12).finally(() => {
-      TopicHandle.prototype.readTail = readTail;
+      TopicReader.prototype.readTail = readTail;
     });
     assert.equal(read.size, 2);
   });
