@@ -10,7 +10,6 @@ export const API_KEYS = {
   Fetch: 1,
   JoinGroup: 11,
   EndTxn: 26,
-  EndTxn: 26,
   TxnOffsetCommit: 28,
   ConsumerGroupHeartbeat: 68,
 } as const;

@@ -219,5 +219,15 @@ async function observeTransaction(server: ServerUnderTest): Promise<void> {
       await new WireProducer(server, name, 2).init(minutes * 60_000),
     );
   }
+  const claim = {
+    transactionalId: name,
+    transactionTimeoutMs: 60_000,
+    producerId: 0,
+    producerEpoch: 0,
+  };
+  server.note(
+    "InitProducerId with another producer ID",
+    outcome(await server.call(messages.INIT_PRODUCER_ID, claim, 4)),
+  );
   server.note("DescribeTransactions for an unknown ID", await stateOf(server, "unknown"));
 }
