@@ -19,6 +19,7 @@ import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
 import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
+import { ABORTED_RANGES_KEPT } from "../../src/topics/transactions/eraser.ts";
 import { bytes, field, range, serverSetting, size, text, time } from "./quantities.ts";
 
 const RECORD_SIZE = size(TOPIC.maxRecordBytes.fallback);
@@ -40,6 +41,7 @@ const QUOTES: Readonly<Record<string, readonly string[]>> = {
     text`can have ${WAITING_RECORDS_MAX} of them`,
     text`first ${bytes(REASON_BYTES_MAX)} of the failure reason`,
   ],
+  "docs/operations/compaction.md": [text`Above ${ABORTED_RANGES_KEPT} ranges`],
   "docs/concepts/keys.md": [
     text`Keys of up to ${KEY_SIZE}`,
     text`allows ${STREAMS} tails`,

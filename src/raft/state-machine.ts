@@ -167,6 +167,8 @@ export interface Captured {
   readonly state: Uint8Array;
   /** True while the files have a part of the topic that would pass for all of it without this state. */
   readonly isPart?: boolean;
+  /** True if the state has, or has had, outcomes of transactions. The files do not show those. */
+  readonly usesTransactions?: boolean;
 }
 
 /** An earlier capture that includes later trims. */

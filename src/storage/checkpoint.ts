@@ -14,7 +14,7 @@ import { crc32 } from "../platform/crc32.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import { readWhole, writeAtomically } from "./atomic-file.ts";
 import { diskFailed, namingPlatformErrors } from "./errors.ts";
-import { CHECKPOINT_NAME, CHECKPOINT_PENDING_NAME, joinPath } from "./layout.ts";
+import { CHECKPOINT_NAME, CHECKPOINT_PENDING_NAME, joinPath, TRANSACTIONS_NAME } from "./layout.ts";
 import {
   type CompactedExtent,
   emptyExtent,
@@ -93,6 +93,15 @@ export async function writeCheckpoint(
   const bytes = encodeCheckpoint(checkpoint);
   const what = `write a checkpoint in "${dir}"`;
   await namingPlatformErrors(what, () => writeAtomically(fs, { dir, name }, bytes));
+}
+
+/** Leaves evidence of transactions that outlasts the loss of the next checkpoint. @throws as {@link writeCheckpoint} */
+export async function markTransactions(fs: FileSystem, dir: string): Promise<void> {
+  const path = joinPath(dir, TRANSACTIONS_NAME);
+  await namingPlatformErrors(`write "${path}"`, async () => {
+    if (!(await fs.exists(path)))
+      await writeAtomically(fs, { dir, name: TRANSACTIONS_NAME }, EMPTY_BYTES);
+  });
 }
 
 /**

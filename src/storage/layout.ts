@@ -17,10 +17,12 @@ import type { Offset } from "../base/units.ts";
  *       checkpoint.pending         the same for a copy that is not yet adopted
  *       compaction.tmp             keys that compaction spills; unlinked as soon as it is open
  *       restoring                  a second copy of the checkpoint while the topic is restored from an archive
+ *       transactions               empty; the records must not be used without the checkpoint, which has their outcomes
  *     topics/17.deleted/         a topic on its way out
  *     topics/17.kept/            what was there before topic 17 was made; nothing uses it
  *     topics/17.diverged-52/     replica 52 of topic 17, with records that the other replicas have lost
  *       diverged.json              which ones; it is written before the directory is renamed
+ *       checkpoint.final           the state after all its records, if transactions have used it
  */
 export const NODE_FILE_NAME = "node.json";
 export const LOCK_NAME = "LOCK";
@@ -31,6 +33,8 @@ export const TOPICS_DIR = "topics";
 export const CHECKPOINT_NAME = "checkpoint";
 export const CHECKPOINT_PENDING_NAME = "checkpoint.pending";
 export const RESTORING_NAME = "restoring";
+export const CHECKPOINT_FINAL_NAME = "checkpoint.final";
+export const TRANSACTIONS_NAME = "transactions";
 export const DIVERGED_NAME = "diverged.json";
 export const SPILL_NAME = "compaction.tmp";
 

@@ -9,6 +9,7 @@ type Forgotten =
   | "record IDs"
   | "settings"
   | "offsets of erased copies"
+  | "transactions"
   | "restore";
 
 const RESTORE_KINDS: ReadonlySet<TopicCommand["kind"]> = new Set([
@@ -51,7 +52,9 @@ export class ForgottenState {
     if (RESTORE_KINDS.has(command.kind)) return "restore";
     if (command.kind === "open" || command.kind === "open-above")
       this.#opened.add(command.producerId);
+    if (command.kind === "transaction") return "transactions";
     if (command.kind !== "append") return undefined;
+    if (command.transaction !== undefined) return "transactions";
     const { producer, fencingToken, unchanged, marks } = command;
     if (marks !== undefined && marks.ids.length > 0) return "record IDs";
     if (this.#wasStamping && !marks?.isStamped) return "settings";

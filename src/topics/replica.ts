@@ -68,8 +68,8 @@ interface ReplicaOptions extends StoredTopic {
   readonly gap?: LogGap | undefined;
   /** Called before copied records are cut off. Afterwards nothing on disk refers to them. */
   readonly onCutOff: () => Promise<void>;
-  /** Called when a trim was applied that allows files to be deleted after the next checkpoint. */
-  readonly onTrimmedFiles: () => void;
+  /** Called when the next checkpoint would delete trimmed files, or leave the first evidence of transactions. */
+  readonly onCheckpointDue: () => void;
 }
 
 /** Offsets that no file has: the leader has trimmed everything between the records here and those of a copy. */
@@ -198,6 +198,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     const accepted = new AcceptedRecords(records, this.#options.buffers);
     const conflicts = this.conflicts;
     const waitingCount = this.state.delays.waiting.count;
+    const wasPlain = this.state.transactions.isUnused;
     for (const command of commands) {
       if (command.kind === "append" && command.unchanged !== undefined)
         for (const part of accepted.parts) conflicts.add(part);
@@ -213,6 +214,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     accepted.release();
     this.#wakeReaders();
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
+    if (wasPlain && !this.state.transactions.isUnused) this.#options.onCheckpointDue();
     return outcomes;
   }
 
@@ -284,7 +286,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
       const [oldest] = this.#log.segments();
       const isTrimmed = oldest !== undefined && oldest.nextOffset <= outcome.firstOffset;
       const isInFiles = isTrimmed && oldest.nextOffset > oldest.base;
-      if (isInFiles || this.#isMostlyTrimmed) this.#options.onTrimmedFiles();
+      if (isInFiles || this.#isMostlyTrimmed) this.#options.onCheckpointDue();
       this.onTrimmed?.();
     } else if (outcome.kind === "settings") {
       this.effectiveSettings = this.#configure();
@@ -366,8 +368,15 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     if (startOffset === nextOffset) this.#log.roll();
     const extent = extentFrom(this.#log.extent(), toOffset(startOffset));
     this.#captured = { replaced: this.#log.replaced, compacted: this.#log.compacted };
-    const { isRestoring: isPart } = this.state;
-    return { startOffset, nextOffset, extent, state: this.state.encode(), isPart };
+    const { isRestoring: isPart, usesTransactions } = this.state;
+    return {
+      startOffset,
+      nextOffset,
+      extent,
+      state: this.state.encode(),
+      isPart,
+      usesTransactions,
+    };
   }
 
   /** True when compaction has done something that no checkpoint has. */
@@ -445,7 +454,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   async prepare(bytes: Uint8Array, source: CopySource): Promise<Captured> {
     this.#isPreparing = true;
     try {
-      const { startOffset, nextOffset } = TopicState.decode(bytes);
+      const { startOffset, nextOffset, usesTransactions } = TopicState.decode(bytes);
       const log = this.#log;
       // Should the copy be given up, the last checkpoint must find its files.
       if (log.replaced.length > 0) throw compactionUnsaved(this.#options.name);
@@ -457,7 +466,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
       if (startOffset < (this.#gap?.endOffset ?? 0)) throw olderSnapshot(startOffset);
       await copyRecords(log, { startOffset, nextOffset }, source);
       const extent = extentFrom(log.extent(), toOffset(startOffset));
-      return { startOffset, nextOffset, extent, state: bytes };
+      return { startOffset, nextOffset, extent, state: bytes, usesTransactions };
     } finally {
       this.#isPreparing = false;
     }

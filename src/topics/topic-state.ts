@@ -274,6 +274,12 @@ export class TopicState {
     return !this.#data.kafkaProducers.isEmpty || !this.#data.kafkaOffsets.isUnused;
   }
 
+  /** True if it has taken part in a transaction, or coordinated one. */
+  get usesTransactions(): boolean {
+    const { transactions, decisions, transactionalIds } = this.#data;
+    return !transactions.isUnused || !decisions.isUnused || !transactionalIds.isUnused;
+  }
+
   get delays(): DelayTable {
     return this.#data.delays;
   }
@@ -362,7 +368,7 @@ export class TopicState {
         const isLate =
           change.kind === "deliver" &&
           change.isEarly &&
-          (change.to !== data.nextOffset || change.to !== this.stableOffset);
+          (change.to !== data.nextOffset || change.to !== removableEndOf(data));
         if (!isLate) return this.#changeGroups(change, clock, clockUs);
         data.groups.apply({ kind: "tick", storesFailures: change.storesFailures }, clock, clockUs);
         return { kind: "delivered", delivered: undefined };

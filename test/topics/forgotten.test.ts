@@ -30,6 +30,12 @@ test("appends with conditions of forgotten state are told, the others are not", 
   assert.equal(decided(of("p", 10)), undefined, "it is fenced by its own later epoch");
   assert.equal(decided(of("q", 10)), "producers");
   assert.equal(decided(append({})), undefined);
+  assert.equal(
+    decided(append({ transaction: { key: { coordinatorId: 1, number: 1 } } })),
+    "transactions",
+  );
+  const command = { kind: "complete", number: 1 } as const;
+  assert.equal(decided({ kind: "transaction", clockUs: 5, atMs: 0, command }), "transactions");
   assert.equal(decided(append({ expectedNextOffset: 7 })), undefined);
   assert.equal(decided(append({ unchanged: { since: 7, hashes: [1] } })), "conflict window");
   assert.equal(decided({ kind: "trim", clockUs: 5, beforeOffset: 3 }), undefined);

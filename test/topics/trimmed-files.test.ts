@@ -43,7 +43,7 @@ async function openReplica(settings: TopicSettings): Promise<TopicReplica> {
     recent: new RecentRecords(new RecentRecordsMemory(0), 0),
     keyFiles: new KeyFiles(options.fs, options.dir, new KeyMemory(0), options.logger),
     onCutOff: () => Promise.resolve(),
-    onTrimmedFiles: () => {},
+    onCheckpointDue: () => {},
   });
 }
 

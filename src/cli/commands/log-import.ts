@@ -1,6 +1,5 @@
 import { realpath } from "node:fs/promises";
 import { basename, join } from "node:path";
-import { MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { toOffset } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
@@ -8,16 +7,17 @@ import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
 import type { FolderLock } from "../../storage/folder-lock.ts";
 import { checkFrame, decodeRecord } from "../../storage/frame.ts";
-import { parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
+import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
 import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
-import { TopicState } from "../../topics/topic-state.ts";
+import type { TopicState } from "../../topics/topic-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
+import { decidedEndOf, describeUndecided } from "../import/outcomes.ts";
 import type { ImportedRecord } from "../import/target.ts";
 import { ImportTopic } from "../import/topic.ts";
 import {
@@ -25,6 +25,7 @@ import {
   dataFolderOf,
   openFolder,
   readEntries,
+  readState,
   takeFolder,
   topicIds,
 } from "../offline/data-folder.ts";
@@ -62,15 +63,22 @@ export const logImportCommand: Command = {
   ],
   flags: [
     flag("--offset N", "Import only the records from this offset of the log onward."),
-    flag("--raw", "Import each frame as a raw value, even if proglog wrote it."),
+    flag(
+      "--raw",
+      "Import each frame as a raw value, even if proglog wrote it. This includes aborted records.",
+    ),
     flag(
       "--skip-damaged",
       "Skip corrupt records and continue. The command reports the missing offsets and exits with code 1.",
     ),
+    flag(
+      "--include-undecided",
+      "Also import the records for which the topic's checkpoint does not show whether their transactions were committed. Some of them may have been aborted.",
+    ),
     ...SERVER_FLAGS,
   ],
   details: [
-    "From a proglog topic directory, each record is imported with its key, value, headers and client time. Records that were removed or trimmed are not imported. To find out which directory belongs to which topic, run `proglog log inspect DATA-DIR`; it shows topic names if the cluster metadata is intact.",
+    "From a proglog topic directory, each record is imported with its key, value, headers and client time. Records that were removed, trimmed or aborted are not imported. To find out which directory belongs to which topic, run `proglog log inspect DATA-DIR`; it shows topic names if the cluster metadata is intact.",
     "From a log in the proglog-rs format, each record becomes the value of a new record. Trailing empty records that are not in the index are ignored, because proglog-rs pads its files with zeros, which look like empty records.",
     "In a topic that is partitioned by key, each record goes to the partition of its key, and records without a key are spread over all partitions. If the topic is partitioned by client, name a partition. Each partition of a source topic has its own directory, so import them one after another.",
     "Unless you set --skip-damaged, the import stops at the first corrupt record, after appending the records before it.",
@@ -199,6 +207,8 @@ interface ImportSource {
   readonly start: number;
   /** Offset before which to stop. */
   readonly end: number;
+  /** See {@link decidedEndOf}. */
+  readonly decidedEnd: number;
   /** Offset at which the log must begin at the latest; its files are missing when it begins later. */
   readonly syncedStart: number;
   /** Offset at which the log must end at least; it is damaged when it ends before. */
@@ -210,7 +220,7 @@ interface ImportSource {
   /** The offsets of the delayed records whose cancellations {@link decode} has skipped. */
   readonly canceled: number[];
   /**
-   * @returns undefined for a record that was removed
+   * @returns undefined for a record that was removed or aborted
    * @throws STORE_CORRUPT
    */
   decode(record: LogRecord): ImportedRecord | undefined;
@@ -223,7 +233,9 @@ interface ImportSource {
  * @param isRaw take frames as values whatever they are
  */
 async function openSource(fs: FileSystem, isRaw: boolean): Promise<ImportSource> {
-  const checkpoint = isRaw ? undefined : await readCheckpoint(fs, "");
+  const checkpoint = isRaw
+    ? undefined
+    : ((await readCheckpoint(fs, "", CHECKPOINT_FINAL_NAME)) ?? (await readCheckpoint(fs, "")));
   const isOwn = !isRaw && (checkpoint !== undefined || (await hasEnvelopes(fs)));
   return isOwn ? await openTopicLog(fs, checkpoint) : await openValues(fs);
 }
@@ -237,6 +249,7 @@ async function openValues(fs: FileSystem): Promise<ImportSource> {
     end: log.recovery.unvouchedFrom?.offset ?? log.nextOffset,
     syncedStart: log.firstOffset,
     syncedEnd: 0,
+    decidedEnd: Number.POSITIVE_INFINITY,
     state: undefined,
     orphanCount: 0,
     canceled: [],
@@ -249,6 +262,8 @@ async function openTopicLog(
   checkpoint: Checkpoint | undefined | "damaged",
 ): Promise<ImportSource> {
   const known = typeof checkpoint === "object" ? checkpoint : undefined;
+  const state = known && readState(known.state);
+  const decidedEnd = await decidedEndOf(fs, state);
   const log = await openPastDamage(fs, known?.nextOffset ?? 0);
   const found: FoundCopy = { originalOffset: 0, start: 0 };
   return {
@@ -258,10 +273,12 @@ async function openTopicLog(
     end: log.nextOffset,
     syncedStart: known?.startOffset ?? log.firstOffset,
     syncedEnd: known?.nextOffset ?? 0,
-    state: known && readState(known.state),
+    state,
+    decidedEnd,
     orphanCount: 0,
     canceled: [],
     decode(this: ImportSource, { offset, data }) {
+      if (state?.transactions.aborted.has(offset)) return undefined;
       const record = decodeRecord(data, offset);
       if (record.kind === "removed") return undefined;
       if (!findCopy(record.body, 0, record.body.length, found)) return record;
@@ -285,15 +302,6 @@ async function openPastDamage(fs: FileSystem, syncedEnd: number): Promise<Log> {
   const check: typeof checkFrame = (data, offset) =>
     offset >= damagedOffset && offset < syncedEnd ? "valid" : checkFrame(data, offset);
   return await Log.openReadOnly({ fs, dir: "", check, syncedEnd });
-}
-
-function readState(bytes: Uint8Array): TopicState | undefined {
-  try {
-    return TopicState.decode(bytes);
-  } catch (error) {
-    if (!(error instanceof MalformedBytesError)) throw error;
-    return undefined;
-  }
 }
 
 async function hasEnvelopes(fs: FileSystem): Promise<boolean> {
@@ -329,7 +337,7 @@ async function importTo(
     return progress(records, records / Math.max(1, source.end - start));
   });
   try {
-    await copy(source, start, topic, input.has("skip-damaged"), context);
+    await copy(source, start, topic, input, context);
   } catch (thrown) {
     throw thrown instanceof WriteError ? explain(thrown, topic) : thrown;
   } finally {
@@ -343,10 +351,16 @@ async function copy(
   source: ImportSource,
   start: number,
   topic: ImportTopic,
-  skipsDamaged: boolean,
+  input: CommandInput,
   context: CommandContext,
 ): Promise<void> {
-  const { log, end } = source;
+  const { log } = source;
+  const [skipsDamaged, includesUndecided] = [
+    input.has("skip-damaged"),
+    input.has("include-undecided"),
+  ];
+  const undecided = Math.max(start, source.decidedEnd);
+  const end = includesUndecided ? source.end : Math.min(source.end, undecided);
   const missing: { readonly from: number; readonly to: number }[] = [];
   let fault: unknown;
   let at = start;
@@ -388,6 +402,8 @@ async function copy(
   const count = missing.reduce((sum, { from, to }) => sum + to - from + 1, 0);
   const failures = count > 0 ? [`Cannot import ${plural(count, "corrupt record")}`] : [];
   if (isRead) failures.push(...leftOut(source, context));
+  if (isRead && end < source.end) failures.push(describeUndecided(undecided, false));
+  if (at > undecided) context.say(describeUndecided(undecided, true));
   const withStreams = topic.targets.filter(({ streams }) => streams.hasAny);
   if (withStreams.length > 0 && (failures.length > 0 || !isRead)) {
     context.say("Streams may be incomplete or out of date, because not all records were imported");

@@ -18,6 +18,7 @@ import {
   DIR_ARGUMENT,
   openFolder,
   readEntries,
+  readState,
   topicIds,
   warnOfHolder,
 } from "../offline/data-folder.ts";
@@ -63,6 +64,7 @@ export const logInspectCommand: Command = {
       const head = columns([
         ["topic", `${topic.name ?? "-"}, id ${topic.id}`],
         ["checkpoint", describeCheckpoint(topic)],
+        ...describeTransactions(topic),
       ]);
       return context.print(JSON.stringify(toJson(topic)), head + describeLog(topic));
     }
@@ -151,6 +153,27 @@ function describeCheckpoint({ checkpoint }: TopicSurvey): string {
   return `next offset ${checkpoint.nextOffset}, applied ${checkpoint.appliedIndex}`;
 }
 
+function describeTransactions({ transactions }: TopicSurvey): string[][] {
+  if (transactions === undefined) return [];
+  const { open, stableOffset, abortedRecords, pendingDecisions } = transactions;
+  const counts = `${plural(abortedRecords, "aborted record")}, ${plural(pendingDecisions, "pending decision")}`;
+  return [["transactions", `${open} open, stable offset ${stableOffset}, ${counts}`]];
+}
+
+/** What a topic's checkpoint says about transactions; undefined if none has used it. */
+function surveyTransactions(bytes: Uint8Array) {
+  const state = readState(bytes);
+  if (!state?.usesTransactions) return undefined;
+  const { startOffset, stableOffset, nextOffset, transactions, decisions } = state;
+  const abortedRecords = transactions.aborted.countBetween(startOffset, nextOffset);
+  return {
+    open: transactions.openCount,
+    stableOffset,
+    abortedRecords,
+    pendingDecisions: decisions.pending.size,
+  };
+}
+
 /** The next offset of the last checkpoint; 0 without one. */
 function savedNextOffset({ checkpoint }: LogSurvey): number {
   return typeof checkpoint === "object" ? checkpoint.nextOffset : 0;
@@ -209,6 +232,7 @@ export async function surveyTopics(folder: DataFolder, only?: number) {
     const log = await surveyLog(folder.fs, dir, checkFrame);
     const start = typeof checkpoint === "object" ? checkpoint.startOffset : 0;
     const firstOffset = toOffset(Math.max(log.firstOffset, start));
+    const hasState = typeof checkpoint === "object" && id !== CATALOGUE_PARTITION_ID;
     surveys.push({
       ...log,
       firstOffset,
@@ -217,6 +241,7 @@ export async function surveyTopics(folder: DataFolder, only?: number) {
       partition,
       partitionCount: topic?.partitionCount,
       checkpoint,
+      transactions: hasState ? surveyTransactions(checkpoint.state) : undefined,
     });
   }
   return surveys;

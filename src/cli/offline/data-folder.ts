@@ -1,5 +1,6 @@
 import { realpath, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
+import { MalformedBytesError } from "../../base/bytes.ts";
 import { ifThere, ProglogError } from "../../base/errors.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
@@ -17,6 +18,7 @@ import {
   TOPICS_DIR,
   topicDir,
 } from "../../storage/layout.ts";
+import { TopicState } from "../../topics/topic-state.ts";
 import type { ArgumentSpec } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 
@@ -112,4 +114,14 @@ export async function readEntries(fs: FileSystem): Promise<Map<number, Catalogue
   if (checkpoint === undefined || checkpoint === "damaged") return new Map();
   const topics = CatalogueState.decode(checkpoint.state).entries();
   return new Map(topics.map((entry) => [entry.id, entry]));
+}
+
+/** The state in a topic's checkpoint; undefined if this version cannot read it. */
+export function readState(bytes: Uint8Array): TopicState | undefined {
+  try {
+    return TopicState.decode(bytes);
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return undefined;
+  }
 }

@@ -15,6 +15,7 @@ import {
   joinPath,
   parseKeyFileName,
   RESTORING_NAME,
+  TRANSACTIONS_NAME,
   topicDir,
   UNSYNCED_NAME,
 } from "../../storage/layout.ts";
@@ -215,6 +216,9 @@ async function* verifySegment(
 
 const ANEW = "the server rebuilds it from the journal at the next start";
 
+const OUTCOMES_LOST =
+  "it held the outcomes of transactions, so the server does not rebuild it from the records: see docs/operations/corruption.md";
+
 interface JournalSummary extends JournalRecovery {
   /** Topics that the journal says are here. */
   readonly topicIds: readonly number[];
@@ -414,11 +418,14 @@ async function* verifyTopic(
     const replica = journal?.replicas.find((record) => record.partitionId === topicId);
     // The creation of the topic was cut short: `compareTopics` reports the folder.
     const isUnused = journal !== undefined && journal.topicIds.length > 0 && replica === undefined;
-    const what = `the checkpoint is ${checkpoint === undefined ? "missing" : "corrupt"}; ${withoutCheckpoint(topicId, replica)}`;
+    const usesTransactions = await fs.exists(joinPath(dir, TRANSACTIONS_NAME));
+    const what = `the checkpoint is ${checkpoint === undefined ? "missing" : "corrupt"}; ${usesTransactions ? OUTCOMES_LOST : withoutCheckpoint(topicId, replica)}`;
     const file = `${dir}/${CHECKPOINT_NAME}`;
     // A power cut can leave a new topic like this.
     const severity =
-      topicId !== CATALOGUE_PARTITION_ID && isAllJournalled(replica) ? "note" : "damage";
+      topicId !== CATALOGUE_PARTITION_ID && isAllJournalled(replica) && !usesTransactions
+        ? "note"
+        : "damage";
     if (!isUnused) yield { severity, file, what, topicId };
   }
   const start = isKnown ? toOffset(checkpoint.startOffset) : toOffset(0);

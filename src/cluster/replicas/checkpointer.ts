@@ -16,11 +16,17 @@ import {
   type Checkpoint,
   dropPendingCheckpoint,
   keepCopied,
+  markTransactions,
   readCheckpoint,
   writeCheckpoint,
   writeCopiedExtent,
 } from "../../storage/checkpoint.ts";
-import { CHECKPOINT_PENDING_NAME, RESTORING_NAME, topicDir } from "../../storage/layout.ts";
+import {
+  CHECKPOINT_FINAL_NAME,
+  CHECKPOINT_PENDING_NAME,
+  RESTORING_NAME,
+  topicDir,
+} from "../../storage/layout.ts";
 import type { NodeContext } from "../context.ts";
 import { insist, orDiskFull } from "../waiting.ts";
 
@@ -160,6 +166,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     if (!isSynced) return false;
     await this.#syncJournal(appliedIndex);
     const checkpoint = this.#checkpointOf(captured, appliedIndex, appliedTerm, conf);
+    if (captured.usesTransactions) await markTransactions(fs, this.#dir);
     const isPart = captured.isPart === true;
     this.#hasSecond ||= isPart;
     // The journal has the entries after either, until its mark.
@@ -285,6 +292,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     signal.throwIfAborted();
     const { index, term, conf } = offered;
     const checkpoint = this.#checkpointOf(captured, index, term, conf);
+    if (captured.usesTransactions) await markTransactions(this.#context.fs, this.#dir);
     await writeCheckpoint(this.#context.fs, this.#dir, checkpoint, CHECKPOINT_PENDING_NAME);
     this.#prepared = { index, captured };
   }
@@ -355,6 +363,14 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   }
 
   // --- The end ---
+
+  /** Saves the state after `applyRest` for `log import`. No start uses it, because it may include uncommitted entries. */
+  async saveFinal(): Promise<void> {
+    const { appliedIndex, appliedTerm, conf } = this.raft;
+    const checkpoint = this.#checkpointOf(this.machine.capture(), appliedIndex, appliedTerm, conf);
+    await markTransactions(this.#context.fs, this.#dir);
+    await writeCheckpoint(this.#context.fs, this.#dir, checkpoint, CHECKPOINT_FINAL_NAME);
+  }
 
   /** Stops the partition at once; waiting calls fail with `reason`. See `Replica.stop`. */
   stop(reason: ProglogError, inEntry = reason): void {

@@ -196,6 +196,7 @@ export class DivergedReplicas {
       });
       await orDiskFull(saving, () => machine.isDiskFull, clock);
       if (!isSynced) throw new ProglogError("DISK_FULL", "There is no disk space for the records");
+      if (machine.state.usesTransactions) await partition.saveFinal();
       return await this.#findLost(topic, machine.history, leader);
     } finally {
       await partition.close({ discard: true });

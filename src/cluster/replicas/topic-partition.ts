@@ -1,6 +1,7 @@
 import { isMalformed } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { generationOf } from "../../base/generations.ts";
+import { isServerTopic } from "../../base/topic-names.ts";
 import { toOffset } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { DOUBTED_CLOCK_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
@@ -24,6 +25,7 @@ import {
   keptTopicDir,
   RESTORING_NAME,
   TOPICS_DIR,
+  TRANSACTIONS_NAME,
   topicDir,
 } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
@@ -269,7 +271,7 @@ async function openFound(
     throw damaged(entry, `its files end at offset ${log.nextOffset}, expected ${state.nextOffset}`);
   }
   const { id: partitionId, replicaId, name } = entry;
-  const onTrimmedFiles = () => listener.checkpointWanted(replicaId);
+  const onCheckpointDue = () => listener.checkpointWanted(replicaId);
   const recent = new RecentRecords(context.recentMemory, settings.topicRecentBytesMax);
   const repair = new ReplicaRepair(context, name, log, () => partition);
   // The copied records are gone; but until the next checkpoint a power cut may bring them back.
@@ -285,7 +287,7 @@ async function openFound(
     keyFiles,
     repair,
     clock,
-    onTrimmedFiles,
+    onCheckpointDue,
     onCutOff,
     buffers: context.buffers,
     otherTimesUs: (lifetimeMs) =>
@@ -415,6 +417,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalTopic): Promi
   const dir = topicDir(entry.id);
   const file = joinPath(dir, CHECKPOINT_NAME);
   if (isAllJournalled(context, entry)) {
+    if (await hasErased(context, entry)) throw transactionsLost(entry);
     // As a power cut leaves a new topic, and a few more are no reason to warn.
     const fields = { topic: entry.name, dir };
     logger.info("A topic has no checkpoint; recovering it entirely from the journal", fields);
@@ -425,6 +428,8 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalTopic): Promi
   if (!isAlone(entry)) {
     throw damaged(entry, `"${file}" is lost, and it held the membership of the topic's replicas`);
   }
+  if (isServerTopic(entry.name) || (await fs.exists(joinPath(dir, TRANSACTIONS_NAME))))
+    throw transactionsLost(entry);
   const rebuilt = await rebuildExtent(fs, dir, savedIndex);
   const { extent, startOffset, nextOffset, lastAppendTimeUs, timeResets, damage } = rebuilt;
   const appliedIndex = rebuilt.appliedIndex ?? 0;
@@ -481,6 +486,16 @@ async function isTrimmed(
   return false;
 }
 
+/** True if the journal would bring back aborted records that this replica may have reported as erased. */
+async function hasErased(context: NodeContext, entry: LocalTopic): Promise<boolean> {
+  const isErasure = (one: TopicCommand) =>
+    one.kind === "transaction" && one.command.kind === "erase-aborted";
+  const { appliedIndex } = beginningOf(entry);
+  for await (const { commands } of entriesAfter(context, entry.replicaId, appliedIndex))
+    if (commands.some(isErasure)) return true;
+  return false;
+}
+
 /** Throws when an entry after `appliedIndex` would come out otherwise than its callers were told. */
 async function refuseForgotten(
   context: NodeContext,
@@ -495,6 +510,7 @@ async function refuseForgotten(
       const what = forgotten.decided(command);
       if (what === undefined) continue;
       if (what === "restore") throw restoreLost(entry);
+      if (what === "transactions") throw transactionsLost(entry);
       throw damaged(
         entry,
         `"${joinPath(topicDir(id), CHECKPOINT_NAME)}" is lost, including the ${what} ` +
@@ -531,6 +547,14 @@ function commandsOf(payload: Uint8Array): readonly TopicCommand[] {
 }
 
 const REMEDY = 'Restore that file, or save the records with "proglog log import"';
+
+function transactionsLost(entry: LocalTopic): ProglogError {
+  return damaged(
+    entry,
+    `"${joinPath(topicDir(entry.id), CHECKPOINT_NAME)}" is lost, and it held the outcomes of transactions. ` +
+      "Restore that file, or see docs/operations/corruption.md",
+  );
+}
 
 /** The error for a topic of which nothing says how much of it a restore has brought. */
 function restoreLost(entry: LocalTopic): ProglogError {

@@ -1,5 +1,5 @@
 /*
- * Bounds the aborted ranges of a partition whose retention does not remove them (ADR 75).
+ * Bounds the aborted ranges of a partition whose retention does not remove them.
  *
  * | step | file | what happens |
  * | --- | --- | --- |

@@ -2,12 +2,19 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { AbortSource } from "../../../src/base/abortable.ts";
 import type { Node } from "../../../src/cluster/node.ts";
+import { propose } from "../../../src/cluster/transactions/propose.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { TopicState } from "../../../src/topics/topic-state.ts";
 import { RANGE_BYTES } from "../../../src/topics/transactions/table.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendAborted, appendOpen } from "../../support/simulated/held-transactions.ts";
-import { startNode, texts } from "../../support/simulated/node.ts";
+import { readAll, startNode, texts } from "../../support/simulated/node.ts";
+import { startOn } from "../../support/simulated/stopped-node.ts";
+import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
+import { applyCommand } from "../../topics/apply-command.ts";
 import { toBody, toText } from "../../topics/compaction/mirror.ts";
 
 const ROUND_MS = 1_000;
@@ -77,6 +84,13 @@ test("retention and trims stop at an open transaction", async (t) => {
   await clock.advance(4 * ROUND_MS);
   assert.equal(topic.status().firstOffset, 1);
   await assert.rejects(topic.trim(2), { reason: "OFFSET_OUT_OF_RANGE" });
+  // On a full disk, a later trim is added to the last checkpoint. The refused one must be refused again after a crash.
+  const replayed = TopicState.decode(node.work.replicas.find("t").partition.machine.state.encode());
+  replayed.trimTo(2);
+  assert.equal(
+    applyCommand(replayed, { kind: "trim", clockUs: 0, beforeOffset: 2 }, 9).kind,
+    "refused",
+  );
   await end("abort");
   await clock.advance(2 * ROUND_MS);
   assert.deepEqual([topic.status().firstOffset, rangeCountOf(node)], [2, 0]);
@@ -103,28 +117,91 @@ test("an erasure reaches into compressed segments, and leaves the end of the con
   await appendIf(5);
 });
 
-test("ranges stay until every replica has erased their records, and no repair brings one back", async (t) => {
-  const cluster = await Several.three(1, SHORT);
+test(
+  "ranges stay until every replica has erased their records, and no repair brings one back",
+  FULL_RUN_ONLY,
+  async (t) => {
+    const cluster = await Several.three(1, SHORT);
+    t.after(() => cluster.closeAll());
+    await cluster.create("t", { conflictWindowRecords: 1 });
+    const leader = await cluster.leads("t");
+    const [slow = "", damaged = ""] = ["a", "b", "c"].filter((name) => name !== leader.name);
+    await cluster.stop(slow);
+    await cluster.start(slow, { settings: { retentionIntervalMs: 1e9 } });
+    await cluster.run(appendWithAborts(leader.node));
+    await cluster.clock.advance(5 * ROUND_MS);
+    assert.deepEqual(await cluster.run(stored(leader.node)), KEPT);
+    assert.equal((await cluster.run(stored(cluster.node(slow)))).length, 8);
+    assert.equal(rangeCountOf(leader.node), 4);
+
+    cluster.cutPower(leader.name);
+    const path = cluster.files(damaged, "t").find((file) => file.endsWith("00.1.log"));
+    await cluster.damage(damaged, path ?? assert.fail("no rewritten segment"), 10);
+    assert.deepEqual(await cluster.run(stored(cluster.node(damaged))), KEPT);
+
+    await cluster.start(leader.name, SHORT);
+    await cluster.stop(slow);
+    await cluster.start(slow, SHORT);
+    await cluster.until(() => cluster.running().every(({ node }) => rangeCountOf(node) === 0));
+    for (const { node } of cluster.running())
+      assert.deepEqual(await cluster.run(stored(node)), KEPT);
+
+    // A replica without its checkpoint is replaced by a copy, which has no aborted record either.
+    await cluster.stop(slow);
+    await cluster.run(cluster.server(slow).fs.remove(`topics/${cluster.topicId("t")}/checkpoint`));
+    await cluster.start(slow, SHORT);
+    await cluster.until(() => cluster.serves(slow, "t") && cluster.isReplicated("t"));
+    assert.deepEqual(await cluster.run(stored(cluster.node(slow))), KEPT);
+  },
+);
+
+/** Starts a server on these files, less the checkpoint of `t`. @returns its records, or the error */
+async function readWithoutCheckpoint(files: Map<string, Uint8Array>): Promise<string> {
+  assert.ok(files.delete("topics/2/checkpoint"));
+  const { node } = await startOn(files);
+  return `${await readAll(node, "t")
+    .catch(String)
+    .finally(() => node.close())}`;
+}
+
+test("a single server does not rebuild the outcomes of transactions from records", async () => {
+  const { node, fs } = await startNode();
+  await node.topics.create("t", {});
+  await appendWithAborts(node);
+  await node.close();
+  assert.match(await readWithoutCheckpoint(fs.dump()), /held the outcomes of transactions/);
+});
+
+test("a complete journal restores the outcomes, unless it would bring erased records back", async (t) => {
+  const { node, fs, clock } = await startNode(SHORT);
+  t.after(() => node.close());
+  // As if a crash had lost the marks of all checkpoints.
+  node.work.journal.setCheckpoint = () => {};
+  await node.topics.create("t", {});
+  await appendWithAborts(node);
+  assert.equal(await readWithoutCheckpoint(fs.dump()), `${await readAll(node, "t")}`);
+  await clock.advance(5 * ROUND_MS);
+  assert.match(await readWithoutCheckpoint(fs.dump()), /held the outcomes of transactions/);
+});
+
+test("Kafka's coordinator is not opened without its checkpoint, and can then be replaced", async (t) => {
+  const cluster = new Several();
   t.after(() => cluster.closeAll());
-  await cluster.create("t", { conflictWindowRecords: 1 });
-  const leader = await cluster.leads("t");
-  const [slow = "", damaged = ""] = ["a", "b", "c"].filter((name) => name !== leader.name);
-  await cluster.stop(slow);
-  await cluster.start(slow, { settings: { retentionIntervalMs: 1e9 } });
-  await cluster.run(appendWithAborts(leader.node));
-  await cluster.clock.advance(5 * ROUND_MS);
-  assert.deepEqual(await cluster.run(stored(leader.node)), KEPT);
-  assert.equal((await cluster.run(stored(cluster.node(slow)))).length, 8);
-  assert.equal(rangeCountOf(leader.node), 4);
-
-  cluster.cutPower(leader.name);
-  const path = cluster.files(damaged, "t").find((file) => file.endsWith("00.1.log"));
-  await cluster.damage(damaged, path ?? assert.fail("no rewritten segment"), 10);
-  assert.deepEqual(await cluster.run(stored(cluster.node(damaged))), KEPT);
-
-  await cluster.start(leader.name, SHORT);
-  await cluster.stop(slow);
-  await cluster.start(slow, SHORT);
-  await cluster.until(() => cluster.running().every(({ node }) => rangeCountOf(node) === 0));
-  for (const { node } of cluster.running()) assert.deepEqual(await cluster.run(stored(node)), KEPT);
+  const coordinator = () => cluster.node("a").cluster.transactions.kafka;
+  await cluster.start("a");
+  await cluster.run(coordinator().find());
+  const id = cluster.node("a").work.catalogue.state.get(TRANSACTIONS_TOPIC_NAME)?.id ?? 0;
+  await cluster.run(
+    propose(
+      cluster.node("a").work.replicas.topic(id) ?? assert.fail(),
+      { kind: "barrier" },
+      "done",
+    ),
+  );
+  await cluster.stop("a");
+  await cluster.run(cluster.server("a").fs.remove(`topics/${id}/checkpoint`));
+  const { work } = await cluster.start("a");
+  assert.match(`${work.replicas.damage(id)}`, /held the outcomes of transactions/);
+  await cluster.run(coordinator().deleteLost(new AbortSource()));
+  assert.notEqual(await cluster.run(coordinator().find()), undefined);
 });

@@ -6,12 +6,16 @@ import { NO_LIMITS } from "../../../src/access/access-state.ts";
 import { nodeMetrics } from "../../../src/cluster/status/metrics.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { fingerprintOf } from "../../../src/metadata/lost-changes.ts";
+import { readCheckpoint } from "../../../src/storage/checkpoint.ts";
 import { checkFrame, decodeRecord } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import { TopicState } from "../../../src/topics/topic-state.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";
-import { readAll, textOf } from "../../support/simulated/node.ts";
+import { appendAborted } from "../../support/simulated/held-transactions.ts";
+import { readAll, textOf, texts } from "../../support/simulated/node.ts";
+import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 
 // Server `a` is put back to a snapshot, and forms a majority with `b`, which has missed what `a` and `c` acknowledged.
 
@@ -314,3 +318,20 @@ for (const [how, termsAhead, others] of [
     await cluster.closeAll();
   });
 }
+
+test("the kept directory shows which of the lost records were aborted", FULL_RUN_ONLY, async () => {
+  const lose = async (cluster: Several) =>
+    cluster.run(appendAborted((await cluster.leads("t")).node, "t", texts("aborted")));
+  const { cluster } = await diverge({ lose, laterCount: 0 });
+  await cluster.start("c");
+  await cluster.until(() => keptDir(cluster) !== undefined);
+  await cluster.closeAll();
+  const saved = await readCheckpoint(
+    cluster.server("c").fs,
+    keptDir(cluster) ?? "",
+    "checkpoint.final",
+  );
+  assert.ok(typeof saved === "object");
+  const { stableOffset, transactions } = TopicState.decode(saved.state);
+  assert.deepEqual([stableOffset, [...transactions.aborted.between()]], [8, [[3, 4]]]);
+});

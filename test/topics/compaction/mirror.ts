@@ -160,7 +160,7 @@ export class Mirror {
       keyFiles: new KeyFiles(this.fs, DIR, new KeyMemory(0), options.logger),
       repair: { repair: (offset) => this.repair(offset).catch(() => false), close() {} },
       onCutOff: () => Promise.resolve(),
-      onTrimmedFiles: () => {},
+      onCheckpointDue: () => {},
     });
   }
 

@@ -72,7 +72,7 @@ export class KeyedTopic implements RecordSource {
       recent: new RecentRecords(new RecentRecordsMemory(2_000), 2_000),
       keyFiles: new KeyFiles(fs, "log", keyMemory, SILENT_LOGGER, fileRecords),
       onCutOff: () => Promise.resolve(),
-      onTrimmedFiles: () => {},
+      onCheckpointDue: () => {},
     });
   }
 
