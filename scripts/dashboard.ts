@@ -137,6 +137,29 @@ const ROWS: readonly (readonly [string, readonly Panel[]])[] = [
     ],
   ],
   [
+    "Transactions",
+    [
+      panel(
+        "Age of the oldest open transaction",
+        "s",
+        `proglog_transactions_oldest_open_age_seconds{${OF}}`,
+      ),
+      panel(
+        "Records held back by transactions",
+        "count",
+        `proglog_transactions_held_back_records{${OF}}`,
+      ),
+      panel(
+        "Commits and aborts",
+        "ops",
+        ...["committed", "aborted"].map((outcome) => ({
+          expr: sum("job", `proglog_transactions_${outcome}_total`),
+          legend: outcome,
+        })),
+      ),
+    ],
+  ],
+  [
     "Storage and replication",
     [
       panel(

@@ -65,6 +65,8 @@ type TopicSettings struct {
 	StampWriter *bool
 	// Compression makes the server store records in compressed batches.
 	Compression *bool
+	// Transactions allows transactions to append to the topic. It is true by default.
+	Transactions *bool
 	// Partitioning is PartitionByKey by default. It cannot be changed later.
 	Partitioning Partitioning
 }
@@ -88,6 +90,7 @@ func (s TopicSettings) encode() (*pb.TopicSettings, *Error) {
 		MaxDelay:              duration(s.MaxDelay, "MaxDelay", &err),
 		StampWriter:           s.StampWriter,
 		Compression:           s.Compression,
+		Transactions:          s.Transactions,
 	}
 	if s.Partitioning != 0 {
 		encoded.Partitioning = new(pb.Partitioning(s.Partitioning))
@@ -116,6 +119,7 @@ func decodeTopicSettings(s *pb.TopicSettings) TopicSettings {
 		MaxDelay:              durationOf(s.MaxDelay),
 		StampWriter:           s.StampWriter,
 		Compression:           s.Compression,
+		Transactions:          s.Transactions,
 		Partitioning:          Partitioning(s.GetPartitioning()),
 	}
 }

@@ -24,6 +24,7 @@ import * as pattern from "../../src/service/kafka/groups/pattern-compiler.ts";
 import * as room from "../../src/service/kafka/groups/room.ts";
 import * as lag from "../../src/service/kafka-group-lag.ts";
 import * as calls from "../../src/service/limits.ts";
+import { LISTED_TRANSACTIONS } from "../../src/service/transactions/administration.ts";
 import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
 import * as streams from "../../src/streams/requests.ts";
 import { WAITING_RECORDS_MAX } from "../../src/topics/delays/table.ts";
@@ -54,6 +55,13 @@ import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
 import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
 import { COPY_OVERHEAD_BYTES } from "../../src/topics/server-headers.ts";
 import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/topic.ts";
+import { COMMIT_ID_LIFETIME_MS, COMMIT_IDS_MAX } from "../../src/topics/transactions/decisions.ts";
+import {
+  OPEN_TRANSACTIONS_MAX,
+  PENDING_OFFSETS_BYTES_MAX,
+  TRANSACTION_RANGES_MAX,
+} from "../../src/topics/transactions/table.ts";
+import * as ids from "../../src/topics/transactions/transactional-ids.ts";
 import { code, page } from "./markdown.ts";
 import { bytes, count, field, range, serverSetting, size, text, time } from "./quantities.ts";
 
@@ -168,6 +176,22 @@ continue. \`proglog group get\` shows the limits in effect.
 | ${SHARED_MAX.records} pending records and dead letters | ${SHARE.openMax} pending records and ${SHARE.asideMax} dead letters |
 | ${SHARED_MAX.keysBehind} keys with blocked records | ${SHARE.keysBehindMax} such keys |
 | ${SHARED_MAX.members} remembered members | From ${SHARE.members} members on, a new member replaces the one that has been idle for longest |
+
+## Transactions
+
+| Limit | Value |
+| --- | --- |
+| Open [transactions](../concepts/transactions.md) in a partition | ${OPEN_TRANSACTIONS_MAX} |
+| Ranges of open and aborted records in a partition | ${TRANSACTION_RANGES_MAX} |
+| Offsets of Kafka's groups in the open transactions of a partition | ${size(PENDING_OFFSETS_BYTES_MAX)} |
+| Partitions of a native transaction | ${calls.TRANSACTION_PARTITIONS_MAX} |
+| Records of a native transaction | Together, they have the limits of one batch. |
+| Keys in the conditions of a native transaction | ${calls.UNCHANGED_KEYS_MAX} |
+| Native transactions whose retries a partition recognizes | The last ${COMMIT_IDS_MAX} that it has coordinated, for ${time(COMMIT_ID_LIFETIME_MS)} |
+| Transactional IDs in a cluster | ${ids.TRANSACTIONAL_IDS_MAX}, each of up to ${ids.TRANSACTIONAL_ID_LENGTH_MAX} characters. An ID expires after ${time(ids.TRANSACTIONAL_ID_LIFETIME_MS)} without use. |
+| Timeout of a Kafka transaction | At most ${time(ids.TRANSACTION_TIMEOUT_MS_MAX)} |
+| Items in a list of open transactions | ${adjustable(LISTED_TRANSACTIONS)} |
+| Memory of transactions | See [Memory](../operations/memory.md#state-of-transactions). It can lower the numbers above. |
 
 ## Kafka's requests
 

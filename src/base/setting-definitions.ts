@@ -256,6 +256,16 @@ export const TOPIC_SETTINGS = {
     help: "Store the batches of Kafka's producers as they arrive, and compress other records with zstd when their segment is closed.",
     hint: "Store records in compressed batches.",
   },
+  /** Outcomes depend on it, so the fallback never changes. */
+  transactions: {
+    tag: 18,
+    field: "transactions",
+    ...SWITCH,
+    fallback: 1,
+    level: 15,
+    help: "Allow transactions to append to the topic. An open transaction holds up the readers of its partitions.",
+    hint: "Allow transactions to append. An open one holds up readers.",
+  },
 } as const satisfies SettingDefinitions;
 
 /** The settings of a group, in the order in which the CLI lists them. */

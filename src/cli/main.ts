@@ -28,6 +28,7 @@ import { restoreCommand } from "./commands/restore.ts";
 import { configShowCommand, logLevelCommand, serveCommand } from "./commands/serve.ts";
 import { topCommand } from "./commands/top.ts";
 import { TOPIC_COMMANDS } from "./commands/topic.ts";
+import { TRANSACTION_COMMANDS } from "./commands/transaction.ts";
 import { CommandContext, type CommandObserver, type StandardStreams } from "./context.ts";
 import { EXIT, EXIT_MEANINGS, endingOf, UsageError } from "./errors.ts";
 import { followLauncher } from "./launched.ts";
@@ -200,6 +201,7 @@ export const COMMANDS: readonly Command[] = [
   ...TOPIC_COMMANDS,
   ...GROUP_COMMANDS,
   ...QUEUE_COMMANDS,
+  ...TRANSACTION_COMMANDS,
   backupCommand,
   restoreCommand,
   archiveVerifyCommand,

@@ -6,6 +6,7 @@ import { ClusterService } from "../gen/proglog/v1/cluster_service_pb.ts";
 import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
+import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
 import { findAdministratorToken, readSecretLines } from "../server/access-files.ts";
 import { isLoopback, loadSettings, SettingError } from "../server/load-settings.ts";
 import { choice } from "../server/setting-types.ts";
@@ -350,6 +351,7 @@ export function serverConnection(
     cluster,
     access,
     groups,
+    transactions: createClient(TransactionService, limited),
     transport,
     callOptions,
     /** The addresses as the user wrote them. */

@@ -6,6 +6,7 @@ import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { Waiting } from "../topics/topics.ts";
 import type { KafkaCluster } from "./kafka/kafka-cluster.ts";
 import type { ClusterTransactions } from "./transactions/cluster-transactions.ts";
+import type { TransactionSummary } from "./transactions/messages.ts";
 
 export const TOPIC_IDS_MAX = 1_000;
 
@@ -109,6 +110,8 @@ export interface ServerReport {
   readonly archive?: ArchiveReport | undefined;
   /** Topics that do not exist, and that Kafka's clients wait for there. It is absent if there are none. */
   readonly missingTopics?: readonly string[];
+  /** Sentences about transactions that have been open for too long. It is absent if there are none. */
+  readonly oldTransactions?: readonly string[];
 }
 
 /** What a server has found in the archives of the partitions that it leads. */
@@ -242,6 +245,7 @@ export interface Problem {
     | "certificateExpires"
     | "groupStopped"
     | "archiveDamaged"
+    | "transactionOpen"
     | "archiveFailing";
   /** Empty: it is not one server's. */
   readonly nodeId: string;
@@ -310,6 +314,8 @@ export interface ClusterView {
   readonly histories: Histories;
   /** The archive of a partition, as this server knows it. Undefined: the cluster has no archive. */
   archiveStatusOf(topicId: number): ArchiveStatus | "unknown" | undefined;
+  /** The open transactions of a replica on this server; undefined if it has none. */
+  openTransactionsOf(partitionId: number): TransactionSummary | undefined;
   readonly kafka: KafkaCluster;
   readonly transactions: ClusterTransactions;
   /** True if this server has lost contact with that one. */

@@ -43,6 +43,8 @@ import { type CataloguePartition, foreignOutcome } from "./replicas/catalogue-re
 import type { LocalNode } from "./replicas/reconciler.ts";
 import type { TopicPartition } from "./replicas/topic-partition.ts";
 import { isRefusedInvitation } from "./startup/bootstrap.ts";
+import { summarize } from "./transactions/descriptions.ts";
+import type { TransactionSummary } from "./transactions/messages.ts";
 import { Transactions } from "./transactions/transactions.ts";
 
 const INVITE_TIMEOUT_MS = 5_000;
@@ -113,6 +115,12 @@ export class NodeView implements ClusterView {
 
   createTimeUsOf(topicId: number): number | undefined {
     return this.#node.catalogue.state.byId(topicId)?.createTimeUs;
+  }
+
+  openTransactionsOf(partitionId: number): TransactionSummary | undefined {
+    const topic = this.#node.replicas.topic(partitionId);
+    const summary = topic && summarize(topic, this.#node.clock.wallUs());
+    return summary?.count === 0 ? undefined : summary;
   }
 
   routePartition({ topic: name }: PartitionAddress, need: TopicNeed): PartitionRoute {

@@ -10,6 +10,7 @@ import {
   exactLagOf,
   figureOf,
   groupWarnings,
+  isHeldBack,
   isPartitioned,
   isStopped,
   lagText,
@@ -27,6 +28,7 @@ import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { ago, count } from "./text.ts";
 import { PARTITIONS_MS } from "./topic-state.ts";
+import { TransactionWarning } from "./transactions-part.tsx";
 
 const EVERY_MS = 2_000;
 
@@ -98,7 +100,9 @@ function GroupBadge({ group }: { readonly group: Group }) {
   if (isStopped(group)) return <span class="badge bad">stopped</span>;
   if (moving) return <span class="badge">moving</span>;
   if (activeMembers) return <span class="badge accent">working</span>;
-  return exactLagOf(group) === 0 ? <span class="badge accent">up to date</span> : null;
+  if (exactLagOf(group) !== 0) return null;
+  if (isHeldBack(group)) return <span class="badge">waiting for a transaction</span>;
+  return <span class="badge accent">up to date</span>;
 }
 
 function Overview(props: {
@@ -118,6 +122,7 @@ function Overview(props: {
   return (
     <>
       <Warnings found={found} />
+      {isHeldBack(found) && <TransactionWarning topic={topic} />}
       <Figures
         all={[
           ["Lag", lagText(found)],

@@ -30,6 +30,11 @@ export function isStopped({ status }: Group): boolean {
   return status?.failed === true || status?.reachedLimit === ReachedLimit.ASIDE_RECORDS;
 }
 
+/** An open transaction keeps records from the group. */
+export function isHeldBack({ status }: Group): boolean {
+  return (status?.heldBackRecords ?? 0n) > 0n;
+}
+
 /** Prints a number of the status, which is a lower bound if partitions are left out. */
 export function figureOf(
   { status, incomplete }: Group,

@@ -15,6 +15,7 @@ import { startOf } from "./search.ts";
 import { groups } from "./session.ts";
 import { ago, count, orUnknown, UNKNOWN, visible } from "./text.ts";
 import { PARTITIONS_MS, parsePartition } from "./topic-state.ts";
+import { TransactionWarning } from "./transactions-part.tsx";
 
 const EVERY_MS = 2_000;
 
@@ -62,6 +63,7 @@ export function KafkaGroupPage({ topic, group }: Names) {
         </button>
       </Heading>
       <Failure text={error} />
+      <TransactionWarning topic={topic} />
       {described && <Overview {...described} isStale={error !== undefined} />}
       {described && dialog === "reset" && (
         <ResetDialog {...described} onDone={refresh} onClose={close} />

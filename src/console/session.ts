@@ -6,6 +6,7 @@ import { ClusterService } from "../gen/proglog/v1/cluster_service_pb.ts";
 import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
+import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
 
 /** The visitor's token is kept until this tab is closed, and sent nowhere but to this server. */
 const TOKEN = "proglog-token";
@@ -31,6 +32,7 @@ export const cluster = createClient(ClusterService, transport);
 export const groups = createClient(GroupService, transport);
 export const log = createClient(LogService, transport);
 export const topics = createClient(TopicService, transport);
+export const transactions = createClient(TransactionService, transport);
 
 /** The visitor as the server has authenticated it. Undefined: not known yet. */
 export const visitor = signal<WhoAmIResponse | undefined>(undefined);

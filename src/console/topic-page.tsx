@@ -21,6 +21,7 @@ import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { ago, count, size } from "./text.ts";
 import { type Layout, layoutOf, readTopic, sumText, totalsOf } from "./topic-state.ts";
+import { TransactionsPart, TransactionWarning } from "./transactions-part.tsx";
 import { Trimming } from "./trimming.tsx";
 
 const STATUS_MS = 4_000;
@@ -41,11 +42,13 @@ export function TopicPage(props: {
   const totals = value && totalsOf(value);
   const differing = partitions.flatMap((one) => (one.settingsDiffer ? one.partition : []));
   const damage = value && describeArchiveDamage(verificationsOf(value));
+  const hasTransactions = [value, ...partitions].some((one) => one?.status?.openTransactions);
   const tabs = {
     records: "Records",
     delayed: "Delayed",
     ...(partitions.length > 0 && { partitions: "Partitions" }),
     groups: "Consumer groups",
+    transactions: "Transactions",
     ...(may(Action.MONITOR) && { load: "Load" }),
     settings: "Settings",
   };
@@ -69,6 +72,7 @@ export function TopicPage(props: {
       {damage !== undefined && (
         <p class="warning">The archive has damage that could not be repaired: {damage}.</p>
       )}
+      {hasTransactions && part !== "transactions" && <TransactionWarning topic={topic} />}
       <Tabs
         label="Topic sections"
         all={tabs}
@@ -81,6 +85,8 @@ export function TopicPage(props: {
         <PartitionsPart topic={topic} partitions={partitions} />
       ) : part === "delayed" ? (
         value && <DelayedRecords key={found?.id} topic={topic} found={value} />
+      ) : part === "transactions" ? (
+        <TransactionsPart topic={topic} />
       ) : part === "load" ? (
         <LoadPart topic={topic} />
       ) : part === "settings" ? (

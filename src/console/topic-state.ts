@@ -73,11 +73,11 @@ export function totalsOf({ status, partitions }: GetTopicResponse): Totals | und
   const times = known.flatMap((one) => one.lastAppendTimeUnixUs ?? []);
   const unknown = partitions.flatMap((one) => (one.status === undefined ? one.partition : []));
   return {
-    records: sum((one) => one.nextOffset - one.firstOffset),
+    records: sum((one) => logEndOf(one) - one.firstOffset),
     diskBytes: sum((one) => one.diskBytes),
     lastAppendUs: times.length === 0 ? undefined : times.reduce((a, b) => (a > b ? a : b)),
     unknown,
-    isUnused: unknown.length === 0 && sum((one) => one.nextOffset) === 0n,
+    isUnused: unknown.length === 0 && sum(logEndOf) === 0n,
   };
 }
 
@@ -100,4 +100,9 @@ export function parsePartition(text: string, partitionCount: number): number | u
   if (/^\d+$/.test(given) && Number(given) <= last) return Number(given);
   const which = last === 0 ? "only partition 0" : `partitions 0 to ${last}`;
   throw new RangeError(`Cannot select partition "${given}": the topic has ${which}`);
+}
+
+/** The next offset of a status is that for readers, which stops at an open transaction. */
+function logEndOf({ nextOffset, openTransactions }: TopicStatus): bigint {
+  return nextOffset + (openTransactions?.heldBackRecords ?? 0n);
 }

@@ -212,6 +212,19 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
     offsets: { min: 1, max: SETTLED_OFFSETS_MAX },
     earlier_offsets: { min: 0, max: SETTLED_OFFSETS_MAX },
   },
+  "proglog.v1.ListTransactionsRequest": { topic: TOPIC },
+  "proglog.v1.AbortTransactionRequest": {
+    topic: TOPIC,
+    transaction: {
+      min: 1,
+      max: 33,
+      pattern: /^\d{1,16}:\d{1,16}$/,
+      form: "NUMBER:NUMBER, as in the list of transactions",
+    },
+  },
+  "proglog.v1.DeleteTransactionalIdRequest": {
+    transactional_id: { ...TYPE_LIMITS.text, min: 1 },
+  },
 
   "proglog.v1.ListServersRequest": { page_token: PAGE_TOKEN },
   "proglog.v1.ListReplicasRequest": {

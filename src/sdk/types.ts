@@ -585,6 +585,8 @@ export interface TopicSettings {
   readonly stampWriter?: boolean;
   /** Makes the server store records in compressed batches. Defaults to false. */
   readonly compression?: boolean;
+  /** Allows transactions to append to the topic. Defaults to true. */
+  readonly transactions?: boolean;
   /** The longest `delay` that a record may have. Defaults to 30 days. */
   readonly maxDelay?: Duration;
   /** The number of partitions, from 1 to 1,024. Defaults to 1, and cannot be changed. Other settings apply to each. */

@@ -129,6 +129,7 @@ export interface Change {
   readonly serverId?: string;
   readonly address?: string;
   readonly group?: string;
+  readonly transaction?: string;
   readonly grants?: readonly Grant[];
 }
 

@@ -39,6 +39,7 @@ export const GET_TOPIC = operation(OF_END, async (node, request: ConsistentRead,
     deduplication,
     hasArchivedName: topic.hasArchivedName === true,
     archive: node.view.archiveStatusOf(info.id),
+    transactions: node.view.openTransactionsOf(info.id),
     status: topic.status(),
     route: node.view.routePartition({ topic: request.topic }, "leader"),
   };

@@ -183,6 +183,11 @@ export class TopicState {
     }
   }
 
+  /** The number of records that readers cannot get until an open transaction has ended. */
+  get heldBackRecords(): number {
+    return this.#data.nextOffset - this.stableOffset;
+  }
+
   get transactions(): TransactionTable {
     return this.#data.transactions;
   }

@@ -342,6 +342,8 @@ export interface BackupReader {
   readonly acceptsCompression?: boolean;
   /** If false, it cannot capture a topic that has grown. */
   readonly acceptsGenerations?: boolean;
+  /** If false, it gets a state without the setting `transactions`. */
+  readonly acceptsTransactions?: boolean;
 }
 
 /** A piece of an archived state; see `topics/commands.ts`. */
@@ -588,6 +590,8 @@ export interface GroupProgress extends Lag {
   readonly overtakenRecords: number;
   /** The records of the topic that are not due yet. They do not count in the lag. */
   readonly delayedRecords: number;
+  /** The records from the first offset of an open transaction on. */
+  readonly heldBackRecords: number;
   /** The leader delivers nothing, because an invariant is broken. Unlike `halt`, this is not replicated. */
   readonly isFailed: boolean;
   /** Why no new records are delivered. */

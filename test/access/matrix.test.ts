@@ -31,7 +31,7 @@ const KAFKA_ROWS = KAFKA_CASES.filter(({ name }) =>
 
 /** Requests that succeed without a change that the snapshot of the state could show. */
 const UNCHANGING =
-  /^(?:GET|HEAD) |^grpc\.|\.internal\.|\/(?:Get|List|Find|Read|Capture|Consume|Follow|Who)|\/(?:ChangeSubscriptions|CreateTicket|AddServer|RemoveServer|MoveReplica|TransferLeadership|Rebalance|RaiseFeatureLevel|RestoreState|CheckRestore)$/;
+  /^(?:GET|HEAD) |^grpc\.|\.internal\.|\/(?:Get|List|Find|Read|Capture|Consume|Follow|Who)|\/(?:ChangeSubscriptions|CreateTicket|AddServer|RemoveServer|MoveReplica|TransferLeadership|Rebalance|RaiseFeatureLevel|RestoreState|CheckRestore|AbortTransaction|DeleteTransactionalId|DeleteCoordinator)$/;
 
 let matrix: Matrix;
 let kafka: KafkaMatrix;

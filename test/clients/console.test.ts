@@ -27,7 +27,10 @@ import {
   GetTopicResponseSchema,
   ListTopicsResponseSchema,
 } from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { ListTransactionsResponseSchema } from "../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { connect } from "../../src/sdk/node.ts";
+import { startProducer } from "../kafka/support/transactions.ts";
+import { WireClient } from "../kafka/support/wire-client.ts";
 import {
   makeFolder,
   removeFolder,
@@ -898,6 +901,40 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
       records.map(({ partition }) => partition),
       [5],
     );
+  });
+
+  test("an open transaction is explained and aborted, and its ID stays text", async (t) => {
+    const topic = "payments";
+    const { topics } = server.clients();
+    await topics.createTopic({ topic });
+    t.after(() => topics.deleteTopic({ topic }));
+    const client = await WireClient.connect(server.address);
+    t.after(() => client.close());
+    await (await startProducer(client, HOSTILE + "x".repeat(200))).produce(topic, ["a", "b"]);
+
+    const old = { topic, owner: "token:etl", age: { seconds: 600n }, firstOffset: 0n };
+    const list = {
+      transactions: [old],
+      unknownPartitionCount: 1,
+      unknownPartitions: ["payments~1"],
+    };
+    await respond(ListTransactionsResponseSchema, { list });
+    await visit(`#/topics/${topic}/groups`);
+    await page.getByText("A transaction of token:etl has been open").getByRole("link").click();
+    await page.getByText("transactions of payments~1 are unknown").waitFor();
+    await page.unrouteAll();
+
+    await visit(`#/topics/${topic}/transactions`);
+    await page
+      .getByRole("row")
+      .filter({ hasText: HOSTILE })
+      .getByText("2 records from offset 0")
+      .waitFor();
+    await button("Abort…").click();
+    await page.getByRole("dialog").getByText("Flink").waitFor();
+    await button(/^Abort$/).click();
+    await page.getByText("No transaction is open.").waitFor();
+    await visit("");
   });
 
   test("the first token closes the server, and its owner manages tokens and grants", async () => {

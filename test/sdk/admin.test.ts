@@ -33,6 +33,7 @@ test("a topic takes every setting of the API, and reports it", async () => {
     deduplicationWindow: 7_000,
     stampWriter: true,
     compression: true,
+    transactions: false,
     maxDelay: 0,
     partitions: 2,
     partitioning: "client" as const,

@@ -597,6 +597,7 @@ test("the defaults for topics take what a topic takes, and nothing else", () => 
     | "deduplicationWindowMs"
     | "stampWriter"
     | "compression"
+    | "transactions"
     | "maxDelayMs"
     | `compaction${string}`
     | `partition${string}`

@@ -44,6 +44,8 @@ export class FakeCluster implements ClusterView {
   /** When set, the next change is refused with it. */
   refuseNext: ProglogError | undefined;
   readonly access = { state: new AccessState(), featureLevel: 9, isCurrent: true };
+  openTransactionsOf(): undefined {}
+
   get transactions(): never {
     throw new Error("A fake cluster has no transactions");
   }

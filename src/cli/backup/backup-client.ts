@@ -90,7 +90,13 @@ export function remoteTopic(
   };
   return {
     async capture() {
-      const request = { topic, topicId, acceptCompression: true, acceptGenerations: true };
+      const request = {
+        topic,
+        topicId,
+        acceptCompression: true,
+        acceptGenerations: true,
+        acceptTransactions: true,
+      };
       const captured = await repeat((client) => client.captureTopic(request));
       topicId = captured.topicId;
       const { transactions } = captured;

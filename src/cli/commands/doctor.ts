@@ -312,6 +312,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "archive",
     "Run proglog archive verify to see the objects, and the times that can still be restored. Put the objects back from a copy if you have one.",
   ],
+  [ProblemKind.TRANSACTION_OPEN]: [
+    "transactions",
+    "Run proglog transaction list, and restart the producer. Before you abort the transaction, see docs/operations/transactions.md.",
+  ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",
     "List the dead letters with proglog group dead-letters, then run proglog group retry or proglog group skip. If an internal check failed, report the bug with the error in the leader's log instead.",

@@ -40,6 +40,7 @@ import {
 } from "../status/group-reports.ts";
 import { FAILURE_COLUMNS, printJobs } from "../status/job-reports.ts";
 import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
+import { printOldestTransaction } from "../status/transaction-reports.ts";
 import { printTime } from "../time.ts";
 import { groupCommand } from "./kafka-group.ts";
 
@@ -170,6 +171,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       context.print(protoJson(GroupSchema, group), describeGroup(group));
       const busy = members.filter(({ inFlightRecords }) => inFlightRecords > 0);
       if (busy.length > 0) context.print("", `\n${memberTable(busy)}`);
+      if (group.status?.heldBackRecords) await printOldestTransaction(server, group.topic, context);
     },
   }),
   groupCommand({

@@ -18,9 +18,9 @@ import { RETRY_FOR_FLAG } from "../retries.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { GROUP_SETTINGS } from "../settings.ts";
 import { describeKafkaGroup, kafkaMemberTable, printKafkaLag } from "../status/kafka-groups.ts";
+import { printOldestTransaction } from "../status/transaction-reports.ts";
 
-interface KafkaCall {
-  readonly groups: ServerConnection["groups"];
+interface KafkaCall extends Pick<ServerConnection, "groups" | "transactions"> {
   readonly input: CommandInput;
   readonly context: CommandContext;
   readonly names: { readonly topic: string; readonly group: string };
@@ -115,7 +115,8 @@ async function kafkaCall(
   const topic = await addressOf(server, named.topic, named.partition);
   const group = input.argument("GROUP");
   const title = `Kafka group ${visibleLine(group)} in topic ${topic}`;
-  return { groups: server.groups, input, context, names: { topic, group }, title };
+  const { groups, transactions } = server;
+  return { groups, transactions, input, context, names: { topic, group }, title };
 }
 
 async function exists({ groups, names }: KafkaCall): Promise<boolean> {
@@ -147,11 +148,13 @@ async function create(call: KafkaCall): Promise<void> {
   context.print(protoJson(ResetKafkaOffsetsResponseSchema, response));
 }
 
-async function get({ context, groups, names }: KafkaCall): Promise<void> {
+async function get(call: KafkaCall): Promise<void> {
+  const { context, groups, names } = call;
   const found = await groups.getKafkaGroup(names);
   if (found.membership === undefined)
     context.say(`The members are unknown. ${found.membershipError}`);
   context.print(protoJson(GetKafkaGroupResponseSchema, found), describeKafkaGroup(found));
+  await printOldestTransaction(call, names.topic, context);
 }
 
 async function members({ context, groups, names, title }: KafkaCall): Promise<void> {

@@ -49,6 +49,7 @@ import {
   statusesOf,
   sumOf,
 } from "../status/partition-reports.ts";
+import { describeTransactions, printOldestTransaction } from "../status/transaction-reports.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printRole } from "./cluster.ts";
 import { addPartitionsCommand } from "./topic-add-partitions.ts";
@@ -197,6 +198,8 @@ export const TOPIC_COMMANDS: readonly Command[] = [
         ...(groups.length > 0 ? [groupTable(groups)] : []),
       ];
       context.print("", parts.join("\n"));
+      if ([answer, ...answer.partitions].some(({ status }) => status?.openTransactions))
+        await printOldestTransaction(server, topic, context);
     },
   }),
   serverCommand({
@@ -348,6 +351,7 @@ function describeStatus(status: TopicStatus | undefined): readonly (readonly Cel
     ["next offset", status?.nextOffset ?? ""],
     ["disk bytes", status === undefined ? "" : approximateSize(Number(status.diskBytes))],
     ["last append", lastUs === undefined ? "never" : printTime(Number(lastUs))],
+    ...describeTransactions(status === undefined ? [] : [status]),
     ...describeCompaction(status?.compaction),
     ...describeIds(status?.deduplication),
     ...describeArchive(status === undefined ? [] : [status]),
@@ -382,6 +386,7 @@ function describeTotals(
     ["records", sumOf(statuses, recordCountOf)],
     ["disk bytes", approximateSize(Number(sumOf(statuses, ({ diskBytes }) => diskBytes)))],
     ["last append", lastUs < 0 ? "never" : printTime(lastUs)],
+    ...describeTransactions(statuses),
     ...describeCompaction(compactions.length === 0 ? undefined : compaction),
     ...describeIds(
       ids.length === 0 ? undefined : { ...remembered, ...(shortenedWindow && { shortenedWindow }) },

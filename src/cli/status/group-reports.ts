@@ -113,8 +113,11 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
   ];
 }
 
-function holdUpOf({ blockingOffset, failed, moving, reachedLimit }: GroupStatus): string {
+function holdUpOf(status: GroupStatus): string {
+  const { blockingOffset, failed, heldBackRecords, moving, reachedLimit } = status;
   if (failed) return FAILURE;
+  if (heldBackRecords > 0n && !moving && reachedLimit === ReachedLimit.UNSPECIFIED)
+    return `an open transaction, which holds back ${countRecords(heldBackRecords)}`;
   const reached = LIMITS[reachedLimit] ?? String(reachedLimit);
   const limit = moving ? "a move, until members acknowledge their in-flight records" : reached;
   return blockingOffset === undefined ? limit : `${limit}, because of offset ${blockingOffset}`;

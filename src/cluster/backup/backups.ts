@@ -56,7 +56,11 @@ import {
   needsJobsLevel,
 } from "../../topics/restore-limits.ts";
 import { storedIdsOf } from "../../topics/server-headers.ts";
-import { TOPIC_SETTING_TABLE, type TopicSettings } from "../../topics/settings.ts";
+import {
+  type StoredSettingName,
+  TOPIC_SETTING_TABLE,
+  type TopicSettings,
+} from "../../topics/settings.ts";
 import { TopicState } from "../../topics/topic-state.ts";
 import type {
   BackupReader,
@@ -375,13 +379,14 @@ function cleanOffsetOf({ compaction, marks }: BlockSource): number {
 export async function captureTopic(
   { clock, hasLevel, catalogue: { state: catalogue } }: LocalNode,
   { entry, partition }: OpenTopic,
-  { acceptsCompression = true }: BackupReader = {},
+  { acceptsCompression = true, acceptsTransactions = true }: BackupReader = {},
 ): Promise<CapturedTopic> {
   const { state, status } = partition.machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
   const { startOffset, lastAppendTimeUs = 0 } = state;
   const nowUs = clock.wallUs();
-  const omitted = acceptsCompression ? [] : (["compression"] as const);
+  const omitted: StoredSettingName[] = acceptsCompression ? [] : ["compression"];
+  if (!acceptsTransactions) omitted.push("transactions");
   const settings = withLayout(state.settings, entry.generations);
   return {
     clusterId: catalogue.clusterId,

@@ -180,22 +180,16 @@ export class KafkaView implements KafkaCluster {
   }
 
   async lags(name: string): Promise<KafkaGroupLags | undefined> {
-    const entries = this.#entriesOf(name);
+    const entries = this.#node.catalogue.state.partitionsOf(name);
     return entries.length === 0 ? undefined : await readLags(this.#node, entries);
   }
 
   progress(name: string, group: string): Promise<KafkaGroupProgress> {
-    return readProgress(this.#node, this.#entriesOf(name), group);
+    return readProgress(this.#node, this.#node.catalogue.state.partitionsOf(name), group);
   }
 
   lagHistory(topic: KafkaTopic, total: KafkaGroupLag): Promise<readonly (number | undefined)[]> {
     return readLagHistory(this.#node, topic, total);
-  }
-
-  #entriesOf(name: string): readonly CatalogueEntry[] {
-    const { state } = this.#node.catalogue;
-    const entry = state.get(name);
-    return entry === undefined || isServerTopic(name) ? state.partitionsOf(name) : [entry];
   }
 
   #describe(entry: CatalogueEntry): KafkaPartition {

@@ -19,6 +19,7 @@ import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { KAFKA_GROUP_METRICS, readKafkaGroups } from "./kafka-group-metrics.ts";
 import { CounterSums } from "./partition-sums.ts";
 import type { Survey } from "./survey.ts";
+import { readTransactions, TRANSACTION_METRICS } from "./transaction-metrics.ts";
 
 /** An open node, with the parts that count what they do. */
 interface MeasuredNode {
@@ -301,6 +302,7 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Committed Raft entries skipped since the server started because no server can decode them. The server logs each one.",
     ({ raft }) => raft.refusedEntryCount,
   ),
+  ...TRANSACTION_METRICS,
 };
 
 /** @param node undefined as long as it is not open */
@@ -318,7 +320,11 @@ export function nodeMetrics(node: () => MeasuredNode | undefined): MetricSource 
         status: cluster.status(),
         topics: work.replicas.topics().filter(isOfClients),
       };
-      return [...readAll(NODE_METRICS, now), ...readServers(open)];
+      return [
+        ...readAll(NODE_METRICS, now),
+        ...readServers(open),
+        ...readTransactions(work, cluster.transactions),
+      ];
     },
   };
 }

@@ -143,6 +143,11 @@ export function problemsOf(
     const message = `The certificate of ${nameOf(member)} ${when}: replace it`;
     add("certificateExpires", message, member.nodeId, isOver);
   }
+  for (const [nodeId, answer] of answers) {
+    if (typeof answer !== "object") continue;
+    for (const message of answer.oldTransactions ?? [])
+      add("transactionOpen", message, nodeId, false);
+  }
   return problems.slice(0, PROBLEMS_MAX);
 }
 

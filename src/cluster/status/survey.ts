@@ -18,6 +18,7 @@ import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
 import { describeDivergence } from "../replicas/divergence-file.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { reportOldTransactions } from "../transactions/descriptions.ts";
 import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
 import { LoadHistory } from "./load-history.ts";
@@ -77,6 +78,7 @@ export class Survey {
     const archiveFailure = this.#archiver.failure;
     const archive = this.#archiver.verification;
     const missingTopics = this.#view.kafka.missingTopics.list();
+    const oldTransactions = reportOldTransactions(this.#node);
     const failedGroups = this.#ledGroups(({ name }, { handle }) => handle.groups.isFailed(name));
     const quarantined = this.#node.replicas
       .damagedReplicas()
@@ -102,6 +104,7 @@ export class Survey {
       ...(archiveFailure !== undefined && { archiveFailure }),
       ...(archive !== undefined && { archive }),
       ...(missingTopics.length > 0 && { missingTopics }),
+      ...(oldTransactions.length > 0 && { oldTransactions }),
     };
   }
 

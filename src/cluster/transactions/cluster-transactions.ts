@@ -9,10 +9,13 @@ import type {
 } from "../../topics/transactions/commands.ts";
 import type { CoordinatorState } from "../../topics/transactions/kafka-rules.ts";
 import type { TransactionalId } from "../../topics/transactions/transactional-ids.ts";
-import type { CallKind, Claim, RequestOf, ResponseOf } from "./messages.ts";
+import type { CallKind, Claim, DescribedTransaction, RequestOf, ResponseOf } from "./messages.ts";
 
 export interface ClusterTransactions {
   readonly kafka: KafkaTransactions;
+  readonly administration: TransactionAdministration;
+  /** The transactions with records or offsets that this server has ended as a coordinator. */
+  readonly counts: { readonly committed: number; readonly aborted: number };
   /** The ID of the partition, or of the topic with one partition, that has this name. */
   partitionIdOf(name: string): number | undefined;
   partitionNameOf(partitionId: number): string | undefined;
@@ -104,4 +107,30 @@ export interface KafkaTransactions {
    * @throws TRANSACTION_STATE_INVALID if there is none, or if it has a leader
    */
   deleteLost(caller: Abortable): Promise<void>;
+}
+
+/** A list asks this many partitions at the same time. */
+export const LISTED_PARTITIONS_AT_ONCE = 256;
+
+export interface ListedTransaction extends DescribedTransaction {
+  /** The names of its partition and of its coordinator, unless that was deleted. */
+  readonly topic: string;
+  readonly coordinator: string | undefined;
+}
+
+export interface TransactionList {
+  /** The oldest comes first. */
+  readonly transactions: readonly ListedTransaction[];
+  readonly omittedCount: number;
+  /** The names of the partitions that could not be reached. */
+  readonly unknown: readonly string[];
+}
+
+/** What operators do with transactions. `TransactionService` in the API describes the errors. */
+export interface TransactionAdministration {
+  /** @param topic a topic or a partition; undefined selects all */
+  list(topic: string | undefined, limit: number, caller: Abortable): Promise<TransactionList>;
+  /** Has the coordinator abort a transaction that is open in a partition, which this server must lead. */
+  abort(topic: string, transaction: string, caller: Abortable): Promise<void>;
+  deleteId(name: string, caller: Abortable): Promise<void>;
 }

@@ -15,6 +15,8 @@ interface Completion {
 
 /** Sends the decisions of coordinators to their participants, and lets the coordinators forget them afterwards. */
 export class Completer {
+  /** See `ClusterTransactions.counts`. */
+  readonly counts = { committed: 0, aborted: 0 };
   readonly #node: LocalNode;
   readonly #calls: PartitionCalls;
   readonly #completions = new Map<string, Completion>();
@@ -39,6 +41,8 @@ export class Completer {
       rest,
       attempt: undefined,
     };
+    if (!this.#completions.has(id))
+      this.counts[decision.isCommitted ? "committed" : "aborted"] += 1;
     this.#completions.set(id, completion);
     await this.#attempt(completion);
   }

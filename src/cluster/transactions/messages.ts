@@ -35,6 +35,20 @@ const CLAIM = struct({
 
 export type Claim = Decoded<typeof CLAIM>;
 
+/** See `TransactionSummary` and `OpenTransaction` in the API. */
+const SUMMARY = struct({ count: INTEGER, oldestAgeMs: INTEGER, heldBackRecords: INTEGER });
+const DESCRIBED = struct({
+  key: TRANSACTION_KEY,
+  owner: TEXT,
+  transactionalId: optional(TEXT),
+  ageMs: INTEGER,
+  firstOffset: optional(INTEGER),
+  heldBackRecords: INTEGER,
+});
+
+export type TransactionSummary = Decoded<typeof SUMMARY>;
+export type DescribedTransaction = Decoded<typeof DESCRIBED>;
+
 const CONDITIONS = listOf(struct({ since: INTEGER, keys: listOf(BYTES) }));
 const NOTHING = struct({});
 
@@ -69,6 +83,15 @@ export const TRANSACTION_CALLS = {
     response: INTEGER,
   },
   abort: { tag: 12, request: struct({ name: TEXT, number: INTEGER }), response: NOTHING },
+
+  // The requests of operators.
+  /** Describes the `limit` oldest open transactions of a partition, without waking it. */
+  list: {
+    tag: 20,
+    request: struct({ limit: INTEGER }),
+    response: struct({ summary: SUMMARY, oldest: listOf(DESCRIBED) }),
+  },
+  deleteId: { tag: 21, request: struct({ name: TEXT }), response: NOTHING },
 } as const;
 
 export type CallKind = keyof typeof TRANSACTION_CALLS;

@@ -147,6 +147,7 @@ export class NativeCoordinator {
       ? key.number
       : decisions.numberOf(transaction.id);
     if (number === key.number) return number;
+    if (used.length > 0) this.#completer.counts.aborted += 1;
     for (const partitionId of used)
       this.#calls.call(partitionId, "end", { key, isCommitted: false }).catch(leaveToSweep);
     if (number === undefined) this.#checkRemembered(coordinator, transaction);

@@ -23,7 +23,7 @@ import {
 const SERVE_MS_MAX = 4_000;
 const CALL_MS_MAX = SERVE_MS_MAX + 1_000;
 /** No attempt begins later than this after the first. It is enough for an election. */
-const RETRY_MS_MAX = 3_000;
+export const RETRY_MS_MAX = 3_000;
 const RETRY_MS = 100;
 
 /** A call is sent when it has reached one of these limits. */
@@ -63,7 +63,7 @@ export class PartitionCalls {
   }
 
   /**
-   * Has the leader of a partition serve a request, which may be this server. It retries for a few seconds.
+   * Has the leader of a partition serve a request, which may be this server. It retries until `endMs`.
    * @throws the leader's refusal; TOPIC_NOT_FOUND if the partition was deleted; TRANSACTION_PENDING if it is unavailable,
    *   in which case the request may still take effect
    */
@@ -71,9 +71,9 @@ export class PartitionCalls {
     partitionId: number,
     kind: K,
     request: RequestOf<K>,
+    endMs = this.#node.clock.monotonicMs() + RETRY_MS_MAX,
   ): Promise<ResponseOf<K>> {
     const { catalogue, clock } = this.#node;
-    const endMs = clock.monotonicMs() + RETRY_MS_MAX;
     for (; ; await pause(clock, RETRY_MS)) {
       if (catalogue.state.wasDeleted(partitionId))
         throw new ProglogError("TOPIC_NOT_FOUND", "A topic of the transaction was deleted", {

@@ -5,6 +5,7 @@ import type { Enlistment } from "../../topics/transactions/commands.ts";
 import { PartitionLeaders } from "../kafka/partition-leaders.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { repeat } from "../waiting.ts";
+import { Administration } from "./administration.ts";
 import type { ClusterTransactions, Committed, NativeTransaction } from "./cluster-transactions.ts";
 import { Completer } from "./completer.ts";
 import { type GetLayout, KafkaCoordinator } from "./kafka-coordinator.ts";
@@ -18,6 +19,8 @@ import { SWEEP_MS, Sweeper } from "./sweeper.ts";
 /** The part that one server plays in transactions. */
 export class Transactions implements ClusterTransactions {
   readonly kafka: KafkaCoordinator;
+  readonly administration: Administration;
+  readonly counts: ClusterTransactions["counts"];
   readonly calls: PartitionCalls;
   readonly #node: LocalNode;
   readonly #participant: Participant;
@@ -37,10 +40,14 @@ export class Transactions implements ClusterTransactions {
       isLive: (topic, { number }, caller) => this.#isLive(topic, number, caller),
       join: (_topic, request, caller) => this.kafka.join(request, caller),
       abort: (_topic, request, caller) => this.kafka.abort(request, caller),
+      list: (topic, request) => this.administration.describe(topic, request),
+      deleteId: (_topic, { name }, caller) => this.kafka.delete(name, caller).then(() => ({})),
     });
     const completer = new Completer(node, calls);
     this.#node = node;
     this.calls = calls;
+    this.administration = new Administration(node, calls);
+    this.counts = completer.counts;
     this.kafka = new KafkaCoordinator(node, leaders, completer, layout);
     this.#participant = new Participant(node, calls);
     this.#native = new NativeCoordinator(node, calls, completer);

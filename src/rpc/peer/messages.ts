@@ -509,6 +509,7 @@ export function fromServerReport(report: ServerReport) {
     archiveFailure: report.archiveFailure ?? "",
     ...(report.archive && { archive: fromArchiveReport(report.archive) }),
     missingTopics: [...(report.missingTopics ?? [])],
+    oldTransactions: [...(report.oldTransactions ?? [])],
   };
 }
 
@@ -545,6 +546,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     ...(message.archiveFailure !== "" && { archiveFailure: message.archiveFailure }),
     ...(message.archive && { archive: toArchiveReport(message.archive) }),
     ...(message.missingTopics.length > 0 && { missingTopics: message.missingTopics }),
+    ...(message.oldTransactions.length > 0 && { oldTransactions: message.oldTransactions }),
   };
 }
 

@@ -37,7 +37,11 @@ function toBackupRequest(message: CaptureTopicRequest | ReadBlockRequest) {
 }
 
 function toCaptureRequest(message: CaptureTopicRequest) {
-  return { ...toBackupRequest(message), acceptsGenerations: message.acceptGenerations };
+  return {
+    ...toBackupRequest(message),
+    acceptsGenerations: message.acceptGenerations,
+    acceptsTransactions: message.acceptTransactions,
+  };
 }
 
 function fromTransactions({ openSinceUs, heldSinceUs, ...captured }: CapturedTransactions) {

@@ -213,6 +213,7 @@ const PROBLEMS = {
   certificateExpires: ProblemKind.CERTIFICATE_EXPIRES,
   groupStopped: ProblemKind.GROUP_STOPPED,
   archiveDamaged: ProblemKind.ARCHIVE_DAMAGED,
+  transactionOpen: ProblemKind.TRANSACTION_OPEN,
   archiveFailing: ProblemKind.ARCHIVE_FAILING,
   recordsLost: ProblemKind.RECORDS_LOST,
   replicasQuarantined: ProblemKind.REPLICAS_QUARANTINED,

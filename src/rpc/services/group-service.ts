@@ -248,6 +248,7 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
       activeMembers: status.activeMembers,
       overtakenRecords: BigInt(status.overtakenRecords),
       delayedRecords: BigInt(status.delayedRecords),
+      heldBackRecords: BigInt(status.heldBackRecords),
       failed: status.isFailed,
       moving: halt === "moving",
       reachedLimit: halt === undefined ? ReachedLimit.UNSPECIFIED : REACHED_LIMITS[halt],

@@ -54,6 +54,7 @@ function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): Gro
     sum.keysBehind += status.keysBehind;
     sum.activeMembers += status.activeMembers;
     sum.overtakenRecords += status.overtakenRecords;
+    sum.heldBackRecords += status.heldBackRecords;
     sum.moving ||= status.moving;
     sum.failed ||= status.failed;
     // Only this limit stops a partition until somebody acts, so it must not be hidden by another one.

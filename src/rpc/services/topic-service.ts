@@ -1,4 +1,5 @@
 import type { ArchiveStatus, PartitionRoute } from "../../cluster/cluster-view.ts";
+import type { TransactionSummary } from "../../cluster/transactions/messages.ts";
 import { Partitioning, TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import {
@@ -64,7 +65,16 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
           consistency: toConsistency(consistency),
           includesPartitions: includePartitions,
         }),
-        ({ info, status, compaction, deduplication, hasArchivedName, archive, route }) => {
+        ({
+          info,
+          status,
+          compaction,
+          deduplication,
+          hasArchivedName,
+          archive,
+          transactions,
+          route,
+        }) => {
           const { firstOffset, nextOffset, diskBytes, lastAppendTimeUs } = status;
           const leader = leaderOf(route, self());
           return {
@@ -75,6 +85,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
               diskBytes: BigInt(diskBytes),
               hasArchivedName,
               ...(archive && { archiveVerification: toVerificationMessage(archive) }),
+              ...(transactions && { openTransactions: toSummaryMessage(transactions) }),
               ...(lastAppendTimeUs !== undefined && {
                 lastAppendTimeUnixUs: BigInt(lastAppendTimeUs),
               }),
@@ -183,6 +194,10 @@ function toDeduplicationMessage(status: DeduplicationStatus) {
     evictedIds: BigInt(evictedIds),
     ...(shortenedWindowMs !== undefined && { shortenedWindow: toDuration(shortenedWindowMs) }),
   };
+}
+
+function toSummaryMessage({ count, heldBackRecords, oldestAgeMs }: TransactionSummary) {
+  return { count, oldestAge: toDuration(oldestAgeMs), heldBackRecords: BigInt(heldBackRecords) };
 }
 
 function leaderOf(route: PartitionRoute, self: ServerSelf | undefined) {

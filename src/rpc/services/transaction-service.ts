@@ -6,9 +6,17 @@ import {
   TransactionService,
 } from "../../gen/proglog/v1/transaction_service_pb.ts";
 import { NUMBER_BYTES, OBJECT_BYTES } from "../../service/limits.ts";
+import {
+  ABORT_TRANSACTION,
+  DELETE_COORDINATOR,
+  DELETE_TRANSACTIONAL_ID,
+  LIST_CLUSTER_TRANSACTIONS,
+  LIST_TRANSACTIONS,
+  type ShownTransactions,
+} from "../../service/transactions/administration.ts";
 import { COMMIT, type CommitRequest, coordinatorOf } from "../../service/transactions/commit.ts";
 import type { Call } from "../calls/call.ts";
-import { toMilliseconds } from "../fields.ts";
+import { toDuration, toMilliseconds } from "../fields.ts";
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";
 
@@ -30,7 +38,55 @@ export function transactionService(): Record<keyof typeof method, Method> {
         })),
       })),
     },
+    listTransactions: messages(
+      method.listTransactions,
+      LIST_TRANSACTIONS,
+      ({ topic, maxTransactions }) => ({ topic, transactionsMax: maxTransactions }),
+      toListResponse,
+    ),
+    listClusterTransactions: messages(
+      method.listClusterTransactions,
+      LIST_CLUSTER_TRANSACTIONS,
+      ({ maxTransactions }) => ({ transactionsMax: maxTransactions }),
+      toListResponse,
+    ),
+    abortTransaction: messages(
+      method.abortTransaction,
+      ABORT_TRANSACTION,
+      ({ topic, transaction }) => ({ topic, transaction }),
+      () => ({}),
+    ),
+    deleteTransactionalId: messages(
+      method.deleteTransactionalId,
+      DELETE_TRANSACTIONAL_ID,
+      ({ transactionalId }) => ({ name: transactionalId }),
+      () => ({}),
+    ),
+    deleteCoordinator: messages(
+      method.deleteCoordinator,
+      DELETE_COORDINATOR,
+      () => ({}),
+      () => ({}),
+    ),
   };
+}
+
+function toListResponse({ omittedCount, transactions, unknown, unknownCount }: ShownTransactions) {
+  const list = {
+    transactions: transactions.map(
+      ({ ageMs, firstOffset, heldBackRecords, isNative, ...texts }) => ({
+        ...texts,
+        native: isNative,
+        age: toDuration(ageMs),
+        heldBackRecords: BigInt(heldBackRecords),
+        ...(firstOffset !== undefined && { firstOffset: BigInt(firstOffset) }),
+      }),
+    ),
+    omittedTransactions: omittedCount,
+    unknownPartitionCount: unknownCount,
+    unknownPartitions: unknown,
+  };
+  return { list };
 }
 
 function decodedBytes({ appends, conditions, settlement }: CommitRequest): number {

@@ -81,6 +81,7 @@ export const TOPIC_FIELDS: Fields<TopicSettings> = {
   deduplicationWindow: [DURATION],
   stampWriter: [FLAG],
   compression: [FLAG],
+  transactions: [FLAG],
   maxDelay: [DURATION],
   partitions: [COUNT],
   partitioning: [PARTITIONING],

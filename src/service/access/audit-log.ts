@@ -67,6 +67,7 @@ export class AuditLog {
         callerKind: context.access.caller?.kind,
         subject: shown(change.topic || change.name || change.serverId || change.address),
         group: shown(change.group),
+        ...(change.transaction !== undefined && { transaction: change.transaction }),
         grants: grantsOf(change),
         outcome: error ?? "done",
       });

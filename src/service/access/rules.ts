@@ -183,6 +183,11 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
 
   // Its resource lists the action that it needs on each topic.
   "proglog.v1.TransactionService/Commit": { ...WORK, needs: "some topic", orAction: "produce" },
+  "proglog.v1.TransactionService/ListTransactions": SIGHT,
+  "proglog.v1.TransactionService/ListClusterTransactions": MONITOR,
+  "proglog.v1.TransactionService/AbortTransaction": MANAGE,
+  "proglog.v1.TransactionService/DeleteTransactionalId": ADMIN,
+  "proglog.v1.TransactionService/DeleteCoordinator": ADMIN,
 
   "proglog.v1.ClusterService/GetStatus": MONITOR,
   "proglog.v1.ClusterService/ListServers": MONITOR,

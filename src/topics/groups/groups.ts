@@ -532,6 +532,7 @@ export class GroupsHandle implements TopicGroups {
       keysBehind: state.behind,
       activeMembers: state.members.activeCount,
       overtakenRecords: state.overtaken,
+      heldBackRecords: this.#led.replica.state.heldBackRecords,
       isFailed: this.isFailed(name),
       halt: state.halt,
       blockingOffset: blockingOffsetOf(state),

@@ -68,6 +68,9 @@ export function applyTransactionCommand(
 
 /** Why records cannot be appended in this transaction; undefined if they can. */
 export function refusalOfAppend(data: TopicData, enlistment: Enlistment): Refusal | undefined {
+  // A transaction that has only staged an offset is open too, but holds up no reader yet.
+  if (data.settings.transactions === 0 && !data.transactions.hasRecords(enlistment.key))
+    return refuse("TRANSACTIONS_DISABLED", {});
   return data.transactions.refusalOf(enlistment);
 }
 

@@ -135,6 +135,10 @@ export function forceAbort(
 ): IdOutcome {
   const known = state.transactionalIds.all.get(name);
   if (known === undefined) return notFound(name);
+  if (known.last?.number === number)
+    return known.last.isCommitted
+      ? invalid(known, "the transaction was committed")
+      : accepted(known);
   if (known.open?.number !== number) return invalid(known, "the transaction is not open");
   const id = raised(decided(state, known, false), spareProducerId, "timeout");
   return store(state, { ...id, usedUs: clockUs });

@@ -141,6 +141,10 @@ export class TransactionTable {
     return count;
   }
 
+  hasRecords(key: TransactionKey): boolean {
+    return (this.#open.get(textOf(key))?.records.rangeCount ?? 0) > 0;
+  }
+
   hasPendingOffset(group: string): boolean {
     if (this.#offsetBytes === 0) return false;
     return [...this.open()].some(({ offsets }) => offsets.some((one) => one.group === group));

@@ -151,6 +151,8 @@ function samplesOf({ deliveryId, isPartitioned, topic }: Scene): Fields {
     member: newName(),
     sequence: 1n,
     producerId: "producer",
+    transaction: "1:1",
+    transactionalId: "missing",
     records: RECORDS,
     record: encodeText(SECRET),
     keys: [encodeText(KEY)],
@@ -287,6 +289,10 @@ export const HARMLESS_ERRORS: Readonly<Record<string, RegExp>> = {
   AddServer: /^SERVER_EXISTS$/,
   RemoveServer: /^(?:SERVER_HAS_REPLICAS|QUORUM_AT_RISK)$/,
   MoveReplica: /^REPLICA_(?:EXISTS|MISSING)$/,
+  DeleteCoordinator: /^TRANSACTION_STATE_INVALID$/,
+  // The transaction and the ID do not exist.
+  AbortTransaction: /^TRANSACTION_STATE_INVALID$/,
+  DeleteTransactionalId: /^TRANSACTION_NOT_FOUND$/,
   // The stream does not exist. The `Follow` row shows that each subscription is authorized.
   ChangeSubscriptions: /^FOLLOW_NOT_FOUND$/,
   // A connection alternates between the two steps of the handshake, and this is the first one.

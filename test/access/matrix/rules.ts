@@ -29,7 +29,8 @@ const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
   [/\/(?:Reset|Delete)KafkaOffsets$/, "consume"],
   // It needs the secret id of a stream, and each subscription is authorized as in Follow.
   [/\/ChangeSubscriptions$/, "identity"],
-  [/\/(?:GetTopic|ListTopics|GetGroup|ListGroups)$/, "sight"],
+  [/\/(?:GetTopic|ListTopics|GetGroup|ListGroups|ListTransactions)$/, "sight"],
+  [/\/ListClusterTransactions$/, "monitor"],
   [/\.ClusterService\/(?:GetStatus|ListServers|ListReplicas|GetLoadHistory)$/, "monitor"],
   [/\.ClusterService\//, "admin"],
   [/\/WhoAmI$/, "identity"],
@@ -94,7 +95,7 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|Commit|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|Commit|ListTransactions|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],

@@ -57,6 +57,8 @@ tests:
         values: 0+60x180
       - series: 'proglog_archive_lag_seconds{instance="a"}'
         values: 900x180
+      - series: 'proglog_transactions_oldest_open_age_seconds{instance="a"}'
+        values: 0+60x180
       - series: 'proglog_archive_mismatch{instance="a"}'
         values: 1x180
       - series: 'proglog_archive_lost{instance="a"}'
@@ -153,6 +155,8 @@ tests:
             value: 1
           - labels: '{alertname="ProglogTopicsUnderReplicated"}'
             value: 1
+          - labels: '{alertname="ProglogTransactionOpen"}'
+            value: 1
   - name: all servers of a job are down
     interval: 1m
     input_series:
@@ -183,6 +187,8 @@ tests:
     input_series:
       - series: 'proglog_archive_lag_seconds{instance="a"}'
         values: 12x180
+      - series: 'proglog_transactions_oldest_open_age_seconds{instance="a"}'
+        values: 60x180
       - series: 'proglog_archive_mismatch{instance="a"}'
         values: 0x180
       - series: 'proglog_archive_lost{instance="a"}'

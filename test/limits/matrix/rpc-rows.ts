@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { encodeText, spansOf } from "../../../src/base/bytes.ts";
 import { PARTITION_COUNT_MAX } from "../../../src/base/partitions.ts";
@@ -22,6 +23,8 @@ import {
   encodeBlock,
 } from "../../../src/storage/record-block.ts";
 import type { HttpRequest } from "../../access/matrix/sender.ts";
+import { startProducer } from "../../kafka/support/transactions.ts";
+import { WireClient } from "../../kafka/support/wire-client.ts";
 import { SERVICES } from "../../support/all-services.ts";
 import type { Row } from "./row.ts";
 import { rpc } from "./rpc-row.ts";
@@ -398,6 +401,39 @@ const GROUP_ROWS = [
   ),
 ];
 
+/** A topic with open transactions, which have the longest IDs. */
+function withOpenTransactions(scene: Scene) {
+  return scene.once("open transactions", async () => {
+    const topic = await scene.topic();
+    const client = await WireClient.connect(scene.address);
+    await client.authenticate((await scene.callers()).at(-1)?.secret ?? "");
+    for (let at = 0; at < scene.scale.listItems / 2; at += 1) {
+      const producer = await startProducer(client, `${at}`.padEnd(512, "語"));
+      assert.equal(await producer.produce(topic, ["x"]), "NONE");
+    }
+    client.close();
+    return { topic, maxTransactions: 1_000 };
+  });
+}
+
+const transactions = TransactionService.method;
+const NOT_OPEN = { expected: /^TRANSACTION_STATE_INVALID$/ };
+
+const TRANSACTION_ROWS = [
+  ...[transactions.listTransactions, transactions.listClusterTransactions].map((method) =>
+    rpc(method, withOpenTransactions),
+  ),
+  rpc(
+    transactions.abortTransaction,
+    async (scene) => ({ topic: await scene.empty(), transaction: "1:1" }),
+    NOT_OPEN,
+  ),
+  rpc(transactions.deleteTransactionalId, () => ({ transactionalId: "missing".padEnd(512, "x") }), {
+    expected: /^TRANSACTION_NOT_FOUND$/,
+  }),
+  rpc(transactions.deleteCoordinator, () => ({}), NOT_OPEN),
+];
+
 async function serverIdOf(scene: Scene): Promise<string> {
   return (await scene.admin(ClusterService).listServers({})).servers[0]?.id ?? "";
 }
@@ -568,5 +604,5 @@ const PEER_ROWS = SERVICES.filter(({ typeName }) => typeName.startsWith("proglog
 
 export const RPC_ROWS: readonly Row[] = [
   ...[...LOG_ROWS, ...FOLLOW_ROWS, ...TOPIC_ROWS, ...GROUP_ROWS, ...CLUSTER_ROWS],
-  ...[...ACCESS_ROWS, ...BACKUP_ROWS, ...STANDARD_ROWS, ...PEER_ROWS],
+  ...[...TRANSACTION_ROWS, ...ACCESS_ROWS, ...BACKUP_ROWS, ...STANDARD_ROWS, ...PEER_ROWS],
 ];

@@ -488,6 +488,7 @@ type GroupStatus struct {
 	BlockedRecords       *uint64                `protobuf:"varint,14,opt,name=blocked_records,json=blockedRecords,proto3,oneof" json:"blocked_records,omitempty"`
 	Failed               bool                   `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
 	DelayedRecords       *uint64                `protobuf:"varint,16,opt,name=delayed_records,json=delayedRecords,proto3,oneof" json:"delayed_records,omitempty"`
+	HeldBackRecords      uint64                 `protobuf:"varint,17,opt,name=held_back_records,json=heldBackRecords,proto3" json:"held_back_records,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -630,6 +631,13 @@ func (x *GroupStatus) GetFailed() bool {
 func (x *GroupStatus) GetDelayedRecords() uint64 {
 	if x != nil && x.DelayedRecords != nil {
 		return *x.DelayedRecords
+	}
+	return 0
+}
+
+func (x *GroupStatus) GetHeldBackRecords() uint64 {
+	if x != nil {
+		return x.HeldBackRecords
 	}
 	return 0
 }
@@ -4247,7 +4255,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x12_max_aside_recordsB\x12\n" +
 	"\x10_max_keys_behindB\x16\n" +
 	"\x14_continue_past_asideB\x12\n" +
-	"\x10_holds_retention\"\xf6\x05\n" +
+	"\x10_holds_retention\"\xa2\x06\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -4267,7 +4275,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x0fblocking_offset\x18\r \x01(\x04H\x01R\x0eblockingOffset\x88\x01\x01\x12,\n" +
 	"\x0fblocked_records\x18\x0e \x01(\x04H\x02R\x0eblockedRecords\x88\x01\x01\x12\x16\n" +
 	"\x06failed\x18\x0f \x01(\bR\x06failed\x12,\n" +
-	"\x0fdelayed_records\x18\x10 \x01(\x04H\x03R\x0edelayedRecords\x88\x01\x01B\x1b\n" +
+	"\x0fdelayed_records\x18\x10 \x01(\x04H\x03R\x0edelayedRecords\x88\x01\x01\x12*\n" +
+	"\x11held_back_records\x18\x11 \x01(\x04R\x0fheldBackRecordsB\x1b\n" +
 	"\x19_oldest_open_time_unix_usB\x12\n" +
 	"\x10_blocking_offsetB\x12\n" +
 	"\x10_blocked_recordsB\x12\n" +

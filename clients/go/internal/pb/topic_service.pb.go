@@ -176,6 +176,7 @@ type TopicSettings struct {
 	Partitions            *uint32                `protobuf:"varint,20,opt,name=partitions,proto3,oneof" json:"partitions,omitempty"`
 	Partitioning          *Partitioning          `protobuf:"varint,21,opt,name=partitioning,proto3,enum=proglog_go.Partitioning,oneof" json:"partitioning,omitempty"`
 	Compression           *bool                  `protobuf:"varint,22,opt,name=compression,proto3,oneof" json:"compression,omitempty"`
+	Transactions          *bool                  `protobuf:"varint,23,opt,name=transactions,proto3,oneof" json:"transactions,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -329,6 +330,13 @@ func (x *TopicSettings) GetCompression() bool {
 	return false
 }
 
+func (x *TopicSettings) GetTransactions() bool {
+	if x != nil && x.Transactions != nil {
+		return *x.Transactions
+	}
+	return false
+}
+
 type PartitionStatus struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Partition      uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -408,6 +416,7 @@ type TopicStatus struct {
 	Deduplication        *DeduplicationStatus   `protobuf:"bytes,7,opt,name=deduplication,proto3" json:"deduplication,omitempty"`
 	HasArchivedName      bool                   `protobuf:"varint,8,opt,name=has_archived_name,json=hasArchivedName,proto3" json:"has_archived_name,omitempty"`
 	ArchiveVerification  *ArchiveVerification   `protobuf:"bytes,9,opt,name=archive_verification,json=archiveVerification,proto3" json:"archive_verification,omitempty"`
+	OpenTransactions     *TransactionSummary    `protobuf:"bytes,11,opt,name=open_transactions,json=openTransactions,proto3" json:"open_transactions,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -505,6 +514,73 @@ func (x *TopicStatus) GetArchiveVerification() *ArchiveVerification {
 	return nil
 }
 
+func (x *TopicStatus) GetOpenTransactions() *TransactionSummary {
+	if x != nil {
+		return x.OpenTransactions
+	}
+	return nil
+}
+
+type TransactionSummary struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Count           uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	OldestAge       *durationpb.Duration   `protobuf:"bytes,2,opt,name=oldest_age,json=oldestAge,proto3" json:"oldest_age,omitempty"`
+	HeldBackRecords uint64                 `protobuf:"varint,3,opt,name=held_back_records,json=heldBackRecords,proto3" json:"held_back_records,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *TransactionSummary) Reset() {
+	*x = TransactionSummary{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionSummary) ProtoMessage() {}
+
+func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionSummary.ProtoReflect.Descriptor instead.
+func (*TransactionSummary) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TransactionSummary) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *TransactionSummary) GetOldestAge() *durationpb.Duration {
+	if x != nil {
+		return x.OldestAge
+	}
+	return nil
+}
+
+func (x *TransactionSummary) GetHeldBackRecords() uint64 {
+	if x != nil {
+		return x.HeldBackRecords
+	}
+	return 0
+}
+
 type ArchiveVerification struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Known            bool                   `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"`
@@ -518,7 +594,7 @@ type ArchiveVerification struct {
 
 func (x *ArchiveVerification) Reset() {
 	*x = ArchiveVerification{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +606,7 @@ func (x *ArchiveVerification) String() string {
 func (*ArchiveVerification) ProtoMessage() {}
 
 func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +619,7 @@ func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveVerification.ProtoReflect.Descriptor instead.
 func (*ArchiveVerification) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ArchiveVerification) GetKnown() bool {
@@ -591,7 +667,7 @@ type DamagedRange struct {
 
 func (x *DamagedRange) Reset() {
 	*x = DamagedRange{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -603,7 +679,7 @@ func (x *DamagedRange) String() string {
 func (*DamagedRange) ProtoMessage() {}
 
 func (x *DamagedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -616,7 +692,7 @@ func (x *DamagedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedRange.ProtoReflect.Descriptor instead.
 func (*DamagedRange) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DamagedRange) GetFirstOffset() uint64 {
@@ -645,7 +721,7 @@ type DeduplicationStatus struct {
 
 func (x *DeduplicationStatus) Reset() {
 	*x = DeduplicationStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -657,7 +733,7 @@ func (x *DeduplicationStatus) String() string {
 func (*DeduplicationStatus) ProtoMessage() {}
 
 func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -670,7 +746,7 @@ func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeduplicationStatus.ProtoReflect.Descriptor instead.
 func (*DeduplicationStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeduplicationStatus) GetIds() uint64 {
@@ -714,7 +790,7 @@ type CompactionStatus struct {
 
 func (x *CompactionStatus) Reset() {
 	*x = CompactionStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -726,7 +802,7 @@ func (x *CompactionStatus) String() string {
 func (*CompactionStatus) ProtoMessage() {}
 
 func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -739,7 +815,7 @@ func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactionStatus.ProtoReflect.Descriptor instead.
 func (*CompactionStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CompactionStatus) GetCleanOffset() uint64 {
@@ -788,7 +864,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +876,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +889,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -846,7 +922,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +934,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +947,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -892,7 +968,7 @@ type GetTopicRequest struct {
 
 func (x *GetTopicRequest) Reset() {
 	*x = GetTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +980,7 @@ func (x *GetTopicRequest) String() string {
 func (*GetTopicRequest) ProtoMessage() {}
 
 func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +993,7 @@ func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetTopicRequest) GetTopic() string {
@@ -952,7 +1028,7 @@ type GetTopicResponse struct {
 
 func (x *GetTopicResponse) Reset() {
 	*x = GetTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1040,7 @@ func (x *GetTopicResponse) String() string {
 func (*GetTopicResponse) ProtoMessage() {}
 
 func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1053,7 @@ func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetTopicResponse) GetTopic() *Topic {
@@ -1012,7 +1088,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1100,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1113,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTopicsRequest) GetPageSize() int32 {
@@ -1071,7 +1147,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1159,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1172,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1125,7 +1201,7 @@ type UpdateTopicRequest struct {
 
 func (x *UpdateTopicRequest) Reset() {
 	*x = UpdateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1213,7 @@ func (x *UpdateTopicRequest) String() string {
 func (*UpdateTopicRequest) ProtoMessage() {}
 
 func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1226,7 @@ func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UpdateTopicRequest) GetTopic() string {
@@ -1190,7 +1266,7 @@ type UpdateTopicResponse struct {
 
 func (x *UpdateTopicResponse) Reset() {
 	*x = UpdateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1278,7 @@ func (x *UpdateTopicResponse) String() string {
 func (*UpdateTopicResponse) ProtoMessage() {}
 
 func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1291,7 @@ func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UpdateTopicResponse) GetTopic() *Topic {
@@ -1237,7 +1313,7 @@ type AddPartitionsRequest struct {
 
 func (x *AddPartitionsRequest) Reset() {
 	*x = AddPartitionsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1325,7 @@ func (x *AddPartitionsRequest) String() string {
 func (*AddPartitionsRequest) ProtoMessage() {}
 
 func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1338,7 @@ func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AddPartitionsRequest) GetTopic() string {
@@ -1302,7 +1378,7 @@ type AddPartitionsResponse struct {
 
 func (x *AddPartitionsResponse) Reset() {
 	*x = AddPartitionsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1390,7 @@ func (x *AddPartitionsResponse) String() string {
 func (*AddPartitionsResponse) ProtoMessage() {}
 
 func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1403,7 @@ func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddPartitionsResponse) GetPreviousPartitions() uint32 {
@@ -1347,7 +1423,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1359,7 +1435,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1372,7 +1448,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1397,7 +1473,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1485,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1498,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
 }
 
 type TrimTopicRequest struct {
@@ -1436,7 +1512,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1448,7 +1524,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1461,7 +1537,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1494,7 +1570,7 @@ type TrimTopicResponse struct {
 
 func (x *TrimTopicResponse) Reset() {
 	*x = TrimTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1582,7 @@ func (x *TrimTopicResponse) String() string {
 func (*TrimTopicResponse) ProtoMessage() {}
 
 func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1595,7 @@ func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicResponse.ProtoReflect.Descriptor instead.
 func (*TrimTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TrimTopicResponse) GetFirstOffset() uint64 {
@@ -1544,7 +1620,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1556,7 +1632,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1569,7 +1645,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FindOffsetRequest) GetTopic() string {
@@ -1640,7 +1716,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1728,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1741,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FindOffsetResponse) GetOffset() uint64 {
@@ -1713,7 +1789,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1801,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1814,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetSchemaRequest) GetTopic() string {
@@ -1764,7 +1840,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1852,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1865,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetSchemaResponse) GetSchema() *RegistryEntry {
@@ -1810,7 +1886,7 @@ type RegistryEntry struct {
 
 func (x *RegistryEntry) Reset() {
 	*x = RegistryEntry{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1898,7 @@ func (x *RegistryEntry) String() string {
 func (*RegistryEntry) ProtoMessage() {}
 
 func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1911,7 @@ func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryEntry.ProtoReflect.Descriptor instead.
 func (*RegistryEntry) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RegistryEntry) GetType() string {
@@ -1872,7 +1948,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"createTime\x125\n" +
 	"\bsettings\x18\x04 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\x12H\n" +
 	"\x12effective_settings\x18\x05 \x01(\v2\x19.proglog_go.TopicSettingsR\x11effectiveSettings\x12#\n" +
-	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\x9b\t\n" +
+	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\xd5\t\n" +
 	"\rTopicSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\rH\x00R\x0emaxRecordBytes\x88\x01\x01\x12/\n" +
 	"\x11max_segment_bytes\x18\x02 \x01(\rH\x01R\x0fmaxSegmentBytes\x88\x01\x01\x123\n" +
@@ -1895,7 +1971,8 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"partitions\x88\x01\x01\x12A\n" +
 	"\fpartitioning\x18\x15 \x01(\x0e2\x18.proglog_go.PartitioningH\tR\fpartitioning\x88\x01\x01\x12%\n" +
 	"\vcompression\x18\x16 \x01(\bH\n" +
-	"R\vcompression\x88\x01\x01B\x13\n" +
+	"R\vcompression\x88\x01\x01\x12'\n" +
+	"\ftransactions\x18\x17 \x01(\bH\vR\ftransactions\x88\x01\x01B\x13\n" +
 	"\x11_max_record_bytesB\x14\n" +
 	"\x12_max_segment_bytesB\x16\n" +
 	"\x14_max_segment_recordsB\x12\n" +
@@ -1906,12 +1983,13 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\r_stamp_writerB\r\n" +
 	"\v_partitionsB\x0f\n" +
 	"\r_partitioningB\x0e\n" +
-	"\f_compression\"\x9f\x01\n" +
+	"\f_compressionB\x0f\n" +
+	"\r_transactions\"\x9f\x01\n" +
 	"\x0fPartitionStatus\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.TopicStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12'\n" +
-	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xff\x03\n" +
+	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xcc\x04\n" +
 	"\vTopicStatus\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -1925,8 +2003,14 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"compaction\x12E\n" +
 	"\rdeduplication\x18\a \x01(\v2\x1f.proglog_go.DeduplicationStatusR\rdeduplication\x12*\n" +
 	"\x11has_archived_name\x18\b \x01(\bR\x0fhasArchivedName\x12R\n" +
-	"\x14archive_verification\x18\t \x01(\v2\x1f.proglog_go.ArchiveVerificationR\x13archiveVerificationB\x1b\n" +
-	"\x19_last_append_time_unix_us\"\x88\x02\n" +
+	"\x14archive_verification\x18\t \x01(\v2\x1f.proglog_go.ArchiveVerificationR\x13archiveVerification\x12K\n" +
+	"\x11open_transactions\x18\v \x01(\v2\x1e.proglog_go.TransactionSummaryR\x10openTransactionsB\x1b\n" +
+	"\x19_last_append_time_unix_us\"\x90\x01\n" +
+	"\x12TransactionSummary\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x128\n" +
+	"\n" +
+	"oldest_age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\toldestAge\x12*\n" +
+	"\x11held_back_records\x18\x03 \x01(\x04R\x0fheldBackRecords\"\x88\x02\n" +
 	"\x13ArchiveVerification\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x122\n" +
 	"\x13verify_time_unix_us\x18\x02 \x01(\x03H\x00R\x10verifyTimeUnixUs\x88\x01\x01\x12'\n" +
@@ -2057,96 +2141,99 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_proglog_go_topic_service_proto_goTypes = []any{
 	(Partitioning)(0),             // 0: proglog_go.Partitioning
 	(*Topic)(nil),                 // 1: proglog_go.Topic
 	(*TopicSettings)(nil),         // 2: proglog_go.TopicSettings
 	(*PartitionStatus)(nil),       // 3: proglog_go.PartitionStatus
 	(*TopicStatus)(nil),           // 4: proglog_go.TopicStatus
-	(*ArchiveVerification)(nil),   // 5: proglog_go.ArchiveVerification
-	(*DamagedRange)(nil),          // 6: proglog_go.DamagedRange
-	(*DeduplicationStatus)(nil),   // 7: proglog_go.DeduplicationStatus
-	(*CompactionStatus)(nil),      // 8: proglog_go.CompactionStatus
-	(*CreateTopicRequest)(nil),    // 9: proglog_go.CreateTopicRequest
-	(*CreateTopicResponse)(nil),   // 10: proglog_go.CreateTopicResponse
-	(*GetTopicRequest)(nil),       // 11: proglog_go.GetTopicRequest
-	(*GetTopicResponse)(nil),      // 12: proglog_go.GetTopicResponse
-	(*ListTopicsRequest)(nil),     // 13: proglog_go.ListTopicsRequest
-	(*ListTopicsResponse)(nil),    // 14: proglog_go.ListTopicsResponse
-	(*UpdateTopicRequest)(nil),    // 15: proglog_go.UpdateTopicRequest
-	(*UpdateTopicResponse)(nil),   // 16: proglog_go.UpdateTopicResponse
-	(*AddPartitionsRequest)(nil),  // 17: proglog_go.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil), // 18: proglog_go.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),    // 19: proglog_go.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),   // 20: proglog_go.DeleteTopicResponse
-	(*TrimTopicRequest)(nil),      // 21: proglog_go.TrimTopicRequest
-	(*TrimTopicResponse)(nil),     // 22: proglog_go.TrimTopicResponse
-	(*FindOffsetRequest)(nil),     // 23: proglog_go.FindOffsetRequest
-	(*FindOffsetResponse)(nil),    // 24: proglog_go.FindOffsetResponse
-	(*GetSchemaRequest)(nil),      // 25: proglog_go.GetSchemaRequest
-	(*GetSchemaResponse)(nil),     // 26: proglog_go.GetSchemaResponse
-	(*RegistryEntry)(nil),         // 27: proglog_go.RegistryEntry
-	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 29: google.protobuf.Duration
-	(*LeaderHint)(nil),            // 30: proglog_go.LeaderHint
-	(ReadConsistency)(0),          // 31: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil), // 32: google.protobuf.FieldMask
+	(*TransactionSummary)(nil),    // 5: proglog_go.TransactionSummary
+	(*ArchiveVerification)(nil),   // 6: proglog_go.ArchiveVerification
+	(*DamagedRange)(nil),          // 7: proglog_go.DamagedRange
+	(*DeduplicationStatus)(nil),   // 8: proglog_go.DeduplicationStatus
+	(*CompactionStatus)(nil),      // 9: proglog_go.CompactionStatus
+	(*CreateTopicRequest)(nil),    // 10: proglog_go.CreateTopicRequest
+	(*CreateTopicResponse)(nil),   // 11: proglog_go.CreateTopicResponse
+	(*GetTopicRequest)(nil),       // 12: proglog_go.GetTopicRequest
+	(*GetTopicResponse)(nil),      // 13: proglog_go.GetTopicResponse
+	(*ListTopicsRequest)(nil),     // 14: proglog_go.ListTopicsRequest
+	(*ListTopicsResponse)(nil),    // 15: proglog_go.ListTopicsResponse
+	(*UpdateTopicRequest)(nil),    // 16: proglog_go.UpdateTopicRequest
+	(*UpdateTopicResponse)(nil),   // 17: proglog_go.UpdateTopicResponse
+	(*AddPartitionsRequest)(nil),  // 18: proglog_go.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil), // 19: proglog_go.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),    // 20: proglog_go.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),   // 21: proglog_go.DeleteTopicResponse
+	(*TrimTopicRequest)(nil),      // 22: proglog_go.TrimTopicRequest
+	(*TrimTopicResponse)(nil),     // 23: proglog_go.TrimTopicResponse
+	(*FindOffsetRequest)(nil),     // 24: proglog_go.FindOffsetRequest
+	(*FindOffsetResponse)(nil),    // 25: proglog_go.FindOffsetResponse
+	(*GetSchemaRequest)(nil),      // 26: proglog_go.GetSchemaRequest
+	(*GetSchemaResponse)(nil),     // 27: proglog_go.GetSchemaResponse
+	(*RegistryEntry)(nil),         // 28: proglog_go.RegistryEntry
+	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 30: google.protobuf.Duration
+	(*LeaderHint)(nil),            // 31: proglog_go.LeaderHint
+	(ReadConsistency)(0),          // 32: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil), // 33: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	28, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	29, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
 	2,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
 	2,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	29, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	29, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	29, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	29, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	29, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	29, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	30, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	30, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	30, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	30, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	30, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	30, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	0,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	4,  // 10: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	30, // 11: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
-	8,  // 12: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
-	7,  // 13: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
-	5,  // 14: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
-	6,  // 15: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	29, // 16: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
-	2,  // 17: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	1,  // 18: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	31, // 19: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
-	1,  // 20: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
-	4,  // 21: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
-	3,  // 22: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
-	1,  // 23: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
-	2,  // 24: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	32, // 25: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	1,  // 26: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	0,  // 27: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
-	31, // 28: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	27, // 29: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
-	9,  // 30: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	11, // 31: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	13, // 32: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	15, // 33: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	17, // 34: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
-	19, // 35: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	21, // 36: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	23, // 37: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	25, // 38: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
-	10, // 39: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	12, // 40: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	14, // 41: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	16, // 42: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	18, // 43: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
-	20, // 44: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	22, // 45: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	24, // 46: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	26, // 47: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
-	39, // [39:48] is the sub-list for method output_type
-	30, // [30:39] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	31, // 11: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	9,  // 12: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
+	8,  // 13: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
+	6,  // 14: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
+	5,  // 15: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
+	30, // 16: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
+	7,  // 17: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
+	30, // 18: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	2,  // 19: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	1,  // 20: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
+	32, // 21: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	1,  // 22: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
+	4,  // 23: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
+	3,  // 24: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
+	1,  // 25: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
+	2,  // 26: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	33, // 27: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	1,  // 28: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
+	0,  // 29: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
+	32, // 30: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	28, // 31: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	10, // 32: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	12, // 33: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	14, // 34: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	16, // 35: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	18, // 36: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
+	20, // 37: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	22, // 38: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	24, // 39: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	26, // 40: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	11, // 41: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	13, // 42: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	15, // 43: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	17, // 44: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	19, // 45: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
+	21, // 46: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	23, // 47: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	25, // 48: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	27, // 49: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	41, // [41:50] is the sub-list for method output_type
+	32, // [32:41] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }
@@ -2157,8 +2244,8 @@ func file_proglog_go_topic_service_proto_init() {
 	file_proglog_go_record_proto_init()
 	file_proglog_go_topic_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[4].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[22].OneofWrappers = []any{
+	file_proglog_go_topic_service_proto_msgTypes[5].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[23].OneofWrappers = []any{
 		(*FindOffsetRequest_LastRecords)(nil),
 		(*FindOffsetRequest_AppendTimeUnixUs)(nil),
 	}
@@ -2168,7 +2255,7 @@ func file_proglog_go_topic_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -53,6 +53,7 @@ class TopicSettings(TypedDict, total=False):
     stamp_writer: bool | None
     max_delay: Duration | None
     compression: bool | None
+    transactions: bool | None
 
 
 class GroupSettings(TypedDict, total=False):

@@ -37,6 +37,7 @@ export const TOPIC_FIELDS = {
     deduplicationWindow: [DURATION],
     stampWriter: [FLAG],
     compression: [FLAG],
+    transactions: [FLAG],
     maxDelay: [DURATION],
     partitions: [COUNT],
     partitioning: [PARTITIONING],

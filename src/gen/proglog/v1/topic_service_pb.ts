@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/topic_service.proto.
  */
 export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIokHCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBQhMKEV9tYXhfcmVjb3JkX2J5dGVzQhQKEl9tYXhfc2VnbWVudF9ieXRlc0IWChRfbWF4X3NlZ21lbnRfcmVjb3Jkc0ISChBfcmV0ZW50aW9uX2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCGgoYX2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzQg0KC19jb21wYWN0aW9uQg8KDV9zdGFtcF93cml0ZXJCDQoLX3BhcnRpdGlvbnNCDwoNX3BhcnRpdGlvbmluZ0IOCgxfY29tcHJlc3Npb24idQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCL8AgoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCBI9ChRhcmNoaXZlX3ZlcmlmaWNhdGlvbhgJIAEoCzIfLnByb2dsb2cudjEuQXJjaGl2ZVZlcmlmaWNhdGlvbkIbChlfbGFzdF9hcHBlbmRfdGltZV91bml4X3VzIsEBChNBcmNoaXZlVmVyaWZpY2F0aW9uEg0KBWtub3duGAEgASgIEiAKE3ZlcmlmeV90aW1lX3VuaXhfdXMYAiABKANIAIgBARIXCg9kYW1hZ2VkX29iamVjdHMYAyABKA0SFgoOYWZmZWN0c19sYXRlc3QYBCABKAgSMAoOZGFtYWdlZF9yYW5nZXMYBSADKAsyGC5wcm9nbG9nLnYxLkRhbWFnZWRSYW5nZUIWChRfdmVyaWZ5X3RpbWVfdW5peF91cyI4CgxEYW1hZ2VkUmFuZ2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhIKCmVuZF9vZmZzZXQYAiABKAQifQoTRGVkdXBsaWNhdGlvblN0YXR1cxILCgNpZHMYASABKAQSDwoHbWF4X2lkcxgCIAEoBBITCgtldmljdGVkX2lkcxgDIAEoBBIzChBzaG9ydGVuZWRfd2luZG93GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIoUBChBDb21wYWN0aW9uU3RhdHVzEhQKDGNsZWFuX29mZnNldBgBIAEoBBIVCg1wZW5kaW5nX2J5dGVzGAIgASgEEhcKD3JlbW92ZWRfcmVjb3JkcxgDIAEoBBITCgtmcmVlZF9ieXRlcxgEIAEoBBIWCg5kZWxldGlvbl9tYXJrcxgFIAEoBCJnChJDcmVhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSFQoNa2Fma2FfY29uZmlncxgDIAMoCSI3ChNDcmVhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyJuCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSMAoLY29uc2lzdGVuY3kYAiABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIaChJpbmNsdWRlX3BhcnRpdGlvbnMYAyABKAgijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKYAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg1rYWZrYV9jb25maWdzGAQgAygJIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIoABChRBZGRQYXJ0aXRpb25zUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEi4KDHBhcnRpdGlvbmluZxgDIAEoDjIYLnByb2dsb2cudjEuUGFydGl0aW9uaW5nEhUKDXZhbGlkYXRlX29ubHkYBCABKAgiNAoVQWRkUGFydGl0aW9uc1Jlc3BvbnNlEhsKE3ByZXZpb3VzX3BhcnRpdGlvbnMYASABKA0iNQoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEIhUKE0RlbGV0ZVRvcGljUmVzcG9uc2UiSgoQVHJpbVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCg1iZWZvcmVfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAMgASgEIikKEVRyaW1Ub3BpY1Jlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBCKUAQoRRmluZE9mZnNldFJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoMbGFzdF9yZWNvcmRzGAMgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3lCBwoFc3RhcnQidwoSRmluZE9mZnNldFJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIUCgxmaXJzdF9vZmZzZXQYAiABKAQSEwoLbmV4dF9vZmZzZXQYAyABKAQSEAoIdG9waWNfaWQYBCABKAQSFAoMY2xlYW5fb2Zmc2V0GAUgASgEIjQKEEdldFNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJc2NoZW1hX2lkGAIgASgFIj4KEUdldFNjaGVtYVJlc3BvbnNlEikKBnNjaGVtYRgBIAEoCzIZLnByb2dsb2cudjEuUmVnaXN0cnlFbnRyeSI/Cg1SZWdpc3RyeUVudHJ5EgwKBHR5cGUYASABKAkSDAoEdGV4dBgCIAEoCRISCgpyZWZlcmVuY2VzGAMgAygJKlsKDFBhcnRpdGlvbmluZxIcChhQQVJUSVRJT05JTkdfVU5TUEVDSUZJRUQQABIUChBQQVJUSVRJT05JTkdfS0VZEAESFwoTUEFSVElUSU9OSU5HX0NMSUVOVBACMucFCgxUb3BpY1NlcnZpY2USTgoLQ3JlYXRlVG9waWMSHi5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuQ3JlYXRlVG9waWNSZXNwb25zZRJKCghHZXRUb3BpYxIbLnByb2dsb2cudjEuR2V0VG9waWNSZXF1ZXN0GhwucHJvZ2xvZy52MS5HZXRUb3BpY1Jlc3BvbnNlIgOQAgESUAoKTGlzdFRvcGljcxIdLnByb2dsb2cudjEuTGlzdFRvcGljc1JlcXVlc3QaHi5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXNwb25zZSIDkAIBEk4KC1VwZGF0ZVRvcGljEh4ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLlVwZGF0ZVRvcGljUmVzcG9uc2USWQoNQWRkUGFydGl0aW9ucxIgLnByb2dsb2cudjEuQWRkUGFydGl0aW9uc1JlcXVlc3QaIS5wcm9nbG9nLnYxLkFkZFBhcnRpdGlvbnNSZXNwb25zZSIDkAICEk4KC0RlbGV0ZVRvcGljEh4ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USTQoJVHJpbVRvcGljEhwucHJvZ2xvZy52MS5UcmltVG9waWNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5UcmltVG9waWNSZXNwb25zZSIDkAICElAKCkZpbmRPZmZzZXQSHS5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVzcG9uc2UiA5ACARJNCglHZXRTY2hlbWESHC5wcm9nbG9nLnYxLkdldFNjaGVtYVJlcXVlc3QaHS5wcm9nbG9nLnYxLkdldFNjaGVtYVJlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIrUHCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBQhMKEV9tYXhfcmVjb3JkX2J5dGVzQhQKEl9tYXhfc2VnbWVudF9ieXRlc0IWChRfbWF4X3NlZ21lbnRfcmVjb3Jkc0ISChBfcmV0ZW50aW9uX2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCGgoYX2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzQg0KC19jb21wYWN0aW9uQg8KDV9zdGFtcF93cml0ZXJCDQoLX3BhcnRpdGlvbnNCDwoNX3BhcnRpdGlvbmluZ0IOCgxfY29tcHJlc3Npb25CDwoNX3RyYW5zYWN0aW9ucyJ1Cg9QYXJ0aXRpb25TdGF0dXMSEQoJcGFydGl0aW9uGAEgASgNEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSDQoFZXJyb3IYAyABKAkSFwoPc2V0dGluZ3NfZGlmZmVyGAQgASgIIrcDCgtUb3BpY1N0YXR1cxIUCgxmaXJzdF9vZmZzZXQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEgoKZGlza19ieXRlcxgDIAEoBBIlChhsYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIAIgBARImCgZsZWFkZXIYBSABKAsyFi5wcm9nbG9nLnYxLkxlYWRlckhpbnQSMAoKY29tcGFjdGlvbhgGIAEoCzIcLnByb2dsb2cudjEuQ29tcGFjdGlvblN0YXR1cxI2Cg1kZWR1cGxpY2F0aW9uGAcgASgLMh8ucHJvZ2xvZy52MS5EZWR1cGxpY2F0aW9uU3RhdHVzEhkKEWhhc19hcmNoaXZlZF9uYW1lGAggASgIEj0KFGFyY2hpdmVfdmVyaWZpY2F0aW9uGAkgASgLMh8ucHJvZ2xvZy52MS5BcmNoaXZlVmVyaWZpY2F0aW9uEjkKEW9wZW5fdHJhbnNhY3Rpb25zGAsgASgLMh4ucHJvZ2xvZy52MS5UcmFuc2FjdGlvblN1bW1hcnlCGwoZX2xhc3RfYXBwZW5kX3RpbWVfdW5peF91cyJtChJUcmFuc2FjdGlvblN1bW1hcnkSDQoFY291bnQYASABKA0SLQoKb2xkZXN0X2FnZRgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIZChFoZWxkX2JhY2tfcmVjb3JkcxgDIAEoBCLBAQoTQXJjaGl2ZVZlcmlmaWNhdGlvbhINCgVrbm93bhgBIAEoCBIgChN2ZXJpZnlfdGltZV91bml4X3VzGAIgASgDSACIAQESFwoPZGFtYWdlZF9vYmplY3RzGAMgASgNEhYKDmFmZmVjdHNfbGF0ZXN0GAQgASgIEjAKDmRhbWFnZWRfcmFuZ2VzGAUgAygLMhgucHJvZ2xvZy52MS5EYW1hZ2VkUmFuZ2VCFgoUX3ZlcmlmeV90aW1lX3VuaXhfdXMiOAoMRGFtYWdlZFJhbmdlEhQKDGZpcnN0X29mZnNldBgBIAEoBBISCgplbmRfb2Zmc2V0GAIgASgEIn0KE0RlZHVwbGljYXRpb25TdGF0dXMSCwoDaWRzGAEgASgEEg8KB21heF9pZHMYAiABKAQSEwoLZXZpY3RlZF9pZHMYAyABKAQSMwoQc2hvcnRlbmVkX3dpbmRvdxgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKFAQoQQ29tcGFjdGlvblN0YXR1cxIUCgxjbGVhbl9vZmZzZXQYASABKAQSFQoNcGVuZGluZ19ieXRlcxgCIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYAyABKAQSEwoLZnJlZWRfYnl0ZXMYBCABKAQSFgoOZGVsZXRpb25fbWFya3MYBSABKAQiZwoSQ3JlYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEhUKDWthZmthX2NvbmZpZ3MYAyADKAkiNwoTQ3JlYXRlVG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMibgoPR2V0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEjAKC2NvbnNpc3RlbmN5GAIgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAMgASgIIo4BChBHZXRUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYxInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEi8KCnBhcnRpdGlvbnMYAyADKAsyGy5wcm9nbG9nLnYxLlBhcnRpdGlvblN0YXR1cyJPChFMaXN0VG9waWNzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRITCgtuYW1lX3ByZWZpeBgDIAEoCSJQChJMaXN0VG9waWNzUmVzcG9uc2USIQoGdG9waWNzGAEgAygLMhEucHJvZ2xvZy52MS5Ub3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkimAEKElVwZGF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIvCgt1cGRhdGVfbWFzaxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSFQoNa2Fma2FfY29uZmlncxgEIAMoCSI3ChNVcGRhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyKAAQoUQWRkUGFydGl0aW9uc1JlcXVlc3QSDQoFdG9waWMYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDRIuCgxwYXJ0aXRpb25pbmcYAyABKA4yGC5wcm9nbG9nLnYxLlBhcnRpdGlvbmluZxIVCg12YWxpZGF0ZV9vbmx5GAQgASgIIjQKFUFkZFBhcnRpdGlvbnNSZXNwb25zZRIbChNwcmV2aW91c19wYXJ0aXRpb25zGAEgASgNIjUKEkRlbGV0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBCIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIkoKEFRyaW1Ub3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoNYmVmb3JlX29mZnNldBgCIAEoBBIQCgh0b3BpY19pZBgDIAEoBCIpChFUcmltVG9waWNSZXNwb25zZRIUCgxmaXJzdF9vZmZzZXQYASABKAQilAEKEUZpbmRPZmZzZXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5QgcKBXN0YXJ0IncKEkZpbmRPZmZzZXRSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSFAoMZmlyc3Rfb2Zmc2V0GAIgASgEEhMKC25leHRfb2Zmc2V0GAMgASgEEhAKCHRvcGljX2lkGAQgASgEEhQKDGNsZWFuX29mZnNldBgFIAEoBCI0ChBHZXRTY2hlbWFSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXNjaGVtYV9pZBgCIAEoBSI+ChFHZXRTY2hlbWFSZXNwb25zZRIpCgZzY2hlbWEYASABKAsyGS5wcm9nbG9nLnYxLlJlZ2lzdHJ5RW50cnkiPwoNUmVnaXN0cnlFbnRyeRIMCgR0eXBlGAEgASgJEgwKBHRleHQYAiABKAkSEgoKcmVmZXJlbmNlcxgDIAMoCSpbCgxQYXJ0aXRpb25pbmcSHAoYUEFSVElUSU9OSU5HX1VOU1BFQ0lGSUVEEAASFAoQUEFSVElUSU9OSU5HX0tFWRABEhcKE1BBUlRJVElPTklOR19DTElFTlQQAjLnBQoMVG9waWNTZXJ2aWNlEk4KC0NyZWF0ZVRvcGljEh4ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USSgoIR2V0VG9waWMSGy5wcm9nbG9nLnYxLkdldFRvcGljUmVxdWVzdBocLnByb2dsb2cudjEuR2V0VG9waWNSZXNwb25zZSIDkAIBElAKCkxpc3RUb3BpY3MSHS5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVUb3BpYxIeLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlElkKDUFkZFBhcnRpdGlvbnMSIC5wcm9nbG9nLnYxLkFkZFBhcnRpdGlvbnNSZXF1ZXN0GiEucHJvZ2xvZy52MS5BZGRQYXJ0aXRpb25zUmVzcG9uc2UiA5ACAhJOCgtEZWxldGVUb3BpYxIeLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEk0KCVRyaW1Ub3BpYxIcLnByb2dsb2cudjEuVHJpbVRvcGljUmVxdWVzdBodLnByb2dsb2cudjEuVHJpbVRvcGljUmVzcG9uc2UiA5ACAhJQCgpGaW5kT2Zmc2V0Eh0ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVxdWVzdBoeLnByb2dsb2cudjEuRmluZE9mZnNldFJlc3BvbnNlIgOQAgESTQoJR2V0U2NoZW1hEhwucHJvZ2xvZy52MS5HZXRTY2hlbWFSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5HZXRTY2hlbWFSZXNwb25zZSIDkAIBQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Topic describes a topic as recorded in the cluster metadata.
@@ -234,6 +234,15 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
    * @generated from field: optional bool compression = 22;
    */
   compression?: boolean | undefined;
+
+  /**
+   * Allows transactions to append to the topic. If it is turned off, a transaction can
+   * continue only in the partitions that have its records already. Transactions can always
+   * consume the topic. The default is true. Requires feature level 15.
+   *
+   * @generated from field: optional bool transactions = 23;
+   */
+  transactions?: boolean | undefined;
 };
 
 /**
@@ -357,6 +366,13 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
    * @generated from field: proglog.v1.ArchiveVerification archive_verification = 9;
    */
   archiveVerification?: ArchiveVerification | undefined;
+
+  /**
+   * Not set if no transaction is open. TransactionService.ListTransactions has the details.
+   *
+   * @generated from field: proglog.v1.TransactionSummary open_transactions = 11;
+   */
+  openTransactions?: TransactionSummary | undefined;
 };
 
 /**
@@ -365,6 +381,41 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
  */
 export const TopicStatusSchema: GenMessage<TopicStatus> = /*@__PURE__*/
   messageDesc(file_proglog_v1_topic_service, 3);
+
+/**
+ * TransactionSummary describes the open transactions of a partition.
+ *
+ * @generated from message proglog.v1.TransactionSummary
+ */
+export type TransactionSummary = Message<"proglog.v1.TransactionSummary"> & {
+  /**
+   * Number of open transactions.
+   *
+   * @generated from field: uint32 count = 1;
+   */
+  count: number;
+
+  /**
+   * Time since the oldest one first used the partition.
+   *
+   * @generated from field: google.protobuf.Duration oldest_age = 2;
+   */
+  oldestAge?: Duration | undefined;
+
+  /**
+   * Number of records that readers cannot get until these transactions have ended.
+   *
+   * @generated from field: uint64 held_back_records = 3;
+   */
+  heldBackRecords: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.TransactionSummary.
+ * Use `create(TransactionSummarySchema)` to create a new message.
+ */
+export const TransactionSummarySchema: GenMessage<TransactionSummary> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 4);
 
 /**
  * ArchiveVerification describes what the servers have found by reading a topic's archive back.
@@ -415,7 +466,7 @@ export type ArchiveVerification = Message<"proglog.v1.ArchiveVerification"> & {
  * Use `create(ArchiveVerificationSchema)` to create a new message.
  */
 export const ArchiveVerificationSchema: GenMessage<ArchiveVerification> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 4);
+  messageDesc(file_proglog_v1_topic_service, 5);
 
 /**
  * DamagedRange is the range of offsets of a damaged object in the archive.
@@ -443,7 +494,7 @@ export type DamagedRange = Message<"proglog.v1.DamagedRange"> & {
  * Use `create(DamagedRangeSchema)` to create a new message.
  */
 export const DamagedRangeSchema: GenMessage<DamagedRange> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 5);
+  messageDesc(file_proglog_v1_topic_service, 6);
 
 /**
  * DeduplicationStatus describes the record IDs that a topic remembers.
@@ -487,7 +538,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
  * Use `create(DeduplicationStatusSchema)` to create a new message.
  */
 export const DeduplicationStatusSchema: GenMessage<DeduplicationStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 6);
+  messageDesc(file_proglog_v1_topic_service, 7);
 
 /**
  * CompactionStatus describes the progress of compaction on the responding replica.
@@ -537,7 +588,7 @@ export type CompactionStatus = Message<"proglog.v1.CompactionStatus"> & {
  * Use `create(CompactionStatusSchema)` to create a new message.
  */
 export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 7);
+  messageDesc(file_proglog_v1_topic_service, 8);
 
 /**
  * Request message for TopicService.CreateTopic.
@@ -573,7 +624,7 @@ export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 8);
+  messageDesc(file_proglog_v1_topic_service, 9);
 
 /**
  * Response message for TopicService.CreateTopic.
@@ -594,7 +645,7 @@ export type CreateTopicResponse = Message<"proglog.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 9);
+  messageDesc(file_proglog_v1_topic_service, 10);
 
 /**
  * Request message for TopicService.GetTopic.
@@ -629,7 +680,7 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 10);
+  messageDesc(file_proglog_v1_topic_service, 11);
 
 /**
  * Response message for TopicService.GetTopic.
@@ -664,7 +715,7 @@ export type GetTopicResponse = Message<"proglog.v1.GetTopicResponse"> & {
  * Use `create(GetTopicResponseSchema)` to create a new message.
  */
 export const GetTopicResponseSchema: GenMessage<GetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 11);
+  messageDesc(file_proglog_v1_topic_service, 12);
 
 /**
  * Request message for TopicService.ListTopics.
@@ -703,7 +754,7 @@ export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 12);
+  messageDesc(file_proglog_v1_topic_service, 13);
 
 /**
  * Response message for TopicService.ListTopics.
@@ -731,7 +782,7 @@ export type ListTopicsResponse = Message<"proglog.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 13);
+  messageDesc(file_proglog_v1_topic_service, 14);
 
 /**
  * Request message for TopicService.UpdateTopic.
@@ -775,7 +826,7 @@ export type UpdateTopicRequest = Message<"proglog.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 14);
+  messageDesc(file_proglog_v1_topic_service, 15);
 
 /**
  * Response message for TopicService.UpdateTopic.
@@ -796,7 +847,7 @@ export type UpdateTopicResponse = Message<"proglog.v1.UpdateTopicResponse"> & {
  * Use `create(UpdateTopicResponseSchema)` to create a new message.
  */
 export const UpdateTopicResponseSchema: GenMessage<UpdateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 15);
+  messageDesc(file_proglog_v1_topic_service, 16);
 
 /**
  * Request message for TopicService.AddPartitions.
@@ -840,7 +891,7 @@ export type AddPartitionsRequest = Message<"proglog.v1.AddPartitionsRequest"> & 
  * Use `create(AddPartitionsRequestSchema)` to create a new message.
  */
 export const AddPartitionsRequestSchema: GenMessage<AddPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 16);
+  messageDesc(file_proglog_v1_topic_service, 17);
 
 /**
  * Response message for TopicService.AddPartitions.
@@ -861,7 +912,7 @@ export type AddPartitionsResponse = Message<"proglog.v1.AddPartitionsResponse"> 
  * Use `create(AddPartitionsResponseSchema)` to create a new message.
  */
 export const AddPartitionsResponseSchema: GenMessage<AddPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 17);
+  messageDesc(file_proglog_v1_topic_service, 18);
 
 /**
  * Request message for TopicService.DeleteTopic.
@@ -890,7 +941,7 @@ export type DeleteTopicRequest = Message<"proglog.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 18);
+  messageDesc(file_proglog_v1_topic_service, 19);
 
 /**
  * Response message for TopicService.DeleteTopic.
@@ -905,7 +956,7 @@ export type DeleteTopicResponse = Message<"proglog.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 19);
+  messageDesc(file_proglog_v1_topic_service, 20);
 
 /**
  * Request message for TopicService.TrimTopic.
@@ -941,7 +992,7 @@ export type TrimTopicRequest = Message<"proglog.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 20);
+  messageDesc(file_proglog_v1_topic_service, 21);
 
 /**
  * Response message for TopicService.TrimTopic.
@@ -962,7 +1013,7 @@ export type TrimTopicResponse = Message<"proglog.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 21);
+  messageDesc(file_proglog_v1_topic_service, 22);
 
 /**
  * Request message for TopicService.FindOffset. Its field numbers match those of
@@ -1015,7 +1066,7 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
  * Use `create(FindOffsetRequestSchema)` to create a new message.
  */
 export const FindOffsetRequestSchema: GenMessage<FindOffsetRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 22);
+  messageDesc(file_proglog_v1_topic_service, 23);
 
 /**
  * Response message for TopicService.FindOffset.
@@ -1066,7 +1117,7 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
  * Use `create(FindOffsetResponseSchema)` to create a new message.
  */
 export const FindOffsetResponseSchema: GenMessage<FindOffsetResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 23);
+  messageDesc(file_proglog_v1_topic_service, 24);
 
 /**
  * Request message for TopicService.GetSchema.
@@ -1094,7 +1145,7 @@ export type GetSchemaRequest = Message<"proglog.v1.GetSchemaRequest"> & {
  * Use `create(GetSchemaRequestSchema)` to create a new message.
  */
 export const GetSchemaRequestSchema: GenMessage<GetSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 24);
+  messageDesc(file_proglog_v1_topic_service, 25);
 
 /**
  * Response message for TopicService.GetSchema.
@@ -1115,7 +1166,7 @@ export type GetSchemaResponse = Message<"proglog.v1.GetSchemaResponse"> & {
  * Use `create(GetSchemaResponseSchema)` to create a new message.
  */
 export const GetSchemaResponseSchema: GenMessage<GetSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 25);
+  messageDesc(file_proglog_v1_topic_service, 26);
 
 /**
  * RegistryEntry is a schema with everything that is needed to decode its data.
@@ -1151,7 +1202,7 @@ export type RegistryEntry = Message<"proglog.v1.RegistryEntry"> & {
  * Use `create(RegistryEntrySchema)` to create a new message.
  */
 export const RegistryEntrySchema: GenMessage<RegistryEntry> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 26);
+  messageDesc(file_proglog_v1_topic_service, 27);
 
 /**
  * Partitioning determines which partition a record with a key belongs to.

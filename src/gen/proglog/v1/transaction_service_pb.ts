@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/transaction_service.proto.
  */
 export const file_proglog_v1_transaction_service: GenFile = /*@__PURE__*/
-  fileDesc("CiRwcm9nbG9nL3YxL3RyYW5zYWN0aW9uX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEi3gEKDUNvbW1pdFJlcXVlc3QSCgoCaWQYASABKAkSLAoJcmV0cnlfYWdlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEi4KB2FwcGVuZHMYAyADKAsyHS5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uQXBwZW5kEiwKCmNvbmRpdGlvbnMYBCADKAsyGC5wcm9nbG9nLnYxLktleUNvbmRpdGlvbhI1CgpzZXR0bGVtZW50GAUgASgLMiEucHJvZ2xvZy52MS5UcmFuc2FjdGlvblNldHRsZW1lbnQiWQoRVHJhbnNhY3Rpb25BcHBlbmQSDQoFdG9waWMYASABKAkSIwoHcmVjb3JkcxgCIAMoCzISLnByb2dsb2cudjEuUmVjb3JkEhAKCHRvcGljX2lkGAMgASgEIlYKDEtleUNvbmRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIMCgRrZXlzGAMgAygMEhcKD3VuY2hhbmdlZF9zaW5jZRgEIAEoBCJ4ChVUcmFuc2FjdGlvblNldHRsZW1lbnQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDQoFZ3JvdXAYAyABKAkSLwoKZGVsaXZlcmllcxgEIAMoCzIbLnByb2dsb2cudjEuU2V0dGxlZERlbGl2ZXJ5IlAKD1NldHRsZWREZWxpdmVyeRITCgtkZWxpdmVyeV9pZBgBIAEoBBIPCgdvZmZzZXRzGAIgAygEEhcKD2VhcmxpZXJfb2Zmc2V0cxgDIAMoBCJPCg5Db21taXRSZXNwb25zZRIqCgZyYW5nZXMYASADKAsyGi5wcm9nbG9nLnYxLkNvbW1pdHRlZFJhbmdlEhEKCWR1cGxpY2F0ZRgCIAEoCCJwCg5Db21taXR0ZWRSYW5nZRINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKA1IAIgBARIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEwoLbGFzdF9vZmZzZXQYBCABKARCDAoKX3BhcnRpdGlvbjJaChJUcmFuc2FjdGlvblNlcnZpY2USRAoGQ29tbWl0EhkucHJvZ2xvZy52MS5Db21taXRSZXF1ZXN0GhoucHJvZ2xvZy52MS5Db21taXRSZXNwb25zZSIDkAICQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_proglog_v1_record]);
+  fileDesc("CiRwcm9nbG9nL3YxL3RyYW5zYWN0aW9uX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEi3gEKDUNvbW1pdFJlcXVlc3QSCgoCaWQYASABKAkSLAoJcmV0cnlfYWdlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEi4KB2FwcGVuZHMYAyADKAsyHS5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uQXBwZW5kEiwKCmNvbmRpdGlvbnMYBCADKAsyGC5wcm9nbG9nLnYxLktleUNvbmRpdGlvbhI1CgpzZXR0bGVtZW50GAUgASgLMiEucHJvZ2xvZy52MS5UcmFuc2FjdGlvblNldHRsZW1lbnQiWQoRVHJhbnNhY3Rpb25BcHBlbmQSDQoFdG9waWMYASABKAkSIwoHcmVjb3JkcxgCIAMoCzISLnByb2dsb2cudjEuUmVjb3JkEhAKCHRvcGljX2lkGAMgASgEIlYKDEtleUNvbmRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIMCgRrZXlzGAMgAygMEhcKD3VuY2hhbmdlZF9zaW5jZRgEIAEoBCJ4ChVUcmFuc2FjdGlvblNldHRsZW1lbnQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDQoFZ3JvdXAYAyABKAkSLwoKZGVsaXZlcmllcxgEIAMoCzIbLnByb2dsb2cudjEuU2V0dGxlZERlbGl2ZXJ5IlAKD1NldHRsZWREZWxpdmVyeRITCgtkZWxpdmVyeV9pZBgBIAEoBBIPCgdvZmZzZXRzGAIgAygEEhcKD2VhcmxpZXJfb2Zmc2V0cxgDIAMoBCJPCg5Db21taXRSZXNwb25zZRIqCgZyYW5nZXMYASADKAsyGi5wcm9nbG9nLnYxLkNvbW1pdHRlZFJhbmdlEhEKCWR1cGxpY2F0ZRgCIAEoCCJwCg5Db21taXR0ZWRSYW5nZRINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKA1IAIgBARIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEwoLbGFzdF9vZmZzZXQYBCABKARCDAoKX3BhcnRpdGlvbiKwAgoPT3BlblRyYW5zYWN0aW9uEg0KBXRvcGljGAEgASgJEhMKC3RyYW5zYWN0aW9uGAIgASgJEg4KBm5hdGl2ZRgDIAEoCBISCgVvd25lchgEIAEoCUgAiAEBEh0KEHRyYW5zYWN0aW9uYWxfaWQYBSABKAlIAYgBARIYCgtjb29yZGluYXRvchgGIAEoCUgCiAEBEiYKA2FnZRgHIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIZCgxmaXJzdF9vZmZzZXQYCCABKARIA4gBARIZChFoZWxkX2JhY2tfcmVjb3JkcxgJIAEoBEIICgZfb3duZXJCEwoRX3RyYW5zYWN0aW9uYWxfaWRCDgoMX2Nvb3JkaW5hdG9yQg8KDV9maXJzdF9vZmZzZXQinwEKD1RyYW5zYWN0aW9uTGlzdBIxCgx0cmFuc2FjdGlvbnMYASADKAsyGy5wcm9nbG9nLnYxLk9wZW5UcmFuc2FjdGlvbhIcChRvbWl0dGVkX3RyYW5zYWN0aW9ucxgCIAEoDRIfChd1bmtub3duX3BhcnRpdGlvbl9jb3VudBgDIAEoDRIaChJ1bmtub3duX3BhcnRpdGlvbnMYBCADKAkiQgoXTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QSDQoFdG9waWMYASABKAkSGAoQbWF4X3RyYW5zYWN0aW9ucxgCIAEoDSJFChhMaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2USKQoEbGlzdBgBIAEoCzIbLnByb2dsb2cudjEuVHJhbnNhY3Rpb25MaXN0IjoKHkxpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVxdWVzdBIYChBtYXhfdHJhbnNhY3Rpb25zGAEgASgNIkwKH0xpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVzcG9uc2USKQoEbGlzdBgBIAEoCzIbLnByb2dsb2cudjEuVHJhbnNhY3Rpb25MaXN0Ij0KF0Fib3J0VHJhbnNhY3Rpb25SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhMKC3RyYW5zYWN0aW9uGAIgASgJIhoKGEFib3J0VHJhbnNhY3Rpb25SZXNwb25zZSI4ChxEZWxldGVUcmFuc2FjdGlvbmFsSWRSZXF1ZXN0EhgKEHRyYW5zYWN0aW9uYWxfaWQYASABKAkiHwodRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVzcG9uc2UiGgoYRGVsZXRlQ29vcmRpbmF0b3JSZXF1ZXN0IhsKGURlbGV0ZUNvb3JkaW5hdG9yUmVzcG9uc2Uy5gQKElRyYW5zYWN0aW9uU2VydmljZRJECgZDb21taXQSGS5wcm9nbG9nLnYxLkNvbW1pdFJlcXVlc3QaGi5wcm9nbG9nLnYxLkNvbW1pdFJlc3BvbnNlIgOQAgISYgoQTGlzdFRyYW5zYWN0aW9ucxIjLnByb2dsb2cudjEuTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QaJC5wcm9nbG9nLnYxLkxpc3RUcmFuc2FjdGlvbnNSZXNwb25zZSIDkAIBEncKF0xpc3RDbHVzdGVyVHJhbnNhY3Rpb25zEioucHJvZ2xvZy52MS5MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1JlcXVlc3QaKy5wcm9nbG9nLnYxLkxpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVzcG9uc2UiA5ACARJdChBBYm9ydFRyYW5zYWN0aW9uEiMucHJvZ2xvZy52MS5BYm9ydFRyYW5zYWN0aW9uUmVxdWVzdBokLnByb2dsb2cudjEuQWJvcnRUcmFuc2FjdGlvblJlc3BvbnNlEmwKFURlbGV0ZVRyYW5zYWN0aW9uYWxJZBIoLnByb2dsb2cudjEuRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVxdWVzdBopLnByb2dsb2cudjEuRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVzcG9uc2USYAoRRGVsZXRlQ29vcmRpbmF0b3ISJC5wcm9nbG9nLnYxLkRlbGV0ZUNvb3JkaW5hdG9yUmVxdWVzdBolLnByb2dsb2cudjEuRGVsZXRlQ29vcmRpbmF0b3JSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_proglog_v1_record]);
 
 /**
  * A transaction. It may use up to 256 partitions.
@@ -302,7 +302,332 @@ export const CommittedRangeSchema: GenMessage<CommittedRange> = /*@__PURE__*/
   messageDesc(file_proglog_v1_transaction_service, 6);
 
 /**
- * TransactionService changes several topics atomically. It requires feature level 15.
+ * A transaction that is open in one partition.
+ *
+ * @generated from message proglog.v1.OpenTransaction
+ */
+export type OpenTransaction = Message<"proglog.v1.OpenTransaction"> & {
+  /**
+   * Name of the partition, such as `events~3`, or of a topic with one partition.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Identifies the transaction. It is the same in all of its partitions.
+   *
+   * @generated from field: string transaction = 2;
+   */
+  transaction: string;
+
+  /**
+   * True for a call of Commit, and false for a transaction of a Kafka producer.
+   *
+   * @generated from field: bool native = 3;
+   */
+  native: boolean;
+
+  /**
+   * The caller that began it, as in the header `proglog-writer`. For the transactions of
+   * others, it is set only if the caller has `manage` or `monitor` on the topic,
+   * and is neither anonymous nor an end user.
+   *
+   * @generated from field: optional string owner = 4;
+   */
+  owner?: string | undefined;
+
+  /**
+   * The `transactional.id` of a Kafka producer. Set only if `owner` is.
+   *
+   * @generated from field: optional string transactional_id = 5;
+   */
+  transactionalId?: string | undefined;
+
+  /**
+   * The partition that decides the outcome of a native transaction. Not set if it was
+   * deleted, or if the caller may not see it.
+   *
+   * @generated from field: optional string coordinator = 6;
+   */
+  coordinator?: string | undefined;
+
+  /**
+   * Time since the transaction first used this partition.
+   *
+   * @generated from field: google.protobuf.Duration age = 7;
+   */
+  age?: Duration | undefined;
+
+  /**
+   * Offset of its first record. Not set if it only commits a group's offset here.
+   *
+   * @generated from field: optional uint64 first_offset = 8;
+   */
+  firstOffset?: bigint | undefined;
+
+  /**
+   * Number of records from that offset on, including those of other writers.
+   *
+   * @generated from field: uint64 held_back_records = 9;
+   */
+  heldBackRecords: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.OpenTransaction.
+ * Use `create(OpenTransactionSchema)` to create a new message.
+ */
+export const OpenTransactionSchema: GenMessage<OpenTransaction> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 7);
+
+/**
+ * Open transactions, with one item for each partition that they use.
+ *
+ * @generated from message proglog.v1.TransactionList
+ */
+export type TransactionList = Message<"proglog.v1.TransactionList"> & {
+  /**
+   * The oldest comes first. If there are too many, the oldest of each partition is preferred.
+   *
+   * @generated from field: repeated proglog.v1.OpenTransaction transactions = 1;
+   */
+  transactions: OpenTransaction[];
+
+  /**
+   * Number of items that the limit has left out.
+   *
+   * @generated from field: uint32 omitted_transactions = 2;
+   */
+  omittedTransactions: number;
+
+  /**
+   * Number of partitions that could not be reached. They may have open transactions.
+   *
+   * @generated from field: uint32 unknown_partition_count = 3;
+   */
+  unknownPartitionCount: number;
+
+  /**
+   * The names of up to 20 of those partitions.
+   *
+   * @generated from field: repeated string unknown_partitions = 4;
+   */
+  unknownPartitions: string[];
+};
+
+/**
+ * Describes the message proglog.v1.TransactionList.
+ * Use `create(TransactionListSchema)` to create a new message.
+ */
+export const TransactionListSchema: GenMessage<TransactionList> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 8);
+
+/**
+ * Request message for TransactionService.ListTransactions.
+ *
+ * @generated from message proglog.v1.ListTransactionsRequest
+ */
+export type ListTransactionsRequest = Message<"proglog.v1.ListTransactionsRequest"> & {
+  /**
+   * Name of the topic or partition.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Maximum number of transactions to return. 0 selects the default of 100, and values above
+   * 500 are treated as 500.
+   *
+   * @generated from field: uint32 max_transactions = 2;
+   */
+  maxTransactions: number;
+};
+
+/**
+ * Describes the message proglog.v1.ListTransactionsRequest.
+ * Use `create(ListTransactionsRequestSchema)` to create a new message.
+ */
+export const ListTransactionsRequestSchema: GenMessage<ListTransactionsRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 9);
+
+/**
+ * Response message for TransactionService.ListTransactions.
+ *
+ * @generated from message proglog.v1.ListTransactionsResponse
+ */
+export type ListTransactionsResponse = Message<"proglog.v1.ListTransactionsResponse"> & {
+  /**
+   * The open transactions.
+   *
+   * @generated from field: proglog.v1.TransactionList list = 1;
+   */
+  list?: TransactionList | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.ListTransactionsResponse.
+ * Use `create(ListTransactionsResponseSchema)` to create a new message.
+ */
+export const ListTransactionsResponseSchema: GenMessage<ListTransactionsResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 10);
+
+/**
+ * Request message for TransactionService.ListClusterTransactions.
+ *
+ * @generated from message proglog.v1.ListClusterTransactionsRequest
+ */
+export type ListClusterTransactionsRequest = Message<"proglog.v1.ListClusterTransactionsRequest"> & {
+  /**
+   * Maximum number of transactions to return. 0 selects the default of 100, and values above
+   * 500 are treated as 500.
+   *
+   * @generated from field: uint32 max_transactions = 1;
+   */
+  maxTransactions: number;
+};
+
+/**
+ * Describes the message proglog.v1.ListClusterTransactionsRequest.
+ * Use `create(ListClusterTransactionsRequestSchema)` to create a new message.
+ */
+export const ListClusterTransactionsRequestSchema: GenMessage<ListClusterTransactionsRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 11);
+
+/**
+ * Response message for TransactionService.ListClusterTransactions.
+ *
+ * @generated from message proglog.v1.ListClusterTransactionsResponse
+ */
+export type ListClusterTransactionsResponse = Message<"proglog.v1.ListClusterTransactionsResponse"> & {
+  /**
+   * The open transactions.
+   *
+   * @generated from field: proglog.v1.TransactionList list = 1;
+   */
+  list?: TransactionList | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.ListClusterTransactionsResponse.
+ * Use `create(ListClusterTransactionsResponseSchema)` to create a new message.
+ */
+export const ListClusterTransactionsResponseSchema: GenMessage<ListClusterTransactionsResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 12);
+
+/**
+ * Request message for TransactionService.AbortTransaction.
+ *
+ * @generated from message proglog.v1.AbortTransactionRequest
+ */
+export type AbortTransactionRequest = Message<"proglog.v1.AbortTransactionRequest"> & {
+  /**
+   * The `topic` of an OpenTransaction.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Its `transaction`: 1 to 33 characters.
+   *
+   * @generated from field: string transaction = 2;
+   */
+  transaction: string;
+};
+
+/**
+ * Describes the message proglog.v1.AbortTransactionRequest.
+ * Use `create(AbortTransactionRequestSchema)` to create a new message.
+ */
+export const AbortTransactionRequestSchema: GenMessage<AbortTransactionRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 13);
+
+/**
+ * Response message for TransactionService.AbortTransaction.
+ *
+ * @generated from message proglog.v1.AbortTransactionResponse
+ */
+export type AbortTransactionResponse = Message<"proglog.v1.AbortTransactionResponse"> & {
+};
+
+/**
+ * Describes the message proglog.v1.AbortTransactionResponse.
+ * Use `create(AbortTransactionResponseSchema)` to create a new message.
+ */
+export const AbortTransactionResponseSchema: GenMessage<AbortTransactionResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 14);
+
+/**
+ * Request message for TransactionService.DeleteTransactionalId.
+ *
+ * @generated from message proglog.v1.DeleteTransactionalIdRequest
+ */
+export type DeleteTransactionalIdRequest = Message<"proglog.v1.DeleteTransactionalIdRequest"> & {
+  /**
+   * The ID to delete: 1 to 1,024 characters.
+   *
+   * @generated from field: string transactional_id = 1;
+   */
+  transactionalId: string;
+};
+
+/**
+ * Describes the message proglog.v1.DeleteTransactionalIdRequest.
+ * Use `create(DeleteTransactionalIdRequestSchema)` to create a new message.
+ */
+export const DeleteTransactionalIdRequestSchema: GenMessage<DeleteTransactionalIdRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 15);
+
+/**
+ * Response message for TransactionService.DeleteTransactionalId.
+ *
+ * @generated from message proglog.v1.DeleteTransactionalIdResponse
+ */
+export type DeleteTransactionalIdResponse = Message<"proglog.v1.DeleteTransactionalIdResponse"> & {
+};
+
+/**
+ * Describes the message proglog.v1.DeleteTransactionalIdResponse.
+ * Use `create(DeleteTransactionalIdResponseSchema)` to create a new message.
+ */
+export const DeleteTransactionalIdResponseSchema: GenMessage<DeleteTransactionalIdResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 16);
+
+/**
+ * Request message for TransactionService.DeleteCoordinator.
+ *
+ * @generated from message proglog.v1.DeleteCoordinatorRequest
+ */
+export type DeleteCoordinatorRequest = Message<"proglog.v1.DeleteCoordinatorRequest"> & {
+};
+
+/**
+ * Describes the message proglog.v1.DeleteCoordinatorRequest.
+ * Use `create(DeleteCoordinatorRequestSchema)` to create a new message.
+ */
+export const DeleteCoordinatorRequestSchema: GenMessage<DeleteCoordinatorRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 17);
+
+/**
+ * Response message for TransactionService.DeleteCoordinator.
+ *
+ * @generated from message proglog.v1.DeleteCoordinatorResponse
+ */
+export type DeleteCoordinatorResponse = Message<"proglog.v1.DeleteCoordinatorResponse"> & {
+};
+
+/**
+ * Describes the message proglog.v1.DeleteCoordinatorResponse.
+ * Use `create(DeleteCoordinatorResponseSchema)` to create a new message.
+ */
+export const DeleteCoordinatorResponseSchema: GenMessage<DeleteCoordinatorResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 18);
+
+/**
+ * TransactionService changes several topics atomically, and lets operators inspect and abort
+ * transactions. Transactions require feature level 15.
  *
  * @generated from service proglog.v1.TransactionService
  */
@@ -329,6 +654,76 @@ export const TransactionService: GenService<{
     methodKind: "unary";
     input: typeof CommitRequestSchema;
     output: typeof CommitResponseSchema;
+  },
+  /**
+   * ListTransactions lists the open transactions of a topic or partition.
+   *
+   * @generated from rpc proglog.v1.TransactionService.ListTransactions
+   */
+  listTransactions: {
+    methodKind: "unary";
+    input: typeof ListTransactionsRequestSchema;
+    output: typeof ListTransactionsResponseSchema;
+  },
+  /**
+   * ListClusterTransactions lists the open transactions of all topics.
+   *
+   * @generated from rpc proglog.v1.TransactionService.ListClusterTransactions
+   */
+  listClusterTransactions: {
+    methodKind: "unary";
+    input: typeof ListClusterTransactionsRequestSchema;
+    output: typeof ListClusterTransactionsResponseSchema;
+  },
+  /**
+   * AbortTransaction aborts an open transaction of a Kafka producer in all of its topics, and
+   * fences the producer. If a Flink job has completed the transaction's checkpoint, the job
+   * does not write the records again, so they are lost.
+   *
+   * Errors:
+   * - FAILED_PRECONDITION (TRANSACTION_STATE_INVALID): the transaction is not open in the
+   *   partition, its commit is already decided, or it is a native one.
+   * - UNAVAILABLE (TRANSACTION_PENDING): the coordinator or a partition is unavailable. The
+   *   abort may still take effect.
+   *
+   * @generated from rpc proglog.v1.TransactionService.AbortTransaction
+   */
+  abortTransaction: {
+    methodKind: "unary";
+    input: typeof AbortTransactionRequestSchema;
+    output: typeof AbortTransactionResponseSchema;
+  },
+  /**
+   * DeleteTransactionalId forgets a transactional ID of Kafka's protocol, so that any caller
+   * can use it. A producer that still has the ID must initialize it again.
+   *
+   * Errors:
+   * - NOT_FOUND (TRANSACTION_NOT_FOUND): the ID does not exist.
+   * - FAILED_PRECONDITION (TRANSACTION_STATE_INVALID): the ID has an open transaction.
+   *
+   * @generated from rpc proglog.v1.TransactionService.DeleteTransactionalId
+   */
+  deleteTransactionalId: {
+    methodKind: "unary";
+    input: typeof DeleteTransactionalIdRequestSchema;
+    output: typeof DeleteTransactionalIdResponseSchema;
+  },
+  /**
+   * DeleteCoordinator deletes `_proglog_transactions` after the permanent loss of its quorum.
+   * All transactional IDs are forgotten, and each partition aborts its open Kafka
+   * transactions, even those that other partitions have committed. The next transactional
+   * producer creates a new coordinator.
+   *
+   * Errors:
+   * - FAILED_PRECONDITION (TRANSACTION_STATE_INVALID): the coordinator does not exist, or
+   *   has a leader within five seconds.
+   *
+   * @generated from rpc proglog.v1.TransactionService.DeleteCoordinator
+   */
+  deleteCoordinator: {
+    methodKind: "unary";
+    input: typeof DeleteCoordinatorRequestSchema;
+    output: typeof DeleteCoordinatorResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_proglog_v1_transaction_service, 0);

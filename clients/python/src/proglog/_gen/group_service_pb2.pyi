@@ -104,7 +104,7 @@ class GroupSettings(_message.Message):
     def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocked_records", "failed", "delayed_records")
+    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocked_records", "failed", "delayed_records", "held_back_records")
     POSITION_FIELD_NUMBER: _ClassVar[int]
     LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
     OLDEST_OPEN_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -121,6 +121,7 @@ class GroupStatus(_message.Message):
     BLOCKED_RECORDS_FIELD_NUMBER: _ClassVar[int]
     FAILED_FIELD_NUMBER: _ClassVar[int]
     DELAYED_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    HELD_BACK_RECORDS_FIELD_NUMBER: _ClassVar[int]
     position: int
     lag_records: int
     oldest_open_offset: int
@@ -137,7 +138,8 @@ class GroupStatus(_message.Message):
     blocked_records: int
     failed: bool
     delayed_records: int
-    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: bool = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., blocking_offset: _Optional[int] = ..., blocked_records: _Optional[int] = ..., failed: bool = ..., delayed_records: _Optional[int] = ...) -> None: ...
+    held_back_records: int
+    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: bool = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., blocking_offset: _Optional[int] = ..., blocked_records: _Optional[int] = ..., failed: bool = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ...) -> None: ...
 
 class CreateGroupRequest(_message.Message):
     __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "settings", "include_partitions")

@@ -36,7 +36,7 @@ class Topic(_message.Message):
     def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TopicSettings(_message.Message):
-    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning", "compression")
+    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning", "compression", "transactions")
     MAX_RECORD_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEGMENT_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEGMENT_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -54,6 +54,7 @@ class TopicSettings(_message.Message):
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     PARTITIONING_FIELD_NUMBER: _ClassVar[int]
     COMPRESSION_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     max_record_bytes: int
     max_segment_bytes: int
     max_segment_records: int
@@ -71,7 +72,8 @@ class TopicSettings(_message.Message):
     partitions: int
     partitioning: Partitioning
     compression: bool
-    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: bool = ..., compaction_min_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., stamp_writer: bool = ..., max_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: bool = ...) -> None: ...
+    transactions: bool
+    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: bool = ..., compaction_min_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., stamp_writer: bool = ..., max_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: bool = ..., transactions: bool = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("partition", "status", "error", "settings_differ")
@@ -86,7 +88,7 @@ class PartitionStatus(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: bool = ...) -> None: ...
 
 class TopicStatus(_message.Message):
-    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification")
+    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification", "open_transactions")
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -96,6 +98,7 @@ class TopicStatus(_message.Message):
     DEDUPLICATION_FIELD_NUMBER: _ClassVar[int]
     HAS_ARCHIVED_NAME_FIELD_NUMBER: _ClassVar[int]
     ARCHIVE_VERIFICATION_FIELD_NUMBER: _ClassVar[int]
+    OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     first_offset: int
     next_offset: int
     disk_bytes: int
@@ -105,7 +108,18 @@ class TopicStatus(_message.Message):
     deduplication: DeduplicationStatus
     has_archived_name: bool
     archive_verification: ArchiveVerification
-    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: bool = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ...) -> None: ...
+    open_transactions: TransactionSummary
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: bool = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ...) -> None: ...
+
+class TransactionSummary(_message.Message):
+    __slots__ = ("count", "oldest_age", "held_back_records")
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_AGE_FIELD_NUMBER: _ClassVar[int]
+    HELD_BACK_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    oldest_age: _duration_pb2.Duration
+    held_back_records: int
+    def __init__(self, count: _Optional[int] = ..., oldest_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., held_back_records: _Optional[int] = ...) -> None: ...
 
 class ArchiveVerification(_message.Message):
     __slots__ = ("known", "verify_time_unix_us", "damaged_objects", "affects_latest", "damaged_ranges")

@@ -1,0 +1,63 @@
+import type { MetricInfo, Reading } from "../../base/environment.ts";
+import type { TopicState } from "../../topics/topic-state.ts";
+import type { LocalNode } from "../replicas/reconciler.ts";
+import type { ClusterTransactions } from "../transactions/cluster-transactions.ts";
+import { summarize } from "../transactions/descriptions.ts";
+
+/** They have no label for the topic, because a topic that is held up may not be among the busiest ones. */
+export const TRANSACTION_METRICS = {
+  proglog_transactions_oldest_open_age_seconds: {
+    kind: "gauge",
+    help: "Age of the oldest open transaction in the partitions that this server leads. 0 if none is open.",
+  },
+  proglog_transactions_open: {
+    kind: "gauge",
+    help: "Open transactions in the partitions that this server leads. A transaction counts once in each of its partitions.",
+  },
+  proglog_transactions_held_back_records: {
+    kind: "gauge",
+    help: "Records that readers cannot get until an open transaction has ended, in the partitions that this server leads.",
+  },
+  proglog_transactions_aborted_ranges: {
+    kind: "gauge",
+    help: "Ranges of aborted records that the partitions which this server leads keep in memory.",
+  },
+  proglog_transactions_pending_decisions: {
+    kind: "gauge",
+    help: "Commits and aborts that this server coordinates, and that have not reached all of their partitions yet.",
+  },
+  proglog_transactional_ids: {
+    kind: "gauge",
+    help: "Transactional IDs of Kafka's producers that this server coordinates.",
+  },
+  proglog_transactions_committed_total: {
+    kind: "counter",
+    help: "Transactions with records or offsets that this server has committed as a coordinator. One that is interrupted by a fail-over may count on two servers.",
+  },
+  proglog_transactions_aborted_total: {
+    kind: "counter",
+    help: "Transactions with records or offsets that this server has aborted as a coordinator, including those that timed out or whose conditions failed.",
+  },
+} as const satisfies Record<string, MetricInfo>;
+
+export function readTransactions(
+  { clock, replicas }: LocalNode,
+  { counts }: ClusterTransactions,
+): readonly Reading[] {
+  const nowUs = clock.wallUs();
+  const led = replicas.topics().filter(({ partition }) => partition.raft.isLeaderReady);
+  const sum = (numberOf: (state: TopicState) => number) =>
+    led.reduce((total, { partition }) => total + numberOf(partition.machine.state), 0);
+  const oldestMs = led.reduce((ms, topic) => Math.max(ms, summarize(topic, nowUs).oldestAgeMs), 0);
+  const values: Record<keyof typeof TRANSACTION_METRICS, number> = {
+    proglog_transactions_oldest_open_age_seconds: oldestMs / 1_000,
+    proglog_transactions_open: sum((state) => state.transactions.openCount),
+    proglog_transactions_held_back_records: sum((state) => state.heldBackRecords),
+    proglog_transactions_aborted_ranges: sum((state) => state.transactions.aborted.rangeCount),
+    proglog_transactions_pending_decisions: sum((state) => state.decisions.pending.size),
+    proglog_transactional_ids: sum((state) => state.transactionalIds.all.size),
+    proglog_transactions_committed_total: counts.committed,
+    proglog_transactions_aborted_total: counts.aborted,
+  };
+  return Object.entries(values).map(([name, value]) => ({ name, value }));
+}

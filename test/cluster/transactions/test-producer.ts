@@ -1,0 +1,24 @@
+import { AbortSource } from "../../../src/base/abortable.ts";
+import type { ServedNode } from "../../../src/service/node-source.ts";
+import { texts } from "../../support/simulated/node.ts";
+
+const caller = new AbortSource();
+
+/** A transactional producer without Kafka's protocol. The node must lead the coordinator. */
+export async function startProducer(node: ServedNode, name: string, owner = "token:etl") {
+  const { kafka } = node.cluster.transactions;
+  await kafka.find();
+  const request = { name, owner, scope: "", timeoutMs: 3_600_000, claimed: undefined };
+  const producer = { name, ...(await kafka.init(request, () => {}, caller)) };
+  const claim = { producer, owner, mode: "begin" } as const;
+  return {
+    claim,
+    append(topic: string, leader = node) {
+      const handle = leader.topics.topic(topic);
+      return leader.cluster.transactions.enlist(handle.info.id, claim, (transaction) =>
+        handle.produce({ records: texts("x"), transaction }),
+      );
+    },
+    commit: () => kafka.end({ producer, isCommitted: true, raisesEpoch: false }, () => {}, caller),
+  };
+}
