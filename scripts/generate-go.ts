@@ -19,9 +19,10 @@ const SOURCES = [
   "proto/proglog/v1/log_service.proto",
   "proto/proglog/v1/group_service.proto",
   "proto/proglog/v1/topic_service.proto",
+  "proto/proglog/v1/transaction_service.proto",
   "node_modules/google-proto-files/google/rpc/error_details.proto",
 ];
-const SERVICES = ["LogService", "GroupService", "TopicService"];
+const SERVICES = ["LogService", "GroupService", "TopicService", "TransactionService"];
 const DETAILS = ["ErrorInfo", "RetryInfo"];
 
 /** Comments are left out, since the package is internal and the protos have them. */

@@ -86,6 +86,7 @@ const RELEASE_STEPS = [
   },
   // Each of about 150 rows starts a server, and floods it for several seconds.
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
+  ...testSteps("clients:transactions-guide"),
   ...testSteps("clients:go-jobs", "e2e:released-growth", "e2e:released-readers", "e2e:partitions"),
   ...testSteps("archive-attacks", "clients:answers", "e2e:released-partitions"),
   ...testSteps("e2e:upgrade-first", "e2e:transfers", "kubernetes", "bundlers", "setup"),

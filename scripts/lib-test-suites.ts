@@ -40,6 +40,7 @@ const SUITES = {
   "clients:browser": system("test/clients/browser.test.ts"),
   "clients:go": system("test/clients/go-module.test.ts"),
   "clients:go-jobs": system("test/clients/go-jobs.test.ts"),
+  "clients:transactions-guide": system("test/clients/transactions-guide.test.ts"),
   "clients:go-race": system("test/clients/go-race.test.ts"),
   "clients:grpc-go": system("test/clients/grpc-go.test.ts"),
   "clients:java": system("test/clients/java.test.ts"),

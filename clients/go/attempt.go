@@ -25,6 +25,7 @@ type outcome struct {
 	// The rest describes a failure. Only a panic has a stack.
 	err           error
 	reason, stack string
+	isLate        bool
 }
 
 var released = outcome{kind: pb.Outcome_OUTCOME_RELEASED}
@@ -62,6 +63,7 @@ func (w *worker) outcomes(err, cause error, count int) []outcome {
 	results := make([]outcome, count)
 	for at, one := range errorsOf(err, count) {
 		results[at] = outcomeOf(one)
+		results[at].isLate = cause == ErrTimeLimit
 	}
 	return results
 }

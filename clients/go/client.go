@@ -230,6 +230,17 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return errors.Join(forced.orNil(), err)
 }
 
+// addWorker makes Shutdown wait for workers.Done. It returns false if Shutdown has begun.
+func (c *Client) addWorker() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.stopping.Err() != nil {
+		return false
+	}
+	c.workers.Add(1)
+	return true
+}
+
 // tasks tracks background goroutines that end with the client's life.
 type tasks struct {
 	mu       sync.Mutex

@@ -21,6 +21,9 @@ type Delivery struct {
 	MaxAttempts int
 	// Topic and Group are the names of the topic and of the consumer group.
 	Topic, Group string
+	// Tx appends what the handler stages atomically with the acknowledgment, and so exactly once. If a key that it has
+	// read has changed, the record is delivered again without using an attempt. The records of a batch share it.
+	Tx *Tx
 }
 
 // IdempotencyKey identifies the record. It is the same on every attempt, and differs for every other record of any
@@ -68,7 +71,8 @@ type BatchHandler func(ctx context.Context, deliveries []Delivery) error
 
 // BatchError holds the results of single records, by their index in the batch. A record without an error is
 // acknowledged, unless an earlier record of its key has one. It is then delivered again, without using an attempt.
-// If the handler has reordered its slice, the indexes are ambiguous, and all records fail.
+// If the handler has reordered its slice, the indexes are ambiguous, and all records fail. If it has used its [Tx],
+// that is discarded, and the handler is called again with the remaining records.
 type BatchError map[int]error
 
 func (b BatchError) Error() string {

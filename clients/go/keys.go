@@ -17,6 +17,8 @@ type snapshot struct {
 	readOffset uint64
 	topicID    uint64
 	partition  int
+	// name is that of the partition, or of the only one's topic.
+	name string
 }
 
 // Latest returns the latest record of each key, in the order of keys, from one consistent snapshot. The record is nil
@@ -85,6 +87,7 @@ func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, key
 		if response.Partition != nil {
 			request.Topic = partitionName(t.name, found.partition)
 		}
+		found.name = request.Topic
 		for _, result := range response.Results {
 			var record *StoredRecord
 			if result.Record != nil {

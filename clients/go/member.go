@@ -47,6 +47,7 @@ type member struct {
 	retrier           *retrier
 	receives, settles uint64
 	isAnswered        bool
+	conflicts         backoff
 	// unanswered is the last Receive, as long as it has no response. It may have settled records, and leased others.
 	unanswered *pb.ReceiveRequest
 
@@ -58,12 +59,14 @@ type member struct {
 
 // lease is one delivery of records.
 type lease struct {
-	id      uint64
-	records []*pb.ReceivedRecord
+	id, topicID uint64
+	records     []*pb.ReceivedRecord
 	// end is when other members may get the records. It belongs to keep.
 	end time.Time
 	// The records from begun to held have not been passed to the handler. Each has a permit of the rate limit.
 	begun, held int
+	// A transaction has settled those of the records before this index that are done.
+	committed   int
 	maxAttempts int
 	// isTotal is true if the group processes all records in order, whatever their keys.
 	isTotal bool
@@ -119,7 +122,7 @@ func (m *member) receive(count int, wait time.Duration) (*lease, *Error) {
 	return &lease{
 		id: response.DeliveryId, records: response.Records, end: c.sent.Add(response.LeaseEndsAfter.AsDuration()),
 		maxAttempts: int(response.GetMaxAttempts()), isTotal: response.FencingScope != "",
-		source: cmp.Or(response.OriginalName, m.topic),
+		source: cmp.Or(response.OriginalName, m.topic), topicID: response.TopicId,
 	}, nil
 }
 
@@ -135,11 +138,16 @@ func (m *member) settle(l *lease, records []*pb.ReceivedRecord, result outcome) 
 	if len(records) == 0 {
 		return
 	}
-	settlement := &pb.Settlement{DeliveryId: l.id, Outcome: result.kind, Reason: result.reason, Delay: result.delay}
+	m.waiting = append(m.waiting, &pb.Settlement{
+		DeliveryId: l.id, Offsets: offsetsOf(records), Outcome: result.kind, Reason: result.reason, Delay: result.delay,
+	})
+}
+
+func offsetsOf(records []*pb.ReceivedRecord) (offsets []uint64) {
 	for _, received := range records {
-		settlement.Offsets = append(settlement.Offsets, received.Record.GetOffset())
+		offsets = append(offsets, received.Record.GetOffset())
 	}
-	m.waiting = append(m.waiting, settlement)
+	return offsets
 }
 
 // release gives back the records that were not begun. The lock must be held.
@@ -181,6 +189,8 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 	var keeper sync.WaitGroup
 	keeper.Go(func() { m.keep(keeping, l, func() { lose(ErrLeaseLost) }) })
 	defer lose(nil)
+	// keep puts back the settlements that it could not report.
+	defer m.dropCommitted(l)
 	defer keeper.Wait()
 	defer stopKeeping()
 	if before != nil {
@@ -193,16 +203,22 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 	defer m.mu.Unlock()
 	for l.begun < l.held && w.ctx.Err() == nil && leased.Err() == nil {
 		received := l.records[l.begun:min(l.begun+max(w.batchSize, 1), l.held)]
+		earlier := l.records[l.committed:l.begun]
 		l.begun += len(received)
 		m.mu.Unlock()
 		w.permits.spend(len(received))
-		results := w.attempt(handling, m.deliveries(l, received))
+		results, isCommitted := m.process(handling, l, received, earlier)
 		m.mu.Lock()
-		if leased.Err() != nil || !m.settleInOrder(l, received, results) {
+		isDone := (leased.Err() == nil || isCommitted) && m.settleInOrder(l, received, results)
+		if isCommitted {
+			l.committed = l.begun
+			m.dropCommitted(l)
+		}
+		if !isDone {
 			break
 		}
 	}
-	if leased.Err() == nil {
+	if leased.Err() == nil || l.committed > 0 && l.committed == l.begun {
 		m.release(l)
 	} else if context.Cause(leased) == ErrLeaseLost {
 		w.warn("a lease was lost, so its records will be delivered again", "partition", m.partition)
@@ -211,33 +227,42 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 	size.adapt(time.Since(start))
 }
 
-func (m *member) deliveries(l *lease, received []*pb.ReceivedRecord) []Delivery {
+func (m *member) deliveries(l *lease, received []*pb.ReceivedRecord, tx *Tx) []Delivery {
 	deliveries := make([]Delivery, len(received))
 	for at, one := range received {
 		record := decodeRecord(one.Record, m.partition)
 		record.source = l.source
 		deliveries[at] = Delivery{
 			StoredRecord: record, Attempt: int(one.Attempt), MaxAttempts: l.maxAttempts,
-			Topic: m.worker.topic.name, Group: m.worker.name,
+			Topic: m.worker.topic.name, Group: m.worker.name, Tx: tx,
 		}
 	}
 	return deliveries
 }
 
+// blockedKeys holds the keys of an attempt that have a record that is not done.
+type blockedKeys map[string]bool
+
+// add returns the outcome of the next record, which is released if it must wait for an earlier one.
+func (b blockedKeys) add(l *lease, received *pb.ReceivedRecord, result outcome) (_ outcome, isBehind bool) {
+	key := received.Record.GetRecord().GetKey()
+	isBehind = len(key) > 0 && b[string(key)] || l.isTotal && len(b) > 0
+	// Its failure is still reported. The server counts it only if the group has no order.
+	if isBehind && (result.kind == pb.Outcome_OUTCOME_DONE || result.kind == pb.Outcome_OUTCOME_SET_ASIDE) {
+		result = released
+	}
+	if result.kind != pb.Outcome_OUTCOME_DONE {
+		b[string(key)] = true
+	}
+	return result, isBehind
+}
+
 // settleInOrder queues the outcomes of an attempt, and reports whether all records are done. After a record that is
 // not, the later ones of its key are released, because they must wait for it. The lock must be held.
 func (m *member) settleInOrder(l *lease, received []*pb.ReceivedRecord, results []outcome) bool {
-	blocked := map[string]bool{}
+	blocked := blockedKeys{}
 	for at, result := range results {
-		key := received[at].Record.GetRecord().GetKey()
-		isBehind := len(key) > 0 && blocked[string(key)] || l.isTotal && len(blocked) > 0
-		// Its failure is still reported. The server counts it only if the group has no order.
-		if isBehind && (result.kind == pb.Outcome_OUTCOME_DONE || result.kind == pb.Outcome_OUTCOME_SET_ASIDE) {
-			result = released
-		}
-		if result.kind != pb.Outcome_OUTCOME_DONE {
-			blocked[string(key)] = true
-		}
+		result, isBehind := blocked.add(l, received[at], result)
 		if result.err != nil && !isBehind {
 			m.logFailure(l, received[at], result)
 		}

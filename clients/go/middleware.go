@@ -19,6 +19,7 @@ type Middleware struct {
 
 // AppendDone is called once with the result of an append. [Topic.Append] and [Topic.Transact] call it before they
 // return. [Topic.AppendAsync] and [Topic.AppendAll] may call it in another goroutine, for which [Client.Close] waits.
+// [Tx.Append] calls it when the record is staged, with the Offset -1.
 type AppendDone func(Appended, error)
 
 func (done AppendDone) call(result Appended, err *Error) {
@@ -72,6 +73,9 @@ func (t *Topic) intercept(ctx context.Context, record Record) (_ Record, done Ap
 }
 
 func (c *Client) wrapHandler(handle BatchHandler) BatchHandler {
+	if len(c.middleware) > 0 {
+		handle = undoingOnError(handle)
+	}
 	for _, middleware := range slices.Backward(c.middleware) {
 		if middleware.Handle == nil {
 			continue

@@ -91,6 +91,15 @@ func (t TypedTopic[T]) Append(ctx context.Context, value T, record Record, optio
 	return t.Topic.Append(ctx, record, options...)
 }
 
+// Stage is [Tx.Append] for a typed value. record holds its other fields, such as Key.
+func (t TypedTopic[T]) Stage(ctx context.Context, tx *Tx, value T, record Record) error {
+	record, err := t.Encode(value, record)
+	if err != nil {
+		return tx.fail(err)
+	}
+	return tx.Append(ctx, t.Topic, record)
+}
+
 // Schedule is [Topic.Schedule] for a typed value.
 func (t TypedTopic[T]) Schedule(ctx context.Context, name string, times Recurrence, value T) error {
 	record, err := t.Encode(value, Record{})

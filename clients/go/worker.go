@@ -114,13 +114,9 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 	case concurrency < 1 || concurrency > concurrencyMax:
 		return invalid("cannot use %d as the concurrency: expected 1 to %d", concurrency, concurrencyMax)
 	}
-	c.mu.Lock()
-	if c.stopping.Err() != nil {
-		c.mu.Unlock()
+	if !c.addWorker() {
 		return closedError()
 	}
-	c.workers.Add(1)
-	c.mu.Unlock()
 	defer c.workers.Done()
 
 	ctx, done := until(ctx, c.stopping)

@@ -7,6 +7,7 @@ inputs:
       - proto/proglog/v1/log_service.proto
       - proto/proglog/v1/record.proto
       - proto/proglog/v1/topic_service.proto
+      - proto/proglog/v1/transaction_service.proto
   - directory: node_modules/google-proto-files
     paths:
       - node_modules/google-proto-files/google/rpc/error_details.proto

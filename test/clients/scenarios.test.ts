@@ -26,7 +26,7 @@ const isOnCluster = (scenario: Scenario) => scenario.isClustered || sharesFault(
 /** Both of Python's APIs wrap the same implementation, so they take turns in `npm test`. */
 function runsIn(scenario: Scenario, language: Language): boolean {
   const omitted = SCENARIOS.indexOf(scenario) % 2 === 0 ? "asyncio" : "python";
-  return !IS_SHORT_RUN || language !== omitted;
+  return !IS_SHORT_RUN || (language !== omitted && !scenario.isFullRunOnly);
 }
 
 test("the client libraries", { concurrency: true }, async (t) => {

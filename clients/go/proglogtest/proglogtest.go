@@ -98,11 +98,13 @@ func NewClient(t testing.TB, options ...proglog.Option) *proglog.Client {
 var deliveryCount atomic.Int64
 
 // NewDelivery returns the first delivery of a record, without a server. Each one has its own offset and idempotency
-// key. Change its fields as the test requires.
+// key. Change its fields as the test requires. [proglog.Tx.Staged] shows what the handler has staged.
 func NewDelivery(record proglog.Record) proglog.Delivery {
 	offset := deliveryCount.Add(1) - 1
 	stored := &proglog.StoredRecord{Record: record, Offset: offset, OriginalOffset: offset, Time: time.Now()}
-	return proglog.Delivery{StoredRecord: stored, Attempt: 1, MaxAttempts: 5, Topic: "test", Group: "test"}
+	return proglog.Delivery{
+		StoredRecord: stored, Attempt: 1, MaxAttempts: 5, Topic: "test", Group: "test", Tx: new(proglog.Tx),
+	}
 }
 
 // NewJob is [NewDelivery] for a typed handler. The value is encoded and decoded, as it would be on its way to a worker.

@@ -191,14 +191,22 @@ def from_error(error: BaseException) -> Json:
     return {"kind": kind, "message": str(error)}
 
 
-async def ask(id: int, event: Json) -> Json:
+async def ask(request: Json, event: Json, transaction: Any = None) -> Json:
     """Let the runner decide what a callback does."""
     number = next(call_numbers)
     pending = replies[number] = Future()
     # The reply may come after the handler was canceled.
     pending.set_running_or_notify_cancel()
-    write({"id": id, "event": {"call": number, **event}})
+    write({"id": request["id"], "event": {"call": number, **event}})
     reply = pending.result() if IS_SYNC else await asyncio.wrap_future(pending)
+    topic_of = clients[request["client"]].topic
+    for item in reply.get("stage", []):
+        topic, record = topic_of(item["topic"]), to_new_record(item["record"])
+        await resolve(transaction.append(topic, record, partition=item.get("partition")))
+    if item := reply.get("read"):
+        topic, partition = topic_of(item["topic"]), item.get("partition")
+        records = await resolve(transaction.latest(topic, item["keys"], partition=partition))
+        return await ask(request, {"records": [from_record(one) for one in records]}, transaction)
     time.sleep(reply.get("blockMs", 0) / 1_000)
     if "fail" in reply:
         cause = OSError(reply["cause"]) if "cause" in reply else None
@@ -278,7 +286,7 @@ async def read(topic: Any, request: Json) -> Json:
 
 async def transact(topic: Any, request: Json) -> Json:
     async def decide(records: list[Record | None]) -> list[NewRecord]:
-        reply = await ask(request["id"], {"records": [from_record(one) for one in records]})
+        reply = await ask(request, {"records": [from_record(one) for one in records]})
         return [to_new_record(fields) for fields in reply.get("records", [])]
 
     result = await resolve(topic.transact(request["keys"], callback(decide)))
@@ -322,7 +330,7 @@ async def work(topic: Any, request: Json) -> None:
         event = {"batch": [from_delivery(one) for one in given]} if size else from_delivery(record)
         variables = {"context": context.get(), "via": via.get()}
         context.set("of a handler")
-        reply = await ask(request["id"], {**event, **variables})
+        reply = await ask(request, {**event, **variables}, record.transaction)
         if reply.get("awaitsLeaseLoss"):
             wait = record.lease_lost.wait
             await resolve(wait() if IS_SYNC else asyncio.to_thread(wait))
@@ -402,6 +410,8 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
             return {"records": [from_record(record) for record in records]}
         case "transact":
             return await transact(topic, request)
+        case "transaction":
+            await resolve(log.transaction(callback(lambda one: ask(request, {}, one))))
         case "work":
             await work(topic, request)
         case "createTopic":

@@ -104,7 +104,8 @@ def test_a_handler_that_ignores_its_time_limit_holds_nothing(topic: Topic) -> No
 
 def test_a_handler_begins_even_if_its_time_limit_has_passed() -> None:
     async def main() -> None:
-        attempt = Attempt([testing.delivery("work")], False)
+        record = testing.delivery("work")
+        attempt = Attempt([record], False, record._staging)
         call = OnLoop(len, [], Context(), lambda: False).start(attempt)
         attempt.cancel()
         assert await call == 1

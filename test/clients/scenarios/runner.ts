@@ -68,14 +68,22 @@ class Run {
     this.#topic = topic;
     this.#proxies = proxies;
     const { urls, tlsFiles } = setting.servers;
-    this.#saved = { topic, advertised: urls, tls: tlsFiles, inOneHourMs: Date.now() + 3_600_000 };
+    this.#saved = {
+      topic,
+      output: `${topic}-output`,
+      advertised: urls,
+      tls: tlsFiles,
+      inOneHourMs: Date.now() + 3_600_000,
+    };
   }
 
   async prepare(scenario: Scenario): Promise<void> {
-    const { topic = {}, group } = scenario;
+    const { topic = {}, group, output } = scenario;
     // With `keep`, the client may repeat a call that has timed out.
     const { admin } = this.#servers;
     if (topic) await admin.createTopic(this.#topic, { ...topic, ifExists: "keep" });
+    if (output)
+      await admin.createTopic(`${this.#saved["output"]}`, { ...output, ifExists: "keep" });
     if (group) await admin.createGroup(this.#topic, GROUP, { ...group, ifExists: "keep" });
     if (sharesFault(scenario, "kill")) await this.#servers.lead(this.#topic);
   }

@@ -25,6 +25,8 @@ export interface Scenario {
   readonly name: string;
   /** The settings with which the runner creates `$topic`, or false if it does not. */
   readonly topic?: TopicSettings | false;
+  /** The runner creates a second topic, `$output`, with these settings. */
+  readonly output?: TopicSettings;
   /** The runner creates the group `workers` with these settings. */
   readonly group?: GroupSettings;
   /** More fields for the `connect` of the client `main`, which precedes the steps. */
@@ -37,6 +39,8 @@ export interface Scenario {
   readonly isMixed?: true;
   /** It fails if calls take seconds, so no other scenario uses the server and the drivers meanwhile. */
   readonly isTimed?: true;
+  /** `npm test` leaves it out. */
+  readonly isFullRunOnly?: true;
   readonly steps: readonly Step[];
 }
 
@@ -139,6 +143,11 @@ export function numbered(prefix: string, count: number, keyCount = 0): NewRecord
 
 export function plain(...values: string[]): NewRecord[] {
   return values.map((value) => ({ value }));
+}
+
+/** Records whose key is the first letter of their value. */
+export function keyed(...values: string[]): NewRecord[] {
+  return values.map((value) => ({ key: value.charAt(0), value }));
 }
 
 export function valuesOf(records: readonly NewRecord[]): (string | undefined)[] {

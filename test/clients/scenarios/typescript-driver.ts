@@ -11,7 +11,7 @@ import { schedule } from "../../../src/sdk/cron.ts";
 import type { Middleware } from "../../../src/sdk/middleware-types.ts";
 import { addMiddleware, connect, LogError, PermanentError } from "../../../src/sdk/node.ts";
 import type { Fetch } from "../../../src/sdk/transport/fetch-calls.ts";
-import type { AnyRecord, Group, Job, Log, LogRecord } from "../../../src/sdk/types.ts";
+import type { AnyRecord, Group, Job, Log, LogRecord, Transaction } from "../../../src/sdk/types.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: a driver passes its input on unchecked, so that the library judges it.
 type Json = any;
@@ -92,7 +92,7 @@ async function reportTaken(result: Promise<object>, report: () => void): Promise
 }
 
 /** Lets the runner decide what a callback does. */
-async function ask(emit: Emit, event: object): Promise<Json> {
+async function ask(emit: Emit, event: object, within?: [Log, Transaction]): Promise<Json> {
   callCount += 1;
   const call = callCount;
   const reply = await new Promise<Json>((resolve) => {
@@ -100,6 +100,16 @@ async function ask(emit: Emit, event: object): Promise<Json> {
     emit({ call, ...event });
   });
   replies.delete(call);
+  if (within) {
+    const [log, transaction] = within;
+    for (const { topic, record, partition } of reply.stage ?? [])
+      transaction.append(log.topic(topic), toRecord(record), { partition });
+    if (reply.read) {
+      const { topic, keys, partition } = reply.read;
+      const records = await transaction.latest(log.topic(topic), keys, { partition });
+      return await ask(emit, { records: fromLatest(records) }, within);
+    }
+  }
   if (reply.blockMs) await pause(reply.blockMs);
   const cause = reply.cause && new Error(reply.cause);
   if (reply.fail) throw new (reply.isPermanent ? PermanentError : Error)(reply.fail, { cause });
@@ -146,10 +156,16 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
     attempt,
     idempotencyKey,
   });
-  const handle = async (event: object, canceled: AbortSignal) => {
+  const handle = async (
+    event: object,
+    { signal: canceled, transaction }: Pick<Job, "signal" | "transaction">,
+  ) => {
     const found = { context: context.getStore(), via: via.getStore() };
     if (found.context) context.enterWith("of a handler");
-    const reply = await ask(emit, { ...event, ...found });
+    const reply = await ask(emit, { ...event, ...found }, [
+      logs.get(request.client) as Log,
+      transaction,
+    ]);
     if ((reply.awaitsLeaseLoss || reply.awaitsCancel) && !canceled.aborted)
       await once(canceled, "abort");
     if (reply.awaitsCancel) throw canceled.reason;
@@ -157,12 +173,12 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
   };
   if (batchSize !== undefined) {
     return group.runBatches(async (jobs, batch) => {
-      const { failAt = [] } = await handle({ batch: jobs.map(fromJob) }, batch.signal);
+      const { failAt = [] } = await handle({ batch: jobs.map(fromJob) }, batch);
       for (const at of failAt) jobs[at]?.fail(new Error("This record has failed"));
     }, options);
   }
   return group.run(async (record, delivery) => {
-    const { retryAfterMs } = await handle(fromJob({ record, ...delivery }), delivery.signal);
+    const { retryAfterMs } = await handle(fromJob({ record, ...delivery }), delivery);
     if (retryAfterMs !== undefined) delivery.retryAfter(retryAfterMs);
   }, options);
 }
@@ -228,6 +244,8 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       return await topic.transact(keys, async (records) =>
         (await ask(emit, { records: fromLatest(records) })).records?.map(toRecord),
       );
+    case "transaction":
+      return void (await log.transaction((transaction) => ask(emit, {}, [log, transaction])));
     case "work": {
       const handle = (request.isTyped ? log.topic(topic.name, TYPED) : topic).group(group);
       return await context.run(request.context, () => work(handle, request, emit, signal));

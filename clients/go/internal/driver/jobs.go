@@ -156,25 +156,25 @@ func (r *request) work(ctx context.Context, topic *proglog.Topic) error {
 		options.CreateAt = new(r.position())
 	}
 	ctx = context.WithValue(ctx, contextKey("context"), r.Context)
-	handle := func(ctx context.Context, event object) error {
+	handle := func(ctx context.Context, tx *proglog.Tx, event object) error {
 		event["context"], event["via"] = ctx.Value(contextKey("context")), ctx.Value(contextKey("via"))
-		_, err := r.ask(ctx, event)
+		_, err := r.ask(ctx, tx, event)
 		return err
 	}
 	switch {
 	case r.BatchSize != nil:
 		return topic.Group(r.Group).RunBatch(ctx, *r.BatchSize, func(ctx context.Context, all []proglog.Delivery) error {
-			return handle(ctx, object{"batch": mapped(all, describeDelivery)})
+			return handle(ctx, all[0].Tx, object{"batch": mapped(all, describeDelivery)})
 		}, options)
 	case r.IsTyped:
 		group := proglog.Typed[typedValue](topic).Group(r.Group)
 		return group.Run(ctx, func(ctx context.Context, job proglog.Job[typedValue]) error {
 			event := describeDelivery(job.Delivery)
 			event["data"] = job.Value
-			return handle(ctx, event)
+			return handle(ctx, job.Tx, event)
 		}, options)
 	}
 	return topic.Group(r.Group).Run(ctx, func(ctx context.Context, d proglog.Delivery) error {
-		return handle(ctx, describeDelivery(d))
+		return handle(ctx, d.Tx, describeDelivery(d))
 	}, options)
 }

@@ -40,6 +40,7 @@ type request struct {
 	Limit, Concurrency, Total                            int
 	Settings                                             settings
 	jobFields
+	transactionFields
 }
 
 type client struct {
@@ -90,12 +91,17 @@ func main() {
 }
 
 // ask emits the event of a callback, and waits for the runner's reply.
-func (r *request) ask(ctx context.Context, event object) (*request, error) {
+func (r *request) ask(ctx context.Context, tx *proglog.Tx, event object) (*request, error) {
 	call, replied := callCount.Add(1), make(chan *request, 1)
 	replies.Store(call, replied)
 	event["call"] = call
 	emit(r.ID, "event", event)
 	reply := <-replied
+	if read, err := r.useTx(ctx, tx, reply); err != nil {
+		return nil, err
+	} else if read != nil {
+		return r.ask(ctx, tx, read)
+	}
 	if reply.AwaitsLeaseLoss {
 		<-ctx.Done()
 		if cause := context.Cause(ctx); cause != proglog.ErrLeaseLost {
@@ -194,6 +200,11 @@ func (r *request) perform(ctx context.Context) (object, error) {
 		return r.changeJob(ctx, c.Topic(r.Topic).Group(r.Group).CancelRetrying)
 	case "retryNow":
 		return r.changeJob(ctx, c.Topic(r.Topic).Group(r.Group).RetryNow)
+	case "transaction":
+		return object{}, c.Transaction(ctx, func(tx *proglog.Tx) error {
+			_, err := r.ask(ctx, tx, object{})
+			return err
+		})
 	case "logs":
 		return object{"entries": c.logs.all()}, nil
 	case "createQueue":

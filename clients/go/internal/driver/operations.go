@@ -175,7 +175,7 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 		return object{"records": mapped(records, describeRecord)}, err
 	case "transact":
 		appended, err := topic.Transact(ctx, keys, func(latest []*proglog.StoredRecord) ([]proglog.Record, error) {
-			reply, err := r.ask(ctx, object{"records": mapped(latest, describeRecord)})
+			reply, err := r.ask(ctx, nil, object{"records": mapped(latest, describeRecord)})
 			if err != nil {
 				return nil, err
 			}

@@ -8,6 +8,7 @@ from ._middleware import Middleware
 from ._records import Appended, AppendedAll, NewRecord, Record
 from ._sync import Log, PendingAppend, Reader, Topic, connect
 from ._sync_group import Group
+from ._transaction import Transaction
 from ._waiting import DeadLetter, DelayedRecord, RetryingRecord
 from ._worker import WorkerOptions
 
@@ -34,6 +35,7 @@ __all__ = [
     "Topic",
     "TopicInfo",
     "TopicSettings",
+    "Transaction",
     "WorkerOptions",
     "connect",
 ]

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from typing import NamedTuple, TypeAlias
 
@@ -14,6 +14,7 @@ from ._delivery import Delivery, PermanentError
 from ._failures import REASON_BYTES_MAX, failure_reason, shorten
 from ._gen import group_service_pb2 as pb
 from ._middleware import Middleware, enter, enter_async
+from ._staging import Staging
 from ._tasks import Threads, for_asyncio, wrap
 
 Handler: TypeAlias = Callable[[list[Delivery]], object]
@@ -30,29 +31,33 @@ class Outcome(NamedTuple):
     error: BaseException | None = None
 
 
-_DONE = Outcome(pb.OUTCOME_DONE)
-_RELEASED = Outcome(pb.OUTCOME_RELEASED)
+Outcomes: TypeAlias = list[tuple[Delivery, Outcome, bool]]
+"""Each record, its outcome, and whether it must wait for an earlier record."""
+
+DONE = Outcome(pb.OUTCOME_DONE)
+RELEASED = Outcome(pb.OUTCOME_RELEASED)
 # Any other exception of a validator, such as a lost connection, says nothing about the value.
 _INVALID = (ValueError, TypeError, AssertionError, RecursionError, PermanentError)
 
 
-def _failure(error: BaseException) -> Outcome:
+def failure(error: BaseException) -> Outcome:
     if isinstance(error, Interrupted):
-        return _RELEASED
+        return RELEASED
     kind = pb.OUTCOME_SET_ASIDE if isinstance(error, PermanentError) else pb.OUTCOME_FAILED
     return Outcome(kind, failure_reason(error), None, error)
 
 
 def _requested(record: Delivery) -> Outcome:
     if record.error is not None:
-        return _failure(record.error)
+        return failure(record.error)
     if record.dead_reason is not None:
         return Outcome(pb.OUTCOME_SET_ASIDE, shorten(record.dead_reason, REASON_BYTES_MAX))
-    return _DONE if record.retry_seconds is None else _RELEASED._replace(delay=record.retry_seconds)
+    return DONE if record.retry_seconds is None else RELEASED._replace(delay=record.retry_seconds)
 
 
 class Attempt:
-    def __init__(self, records: list[Delivery], has_total_order: bool) -> None:
+    def __init__(self, records: list[Delivery], has_total_order: bool, staging: Staging) -> None:
+        self.staging = staging
         self._records = records
         self._has_total_order = has_total_order
         self._withheld: dict[Delivery, Outcome] = {}
@@ -66,7 +71,7 @@ class Attempt:
         blocked: set[object] = set()
         for record in self._records:
             if self._lane(record) in blocked:
-                self._withheld[record] = _RELEASED
+                self._withheld[record] = RELEASED
                 continue
             try:
                 _ = record.data
@@ -77,19 +82,29 @@ class Attempt:
                 blocked.add(self._lane(record))
         return [record for record in self._records if record not in self._withheld]
 
-    def outcomes(self, error: BaseException | None) -> Iterator[tuple[Delivery, Outcome, bool]]:
-        """Yield each record, its outcome, and whether it must wait for an earlier record."""
-        common = None if error is None else _failure(error)
+    def has_passed(self, record: Delivery) -> bool:
+        """Whether the handler got the record."""
+        return record not in self._withheld
+
+    def undo_on_error(self, kind: type[BaseException] | None, *_: object) -> None:
+        """Discard the outputs of a handler that has failed. Middleware may suppress its error."""
+        if kind is not None:
+            self.staging.outputs.clear()
+
+    def outcomes(self, common: Outcome | None) -> Outcomes:
+        """`common` applies to all records that the handler got."""
+        outcomes = []
         blocked: set[object] = set()
         for record in self._records:
             outcome = self._withheld.get(record) or common or _requested(record)
             is_behind = bool(blocked) and self._lane(record) in blocked
             # The server counts such a failure only if the group has no order.
             if is_behind and outcome.kind in (pb.OUTCOME_DONE, pb.OUTCOME_SET_ASIDE):
-                outcome = _RELEASED
-            if outcome is not _DONE:
+                outcome = RELEASED
+            if outcome is not DONE:
                 blocked.add(self._lane(record))
-            yield record, outcome, is_behind
+            outcomes.append((record, outcome, is_behind))
+        return outcomes
 
     def _lane(self, record: Delivery) -> object:
         """The records of a lane stay in order."""
@@ -121,6 +136,7 @@ class OnThreads:
                     return self._handler(records)
                 with contextlib.ExitStack() as stack:
                     enter(stack, (one.handle(records) for one in self._middleware))
+                    stack.push(attempt.undo_on_error)
                     return self._handler(records)
             return None
         except Exception:
@@ -131,6 +147,8 @@ class OnThreads:
                 raise TimeoutError from error
             self.exit = self.exit or error
             raise Interrupted from None
+        finally:
+            attempt.staging.is_ended = True
 
 
 class OnLoop:
@@ -190,8 +208,12 @@ class OnLoop:
             if records := attempt.decode():
                 async with contextlib.AsyncExitStack() as stack:
                     await enter_async(stack, (one.handle(records) for one in self._middleware))
+                    if self._middleware:
+                        stack.push(attempt.undo_on_error)
                     result = self._handler(records)
-                    return await result if inspect.isawaitable(result) else result
+                    result = await result if inspect.isawaitable(result) else result
+                    attempt.staging.check_awaited()
+                    return result
             return None
         except asyncio.CancelledError as error:
             # When asyncio.run ends, it cancels this task together with that of the worker.
@@ -199,3 +221,5 @@ class OnLoop:
             if self._is_stopping():
                 raise Interrupted from None
             raise RuntimeError("the handler was canceled") from error
+        finally:
+            attempt.staging.is_ended = True

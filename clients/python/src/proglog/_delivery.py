@@ -7,6 +7,8 @@ import threading
 from ._arguments import Duration, to_seconds
 from ._gen.record_pb2 import ConsumedRecord
 from ._records import Record
+from ._staging import Staging
+from ._transaction import Transaction
 from ._values import V
 
 _RETRY_AFTER_SECONDS_MAX = 7 * 86_400
@@ -31,6 +33,7 @@ class Delivery(Record[V]):
 
     __slots__ = (
         "_name",
+        "_staging",
         "attempt",
         "canceled",
         "dead_reason",
@@ -49,9 +52,11 @@ class Delivery(Record[V]):
         name: str = "",
         group: str = "",
         canceled: threading.Event | None = None,
+        staging: Staging | None = None,
     ) -> None:
         super().__init__(message, partition)
         self._name = name
+        self._staging = staging or Staging(None)
         self.group = group
         self.attempt = attempt
         self.lease_lost = lease_lost
@@ -71,6 +76,16 @@ class Delivery(Record[V]):
         Store it with the result of the work, so that a repeated delivery has no effect.
         """
         return f"{self._name}:{self.offset}:{self._message.append_time_unix_us}"
+
+    @property
+    def transaction(self) -> Transaction:
+        """What the handler stages here is appended atomically with the acknowledgement.
+
+        If a key that it has read has changed, the record is delivered again without using an
+        attempt. The records of a batch share one transaction. If only some of them are done, it is
+        discarded, and the handler is called again with those.
+        """
+        return Transaction(self._staging)
 
     def retry_after(self, delay: Duration) -> None:
         """Have the record delivered again after up to 7 days, without using an attempt.

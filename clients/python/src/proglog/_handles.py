@@ -61,6 +61,8 @@ class Handle:
 
 
 class TopicHandle(Handle, Generic[V]):
+    _is_async = False
+
     def __init__(self, root: Root, name: str, value_type: object) -> None:
         super().__init__(root)
         self.name = to_name(name, "topic", 249)

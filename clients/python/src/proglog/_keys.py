@@ -45,11 +45,13 @@ class Keys:
         except LogError as error:
             return await self._search(Layout.of(self._topic, error), keys)
 
-    async def begin(self, keys: Sequence[bytes], partition: int | None) -> Snapshot:
+    async def begin(
+        self, keys: Sequence[bytes], partition: int | None, what: str = "run transact"
+    ) -> Snapshot:
         try:
             return await self._snapshot(keys, partition)
         except LogError as error:
-            raise Layout.of(self._topic, error).required("run transact") from None
+            raise Layout.of(self._topic, error).required(what) from None
 
     async def commit(self, read: Snapshot, records: Sequence[NewRecord]) -> AppendedAll | None:
         """Return None after a conflict."""

@@ -19,6 +19,7 @@ from google.protobuf.message import Message
 from ._arguments import duration_fields
 from ._errors import LogError
 from ._gen import group_service_pb2 as pb
+from ._gen.transaction_service_pb2 import TransactionSettlement
 from ._transport import Outage, Transport
 
 M = TypeVar("M", bound=Message)
@@ -43,6 +44,12 @@ class Lease:
     has_total_order: bool
     source: str
     """The name with which the idempotency keys of the records begin."""
+    topic_id: int
+    done: list[int] = field(default_factory=list)
+    """The offsets of the records that are done."""
+    committing_offset: int = -1
+    committed_offset: int = -1
+    """The last offset whose commit has begun, and the last one that has been committed."""
     lost: threading.Event = field(default_factory=threading.Event)
 
 
@@ -114,6 +121,7 @@ class Member:
             response.max_attempts,
             bool(response.fencing_scope),
             response.original_name or self.topic,
+            response.topic_id,
         )
 
     def settle(
@@ -137,6 +145,25 @@ class Member:
 
     def release(self, delivery_id: int, records: Sequence[pb.ReceivedRecord]) -> None:
         self.settle(delivery_id, [one.record.offset for one in records], pb.OUTCOME_RELEASED)
+
+    def begin_commit(self, lease: Lease, offsets: Sequence[int]) -> TransactionSettlement:
+        lease.committing_offset = offsets[-1]
+        earlier = [offset for offset in lease.done if offset > lease.committed_offset]
+        settlement = TransactionSettlement(
+            topic=self.topic, topic_id=lease.topic_id, group=self._group
+        )
+        settlement.deliveries.add(delivery_id=lease.id, offsets=offsets, earlier_offsets=earlier)
+        return settlement
+
+    def drop_committed(self, lease: Lease) -> None:
+        """Forget what a transaction has acknowledged, which the server would count as lost."""
+        if lease.committed_offset >= 0:
+            self._settlements = [
+                one
+                for one in self._settlements
+                if (one.delivery_id, one.outcome) != (lease.id, pb.OUTCOME_DONE)
+                or one.offsets[0] > lease.committed_offset
+            ]
 
     async def flush(self) -> None:
         """Try once to report the outcomes. If that fails, the next call reports them."""
@@ -206,11 +233,15 @@ class Member:
             except LogError:
                 continue
             if response.lost_count:
+                # A commit may have settled the record. Its own response tells.
+                if renewal.offsets[0] <= lease.committing_offset:
+                    continue
                 break
             lease.ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9
         lease.lost.set()
-        message = 'Lost the lease on offset %d of "%s" in group "%s"'
-        self._transport.warn(message, lease.open_offset, self.topic, self._group)
+        if lease.open_offset > lease.committing_offset:
+            message = 'Lost the lease on offset %d of "%s" in group "%s"'
+            self._transport.warn(message, lease.open_offset, self.topic, self._group)
 
     def _settling(self, settlements: Sequence[pb.Settlement]) -> pb.SettleRequest:
         self._settle_count += 1

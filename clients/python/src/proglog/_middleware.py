@@ -5,10 +5,12 @@ from __future__ import annotations
 import contextlib
 import inspect
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
-from ._delivery import Delivery
 from ._records import NewRecord
+
+if TYPE_CHECKING:
+    from ._delivery import Delivery
 
 Scope: TypeAlias = (
     contextlib.AbstractContextManager[object] | contextlib.AbstractAsyncContextManager[object]
@@ -25,7 +27,8 @@ class Middleware:
         """Surround an append, in its caller's context. It may replace the items of `records`.
 
         For `submit` and for each record of `append_all`, the block ends when the record is queued.
-        Otherwise it ends with the server's response. It cannot suppress an error.
+        In a transaction, it ends when the record is staged, and otherwise with the server's
+        response. It cannot suppress an error.
         """
         return contextlib.nullcontext()
 

@@ -6,8 +6,8 @@ import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from datetime import datetime
-from time import monotonic
-from typing import TYPE_CHECKING, Any, Generic, Literal
+from time import monotonic, sleep
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._arguments import (
@@ -40,14 +40,18 @@ from ._records import (
     typed,
 )
 from ._scheduler import Scheduler
+from ._staging import Staging, conflict_backoff
 from ._sync_group import Group
 from ._tasks import Threads, wait_for_end
+from ._transaction import Transaction, check_finished
 from ._transport import Options
 from ._values import BYTES, B, V
 from ._waiting import DelayedRecord, Place
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm, Unpack
+
+T = TypeVar("T")
 
 
 def connect(
@@ -136,6 +140,32 @@ class Log(Handle):
 
     def list_topics(self, prefix: str = "") -> list[str]:
         return self._client.call(list_topics(self._client.transport, prefix)).result()
+
+    def transaction(self, work: Callable[[Transaction], T]) -> T:
+        """Call `work`, commit what it has staged, and return its result.
+
+        If a key that it has read has changed, `work` is called again, so it should have no side
+        effects. If it raises an exception, nothing is appended. After a LogError with
+        `may_be_done`, or an interrupt, the transaction may have been committed.
+        """
+        check_function(work, "work", 1)
+        check_synchronous(work, "work")
+        client, backoff = self._client, conflict_backoff()
+        while True:
+            staging = Staging(client.transport)
+            try:
+                try:
+                    result = work(Transaction(staging))
+                    check_finished(result)
+                finally:
+                    staging.is_ended = True
+            except Exception:
+                if not client.call(staging.was_inconsistent()).result():
+                    raise
+            else:
+                if client.call(staging.try_commit()).result():
+                    return result
+            sleep(backoff.next())
 
     def flush(self) -> None:
         """Wait for pending appends. Raise the error of a failed one whose result nobody took."""

@@ -42,6 +42,7 @@ _QUIET_SECONDS = {
     "LogService/Produce": 1.0,
     "LogService/GetLatest": 1.0,
     "GroupService/Settle": 1.0,
+    "TransactionService/Commit": 1.0,
     "GroupService/Receive": 5.0,
 }
 
@@ -193,7 +194,8 @@ class Transport:
         allowed = ANSWER_SECONDS + wait + len(body) / _SLOW_LINE_BYTES_PER_SECOND
         deadline = min(deadline, monotonic() + allowed)
         headers = await self._authorization(deadline, method == "GroupService/Settle")
-        partition: str = getattr(request, "topic", "")
+        # The partition of its settlement coordinates a transaction.
+        partition: str = getattr(getattr(request, "settlement", request), "topic", "")
         try:
             return await self._route(method, partition, body, response, deadline, headers)
         except LogError as error:
@@ -242,7 +244,7 @@ class Transport:
         deadline: float,
         headers: Sequence[tuple[str, str]],
     ) -> M:
-        leaders = self._leaders if method in _QUIET_SECONDS else None
+        leaders = self._leaders if partition and method in _QUIET_SECONDS else None
 
         async def send(url: str, *more: tuple[str, str]) -> M:
             timeout = max(0.001, deadline - monotonic())

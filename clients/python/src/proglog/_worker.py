@@ -29,7 +29,8 @@ from ._arguments import (
     to_positive_seconds,
     to_seconds,
 )
-from ._attempt import Attempt, Interrupted, Outcome
+from ._attempt import Attempt, Interrupted, Outcomes, failure
+from ._committer import Committer
 from ._delivery import Delivery
 from ._errors import LogError
 from ._gen import group_service_pb2 as pb
@@ -37,6 +38,7 @@ from ._member import Lease, Member, new_worker_id, persist
 from ._partitions import partition_name
 from ._rate import Permits, RateLimit
 from ._records import typed
+from ._staging import Staging
 from ._tasks import Stopped, Tasks, poll, until
 from ._transport import ANSWER_SECONDS, Transport
 from ._values import Codec
@@ -148,6 +150,7 @@ class Worker:
     async def run(self) -> None:
         self._stopped = asyncio.create_task(poll(self.is_stopping))
         aborting = asyncio.create_task(self._abort_at_deadline())
+        self._committer = Committer(self._transport, aborting)
         try:
             self._spawn(self._begin())
             await self._tasks.wait()
@@ -258,12 +261,30 @@ class Worker:
 
         def on_slow() -> None:
             release()
+            member.drop_committed(lease)
             flushes.start(member.flush())
 
-        def deliver(one: pb.ReceivedRecord) -> Delivery:
-            return Delivery(
-                one.record, partition, one.attempt, lease.lost, lease.source, self._group, canceled
-            )
+        async def process(received: list[pb.ReceivedRecord]) -> Outcomes:
+            staging = Staging(self._transport)
+            shared = lease.lost, lease.source, self._group, canceled, staging
+            records: list[Delivery] = [
+                Delivery(one.record, partition, one.attempt, *shared) for one in received
+            ]
+            attempt = Attempt(typed(records, self._codec), lease.has_total_order, staging)
+            error = await self._call(attempt, canceled)
+            staging.is_ended = True
+            outcomes = attempt.outcomes(None if error is None else failure(error))
+            if (
+                not staging.is_used
+                or (error is not None and canceled.is_set())
+                or lease.lost.is_set()
+            ):
+                return outcomes
+
+            def again(offsets: set[int]) -> Awaitable[Outcomes]:
+                return process([one for one in received if one.record.offset in offsets])
+
+            return await self._committer.finish(member, lease, attempt, outcomes, again)
 
         timer = asyncio.get_running_loop().call_later(_SLOW_SECONDS, on_slow)
         try:
@@ -271,11 +292,10 @@ class Worker:
                 count = permits.spend(min(len(rest), self._batch_size or 1))
                 if not count:
                     break
-                records = typed([deliver(one) for one in rest[:count]], self._codec)
+                taken = rest[:count]
                 del rest[:count]
-                lease.open_offset = records[0].offset
-                attempt = Attempt(records, lease.has_total_order)
-                outcomes = list(attempt.outcomes(await self._call(attempt, canceled)))
+                lease.open_offset = taken[0].record.offset
+                outcomes = await process(taken)
                 await self._log(outcomes, lease)
                 # Another member may have the records already.
                 if lease.lost.is_set():
@@ -285,11 +305,13 @@ class Worker:
                 # Later records of their keys must wait for them.
                 if any(outcome.kind != pb.OUTCOME_DONE for _, outcome, _ in outcomes):
                     break
+                lease.done += [one.record.offset for one in taken]
             release()
         finally:
             timer.cancel()
             permits.keep(0)
             await flushes.wait()
+            member.drop_committed(lease)
             elapsed = monotonic() - began_at
             if elapsed < _QUICK_SECONDS:
                 self._at_once = min(self._at_once * 2, _AT_ONCE_MAX)
@@ -337,7 +359,7 @@ class Worker:
             return Interrupted()
         return None
 
-    async def _log(self, outcomes: list[tuple[Delivery, Outcome, bool]], lease: Lease) -> None:
+    async def _log(self, outcomes: Outcomes, lease: Lease) -> None:
         shown = logged = None
         for record, (kind, reason, _, error), is_behind in outcomes:
             if is_behind or kind not in (pb.OUTCOME_FAILED, pb.OUTCOME_SET_ASIDE):

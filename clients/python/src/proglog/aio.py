@@ -48,7 +48,9 @@ from ._records import (
     typed,
 )
 from ._scheduler import Scheduler
+from ._staging import Staging, conflict_backoff
 from ._tasks import Threads, event_of
+from ._transaction import Transaction, check_finished
 from ._transport import Options
 from ._values import BYTES, B, V
 from ._waiting import DelayedRecord, Place
@@ -56,7 +58,7 @@ from ._waiting import DelayedRecord, Place
 if TYPE_CHECKING:
     from typing_extensions import TypeForm, Unpack
 
-__all__ = ["Delivery", "Group", "Log", "PendingAppend", "Reader", "Topic", "connect"]
+__all__ = ["Delivery", "Group", "Log", "PendingAppend", "Reader", "Topic", "Transaction", "connect"]
 
 T = TypeVar("T")
 
@@ -138,6 +140,27 @@ class Log(Handle):
 
     async def list_topics(self, prefix: str = "") -> list[str]:
         return await self._client.call_async(list_topics(self._client.transport, prefix))
+
+    async def transaction(self, work: Callable[[Transaction], Awaitable[T]]) -> T:
+        """Await `work` and commit what it has staged. If canceled, it may still be committed."""
+        check_function(work, "work", 1)
+        client, backoff = self._client, conflict_backoff()
+        while True:
+            staging = Staging(client.transport)
+            try:
+                try:
+                    result = await work(Transaction(staging))
+                    check_finished(result)
+                    staging.check_awaited()
+                finally:
+                    staging.is_ended = True
+            except Exception:
+                if not await client.call_async(staging.was_inconsistent()):
+                    raise
+            else:
+                if await client.call_async(staging.try_commit()):
+                    return result
+            await asyncio.sleep(backoff.next())
 
     async def flush(self) -> None:
         """Wait for pending appends. Raise the error of a failed one that nobody has awaited."""
@@ -233,6 +256,8 @@ class Reader(Generic[V]):
 
 class Topic(TopicHandle[V]):
     """A handle to a topic. See `proglog.Topic`."""
+
+    _is_async = True
 
     async def append(
         self,

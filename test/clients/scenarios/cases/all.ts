@@ -7,6 +7,7 @@ import { GROWTH } from "./growth.ts";
 import { JOBS } from "./jobs.ts";
 import { PARTITIONS } from "./partitions.ts";
 import { READS } from "./reads.ts";
+import { TRANSACTIONS } from "./transactions.ts";
 import { WORKERS } from "./workers.ts";
 
 export const SCENARIOS: readonly Scenario[] = [
@@ -19,4 +20,5 @@ export const SCENARIOS: readonly Scenario[] = [
   GROWTH,
   ADMINISTRATION,
   FAILOVERS,
+  TRANSACTIONS,
 ].flat();

@@ -1,9 +1,7 @@
-import { numbered, plain, type Scenario, type Step } from "../scenario.ts";
+import { keyed, numbered, plain, type Scenario, type Step } from "../scenario.ts";
 
 const GROUP = ["$topic", "workers"];
 
-/** Records whose key is the first letter of their value. */
-const keyed = (...values: string[]) => values.map((value) => ({ key: value.charAt(0), value }));
 const job = (value: string, attempt: number) => ({ record: { value }, attempt });
 const groupHas = (until: object): Step => ({ admin: "getGroup", args: GROUP, until });
 const deadLetters = (...until: object[]): Step => ({

@@ -1,0 +1,132 @@
+package proglog
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"example.com/proglog/internal/pb"
+)
+
+// isConflict reports whether a commit had no effect, and may succeed if the keys are read again.
+func isConflict(err *Error) bool {
+	return err != nil && !err.MayBeDone && err.Reason.isFailedCondition()
+}
+
+func (b *backoff) afterConflict() time.Duration {
+	return b.within(5*time.Millisecond, 500*time.Millisecond)
+}
+
+// commit sends a transaction that has ended. settlement may be nil.
+func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) *Error {
+	appends := tx.appends()
+	for {
+		err := tx.send(ctx, appends, settlement)
+		if err == nil || err.MayBeDone || err.Reason != ReasonTopicNotFound {
+			return err
+		}
+		// The only partition of a topic has the topic's own name.
+		isRenamed := false
+		for _, item := range appends {
+			if topic, isFirst := strings.CutSuffix(item.Topic, "~0"); isFirst && item.Topic == err.Metadata["topic"] {
+				item.Topic, isRenamed = topic, true
+			}
+		}
+		if !isRenamed {
+			return err
+		}
+	}
+}
+
+// wasInconsistent reports whether the reads may have seen a state that never existed. An error that was returned after
+// them then does not count.
+func (tx *Tx) wasInconsistent(ctx context.Context) bool { return isConflict(tx.send(ctx, nil, nil)) }
+
+// appends adds each record to the last item of its name, unless a later item may have records of the same partition.
+func (tx *Tx) appends() (items []*pb.TransactionAppend) {
+	var topics []*Topic
+	for _, o := range tx.outputs {
+		at := len(items) - 1
+		for at >= 0 && !topics[at].mayOverlap(o.topic) {
+			at--
+		}
+		if at < 0 || items[at].Topic != o.name {
+			at = len(items)
+			items, topics = append(items, &pb.TransactionAppend{Topic: o.name}), append(topics, o.topic)
+		}
+		items[at].Records = append(items[at].Records, o.record)
+	}
+	return items
+}
+
+func (tx *Tx) conditions() (items []*pb.KeyCondition) {
+	for id, since := range tx.reads {
+		at := slices.IndexFunc(items, func(item *pb.KeyCondition) bool {
+			return item.Topic == id.name && item.TopicId == id.topicID && item.UnchangedSince == since
+		})
+		if at < 0 {
+			at = len(items)
+			items = append(items, &pb.KeyCondition{Topic: id.name, TopicId: id.topicID, UnchangedSince: since})
+		}
+		items[at].Keys = append(items[at].Keys, []byte(id.key))
+	}
+	return items
+}
+
+// send repeats a request until its outcome is known. docs/internals/append-rules.md has the rules.
+func (tx *Tx) send(ctx context.Context, appends []*pb.TransactionAppend, settlement *pb.TransactionSettlement) *Error {
+	hasEffect := len(appends) > 0 || settlement != nil
+	// A single read is consistent in itself.
+	if !hasEffect && tx.snapshotCount < 2 {
+		return nil
+	}
+	// Shutdown waits for a commit, because canceling it would leave its outcome unknown.
+	if tx.client.addWorker() {
+		defer tx.client.workers.Done()
+	}
+	request := &pb.CommitRequest{Id: rand.Text(), Appends: appends, Conditions: tx.conditions(), Settlement: settlement}
+	start := time.Now()
+	c := &call{
+		method: "TransactionService/Commit", leaderOf: settlement.GetTopic(), end: start.Add(tx.client.timeout),
+		request: request, response: &pb.CommitResponse{},
+	}
+	var delays backoff
+	var reported *Error
+	for isUnknown := false; ; request.RetryAge = durationpb.New(time.Since(start)) {
+		err := tx.client.transport.once(ctx, c)
+		// These refusals also hold for an earlier attempt that is still in the network.
+		if err == nil || isConflict(err) || !err.MayBeDone && err.Reason == ReasonLeaseLost {
+			return err
+		}
+		if err.Code == "unimplemented" || err.Metadata["httpStatus"] == "404" {
+			err = refusal(ReasonUnimplemented, nil,
+				"cannot commit the transaction: the server has no TransactionService; upgrade it to 0.11.0 or later")
+		}
+		isUnknown = isUnknown || err.MayBeDone && hasEffect
+		reported = err.after(reported)
+		mayLearn := err.MayBeDone && err.Reason != "" && err.Reason != ReasonCommitUnknown
+		delay := delays.next()
+		if !err.Retryable && !mayLearn || time.Until(c.end) <= delay {
+			return commitError(reported, isUnknown)
+		}
+		if !sleep(ctx, delay) {
+			return commitError(contextError(ctx, false), isUnknown)
+		}
+	}
+}
+
+func commitError(last *Error, isUnknown bool) *Error {
+	err := last.withOutcome(isUnknown)
+	if isUnknown {
+		err.Message = "the outcome of the transaction is unknown: " + err.Message
+		err.Metadata = map[string]string{}
+		maps.Copy(err.Metadata, last.Metadata)
+		err.Metadata["outcome"] = "unknown"
+	}
+	return err
+}

@@ -1,0 +1,79 @@
+"""Commits the transactions of a worker's handlers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from ._attempt import DONE, RELEASED, Attempt, Outcome, Outcomes, failure
+from ._errors import LogError
+from ._gen import group_service_pb2 as pb
+from ._member import Lease, Member
+from ._staging import Staging, conflict_backoff, is_conflict
+from ._tasks import Stopped, until
+from ._transport import Transport
+
+
+class Committer:
+    def __init__(self, transport: Transport, aborted: asyncio.Future[None]) -> None:
+        self._transport = transport
+        # It is done at the deadline of a shutdown.
+        self._aborted = aborted
+        self._conflicts = conflict_backoff()
+
+    async def finish(
+        self,
+        member: Member,
+        lease: Lease,
+        attempt: Attempt,
+        outcomes: Outcomes,
+        run_again: Callable[[set[int]], Awaitable[Outcomes]],
+    ) -> Outcomes:
+        """Return the final outcomes of an attempt whose handler has used its transaction."""
+        kinds = {
+            one.offset: outcome.kind for one, outcome, _ in outcomes if attempt.has_passed(one)
+        }
+        done = [offset for offset, kind in kinds.items() if kind == pb.OUTCOME_DONE]
+        has_failed = not {pb.OUTCOME_FAILED, pb.OUTCOME_SET_ASIDE}.isdisjoint(kinds.values())
+        try:
+            if self._aborted.done():
+                raise Stopped
+            if len(done) == len(kinds):
+                committing = self._commit(member, lease, attempt.staging, done)
+                return attempt.outcomes(await until(self._aborted, committing))
+            if has_failed and await until(self._aborted, attempt.staging.was_inconsistent()):
+                return attempt.outcomes(self._after_conflict())
+        except Stopped:
+            return attempt.outcomes(RELEASED)
+        if not done:
+            return outcomes
+        # The outputs may stem from a record that has failed. If the others were released, the
+        # server would not count a failure behind them, and deliver the same batch for ever.
+        again = {one[0].offset: one for one in await run_again(set(done))}
+        return [again.get(one[0].offset, one) for one in outcomes]
+
+    async def _commit(
+        self, member: Member, lease: Lease, staging: Staging, offsets: list[int]
+    ) -> Outcome:
+        """Releasing or failing a record is safe even if the commit may have succeeded.
+
+        Only its latest delivery can be committed, and only once.
+        """
+        settlement = member.begin_commit(lease, offsets)
+        try:
+            await staging.commit(settlement)
+        except LogError as error:
+            place = offsets[0], settlement.topic, settlement.group
+            if error.reason == "LEASE_LOST":
+                self._transport.warn('Lost the lease on offset %d of "%s" in group "%s"', *place)
+            elif error.is_retryable or error.reason == "CONDITION_EXPIRED":
+                self._transport.warn('Releasing offset %d of "%s" in group "%s": %s', *place, error)
+            elif not is_conflict(error):
+                return failure(error)
+            return self._after_conflict() if is_conflict(error) else RELEASED
+        lease.committed_offset = offsets[-1]
+        self._conflicts.reset()
+        return DONE
+
+    def _after_conflict(self) -> Outcome:
+        return RELEASED._replace(delay=self._conflicts.next())

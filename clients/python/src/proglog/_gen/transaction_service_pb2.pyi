@@ -1,0 +1,86 @@
+from google.protobuf import duration_pb2 as _duration_pb2
+from . import record_pb2 as _record_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class CommitRequest(_message.Message):
+    __slots__ = ("id", "retry_age", "appends", "conditions", "settlement")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    RETRY_AGE_FIELD_NUMBER: _ClassVar[int]
+    APPENDS_FIELD_NUMBER: _ClassVar[int]
+    CONDITIONS_FIELD_NUMBER: _ClassVar[int]
+    SETTLEMENT_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    retry_age: _duration_pb2.Duration
+    appends: _containers.RepeatedCompositeFieldContainer[TransactionAppend]
+    conditions: _containers.RepeatedCompositeFieldContainer[KeyCondition]
+    settlement: TransactionSettlement
+    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ...) -> None: ...
+
+class TransactionAppend(_message.Message):
+    __slots__ = ("topic", "records", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    records: _containers.RepeatedCompositeFieldContainer[_record_pb2.Record]
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class KeyCondition(_message.Message):
+    __slots__ = ("topic", "topic_id", "keys", "unchanged_since")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    UNCHANGED_SINCE_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    topic_id: int
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    unchanged_since: int
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., unchanged_since: _Optional[int] = ...) -> None: ...
+
+class TransactionSettlement(_message.Message):
+    __slots__ = ("topic", "topic_id", "group", "deliveries")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    topic_id: int
+    group: str
+    deliveries: _containers.RepeatedCompositeFieldContainer[SettledDelivery]
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., group: _Optional[str] = ..., deliveries: _Optional[_Iterable[_Union[SettledDelivery, _Mapping]]] = ...) -> None: ...
+
+class SettledDelivery(_message.Message):
+    __slots__ = ("delivery_id", "offsets", "earlier_offsets")
+    DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    EARLIER_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    delivery_id: int
+    offsets: _containers.RepeatedScalarFieldContainer[int]
+    earlier_offsets: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, delivery_id: _Optional[int] = ..., offsets: _Optional[_Iterable[int]] = ..., earlier_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class CommitResponse(_message.Message):
+    __slots__ = ("ranges", "duplicate")
+    RANGES_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    ranges: _containers.RepeatedCompositeFieldContainer[CommittedRange]
+    duplicate: bool
+    def __init__(self, ranges: _Optional[_Iterable[_Union[CommittedRange, _Mapping]]] = ..., duplicate: bool = ...) -> None: ...
+
+class CommittedRange(_message.Message):
+    __slots__ = ("topic", "partition", "first_offset", "last_offset")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    first_offset: int
+    last_offset: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., last_offset: _Optional[int] = ...) -> None: ...

@@ -1,0 +1,66 @@
+"""What is particular to Python. The shared scenarios test the rest of transactions."""
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import pytest
+
+from proglog import Delivery, Log, Middleware, Topic, Transaction, aio, connect, testing
+
+
+@dataclass
+class Account:
+    balance: int
+
+
+def test_a_test_delivery_shows_typed_outputs(log: Log) -> None:
+    accounts = log.topic("absent", value_type=Account)
+    transaction = testing.delivery("input").transaction
+    transaction.append(accounts, Account(3), key="ann")
+    assert [one.data for one in transaction.staged(accounts)] == [Account(3)]
+    assert [one and one.data for one in transaction.latest(accounts, ["ann"])] == [Account(3)]
+
+
+def test_another_clients_topic_is_refused(url: str, topic: Topic) -> None:
+    with connect(url) as other, pytest.raises(TypeError, match="transaction's client"):
+        other.transaction(lambda transaction: transaction.append(topic, "x"))
+
+
+def test_an_append_that_is_not_awaited_fails_the_transaction(url: str, topic: Topic) -> None:
+    async def main() -> None:
+        async with aio.connect(url) as log:
+
+            async def work(transaction: Transaction) -> None:
+                await transaction.append(log.topic(topic.name), "awaited")
+                transaction.append(log.topic(topic.name), "forgotten").close()
+
+            await log.transaction(work)
+
+    with pytest.raises(RuntimeError, match="not awaited"):
+        asyncio.run(main())
+    assert not list(topic.read())
+
+
+def test_a_suppressed_error_and_a_late_call_append_nothing(url: str, topic: Topic) -> None:
+    class Suppress(Middleware):
+        def handle(self, records: Sequence[Delivery]) -> contextlib.suppress:
+            return contextlib.suppress(KeyError)
+
+    topic.append("input")
+    stop, transactions = threading.Event(), []
+    with connect(url, middleware=[Suppress()]) as log:
+        own = log.topic(topic.name)
+
+        def handle(record: Delivery) -> None:
+            stop.set()
+            transactions.append(record.transaction)
+            record.transaction.append(own, "half")
+            raise KeyError
+
+        own.group("g").run(handle, start="start", stop=stop)
+        with pytest.raises(RuntimeError, match="has ended"):
+            transactions[0].append(own, "late")
+    assert [one.text() for one in topic.read()] == ["input"]

@@ -1,0 +1,237 @@
+import { type Fields, keyed, plain, type Scenario, type Step } from "../scenario.ts";
+
+const GROUP = ["$topic", "workers"];
+const UNTIMED = { lease: "1h", maxAttempts: 1 };
+
+const stageIn = (topic: string, ...values: string[]) => ({
+  stage: keyed(...values).map((record) => ({ topic, record })),
+});
+const stage = (...values: string[]) => stageIn("$output", ...values);
+const read = (...keys: string[]) => ({ read: { topic: "$output", keys } });
+const found = (...values: (string | null)[]) => ({
+  records: values.map((value) => value && { value }),
+});
+const job = (value: string, attempt = 1) => ({ record: { value }, attempt });
+const change = (value: string): Step => ({
+  op: "append",
+  topic: "$output",
+  record: keyed(value)[0],
+});
+const groupHas = (until: object): Step => ({ admin: "getGroup", args: GROUP, until });
+const FINISHED = groupHas({ lag: 0, inFlightRecords: 0, deadLetters: 0, isIncomplete: false });
+
+/** An aborted transaction may hold up readers for a moment. */
+const outputs = (...values: string[]): Step => ({
+  op: "read",
+  topic: "$output",
+  byKey: keyed(...values),
+  repeats: true,
+});
+
+/** Checks the next call of a handler or function, and replies to it. */
+const call = (name: string, event: object, reply: Fields = {}): Step[] => [
+  { next: name, event },
+  { reply: name, with: reply },
+];
+
+export const TRANSACTIONS: readonly Scenario[] = [
+  {
+    name: "transactions: only a handler that succeeds appends, also behind plain acknowledgments of its key",
+    output: {},
+    group: { lease: "1h", retryDelay: 0 },
+    connect: { middleware: ["a", "b"] },
+    steps: [
+      { given: keyed("a1", "a2", "a3", "a4") },
+      { op: "work", start: "worker" },
+      ...call("worker", job("a1")),
+      ...call("worker", job("a2")),
+      ...call("worker", job("a3"), stage("x1", "x2")),
+      ...call("worker", job("a4"), { ...stage("x failed"), fail: "declined" }),
+      ...call("worker", job("a4", 2), { ...stage("x postponed"), retryAfterMs: 0 }),
+      ...call("worker", job("a4", 2), stage("x3")),
+      FINISHED,
+      { cancel: "worker" },
+      outputs("x1", "x2", "x3"),
+      { op: "read", topic: "$output", events: { each: { record: { headers: { via: "ab" } } } } },
+      { op: "logs", ok: { entries: [{ text: { contains: "declined" } }] } },
+    ],
+  },
+  {
+    name: "transactions: a conflict uses no attempt, and a refusal fails the record with its reason",
+    topic: { partitions: 2 },
+    output: {},
+    group: UNTIMED,
+    steps: [
+      { given: keyed("a1", "a2") },
+      { op: "work", start: "worker" },
+      ...call("worker", job("a1"), read("x")),
+      { next: "worker", event: found(null) },
+      change("x1"),
+      { reply: "worker", with: stage("x stale") },
+      ...call("worker", job("a1"), read("x")),
+      { next: "worker", event: found("x1") },
+      change("x2"),
+      { reply: "worker", with: read("x") },
+      ...call("worker", found("x2"), { fail: "the reads disagree" }),
+      ...call("worker", job("a1"), read("x")),
+      ...call("worker", found("x2"), stage("x3")),
+      { next: "worker", event: job("a2") },
+      { reply: "worker", with: { stage: [...stage("x4").stage, ...stageIn("absent", "y").stage] } },
+      { admin: "listDeadLetters", args: GROUP, until: [{ reason: { contains: "absent" } }] },
+      outputs("x1", "x2", "x3"),
+    ],
+  },
+  {
+    name: "transactions: a function reads across partitions, sees its outputs, and runs again after a conflict",
+    output: { partitions: 3 },
+    steps: [
+      { op: "transaction", start: "write" },
+      ...call("write", {}, read("a", "b", "c", "d")),
+      { next: "write", event: found(null, null, null, null) },
+      change("d1"),
+      { reply: "write", with: stage("a stale", "b stale") },
+      ...call("write", {}, { ...stage("a1", "b1", "a2"), ...read("a", "d") }),
+      ...call(
+        "write",
+        { records: [{ value: "a2", offset: -1 }, { value: "d1" }] },
+        {
+          stage: [{ topic: "$topic", record: { value: "audit" }, partition: 0 }],
+        },
+      ),
+      { finish: "write" },
+      outputs("a1", "a2", "b1", "d1"),
+      { stored: plain("audit") },
+
+      { op: "transaction", start: "snapshot" },
+      ...call("snapshot", {}, read("a", "b", "c", "d")),
+      { next: "snapshot", event: found("a2", "b1", null, "d1") },
+      change("c1"),
+      { reply: "snapshot" },
+      ...call("snapshot", {}, { stage: [{ topic: "$output", record: { value: "", id: "1" } }] }),
+      { finish: "snapshot", error: { kind: "argument", message: { contains: "transaction" } } },
+    ],
+  },
+  {
+    name: "transactions: a batch with a failed record is run again without it",
+    isFullRunOnly: true,
+    output: {},
+    group: { lease: "1h", retryDelay: "10m" },
+    connect: { middleware: ["a"] },
+    steps: [
+      { given: keyed("a1", "a2", "b1", "a3") },
+      { op: "work", batchSize: 4, start: "worker" },
+      ...call("worker", { batch: { 3: job("a3") } }, { ...stage("x of all"), failAt: [1] }),
+      ...call("worker", { batch: [job("a1"), job("b1")] }, stage("x1")),
+      { op: "listRetrying", ok: { jobs: [{ value: "a2" }] }, repeats: true },
+      groupHas({ lag: 2, inFlightRecords: 0 }),
+      outputs("x1"),
+    ],
+  },
+  {
+    name: "transactions: a commit whose response is lost takes effect once, and close waits for it",
+    connect: { direct: false },
+    steps: [
+      { op: "transaction", start: "once" },
+      ...call("once", {}, { read: { topic: "$topic", keys: ["a"] } }),
+      { next: "once" },
+      { proxy: "drop-responses" },
+      { reply: "once", with: stageIn("$topic", "a1") },
+      { storedAtLeast: 1 },
+      { op: "close", start: "close" },
+      { pauseMs: 200 },
+      { pending: "close" },
+      { proxy: "pass" },
+      { finish: "once" },
+      { stored: plain("a1") },
+    ],
+  },
+  {
+    name: "transactions: a refusal after a lost response leaves the outcome unknown",
+    isFullRunOnly: true,
+    connect: { direct: false },
+    steps: [
+      { op: "getTopic" },
+      { op: "transaction", start: "once" },
+      { proxy: "drop-responses" },
+      ...call("once", {}, stageIn("$topic", "a1")),
+      { storedAtLeast: 1 },
+      { admin: "deleteTopic", args: ["$topic"] },
+      { proxy: "pass" },
+      {
+        finish: "once",
+        events: [{}],
+        error: { mayBeDone: true, message: { contains: "unknown" } },
+      },
+    ],
+  },
+  {
+    name: "transactions: a zombie appends nothing, and continues with its key",
+    isFullRunOnly: true,
+    output: {},
+    group: { lease: "3s", retryDelay: 0, maxAttempts: 100 },
+    connect: { direct: false },
+    steps: [
+      { given: keyed("a1") },
+      { op: "work", start: "zombie" },
+      { next: "zombie" },
+      { proxy: "refuse" },
+      { reply: "zombie", with: stage("x of the zombie") },
+      groupHas({ inFlightRecords: 0 }),
+      { admin: "updateGroup", args: [...GROUP, { lease: "1h" }] },
+      { op: "connect", client: "peer", language: "typescript", urls: "$advertised" },
+      { op: "work", client: "peer", start: "rival" },
+      ...call("rival", {}, stage("x1")),
+      { cancel: "rival" },
+      { proxy: "pass" },
+      { given: keyed("a2") },
+      ...call("zombie", job("a2"), stage("x2")),
+      FINISHED,
+      outputs("x1", "x2"),
+    ],
+  },
+  {
+    name: "transactions: a shutdown discards the outputs of its handler, and a growth does not",
+    isFullRunOnly: true,
+    output: {},
+    group: UNTIMED,
+    steps: [
+      { given: keyed("a1") },
+      { op: "work", shutdownMs: 1, start: "old" },
+      ...call("old", job("a1"), { ...stage("x canceled"), awaitsCancel: true }),
+      { cancel: "old" },
+      { op: "work", start: "new" },
+      { next: "new", event: job("a1") },
+      { op: "addPartitions", total: 2 },
+      { op: "addPartitions", topic: "$output", total: 2 },
+      {
+        reply: "new",
+        with: {
+          stage: [...stage("x1").stage, { topic: "$topic", record: { value: "b1" }, partition: 1 }],
+        },
+      },
+      ...call("new", { record: { value: "b1", partition: 1 } }, stage("x2")),
+      FINISHED,
+      outputs("x1", "x2"),
+    ],
+  },
+  {
+    name: "transactions: a worker whose leader is killed before it responds appends once",
+    isFullRunOnly: true,
+    output: {},
+    group: UNTIMED,
+    connect: { direct: false },
+    steps: [
+      { given: keyed("a1", "a2") },
+      { op: "work", start: "worker" },
+      { next: "worker", event: job("a1") },
+      { proxy: "drop-responses" },
+      { reply: "worker", with: stage("x1") },
+      groupHas({ lag: 1 }),
+      { together: "kill" },
+      { proxy: "pass" },
+      ...call("worker", job("a2"), stage("x2")),
+      FINISHED,
+      outputs("x1", "x2"),
+    ],
+  },
+];
