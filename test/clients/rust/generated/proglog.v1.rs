@@ -785,6 +785,8 @@ pub struct TopicSettings {
     pub partitioning: ::core::option::Option<i32>,
     #[prost(bool, optional, tag = "22")]
     pub compression: ::core::option::Option<bool>,
+    #[prost(bool, optional, tag = "23")]
+    pub transactions: ::core::option::Option<bool>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -819,6 +821,18 @@ pub struct TopicStatus {
     pub has_archived_name: bool,
     #[prost(message, optional, tag = "9")]
     pub archive_verification: ::core::option::Option<ArchiveVerification>,
+    #[prost(message, optional, tag = "11")]
+    pub open_transactions: ::core::option::Option<TransactionSummary>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionSummary {
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    #[prost(message, optional, tag = "2")]
+    pub oldest_age: ::core::option::Option<::prost_types::Duration>,
+    #[prost(uint64, tag = "3")]
+    pub held_back_records: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
