@@ -229,6 +229,7 @@ function textFor(field: DescField, { topic, spareTopic, address }: Samples): str
   if (field.name === "topic") {
     return field.parent.fields.some(({ name }) => name === "settings") ? spareTopic : topic;
   }
+  if (field.name === "transaction") return "1:1";
   const limit = limitOf(field);
   if ((limit?.min ?? 0) === 0) return "";
   return limit?.form === "HOST:PORT" ? address : "a";

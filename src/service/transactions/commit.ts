@@ -111,6 +111,7 @@ function checkConditions({ conditions }: CommitRequest): void {
   let count = 0;
   for (const [at, { keys, topicId }] of conditions.entries()) {
     count += keys.length;
+    if (keys.length === 0) throw fieldError(`conditions[${at}].keys`, "a key is required");
     if (keys.some((key) => key.length === 0))
       throw fieldError(`conditions[${at}].keys`, "a key must not be empty");
     if (!topicId)
@@ -129,6 +130,8 @@ function checkConditions({ conditions }: CommitRequest): void {
 /** Returns the settlement in the form that a partition stores. @throws FIELD_INVALID */
 function checkSettlement({ deliveries, group }: TransactionSettlement): TransactionSettlement {
   const field = "settlement.deliveries";
+  if (deliveries.length === 0 || deliveries.some(({ offsets }) => offsets.length === 0))
+    throw fieldError(field, "expected at least one delivery, and at least one offset in each");
   const count = deliveries.reduce(
     (sum, one) => sum + one.offsets.length + one.earlierOffsets.length,
     0,
