@@ -92,7 +92,7 @@ const ReasonGroupLimit Reason = "GROUP_LIMIT"
 // ReasonGroupAsideFull: The consumer group has reached its limit of dead letters (records set aside) and has stopped delivering. Acknowledgements in the same call were still applied.
 const ReasonGroupAsideFull Reason = "GROUP_ASIDE_FULL"
 
-// ReasonGroupInUse: The offsets of a consumer group of Kafka's clients cannot be changed, because it has members, or because its ID is that of a share group.
+// ReasonGroupInUse: The offsets of a consumer group of Kafka's clients cannot be changed, because it has members, an open transaction has offsets of it, or its ID is that of a share group.
 const ReasonGroupInUse Reason = "GROUP_IN_USE"
 
 // ReasonGroupMembersFull: The consumer group has reached its limit of members with records in flight.

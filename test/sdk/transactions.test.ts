@@ -23,6 +23,7 @@ import {
   CommitRequestSchema,
 } from "../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { connect as connectWith } from "../../src/sdk/index.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { textsOf, useServer } from "./support.ts";
 
 let log: Log;
@@ -56,29 +57,33 @@ const loseResponse: Fault = async (send) => {
   throw new Error("connection reset");
 };
 
-test("concurrent transfers across partitions keep the total in every snapshot", async () => {
-  await log.createTopic("accounts", { partitions: 3 });
-  const accounts = log.topic("accounts", NUMBERS);
-  const names = ["a", "b", "c", "d"];
-  const transfer = (from: string, to: string) =>
-    log.transaction(async (transaction) => {
-      const [source, target] = await transaction.latest(accounts, [from, to]);
-      transaction.append(accounts, { key: from, value: (source?.data ?? 0) - 1 });
-      transaction.append(accounts, { key: to, value: (target?.data ?? 0) + 1 });
-    });
-  const balances = async () =>
-    (await log.transaction((one) => one.latest(accounts, names))).map((one) => one?.data ?? 0);
-  await Promise.all(
-    ["b", "c", "d", "b"].map(async (to) => {
-      await transfer("a", to);
-      assert.equal(
-        (await balances()).reduce((sum, one) => sum + one),
-        0,
-      );
-    }),
-  );
-  assert.deepEqual(await balances(), [-4, 2, 1, 1]);
-});
+test(
+  "concurrent transfers across partitions keep the total in every snapshot",
+  FULL_RUN_ONLY,
+  async () => {
+    await log.createTopic("accounts", { partitions: 3 });
+    const accounts = log.topic("accounts", NUMBERS);
+    const names = ["a", "b", "c", "d"];
+    const transfer = (from: string, to: string) =>
+      log.transaction(async (transaction) => {
+        const [source, target] = await transaction.latest(accounts, [from, to]);
+        transaction.append(accounts, { key: from, value: (source?.data ?? 0) - 1 });
+        transaction.append(accounts, { key: to, value: (target?.data ?? 0) + 1 });
+      });
+    const balances = async () =>
+      (await log.transaction((one) => one.latest(accounts, names))).map((one) => one?.data ?? 0);
+    await Promise.all(
+      ["b", "c", "d", "b"].map(async (to) => {
+        await transfer("a", to);
+        assert.equal(
+          (await balances()).reduce((sum, one) => sum + one),
+          0,
+        );
+      }),
+    );
+    assert.deepEqual(await balances(), [-4, 2, 1, 1]);
+  },
+);
 
 test("a retry is the same request with its age", async () => {
   const { client, commits } = faulty(loseResponse);
@@ -161,31 +166,38 @@ test("a test job shows what its handler has staged", async () => {
   assert.deepEqual(staged, [["absent", 7]]);
 });
 
-test("a worker commits only the outputs of calls that succeed in time, in the order of their key", () =>
-  simulate({ servers: 1 }, async (simulation) => {
-    const logged: string[] = [];
-    const write = (message: string) => void logged.push(message);
-    const client = simulation.connect({ logger: { warn: write, error: write } });
-    addMiddleware(client, { handle: (_, next) => next().catch(next) });
-    const [input, output] = [await client.createQueue("in", "g"), await client.createTopic("out")];
-    await input.appendAll(Array.from({ length: 9 }, (_, value) => ({ key: "k", value })));
-    const stop = new AbortController();
-    const calls: number[] = [];
-    await input.group("g").run(
-      async ({ offset }, { transaction, signal }) => {
-        const isFirst = !calls.includes(offset);
-        calls.push(offset);
-        // The other records are acknowledged without a transaction.
-        if (offset % 2 === 0) transaction.append(output, `${offset}`);
-        if (offset === 4 && isFirst) throw new Error("The middleware retries this");
-        if (offset === 8 && isFirst)
-          await new Promise((end) => signal.addEventListener("abort", end));
-        else if (offset === 8) stop.abort();
-      },
-      { handlerTimeout: "1s", signal: stop.signal },
-    );
-    assert.deepEqual(calls, [0, 1, 2, 3, 4, 4, 5, 6, 7, 8, 8]);
-    assert.deepEqual(await textsOf(output.read()), ["0", "2", "4", "6", "8"]);
-    assert.equal((await createAdmin(client).getGroup("in", "g")).lag, 0);
-    assert.equal(logged.length, 1);
-  }));
+test(
+  "a worker commits only the outputs of calls that succeed in time, in the order of their key",
+  FULL_RUN_ONLY,
+  () =>
+    simulate({ servers: 1 }, async (simulation) => {
+      const logged: string[] = [];
+      const write = (message: string) => void logged.push(message);
+      const client = simulation.connect({ logger: { warn: write, error: write } });
+      addMiddleware(client, { handle: (_, next) => next().catch(next) });
+      const [input, output] = [
+        await client.createQueue("in", "g"),
+        await client.createTopic("out"),
+      ];
+      await input.appendAll(Array.from({ length: 9 }, (_, value) => ({ key: "k", value })));
+      const stop = new AbortController();
+      const calls: number[] = [];
+      await input.group("g").run(
+        async ({ offset }, { transaction, signal }) => {
+          const isFirst = !calls.includes(offset);
+          calls.push(offset);
+          // The other records are acknowledged without a transaction.
+          if (offset % 2 === 0) transaction.append(output, `${offset}`);
+          if (offset === 4 && isFirst) throw new Error("The middleware retries this");
+          if (offset === 8 && isFirst)
+            await new Promise((end) => signal.addEventListener("abort", end));
+          else if (offset === 8) stop.abort();
+        },
+        { handlerTimeout: "1s", signal: stop.signal },
+      );
+      assert.deepEqual(calls, [0, 1, 2, 3, 4, 4, 5, 6, 7, 8, 8]);
+      assert.deepEqual(await textsOf(output.read()), ["0", "2", "4", "6", "8"]);
+      assert.equal((await createAdmin(client).getGroup("in", "g")).lag, 0);
+      assert.equal(logged.length, 1);
+    }),
+);

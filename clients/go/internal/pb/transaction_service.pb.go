@@ -474,6 +474,606 @@ func (x *CommittedRange) GetLastOffset() uint64 {
 	return 0
 }
 
+type OpenTransaction struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Topic           string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Transaction     string                 `protobuf:"bytes,2,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	Native          bool                   `protobuf:"varint,3,opt,name=native,proto3" json:"native,omitempty"`
+	Owner           *string                `protobuf:"bytes,4,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
+	TransactionalId *string                `protobuf:"bytes,5,opt,name=transactional_id,json=transactionalId,proto3,oneof" json:"transactional_id,omitempty"`
+	Coordinator     *string                `protobuf:"bytes,6,opt,name=coordinator,proto3,oneof" json:"coordinator,omitempty"`
+	Age             *durationpb.Duration   `protobuf:"bytes,7,opt,name=age,proto3" json:"age,omitempty"`
+	FirstOffset     *uint64                `protobuf:"varint,8,opt,name=first_offset,json=firstOffset,proto3,oneof" json:"first_offset,omitempty"`
+	HeldBackRecords uint64                 `protobuf:"varint,9,opt,name=held_back_records,json=heldBackRecords,proto3" json:"held_back_records,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *OpenTransaction) Reset() {
+	*x = OpenTransaction{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenTransaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenTransaction) ProtoMessage() {}
+
+func (x *OpenTransaction) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenTransaction.ProtoReflect.Descriptor instead.
+func (*OpenTransaction) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *OpenTransaction) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *OpenTransaction) GetTransaction() string {
+	if x != nil {
+		return x.Transaction
+	}
+	return ""
+}
+
+func (x *OpenTransaction) GetNative() bool {
+	if x != nil {
+		return x.Native
+	}
+	return false
+}
+
+func (x *OpenTransaction) GetOwner() string {
+	if x != nil && x.Owner != nil {
+		return *x.Owner
+	}
+	return ""
+}
+
+func (x *OpenTransaction) GetTransactionalId() string {
+	if x != nil && x.TransactionalId != nil {
+		return *x.TransactionalId
+	}
+	return ""
+}
+
+func (x *OpenTransaction) GetCoordinator() string {
+	if x != nil && x.Coordinator != nil {
+		return *x.Coordinator
+	}
+	return ""
+}
+
+func (x *OpenTransaction) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *OpenTransaction) GetFirstOffset() uint64 {
+	if x != nil && x.FirstOffset != nil {
+		return *x.FirstOffset
+	}
+	return 0
+}
+
+func (x *OpenTransaction) GetHeldBackRecords() uint64 {
+	if x != nil {
+		return x.HeldBackRecords
+	}
+	return 0
+}
+
+type TransactionList struct {
+	state                 protoimpl.MessageState `protogen:"open.v1"`
+	Transactions          []*OpenTransaction     `protobuf:"bytes,1,rep,name=transactions,proto3" json:"transactions,omitempty"`
+	OmittedTransactions   uint32                 `protobuf:"varint,2,opt,name=omitted_transactions,json=omittedTransactions,proto3" json:"omitted_transactions,omitempty"`
+	UnknownPartitionCount uint32                 `protobuf:"varint,3,opt,name=unknown_partition_count,json=unknownPartitionCount,proto3" json:"unknown_partition_count,omitempty"`
+	UnknownPartitions     []string               `protobuf:"bytes,4,rep,name=unknown_partitions,json=unknownPartitions,proto3" json:"unknown_partitions,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
+}
+
+func (x *TransactionList) Reset() {
+	*x = TransactionList{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionList) ProtoMessage() {}
+
+func (x *TransactionList) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionList.ProtoReflect.Descriptor instead.
+func (*TransactionList) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TransactionList) GetTransactions() []*OpenTransaction {
+	if x != nil {
+		return x.Transactions
+	}
+	return nil
+}
+
+func (x *TransactionList) GetOmittedTransactions() uint32 {
+	if x != nil {
+		return x.OmittedTransactions
+	}
+	return 0
+}
+
+func (x *TransactionList) GetUnknownPartitionCount() uint32 {
+	if x != nil {
+		return x.UnknownPartitionCount
+	}
+	return 0
+}
+
+func (x *TransactionList) GetUnknownPartitions() []string {
+	if x != nil {
+		return x.UnknownPartitions
+	}
+	return nil
+}
+
+type ListTransactionsRequest struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Topic           string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	MaxTransactions uint32                 `protobuf:"varint,2,opt,name=max_transactions,json=maxTransactions,proto3" json:"max_transactions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ListTransactionsRequest) Reset() {
+	*x = ListTransactionsRequest{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTransactionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTransactionsRequest) ProtoMessage() {}
+
+func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
+func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListTransactionsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListTransactionsRequest) GetMaxTransactions() uint32 {
+	if x != nil {
+		return x.MaxTransactions
+	}
+	return 0
+}
+
+type ListTransactionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	List          *TransactionList       `protobuf:"bytes,1,opt,name=list,proto3" json:"list,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTransactionsResponse) Reset() {
+	*x = ListTransactionsResponse{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTransactionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTransactionsResponse) ProtoMessage() {}
+
+func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
+func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ListTransactionsResponse) GetList() *TransactionList {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
+type ListClusterTransactionsRequest struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	MaxTransactions uint32                 `protobuf:"varint,1,opt,name=max_transactions,json=maxTransactions,proto3" json:"max_transactions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ListClusterTransactionsRequest) Reset() {
+	*x = ListClusterTransactionsRequest{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClusterTransactionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClusterTransactionsRequest) ProtoMessage() {}
+
+func (x *ListClusterTransactionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClusterTransactionsRequest.ProtoReflect.Descriptor instead.
+func (*ListClusterTransactionsRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ListClusterTransactionsRequest) GetMaxTransactions() uint32 {
+	if x != nil {
+		return x.MaxTransactions
+	}
+	return 0
+}
+
+type ListClusterTransactionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	List          *TransactionList       `protobuf:"bytes,1,opt,name=list,proto3" json:"list,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListClusterTransactionsResponse) Reset() {
+	*x = ListClusterTransactionsResponse{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClusterTransactionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClusterTransactionsResponse) ProtoMessage() {}
+
+func (x *ListClusterTransactionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClusterTransactionsResponse.ProtoReflect.Descriptor instead.
+func (*ListClusterTransactionsResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ListClusterTransactionsResponse) GetList() *TransactionList {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
+type AbortTransactionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Transaction   string                 `protobuf:"bytes,2,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AbortTransactionRequest) Reset() {
+	*x = AbortTransactionRequest{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AbortTransactionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AbortTransactionRequest) ProtoMessage() {}
+
+func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AbortTransactionRequest.ProtoReflect.Descriptor instead.
+func (*AbortTransactionRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *AbortTransactionRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *AbortTransactionRequest) GetTransaction() string {
+	if x != nil {
+		return x.Transaction
+	}
+	return ""
+}
+
+type AbortTransactionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AbortTransactionResponse) Reset() {
+	*x = AbortTransactionResponse{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AbortTransactionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AbortTransactionResponse) ProtoMessage() {}
+
+func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AbortTransactionResponse.ProtoReflect.Descriptor instead.
+func (*AbortTransactionResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{14}
+}
+
+type DeleteTransactionalIdRequest struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	TransactionalId string                 `protobuf:"bytes,1,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *DeleteTransactionalIdRequest) Reset() {
+	*x = DeleteTransactionalIdRequest{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteTransactionalIdRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteTransactionalIdRequest) ProtoMessage() {}
+
+func (x *DeleteTransactionalIdRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteTransactionalIdRequest.ProtoReflect.Descriptor instead.
+func (*DeleteTransactionalIdRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DeleteTransactionalIdRequest) GetTransactionalId() string {
+	if x != nil {
+		return x.TransactionalId
+	}
+	return ""
+}
+
+type DeleteTransactionalIdResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteTransactionalIdResponse) Reset() {
+	*x = DeleteTransactionalIdResponse{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteTransactionalIdResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteTransactionalIdResponse) ProtoMessage() {}
+
+func (x *DeleteTransactionalIdResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteTransactionalIdResponse.ProtoReflect.Descriptor instead.
+func (*DeleteTransactionalIdResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{16}
+}
+
+type DeleteCoordinatorRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteCoordinatorRequest) Reset() {
+	*x = DeleteCoordinatorRequest{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteCoordinatorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteCoordinatorRequest) ProtoMessage() {}
+
+func (x *DeleteCoordinatorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteCoordinatorRequest.ProtoReflect.Descriptor instead.
+func (*DeleteCoordinatorRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{17}
+}
+
+type DeleteCoordinatorResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteCoordinatorResponse) Reset() {
+	*x = DeleteCoordinatorResponse{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteCoordinatorResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteCoordinatorResponse) ProtoMessage() {}
+
+func (x *DeleteCoordinatorResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteCoordinatorResponse.ProtoReflect.Descriptor instead.
+func (*DeleteCoordinatorResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{18}
+}
+
 var File_proglog_go_transaction_service_proto protoreflect.FileDescriptor
 
 const file_proglog_go_transaction_service_proto_rawDesc = "" +
@@ -521,9 +1121,51 @@ const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"\vlast_offset\x18\x04 \x01(\x04R\n" +
 	"lastOffsetB\f\n" +
 	"\n" +
-	"_partition2Z\n" +
+	"_partition\"\x94\x03\n" +
+	"\x0fOpenTransaction\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12 \n" +
+	"\vtransaction\x18\x02 \x01(\tR\vtransaction\x12\x16\n" +
+	"\x06native\x18\x03 \x01(\bR\x06native\x12\x19\n" +
+	"\x05owner\x18\x04 \x01(\tH\x00R\x05owner\x88\x01\x01\x12.\n" +
+	"\x10transactional_id\x18\x05 \x01(\tH\x01R\x0ftransactionalId\x88\x01\x01\x12%\n" +
+	"\vcoordinator\x18\x06 \x01(\tH\x02R\vcoordinator\x88\x01\x01\x12+\n" +
+	"\x03age\x18\a \x01(\v2\x19.google.protobuf.DurationR\x03age\x12&\n" +
+	"\ffirst_offset\x18\b \x01(\x04H\x03R\vfirstOffset\x88\x01\x01\x12*\n" +
+	"\x11held_back_records\x18\t \x01(\x04R\x0fheldBackRecordsB\b\n" +
+	"\x06_ownerB\x13\n" +
+	"\x11_transactional_idB\x0e\n" +
+	"\f_coordinatorB\x0f\n" +
+	"\r_first_offset\"\xec\x01\n" +
+	"\x0fTransactionList\x12?\n" +
+	"\ftransactions\x18\x01 \x03(\v2\x1b.proglog_go.OpenTransactionR\ftransactions\x121\n" +
+	"\x14omitted_transactions\x18\x02 \x01(\rR\x13omittedTransactions\x126\n" +
+	"\x17unknown_partition_count\x18\x03 \x01(\rR\x15unknownPartitionCount\x12-\n" +
+	"\x12unknown_partitions\x18\x04 \x03(\tR\x11unknownPartitions\"Z\n" +
+	"\x17ListTransactionsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12)\n" +
+	"\x10max_transactions\x18\x02 \x01(\rR\x0fmaxTransactions\"K\n" +
+	"\x18ListTransactionsResponse\x12/\n" +
+	"\x04list\x18\x01 \x01(\v2\x1b.proglog_go.TransactionListR\x04list\"K\n" +
+	"\x1eListClusterTransactionsRequest\x12)\n" +
+	"\x10max_transactions\x18\x01 \x01(\rR\x0fmaxTransactions\"R\n" +
+	"\x1fListClusterTransactionsResponse\x12/\n" +
+	"\x04list\x18\x01 \x01(\v2\x1b.proglog_go.TransactionListR\x04list\"Q\n" +
+	"\x17AbortTransactionRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12 \n" +
+	"\vtransaction\x18\x02 \x01(\tR\vtransaction\"\x1a\n" +
+	"\x18AbortTransactionResponse\"I\n" +
+	"\x1cDeleteTransactionalIdRequest\x12)\n" +
+	"\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\"\x1f\n" +
+	"\x1dDeleteTransactionalIdResponse\"\x1a\n" +
+	"\x18DeleteCoordinatorRequest\"\x1b\n" +
+	"\x19DeleteCoordinatorResponse2\xe6\x04\n" +
 	"\x12TransactionService\x12D\n" +
-	"\x06Commit\x12\x19.proglog_go.CommitRequest\x1a\x1a.proglog_go.CommitResponse\"\x03\x90\x02\x02B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
+	"\x06Commit\x12\x19.proglog_go.CommitRequest\x1a\x1a.proglog_go.CommitResponse\"\x03\x90\x02\x02\x12b\n" +
+	"\x10ListTransactions\x12#.proglog_go.ListTransactionsRequest\x1a$.proglog_go.ListTransactionsResponse\"\x03\x90\x02\x01\x12w\n" +
+	"\x17ListClusterTransactions\x12*.proglog_go.ListClusterTransactionsRequest\x1a+.proglog_go.ListClusterTransactionsResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\x10AbortTransaction\x12#.proglog_go.AbortTransactionRequest\x1a$.proglog_go.AbortTransactionResponse\x12l\n" +
+	"\x15DeleteTransactionalId\x12(.proglog_go.DeleteTransactionalIdRequest\x1a).proglog_go.DeleteTransactionalIdResponse\x12`\n" +
+	"\x11DeleteCoordinator\x12$.proglog_go.DeleteCoordinatorRequest\x1a%.proglog_go.DeleteCoordinatorResponseB!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
 
 var (
 	file_proglog_go_transaction_service_proto_rawDescOnce sync.Once
@@ -537,33 +1179,59 @@ func file_proglog_go_transaction_service_proto_rawDescGZIP() []byte {
 	return file_proglog_go_transaction_service_proto_rawDescData
 }
 
-var file_proglog_go_transaction_service_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_proglog_go_transaction_service_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_proglog_go_transaction_service_proto_goTypes = []any{
-	(*CommitRequest)(nil),         // 0: proglog_go.CommitRequest
-	(*TransactionAppend)(nil),     // 1: proglog_go.TransactionAppend
-	(*KeyCondition)(nil),          // 2: proglog_go.KeyCondition
-	(*TransactionSettlement)(nil), // 3: proglog_go.TransactionSettlement
-	(*SettledDelivery)(nil),       // 4: proglog_go.SettledDelivery
-	(*CommitResponse)(nil),        // 5: proglog_go.CommitResponse
-	(*CommittedRange)(nil),        // 6: proglog_go.CommittedRange
-	(*durationpb.Duration)(nil),   // 7: google.protobuf.Duration
-	(*Record)(nil),                // 8: proglog_go.Record
+	(*CommitRequest)(nil),                   // 0: proglog_go.CommitRequest
+	(*TransactionAppend)(nil),               // 1: proglog_go.TransactionAppend
+	(*KeyCondition)(nil),                    // 2: proglog_go.KeyCondition
+	(*TransactionSettlement)(nil),           // 3: proglog_go.TransactionSettlement
+	(*SettledDelivery)(nil),                 // 4: proglog_go.SettledDelivery
+	(*CommitResponse)(nil),                  // 5: proglog_go.CommitResponse
+	(*CommittedRange)(nil),                  // 6: proglog_go.CommittedRange
+	(*OpenTransaction)(nil),                 // 7: proglog_go.OpenTransaction
+	(*TransactionList)(nil),                 // 8: proglog_go.TransactionList
+	(*ListTransactionsRequest)(nil),         // 9: proglog_go.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil),        // 10: proglog_go.ListTransactionsResponse
+	(*ListClusterTransactionsRequest)(nil),  // 11: proglog_go.ListClusterTransactionsRequest
+	(*ListClusterTransactionsResponse)(nil), // 12: proglog_go.ListClusterTransactionsResponse
+	(*AbortTransactionRequest)(nil),         // 13: proglog_go.AbortTransactionRequest
+	(*AbortTransactionResponse)(nil),        // 14: proglog_go.AbortTransactionResponse
+	(*DeleteTransactionalIdRequest)(nil),    // 15: proglog_go.DeleteTransactionalIdRequest
+	(*DeleteTransactionalIdResponse)(nil),   // 16: proglog_go.DeleteTransactionalIdResponse
+	(*DeleteCoordinatorRequest)(nil),        // 17: proglog_go.DeleteCoordinatorRequest
+	(*DeleteCoordinatorResponse)(nil),       // 18: proglog_go.DeleteCoordinatorResponse
+	(*durationpb.Duration)(nil),             // 19: google.protobuf.Duration
+	(*Record)(nil),                          // 20: proglog_go.Record
 }
 var file_proglog_go_transaction_service_proto_depIdxs = []int32{
-	7, // 0: proglog_go.CommitRequest.retry_age:type_name -> google.protobuf.Duration
-	1, // 1: proglog_go.CommitRequest.appends:type_name -> proglog_go.TransactionAppend
-	2, // 2: proglog_go.CommitRequest.conditions:type_name -> proglog_go.KeyCondition
-	3, // 3: proglog_go.CommitRequest.settlement:type_name -> proglog_go.TransactionSettlement
-	8, // 4: proglog_go.TransactionAppend.records:type_name -> proglog_go.Record
-	4, // 5: proglog_go.TransactionSettlement.deliveries:type_name -> proglog_go.SettledDelivery
-	6, // 6: proglog_go.CommitResponse.ranges:type_name -> proglog_go.CommittedRange
-	0, // 7: proglog_go.TransactionService.Commit:input_type -> proglog_go.CommitRequest
-	5, // 8: proglog_go.TransactionService.Commit:output_type -> proglog_go.CommitResponse
-	8, // [8:9] is the sub-list for method output_type
-	7, // [7:8] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	19, // 0: proglog_go.CommitRequest.retry_age:type_name -> google.protobuf.Duration
+	1,  // 1: proglog_go.CommitRequest.appends:type_name -> proglog_go.TransactionAppend
+	2,  // 2: proglog_go.CommitRequest.conditions:type_name -> proglog_go.KeyCondition
+	3,  // 3: proglog_go.CommitRequest.settlement:type_name -> proglog_go.TransactionSettlement
+	20, // 4: proglog_go.TransactionAppend.records:type_name -> proglog_go.Record
+	4,  // 5: proglog_go.TransactionSettlement.deliveries:type_name -> proglog_go.SettledDelivery
+	6,  // 6: proglog_go.CommitResponse.ranges:type_name -> proglog_go.CommittedRange
+	19, // 7: proglog_go.OpenTransaction.age:type_name -> google.protobuf.Duration
+	7,  // 8: proglog_go.TransactionList.transactions:type_name -> proglog_go.OpenTransaction
+	8,  // 9: proglog_go.ListTransactionsResponse.list:type_name -> proglog_go.TransactionList
+	8,  // 10: proglog_go.ListClusterTransactionsResponse.list:type_name -> proglog_go.TransactionList
+	0,  // 11: proglog_go.TransactionService.Commit:input_type -> proglog_go.CommitRequest
+	9,  // 12: proglog_go.TransactionService.ListTransactions:input_type -> proglog_go.ListTransactionsRequest
+	11, // 13: proglog_go.TransactionService.ListClusterTransactions:input_type -> proglog_go.ListClusterTransactionsRequest
+	13, // 14: proglog_go.TransactionService.AbortTransaction:input_type -> proglog_go.AbortTransactionRequest
+	15, // 15: proglog_go.TransactionService.DeleteTransactionalId:input_type -> proglog_go.DeleteTransactionalIdRequest
+	17, // 16: proglog_go.TransactionService.DeleteCoordinator:input_type -> proglog_go.DeleteCoordinatorRequest
+	5,  // 17: proglog_go.TransactionService.Commit:output_type -> proglog_go.CommitResponse
+	10, // 18: proglog_go.TransactionService.ListTransactions:output_type -> proglog_go.ListTransactionsResponse
+	12, // 19: proglog_go.TransactionService.ListClusterTransactions:output_type -> proglog_go.ListClusterTransactionsResponse
+	14, // 20: proglog_go.TransactionService.AbortTransaction:output_type -> proglog_go.AbortTransactionResponse
+	16, // 21: proglog_go.TransactionService.DeleteTransactionalId:output_type -> proglog_go.DeleteTransactionalIdResponse
+	18, // 22: proglog_go.TransactionService.DeleteCoordinator:output_type -> proglog_go.DeleteCoordinatorResponse
+	17, // [17:23] is the sub-list for method output_type
+	11, // [11:17] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_transaction_service_proto_init() }
@@ -573,13 +1241,14 @@ func file_proglog_go_transaction_service_proto_init() {
 	}
 	file_proglog_go_record_proto_init()
 	file_proglog_go_transaction_service_proto_msgTypes[6].OneofWrappers = []any{}
+	file_proglog_go_transaction_service_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_transaction_service_proto_rawDesc), len(file_proglog_go_transaction_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -83,6 +83,7 @@ export const TRANSACTIONS: readonly Scenario[] = [
   },
   {
     name: "transactions: a function reads across partitions, sees its outputs, and runs again after a conflict",
+    isFullRunOnly: true,
     output: { partitions: 3 },
     steps: [
       { op: "transaction", start: "write" },

@@ -84,3 +84,93 @@ class CommittedRange(_message.Message):
     first_offset: int
     last_offset: int
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., last_offset: _Optional[int] = ...) -> None: ...
+
+class OpenTransaction(_message.Message):
+    __slots__ = ("topic", "transaction", "native", "owner", "transactional_id", "coordinator", "age", "first_offset", "held_back_records")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    NATIVE_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
+    COORDINATOR_FIELD_NUMBER: _ClassVar[int]
+    AGE_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HELD_BACK_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    transaction: str
+    native: bool
+    owner: str
+    transactional_id: str
+    coordinator: str
+    age: _duration_pb2.Duration
+    first_offset: int
+    held_back_records: int
+    def __init__(self, topic: _Optional[str] = ..., transaction: _Optional[str] = ..., native: bool = ..., owner: _Optional[str] = ..., transactional_id: _Optional[str] = ..., coordinator: _Optional[str] = ..., age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., first_offset: _Optional[int] = ..., held_back_records: _Optional[int] = ...) -> None: ...
+
+class TransactionList(_message.Message):
+    __slots__ = ("transactions", "omitted_transactions", "unknown_partition_count", "unknown_partitions")
+    TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    OMITTED_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    transactions: _containers.RepeatedCompositeFieldContainer[OpenTransaction]
+    omitted_transactions: int
+    unknown_partition_count: int
+    unknown_partitions: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, transactions: _Optional[_Iterable[_Union[OpenTransaction, _Mapping]]] = ..., omitted_transactions: _Optional[int] = ..., unknown_partition_count: _Optional[int] = ..., unknown_partitions: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ListTransactionsRequest(_message.Message):
+    __slots__ = ("topic", "max_transactions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    MAX_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    max_transactions: int
+    def __init__(self, topic: _Optional[str] = ..., max_transactions: _Optional[int] = ...) -> None: ...
+
+class ListTransactionsResponse(_message.Message):
+    __slots__ = ("list",)
+    LIST_FIELD_NUMBER: _ClassVar[int]
+    list: TransactionList
+    def __init__(self, list: _Optional[_Union[TransactionList, _Mapping]] = ...) -> None: ...
+
+class ListClusterTransactionsRequest(_message.Message):
+    __slots__ = ("max_transactions",)
+    MAX_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    max_transactions: int
+    def __init__(self, max_transactions: _Optional[int] = ...) -> None: ...
+
+class ListClusterTransactionsResponse(_message.Message):
+    __slots__ = ("list",)
+    LIST_FIELD_NUMBER: _ClassVar[int]
+    list: TransactionList
+    def __init__(self, list: _Optional[_Union[TransactionList, _Mapping]] = ...) -> None: ...
+
+class AbortTransactionRequest(_message.Message):
+    __slots__ = ("topic", "transaction")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    transaction: str
+    def __init__(self, topic: _Optional[str] = ..., transaction: _Optional[str] = ...) -> None: ...
+
+class AbortTransactionResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class DeleteTransactionalIdRequest(_message.Message):
+    __slots__ = ("transactional_id",)
+    TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
+    transactional_id: str
+    def __init__(self, transactional_id: _Optional[str] = ...) -> None: ...
+
+class DeleteTransactionalIdResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class DeleteCoordinatorRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class DeleteCoordinatorResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
