@@ -1,3 +1,4 @@
+import { ProglogError } from "../../base/errors.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import {
   DESCRIBE_KAFKA_PRODUCERS,
@@ -40,8 +41,8 @@ const MARKER_CODES: ErrorCodes = {
   byReason: { ...OF_PARTITIONS, ...OF_TRANSACTIONS },
 };
 
-/** The memory of a listed ID with the longest name, in list items. */
-const LISTED_ID_ITEMS = 4;
+/** The memory of a listed ID with the longest name, while the response grows, in list items. */
+const LISTED_ID_ITEMS = 16;
 
 export function transactionAdminApis(): Api[] {
   return [
@@ -94,30 +95,31 @@ async function describeTransactions(
   call: KafkaCall,
 ) {
   call.limitTime();
-  const items = Array.from(new Set(transactionalIds), (transactionalId) => ({ transactionalId }));
-  const read = () => call.run(DESCRIBE_TRANSACTIONAL_IDS, undefined);
-  let reading: ReturnType<typeof read> | undefined;
-  const transactionStates = await serveItems(
-    call,
-    items,
-    TRANSACTION_CODES,
-    async ({ transactionalId }) => {
-      reading ??= read();
-      const { id, partitions, state } = (await reading)(transactionalId);
-      const byTopic = Map.groupBy(partitions, ({ topic }) => topic);
+  const names = [...new Set(transactionalIds)];
+  const results = await call
+    .run(DESCRIBE_TRANSACTIONAL_IDS, { names })
+    .catch((thrown: unknown) => Array<ProglogError>(names.length).fill(call.toError(thrown)));
+  const transactionStates = results.map((result, at) => {
+    if (result instanceof ProglogError)
       return {
-        transactionState: state,
-        transactionTimeoutMs: id.timeoutMs,
-        transactionStartTimeMs: id.open === undefined ? -1 : Math.floor(id.open.beginUs / 1_000),
-        producerId: id.producerId,
-        producerEpoch: id.epoch,
-        topics: Array.from(byTopic, ([topic, all]) => ({
-          topic,
-          partitions: all.map(({ partition }) => partition),
-        })),
+        transactionalId: names[at],
+        errorCode: call.report(result, TRANSACTION_CODES).errorCode,
       };
-    },
-  );
+    const { id, partitions, state } = result;
+    const byTopic = Map.groupBy(partitions, ({ topic }) => topic);
+    return {
+      transactionalId: id.name,
+      transactionState: state,
+      transactionTimeoutMs: id.timeoutMs,
+      transactionStartTimeMs: id.open === undefined ? -1 : Math.floor(id.open.beginUs / 1_000),
+      producerId: id.producerId,
+      producerEpoch: id.epoch,
+      topics: Array.from(byTopic, ([topic, all]) => ({
+        topic,
+        partitions: all.map(({ partition }) => partition),
+      })),
+    };
+  });
   return { transactionStates };
 }
 

@@ -112,7 +112,10 @@ async function init(request: InitProducerIdRequest, call: KafkaCall, shared: Sha
 }
 
 async function addPartitions(request: AddPartitionsToTxnRequest, call: KafkaCall, shared: Shared) {
-  const topics = request.v3AndBelowTopics;
+  const topics = request.v3AndBelowTopics.map(({ name, partitions }) => ({
+    name,
+    partitions: [...new Set(partitions)],
+  }));
   const fields = {
     transactionalId: request.v3AndBelowTransactionalId,
     producerId: request.v3AndBelowProducerId,

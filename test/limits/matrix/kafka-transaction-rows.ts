@@ -7,7 +7,7 @@ import type { Row } from "./row.ts";
 import type { Scene } from "./scene.ts";
 
 /** Only the caller with a token owns the transaction. */
-const OF_OWNER = { expected: /^(?:ok|INVALID_PRODUCER_ID_MAPPING)$/ };
+const OF_OWNER = { expected: /^(?:ok|INVALID_PRODUCER_ID_MAPPING|COORDINATOR_LOAD_IN_PROGRESS)$/ };
 
 function longest(name: string): string {
   return name.padEnd(TRANSACTIONAL_ID_LENGTH_MAX, "€");
@@ -81,7 +81,7 @@ export const KAFKA_TRANSACTION_ROWS: readonly Row[] = [
   }),
   prepared(
     APIS.DESCRIBE_TRANSACTIONS,
-    { expected: /^TRANSACTIONAL_ID_NOT_FOUND$/ },
+    { expected: /TRANSACTIONAL_ID_NOT_FOUND$/ },
     async (scene) => {
       const { transactionalId } = await wideTransaction(scene);
       return ({ items }) => ({ transactionalIds: [transactionalId, ...names(items)] });

@@ -72,27 +72,34 @@ export const LIST_TRANSACTIONAL_IDS = operation(
   },
 );
 
-/** Returns a function that describes one ID, or throws why it cannot. */
+/** Has a description or an error for each ID. A response has only codes, so each kind of error is created once. */
 export const DESCRIBE_TRANSACTIONAL_IDS = operation(
   ANYWHERE,
-  async ({ view }, _request: unknown, context) => {
+  async ({ view }, { names }: { readonly names: readonly string[] }, context) => {
     const access = new IdAccess(view, context);
     access.needSomeTopic();
     const coordinator = await view.transactions.kafka.read(context);
-    return (name: string) => {
+    const missing = new KafkaError(
+      "TRANSACTIONAL_ID_NOT_FOUND",
+      "TRANSACTION_NOT_FOUND",
+      "The transactional ID does not exist",
+    );
+    let denied: ProglogError | undefined;
+    return names.map((name) => {
       const id = coordinator.transactionalIds.all.get(name);
-      if (id === undefined)
-        throw new KafkaError(
-          "TRANSACTIONAL_ID_NOT_FOUND",
-          "TRANSACTION_NOT_FOUND",
-          "The transactional ID does not exist",
-        );
-      access.needId(id);
+      if (id === undefined) return missing;
+      if (denied !== undefined && !access.mayUse(id)) return denied;
+      try {
+        access.needId(id);
+      } catch (thrown) {
+        denied = context.toError(thrown);
+        return denied;
+      }
       const partitions = outputsOf(view, id)
         .map((topic) => parsePartitionName(topic) ?? { topic, partition: 0 })
         .filter(({ topic }) => access.mayKnow(topic));
       return { id, state: stateOf(coordinator, id), partitions };
-    };
+    });
   },
 );
 
