@@ -126,8 +126,9 @@ export class KafkaCoordinator implements KafkaTransactions {
       );
     const entry = catalogue.state.get(TRANSACTIONS_TOPIC_NAME);
     if (entry === undefined) throw refusal("it does not exist");
-    const endMs = clock.monotonicMs() + LOST_MS;
-    for (; clock.monotonicMs() < endMs; await pause(clock, LOST_POLL_MS)) {
+    // The polls are counted, so that a stall of this process does not use up the time.
+    for (let waitedMs = 0; waitedMs <= LOST_MS; waitedMs += LOST_POLL_MS) {
+      if (waitedMs > 0) await pause(clock, LOST_POLL_MS);
       if ((await this.#leaderOf(entry)) !== undefined)
         throw refusal("it has a leader, so it is not lost");
     }
