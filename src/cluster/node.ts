@@ -88,6 +88,7 @@ export class Node implements NodeListener {
   readonly #bootstrap: Bootstrap;
   readonly #throttle: Throttle;
   readonly #scrubber: Scrubber;
+  readonly #kafka: NodeView["kafka"];
   readonly #transactions: NodeView["transactions"];
   readonly #loop: ControlLoop;
   readonly #health: ReplicaHealth;
@@ -247,6 +248,7 @@ export class Node implements NodeListener {
     const retention = new Retention(local, archiver, options.random);
     this.work = { ...local, survey, checkpoints, archiver, retention };
     this.cluster = view;
+    this.#kafka = view.kafka;
     this.#transactions = view.transactions;
     this.topics = new TopicRegistry(local, view, archiver);
     // No append is acknowledged any more.
@@ -415,6 +417,7 @@ export class Node implements NodeListener {
   partitionChanged(partitionId: number): void {
     this.#loop.partitionChanged(partitionId);
     this.#health.histories.partitionChanged(partitionId);
+    if (partitionId === CATALOGUE_PARTITION_ID) this.#kafka.controllerChanged();
     this.work.replicas.topic(partitionId)?.handle.leaderChanged();
     this.work.changes.notify();
   }

@@ -214,3 +214,28 @@ test("the history of a group's lag survives a move of a leader, and is unknown w
   cluster.kill(first.name);
   assert.match((await history()).join(), /^,+1[,1]*$/);
 });
+
+test("with transactions, a dead coordinator of groups stays a broker for a while, and a search waits for its successor", async (t) => {
+  const cluster = await startCluster("abc");
+  t.after(() => cluster.closeAll());
+  const { name, node } = await cluster.leads("_cluster");
+  await cluster.run(node.cluster.transactions.kafka.find());
+  await cluster.clock.advance(20_000);
+  const brokerCountsAfter = async (ms: number) => {
+    await cluster.clock.advance(ms);
+    return cluster.running().map((one) => one.node.cluster.kafka.brokers().length);
+  };
+  cluster.kill(name);
+  for (let second = 0; second < 9; second += 1)
+    assert.deepEqual(await brokerCountsAfter(1_000), [3, 3]);
+  assert.deepEqual(await brokerCountsAfter(10_000), [2, 2]);
+
+  const [survivor = assert.fail(), other = assert.fail()] = cluster.running();
+  const { kafka } = survivor.node.cluster;
+  cluster.kill(other.name);
+  await cluster.until(() => kafka.controllerId === undefined);
+  await cluster.run(kafka.awaitController());
+  const found = kafka.awaitController().then(() => kafka.controllerId);
+  await cluster.start(other.name);
+  assert.notEqual(await cluster.run(found), undefined);
+});

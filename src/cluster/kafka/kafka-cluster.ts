@@ -125,7 +125,12 @@ export interface KafkaCluster {
    * the replicas on this server, also those that it does not lead.
    */
   backlogProgress(topic: string, group: string, member: string): number;
-  /** The servers that are not known to be down. */
+  /**
+   * Waits a few seconds for the election of a controller, if transactions are in use. To send a transaction's offsets,
+   * librdkafka asks only three times for the group's coordinator, within 300 ms, and then waits for ever.
+   */
+  awaitController(): Promise<void>;
+  /** The servers that are not known to be down. During a fail-over of the controller, it may include the others. */
   brokers(): readonly KafkaBroker[];
   /** Finds a topic by its name or its ID, but not by those of a partition. */
   topic(key: string | number): KafkaTopic | undefined;

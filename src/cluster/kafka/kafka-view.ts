@@ -1,9 +1,11 @@
 import { ProglogError } from "../../base/errors.ts";
+import { pause } from "../../base/pause.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { COMPRESSION_LEVEL, KAFKA_SETTINGS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { GroupParts } from "../../metadata/kafka-groups.ts";
 import type { Member } from "../../metadata/members.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
@@ -26,12 +28,23 @@ import { PartitionLeaders } from "./partition-leaders.ts";
 import { PartitionOffsets } from "./partition-offsets.ts";
 import { callServer } from "./peer-calls.ts";
 
+/**
+ * How long after a change of the groups' coordinator the servers that are down remain brokers, if transactions are in use.
+ * librdkafka looks for the successor only while it tries to reconnect. If the broker disappears first, it waits for ever
+ * to send a transaction's offsets (confluentinc/librdkafka#5511). Kafka lists a dead broker for about as long.
+ */
+const FAIL_OVER_MS = 10_000;
+
+const ELECTION_MS_MAX = 4_000;
+const ELECTION_POLL_MS = 50;
+
 /** Answers from the catalogue and the replicas on this server. */
 export class KafkaView implements KafkaCluster {
   readonly offsets: PartitionOffsets;
   readonly missingTopics: MissingTopics;
   readonly #node: LocalNode;
   readonly #leaders: PartitionLeaders;
+  #failOverEndMs = 0;
 
   constructor(node: LocalNode) {
     this.#node = node;
@@ -90,9 +103,27 @@ export class KafkaView implements KafkaCluster {
     return sum;
   }
 
+  /** The role, the term or the leader of the catalogue's replica has changed. */
+  controllerChanged(): void {
+    this.#failOverEndMs = this.#node.clock.monotonicMs() + FAIL_OVER_MS;
+  }
+
+  async awaitController(): Promise<void> {
+    const { clock } = this.#node;
+    const endMs = clock.monotonicMs() + ELECTION_MS_MAX;
+    while (this.#usesTransactions && this.controllerId === undefined && clock.monotonicMs() < endMs)
+      await pause(clock, ELECTION_POLL_MS);
+  }
+
   brokers(): readonly KafkaBroker[] {
-    const members = this.#node.catalogue.state.members();
-    return members.filter(({ nodeId }) => this.#isUp(nodeId)).map((one) => this.#brokerOf(one));
+    const { catalogue, clock } = this.#node;
+    const listsAll =
+      this.#usesTransactions &&
+      (this.controllerId === undefined || clock.monotonicMs() < this.#failOverEndMs);
+    const members = catalogue.state
+      .members()
+      .filter(({ nodeId }) => listsAll || this.#isUp(nodeId));
+    return members.map((one) => this.#brokerOf(one));
   }
 
   topic(key: string | number): KafkaTopic | undefined {
@@ -214,6 +245,10 @@ export class KafkaView implements KafkaCluster {
   #idIfUp(nodeId: string | undefined): number | undefined {
     if (nodeId === undefined || !this.#isUp(nodeId)) return undefined;
     return this.#node.catalogue.state.member(nodeId)?.clusterReplicaId;
+  }
+
+  get #usesTransactions(): boolean {
+    return this.#node.catalogue.state.get(TRANSACTIONS_TOPIC_NAME) !== undefined;
   }
 
   #isUp(nodeId: string): boolean {

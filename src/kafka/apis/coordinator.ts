@@ -1,5 +1,5 @@
 import { KafkaError } from "../../base/kafka-errors.ts";
-import { DESCRIBE_BROKERS } from "../../service/kafka/metadata.ts";
+import { DESCRIBE_BROKERS, FIND_GROUP_COORDINATOR } from "../../service/kafka/metadata.ts";
 import { FIND_TRANSACTION_COORDINATOR } from "../../service/kafka/transactions/coordination.ts";
 import { type Api, api } from "../api.ts";
 import { brokerFields } from "../brokers.ts";
@@ -41,9 +41,9 @@ async function findCoordinator(keyType: number, call: KafkaCall) {
       "UNIMPLEMENTED",
       "Only groups and transactions have a coordinator",
     );
-  const { brokers, controllerId } = await call.run(DESCRIBE_BROKERS, undefined);
-  const leaderId =
-    keyType === GROUP_KEY ? controllerId : await call.run(FIND_TRANSACTION_COORDINATOR, undefined);
+  const find = keyType === GROUP_KEY ? FIND_GROUP_COORDINATOR : FIND_TRANSACTION_COORDINATOR;
+  const leaderId = await call.run(find, undefined);
+  const { brokers } = await call.run(DESCRIBE_BROKERS, undefined);
   const coordinator = brokers.find(({ id }) => id === leaderId);
   if (coordinator !== undefined) return brokerFields(coordinator, call);
   throw new KafkaError("COORDINATOR_NOT_AVAILABLE", "NO_QUORUM", "No coordinator has been elected");

@@ -14,7 +14,7 @@ export type PartitionMetadata = KafkaPartition;
 
 export interface ClusterMetadata {
   readonly clusterId: string;
-  /** The servers that are not known to be down. */
+  /** See `KafkaCluster.brokers`. */
   readonly brokers: readonly Broker[];
   /** The leader of the catalogue; undefined if none is known. */
   readonly controllerId: number | undefined;
@@ -42,6 +42,12 @@ export const DESCRIBE_BROKERS = operation(
     controllerId: view.kafka.controllerId,
   }),
 );
+
+/** Returns the broker ID of the coordinator of groups, if there is one. */
+export const FIND_GROUP_COORDINATOR = operation(ANYWHERE, async ({ view }, _request: unknown) => {
+  await view.kafka.awaitController();
+  return view.kafka.controllerId;
+});
 
 interface DescribeRequest {
   /** Undefined selects all topics that the caller may see. */
