@@ -19,7 +19,8 @@ public final class FlinkLauncher extends StreamExecutionEnvironment {
           .max(Comparator.comparingLong(file -> file.toFile().lastModified()))
           .ifPresent(file -> config.setString("execution.state-recovery.path", file.toString()));
     }
-    initializeContextEnvironment(ignored -> createLocalEnvironment(PARALLELISM, config));
+    var environment = createLocalEnvironment(PARALLELISM, config);
+    initializeContextEnvironment(ignored -> environment);
     FlinkJob.main(args);
   }
 }

@@ -48,6 +48,7 @@ export async function runKgoTest(
   name: string,
   { dir, nodes }: ClusterProcesses,
   bootstrap: string,
+  subtests = "",
 ): Promise<void> {
   const env = {
     KGO_SEEDS: bootstrap,
@@ -56,7 +57,7 @@ export async function runKgoTest(
   };
   const [failure, skip] = [KNOWN_FAILURES[name], KNOWN_SKIPS[name]];
   const timeout = failure === undefined ? TIMEOUTS.passing : TIMEOUTS.failing;
-  const args = ["-test.v", `-test.run=^${name}$`, `-test.timeout=${timeout}`];
+  const args = ["-test.v", `-test.run=^${name}$/${subtests}`, `-test.timeout=${timeout}`];
   if (RUN_TWICE.includes(name)) args.push("-test.count=2");
   const { code, stdout, stderr } = await runCommand(args, { command: PROGRAM, env });
   const log = join(dir, `${name}.log`);
