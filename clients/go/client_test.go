@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"example.com/proglog/internal/pb"
@@ -553,6 +554,8 @@ type proxy struct {
 	cutCount    atomic.Int32
 	// before, if set, is called with the name of the method and the body of each unary request.
 	before atomic.Pointer[func(method string, body []byte)]
+	// refuse, if set, is called like before. An error that it returns is the response.
+	refuse atomic.Pointer[func(method string, body []byte) error]
 }
 
 // newProxiedTopic returns a new topic, with a client that calls it through a proxy.
@@ -592,6 +595,14 @@ func newProxy(t *testing.T) *proxy {
 			body, _ := io.ReadAll(r.Body)
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			(*before)(path.Base(r.URL.Path), body)
+		}
+		if refuse := p.refuse.Load(); refuse != nil && !strings.HasSuffix(r.URL.Path, "Stream") {
+			body, _ := io.ReadAll(r.Body)
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			if err := (*refuse)(path.Base(r.URL.Path), body); err != nil {
+				connect.NewErrorWriter().Write(w, r, err)
+				return
+			}
 		}
 		forward.ServeHTTP(w, r)
 	}))

@@ -19,7 +19,7 @@ func isConflict(err *Error) bool {
 }
 
 func (b *backoff) afterConflict() time.Duration {
-	return b.within(5*time.Millisecond, 500*time.Millisecond)
+	return b.within(5*time.Millisecond, time.Second)
 }
 
 // commit sends a transaction that has ended. settlement may be nil.
@@ -43,9 +43,17 @@ func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) 
 	}
 }
 
-// wasInconsistent reports whether the reads may have seen a state that never existed. An error that was returned after
-// them then does not count.
-func (tx *Tx) wasInconsistent(ctx context.Context) bool { return isConflict(tx.send(ctx, nil, nil)) }
+// checkReads checks the reads of a handler or function that has failed. It returns a conflict if they may have seen a
+// state that never existed, or a retryable error if a key is unavailable.
+func (tx *Tx) checkReads(ctx context.Context) *Error {
+	if tx.outage != nil {
+		return tx.outage
+	}
+	if err := tx.send(ctx, nil, nil); err != nil && (isConflict(err) || err.Retryable || ctx.Err() != nil) {
+		return err
+	}
+	return nil
+}
 
 // appends adds each record to the last item of its name, unless a later item may have records of the same partition.
 func (tx *Tx) appends() (items []*pb.TransactionAppend) {
@@ -90,14 +98,20 @@ func (tx *Tx) send(ctx context.Context, appends []*pb.TransactionAppend, settlem
 		defer tx.client.workers.Done()
 	}
 	request := &pb.CommitRequest{Id: rand.Text(), Appends: appends, Conditions: tx.conditions(), Settlement: settlement}
-	start := time.Now()
 	c := &call{
-		method: "TransactionService/Commit", leaderOf: settlement.GetTopic(), end: start.Add(tx.client.timeout),
+		method: "TransactionService/Commit", leaderOf: settlement.GetTopic(), end: time.Now().Add(tx.client.timeout),
 		request: request, response: &pb.CommitResponse{},
 	}
 	var delays backoff
 	var reported *Error
-	for isUnknown := false; ; request.RetryAge = durationpb.New(time.Since(start)) {
+	// since is when the first attempt began that may have been committed.
+	var since time.Time
+	for isUnknown := false; ; {
+		if isUnknown {
+			request.RetryAge = durationpb.New(time.Since(since))
+		} else {
+			since = time.Now()
+		}
 		err := tx.client.transport.once(ctx, c)
 		// These refusals also hold for an earlier attempt that is still in the network.
 		if err == nil || isConflict(err) || !err.MayBeDone && err.Reason == ReasonLeaseLost {

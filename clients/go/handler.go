@@ -23,7 +23,7 @@ type Delivery struct {
 	Topic, Group string
 	// Tx appends what the handler stages atomically with the acknowledgment, and so exactly once. If a key that it has
 	// read has changed, the record is delivered again without using an attempt. The records of a batch share it.
-	Tx *Tx
+	Tx *Tx `json:"-" xml:"-"`
 }
 
 // IdempotencyKey identifies the record. It is the same on every attempt, and differs for every other record of any

@@ -47,7 +47,6 @@ type member struct {
 	retrier           *retrier
 	receives, settles uint64
 	isAnswered        bool
-	conflicts         backoff
 	// unanswered is the last Receive, as long as it has no response. It may have settled records, and leased others.
 	unanswered *pb.ReceiveRequest
 

@@ -22,8 +22,10 @@ func (m *member) process(
 	}
 	// A handler that always exceeds its time limit must run out of attempts.
 	hasFailed := func(one outcome) bool { return one.err != nil && !one.isLate }
-	if slices.ContainsFunc(results, hasFailed) && tx.wasInconsistent(ctx) {
-		return slices.Repeat([]outcome{m.afterConflict()}, len(received)), false
+	if slices.ContainsFunc(results, hasFailed) {
+		if err := tx.checkReads(ctx); err != nil {
+			return slices.Repeat([]outcome{m.afterError(ctx, received[0], err)}, len(received)), false
+		}
 	}
 	var places []int
 	var done []*pb.ReceivedRecord
@@ -63,26 +65,45 @@ func (m *member) commit(tx *Tx, l *lease, done, earlier []*pb.ReceivedRecord) ou
 	err := tx.commit(ctx, &pb.TransactionSettlement{
 		Topic: m.topic, TopicId: l.topicID, Group: w.name, Deliveries: []*pb.SettledDelivery{delivery},
 	})
+	if err != nil {
+		return m.afterError(ctx, done[0], err)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.conflicts.nominal /= 2
+	return outcomeOf(nil)
+}
+
+// afterError lets a failed transaction use an attempt only if the server would refuse it again.
+func (m *member) afterError(ctx context.Context, first *pb.ReceivedRecord, err *Error) outcome {
+	w, offset := m.worker, first.Record.GetOffset()
 	switch {
-	case err == nil:
-		m.conflicts = backoff{}
-		return outcomeOf(nil)
 	case err.Reason == ReasonLeaseLost:
-		w.warn("a lease was lost, so its outputs were discarded", "partition", m.partition, "offset", delivery.Offsets[0])
-	case err.Retryable || ctx.Err() != nil || err.Reason == ReasonConditionExpired:
-		w.warn("a commit failed, so its records are released",
-			"partition", m.partition, "offset", delivery.Offsets[0], "error", err)
+		w.warn("a lease was lost, so its outputs were discarded", "partition", m.partition, "offset", offset)
+		return released
+	case err.Retryable || ctx.Err() != nil || err.Reason == ReasonConditionExpired || err.Reason == ReasonCommitUnknown:
+		w.warn("a transaction failed, so its records are released", "partition", m.partition, "offset", offset, "error", err)
 	case !isConflict(err):
 		return outcomeOf(err)
 	}
-	if isConflict(err) {
-		return m.afterConflict()
-	}
-	return released
+	return w.backOff()
 }
 
-func (m *member) afterConflict() outcome {
-	return outcome{kind: pb.Outcome_OUTCOME_RELEASED, delay: durationpb.New(m.conflicts.afterConflict())}
+// backOff pauses the handler, because its next record would often meet the same conflict. The last one delays only its
+// records, so that a blocked key cannot stop the whole worker.
+func (w *worker) backOff() outcome {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delay := w.conflicts.afterConflict()
+	if w.unpausedCount == 1 {
+		return outcome{kind: pb.Outcome_OUTCOME_RELEASED, delay: durationpb.New(delay)}
+	}
+	w.unpausedCount--
+	w.mu.Unlock()
+	sleep(w.ctx, delay)
+	w.mu.Lock()
+	w.unpausedCount++
+	return released
 }
 
 // dropCommitted removes the acknowledgments that a transaction has made, which the server would count as lost. The lock

@@ -26,6 +26,8 @@ type Tx struct {
 	// reads holds the read offset of the earliest read of each key.
 	reads         map[readKey]uint64
 	snapshotCount int
+	// outage is the error of a read that may succeed later.
+	outage *Error
 	// err prevents the commit, because an output is missing.
 	err             error
 	isUsed, isEnded bool
@@ -61,7 +63,7 @@ func (c *Client) Transaction(ctx context.Context, work func(tx *Tx) error) error
 			workErr = tx.err
 		}
 		if workErr != nil {
-			if !tx.wasInconsistent(ctx) {
+			if !isConflict(tx.checkReads(ctx)) {
 				return workErr
 			}
 		} else if err := tx.commit(ctx, nil); !isConflict(err) {
@@ -111,6 +113,9 @@ func (tx *Tx) Latest(ctx context.Context, topic *Topic, keys ...[]byte) ([]*Stor
 		}
 	}
 	if err := tx.read(ctx, topic, missing, found); err != nil {
+		if err.Retryable && ctx.Err() == nil {
+			tx.change(func() { tx.outage, tx.isUsed = err, true })
+		}
 		return nil, err
 	}
 	records := make([]*StoredRecord, len(keys))
@@ -126,6 +131,15 @@ func (tx *Tx) Staged(topic *Topic) (records []*StoredRecord) {
 		records = append(records, o.stored())
 	}
 	return records
+}
+
+// GobEncode encodes nothing. Without it, encoding/gob would refuse a [Delivery].
+func (*Tx) GobEncode() ([]byte, error) { return nil, nil }
+
+// GobDecode ends the transaction, because a copy could not be committed.
+func (tx *Tx) GobDecode([]byte) error {
+	tx.end()
+	return nil
 }
 
 func (o output) stored() *StoredRecord {

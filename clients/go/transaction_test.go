@@ -1,10 +1,21 @@
 package proglog
 
 import (
+	"bytes"
 	"context"
+	"encoding/gob"
+	"encoding/json"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"example.com/proglog/internal/pb"
 )
 
 func TestAnIgnoredErrorFailsTheTransaction(t *testing.T) {
@@ -57,5 +68,90 @@ func TestMiddlewareThatRetriesCommitsOnlyTheLastCall(t *testing.T) {
 	}
 	if values != "022" {
 		t.Fatalf("the topic has %s", values)
+	}
+}
+
+func TestADeliveryIsEncodedWithoutItsTransaction(t *testing.T) {
+	delivery := Delivery{StoredRecord: &StoredRecord{Offset: 7}, Tx: new(Tx)}
+	if text, err := json.Marshal(delivery); err != nil || bytes.Contains(text, []byte("Tx")) {
+		t.Errorf("got %s, %v", text, err)
+	}
+	var buffer bytes.Buffer
+	var copied Delivery
+	must(t, gob.NewEncoder(&buffer).Encode(delivery))
+	must(t, gob.NewDecoder(&buffer).Decode(&copied))
+	if err := copied.Tx.Append(t.Context(), &Topic{}); copied.Offset != 7 || !errors.Is(err, ErrInvalid) {
+		t.Fatalf("got offset %d, and from its transaction %v", copied.Offset, err)
+	}
+}
+
+func refusalWith(reason Reason, outcome string) error {
+	err := connect.NewError(connect.CodeAborted, reason)
+	info, _ := proto.Marshal(&pb.ErrorInfo{Reason: string(reason), Metadata: map[string]string{"outcome": outcome}})
+	detail, _ := connect.NewErrorDetail(&anypb.Any{TypeUrl: "type.googleapis.com/google.rpc.ErrorInfo", Value: info})
+	err.AddDetail(detail)
+	return err
+}
+
+// attemptsOf runs a handler that reads a key, and returns the attempts of its first count calls.
+func attemptsOf(t *testing.T, topic *Topic, count int) (attempts []int) {
+	running, stop := context.WithCancel(t.Context())
+	defer stop()
+	var mu sync.Mutex
+	must(t, topic.Group("g").Run(running, func(ctx context.Context, d Delivery) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if attempts = append(attempts, d.Attempt); len(attempts) == count {
+			stop()
+		}
+		_, err := d.Tx.Latest(ctx, topic, []byte("k"))
+		return err
+	}, RunOptions{CreateAt: new(FromStart()), Concurrency: 2}))
+	return attempts
+}
+
+func TestALateCommitUsesNoAttemptAndOnlyAnUnknownOneHasAnAge(t *testing.T) {
+	p, topic := newProxiedTopic(t, 1)
+	_, err := topic.Append(t.Context(), Record{})
+	must(t, err)
+	responses := []error{
+		refusalWith(ReasonTransactionPending, "none"), refusalWith(ReasonTransactionPending, "unknown"),
+		refusalWith(ReasonCommitUnknown, "unknown"), refusalWith(ReasonConditionExpired, "none"),
+	}
+	var mu sync.Mutex
+	var hasAge []bool
+	p.refuse.Store(new(func(method string, body []byte) error {
+		mu.Lock()
+		defer mu.Unlock()
+		var request pb.CommitRequest
+		if method != "Commit" || len(hasAge) == len(responses) || proto.Unmarshal(body, &request) != nil {
+			return nil
+		}
+		hasAge = append(hasAge, request.RetryAge != nil)
+		return responses[len(hasAge)-1]
+	}))
+	attempts := attemptsOf(t, topic, 3)
+	mu.Lock()
+	defer mu.Unlock()
+	if !slices.Equal(attempts, []int{1, 1, 1}) || !slices.Equal(hasAge, []bool{false, false, true, false}) {
+		t.Fatalf("the attempts are %v, and the commits with an age %v", attempts, hasAge)
+	}
+}
+
+func TestAHeldKeyUsesNoAttempt(t *testing.T) {
+	p, topic := newProxiedTopic(t, 1)
+	_, err := topic.Append(t.Context(), Record{})
+	must(t, err)
+	p.refuse.Store(new(func(method string, _ []byte) error {
+		if method == "GetLatest" {
+			return refusalWith(ReasonTransactionPending, "none")
+		}
+		return nil
+	}))
+	hasty, err := Connect(p.url, WithTimeout(50*time.Millisecond), WithLogger(topic.client.logger))
+	must(t, err)
+	defer hasty.Close()
+	if attempts := attemptsOf(t, hasty.Topic(topic.name), 2); !slices.Equal(attempts, []int{1, 1}) {
+		t.Fatalf("the attempts are %v", attempts)
 	}
 }

@@ -73,6 +73,9 @@ type worker struct {
 
 	mu  sync.Mutex
 	err *Error
+	// conflicts is the backoff of transactions, and unpausedCount the number of handlers that do not wait for it.
+	conflicts     backoff
+	unpausedCount int
 }
 
 // Run calls handle for the records of the group. Each record is processed at least once, and the records of a key are
@@ -136,6 +139,7 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 		w := &worker{
 			Group: g, client: c, handle: c.wrapHandler(handle), values: values, id: workerID(host),
 			batchSize: batchSize, timeLimit: min(options.TimeLimit, timeoutMax), permits: newPermits(options.RateLimit),
+			unpausedCount: concurrency,
 		}
 		w.ctx, w.stop = context.WithCancel(ctx)
 		var interrupt context.CancelCauseFunc

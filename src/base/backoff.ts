@@ -44,6 +44,11 @@ export class Backoff {
     return Math.round(nominalMs * (1 + JITTER * deviation));
   }
 
+  /** Undoes one failure. */
+  relax(): void {
+    this.#nominalMs = Math.max(this.#nominalMs / 2, this.#delayMsMin);
+  }
+
   /** Counts a success: the next delay is the shortest one again. */
   reset(): void {
     this.#nominalMs = this.#delayMsMin;

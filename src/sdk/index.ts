@@ -49,12 +49,15 @@ export type {
   Topic,
   TopicOptions,
   Transaction,
+  TransactionBatchHandler,
+  TransactionHandler,
   TransactOptions,
   TypedNewRecord,
   TypedReadOptions,
   TypedRecord,
   TypedTopic,
   Value,
+  WithTransaction,
 } from "./types.ts";
 export { SchemaError } from "./values/schema-error.ts";
 

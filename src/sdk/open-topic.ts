@@ -12,9 +12,7 @@ import type {
   Appended,
   AppendedAll,
   AppendOptions,
-  BatchHandler,
   Group,
-  Handler,
   LogRecord,
   ReadOptions,
   Resumable,
@@ -22,6 +20,8 @@ import type {
   Schema,
   Topic,
   TopicOptions,
+  TransactionBatchHandler,
+  TransactionHandler,
   TransactOptions,
   TypedReadOptions,
 } from "./types.ts";
@@ -173,7 +173,7 @@ export class OpenTopic implements Topic, TopicInternals {
     checkGroup(name, extra);
     const runner =
       (isBatch: boolean) =>
-      (handle: Handler | BatchHandler, options: RunOptions = {}) => {
+      (handle: TransactionHandler | TransactionBatchHandler, options: RunOptions = {}) => {
         const load = () => import("./groups/group.ts");
         return this.#track(
           this.#later(load, options, (group, call) => group.run(call, name, handle, isBatch)),

@@ -18,6 +18,7 @@ import type {
   TopicOptions,
   TypedNewRecord,
   TypedRecord,
+  WithTransaction,
 } from "./types.ts";
 import { addData } from "./values/schema.ts";
 import { bytesOf, partsOf } from "./values/values.ts";
@@ -90,7 +91,7 @@ export async function startTestServer(
 }
 
 /** A job that remembers what its handler has asked for. */
-export interface TestJob<Read = LogRecord> extends Job<Read> {
+export interface TestJob<Read = LogRecord> extends Job<Read>, WithTransaction {
   /** The delay that was passed to `retryAfter`. */
   readonly retryAfterMs?: number;
   /** The error that was passed to `fail`. */

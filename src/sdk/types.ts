@@ -280,6 +280,10 @@ export interface Delivery {
    * @throws {TypeError} if `delay` is invalid
    */
   retryAfter(delay: Duration): void;
+}
+
+/** A worker adds this to each delivery, job and batch. It is separate, so that other handlers can be called without it. */
+export interface WithTransaction {
   /**
    * What the handler stages here is appended atomically with the acknowledgment, and so exactly once. If a key that it has
    * read has changed, the record is delivered again without using an attempt. The jobs of a batch share one transaction.
@@ -308,7 +312,19 @@ export interface Job<Read = LogRecord> extends Delivery {
 /** Processes records of one partition, which are in offset order. A return acknowledges them all, and an error fails them all. */
 export type BatchHandler<Read = LogRecord> = (
   jobs: readonly Job<Read>[],
-  batch: Pick<Delivery, "signal" | "transaction">,
+  batch: Pick<Delivery, "signal">,
+) => unknown;
+
+/** A {@link Handler} that may use its transaction. */
+export type TransactionHandler<Read = LogRecord> = (
+  record: Read,
+  delivery: Delivery & WithTransaction,
+) => unknown;
+
+/** A {@link BatchHandler} that may use its transaction. */
+export type TransactionBatchHandler<Read = LogRecord> = (
+  jobs: readonly (Job<Read> & WithTransaction)[],
+  batch: Pick<Delivery, "signal"> & WithTransaction,
 ) => unknown;
 
 export interface RunOptions {
@@ -359,9 +375,9 @@ export interface Group<Read = LogRecord> {
    * @throws {LogError} if the first request fails or an error is not retryable. Later connection failures are retried,
    *   and with `waitForServer` the first request is too.
    */
-  run(handle: Handler<Read>, options?: RunOptions): Promise<void>;
+  run(handle: TransactionHandler<Read>, options?: RunOptions): Promise<void>;
   /** Like `run`, but passes several records to each call of `handle`. `concurrency` counts batches. */
-  runBatches(handle: BatchHandler<Read>, options?: BatchOptions): Promise<void>;
+  runBatches(handle: TransactionBatchHandler<Read>, options?: BatchOptions): Promise<void>;
 }
 
 /** The records that `transact` appends atomically. Return undefined or an empty array to append nothing. */

@@ -41,7 +41,7 @@ export function connect(
   return new WorkerdLog(calls, timeoutMs, options);
 }
 
-/** The calls that one request has in progress on one topic. */
+/** The calls that one request has in progress on one topic, or one of its transactions. */
 class Scope implements Session {
   readonly host: Host;
   readonly calls: FetchCalls;
@@ -49,6 +49,7 @@ class Scope implements Session {
   readonly waitsForServer: boolean;
   readonly stop = new AbortController();
   readonly closing: AbortSignal = this.stop.signal;
+  readonly commits = new Set<Promise<void>>();
   readonly appender: Appender;
   readonly topic: OpenTopic;
   callCount = 0;
@@ -114,14 +115,8 @@ class WorkerdLog implements Log, Session {
     checkName(name, "topic");
     const schema = schemaOf(options);
     const open = (scope: Scope) => scope.topic.with(schema && { schema });
-    const during = async <T>(scope: Scope, work: (topic: Topic) => Promise<T>) => {
-      this.#enter(scope);
-      try {
-        return await work(open(scope));
-      } finally {
-        this.#leave(scope);
-      }
-    };
+    const during = <T>(scope: Scope, work: (topic: Topic) => Promise<T>) =>
+      this.#during(scope, () => work(open(scope)));
     const write = <T>(work: (topic: Topic) => Promise<T>) => during(this.#writer(name), work);
     const alone = <T>(work: (topic: Topic) => Promise<T>) => during(new Scope(this, name), work);
     const log = this;
@@ -163,7 +158,7 @@ class WorkerdLog implements Log, Session {
     createQueue(this, ...args)) as Log["createQueue"];
 
   readonly transaction = ((...args: TransactionArguments) =>
-    run(this, ...args)) as Log["transaction"];
+    this.#during(new Scope(this, ""), (scope) => run(scope, ...args))) as Log["transaction"];
 
   /** Refuses all later calls, but stops and waits for only those of the current request. */
   async close(extra?: unknown): Promise<void> {
@@ -171,6 +166,7 @@ class WorkerdLog implements Log, Session {
     this.#closed ??= new LogError("The log was closed", { code: "canceled" });
     const own = [...this.#scopes].filter((scope) => scope.isOfThisRequest);
     for (const { stop } of own) stop.abort(this.#closed);
+    await Promise.allSettled(own.flatMap(({ commits }) => [...commits]));
     await Promise.all(own.map(({ topic }) => topic.whenIdle()));
   }
 
@@ -190,6 +186,15 @@ class WorkerdLog implements Log, Session {
     }
     scope.endMs = nowMs + this.timeoutMs;
     return scope;
+  }
+
+  async #during<T>(scope: Scope, work: (scope: Scope) => Promise<T>): Promise<T> {
+    this.#enter(scope);
+    try {
+      return await work(scope);
+    } finally {
+      this.#leave(scope);
+    }
   }
 
   #enter(scope: Scope): void {

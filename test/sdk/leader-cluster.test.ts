@@ -142,7 +142,13 @@ test("appends, transactions and consumer groups of the library go to the leader"
     await topic.transact(["k"], () => [{ key: "k", value: "last" }]);
     const stop = new AbortController();
     await topic.group("g").run(() => stop.abort(), { from: "start", signal: stop.signal });
-    for (const method of ["Produce", "ProduceStream", "GetLatest", "Receive", "Settle"])
+    const read = new AbortController();
+    await topic
+      .group("g")
+      .run((_, { transaction }) => transaction.latest(topic, ["k"]).then(() => read.abort()), {
+        signal: read.signal,
+      });
+    for (const method of ["Produce", "ProduceStream", "GetLatest", "Receive", "Settle", "Commit"])
       assert.equal(last.get(method), leader, method);
   });
 });

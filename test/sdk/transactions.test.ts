@@ -5,19 +5,22 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fromBinary } from "@bufbuild/protobuf";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import {
   addMiddleware,
+  type BatchHandler,
   connect,
   type Handler,
   type Log,
   SchemaError,
   type Transaction,
+  type TransactionHandler,
 } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { testJob } from "proglog/test-helpers";
 import { simulate } from "proglog/testing";
 import { z } from "zod";
+import { ErrorInfoSchema } from "../../src/gen/google/rpc/error_details_pb.ts";
 import {
   type CommitRequest,
   CommitRequestSchema,
@@ -38,16 +41,18 @@ useServer(
 
 const NUMBERS = { schema: z.number() };
 
-type Fault = (send: () => Promise<Response>) => Promise<Response>;
+const SILENT = { logger: { warn() {}, error() {} } };
+
+type Fault = (send: () => Promise<Response>, signal: AbortSignal) => Promise<Response>;
 
 /** A client whose commits meet these faults in turn. */
 function faulty(...faults: Fault[]) {
   const commits: CommitRequest[] = [];
-  const client = connectWith(address, {}, (url, init) => {
+  const client = connectWith(address, SILENT, (url, init) => {
     const send = () => fetch(url, init);
     if (!url.endsWith("/Commit")) return send();
     commits.push(fromBinary(CommitRequestSchema, init.body));
-    return faults.shift()?.(send) ?? send();
+    return faults.shift()?.(send, init.signal) ?? send();
   });
   return { client, commits };
 }
@@ -56,6 +61,35 @@ const loseResponse: Fault = async (send) => {
   await send();
   throw new Error("connection reset");
 };
+
+function refusal(code: string, reason: string, outcome = "none") {
+  const info = toBinary(
+    ErrorInfoSchema,
+    create(ErrorInfoSchema, { reason, metadata: { outcome } }),
+  );
+  const details = [{ type: "google.rpc.ErrorInfo", value: Buffer.from(info).toString("base64") }];
+  return async () => Response.json({ code, details }, { status: 400 });
+}
+
+const pending = refusal("unavailable", "TRANSACTION_PENDING");
+
+/** Runs a worker on one new record until its handler has been called `count` times. @returns the attempt of each call */
+async function attemptsOf(client: Log, name: string, count: number, handle: TransactionHandler) {
+  await (await log.createQueue(name, "g")).append("input");
+  const stop = new AbortController();
+  const attempts: number[] = [];
+  await client
+    .topic(name)
+    .group("g")
+    .run(
+      (record, delivery) => {
+        if (attempts.push(delivery.attempt) === count) stop.abort();
+        return handle(record, delivery);
+      },
+      { signal: stop.signal },
+    );
+  return attempts;
+}
 
 test(
   "concurrent transfers across partitions keep the total in every snapshot",
@@ -85,11 +119,12 @@ test(
   },
 );
 
-test("a retry is the same request with its age", async () => {
-  const { client, commits } = faulty(loseResponse);
+test("a retry is the same request with the age of its first unknown outcome", async () => {
+  const { client, commits } = faulty(pending, loseResponse);
   const topic = await client.createTopic("retried");
   await client.transaction((transaction) => transaction.append(topic, "once"));
-  const { retryAge, ...retry } = commits[1] as CommitRequest;
+  assert.deepEqual(commits[1], commits[0]);
+  const { retryAge, ...retry } = commits[2] as CommitRequest;
   assert.ok(retryAge !== undefined);
   assert.deepEqual(retry, { ...commits[0] });
   assert.deepEqual(await textsOf(topic.read()), ["once"]);
@@ -140,7 +175,7 @@ test("a delivery is committed after its topic has grown, but not in a new topic 
     const topic = await log.createQueue(name, "g");
     await topic.append("input");
     const stop = new AbortController();
-    const handle: Handler = (_, { transaction }) => {
+    const handle: TransactionHandler = (_, { transaction }) => {
       stop.abort();
       return meanwhile(transaction);
     };
@@ -200,4 +235,76 @@ test(
       assert.equal((await createAdmin(client).getGroup("in", "g")).lag, 0);
       assert.equal(logged.length, 1);
     }),
+);
+
+test("an expired condition and a forgotten commit use no attempt", async () => {
+  const { client } = faulty(
+    refusal("aborted", "CONDITION_EXPIRED"),
+    refusal("failed_precondition", "COMMIT_UNKNOWN", "unknown"),
+  );
+  const output = await client.createTopic("remembered");
+  const handle: TransactionHandler = (_, { transaction }) => transaction.append(output, "once");
+  assert.deepEqual(await attemptsOf(client, "forgotten", 3, handle), [1, 1, 1]);
+  assert.deepEqual(await textsOf(output.read()), ["once"]);
+});
+
+for (const method of ["GetLatest", "Commit"])
+  test(`an error uses no attempt while ${method} cannot tell the state of the keys`, async () => {
+    const client = connectWith(address, { ...SILENT, timeoutMs: 1 }, (url, init) =>
+      url.endsWith(`/${method}`) ? pending() : fetch(url, init),
+    );
+    const attempts = await attemptsOf(client, method, 2, async (_, { transaction }) => {
+      for (const key of ["a", "b"]) await transaction.latest(client.topic(method), [key]);
+      throw new Error("the keys disagree");
+    });
+    assert.deepEqual(attempts, [1, 1]);
+  });
+
+test("the deadline of a shutdown ends the request of a commit, and releases its record", async () => {
+  const stop = new AbortController();
+  let request: AbortSignal | undefined;
+  const { client } = faulty((_, signal) => {
+    request = signal;
+    stop.abort();
+    return new Promise((_, reject) => signal.addEventListener("abort", reject));
+  });
+  const topic = await client.createQueue("slow", "g");
+  await topic.append("input");
+  const options = { signal: stop.signal, shutdownTimeout: 1 };
+  await topic.group("g").run((_, { transaction }) => transaction.append(topic, "x"), options);
+  assert.equal(request?.aborted, true);
+  assert.deepEqual(await attemptsOf(log, "slow", 2, () => {}), [1, 1]);
+});
+
+test("a handler that uses no transaction can be called without one, and its JSON has none", async () => {
+  const job = await testJob("input");
+  const { record, attempt, idempotencyKey, signal, retryAfter, fail } = job;
+  const delivery = { attempt, idempotencyKey, signal, retryAfter };
+  const one: Handler = (_, given) => JSON.stringify(given);
+  const batch: BatchHandler = (jobs) => JSON.stringify(jobs);
+  const withTransaction = { ...delivery, transaction: job.transaction };
+  assert.equal(one(record, withTransaction), one(record, delivery));
+  assert.equal(batch([job], job), batch([{ record, ...delivery, fail }], { signal }));
+});
+
+test("handlers that contend for a key leave it to each other", FULL_RUN_ONLY, () =>
+  simulate({ servers: 1, seed: 1 }, async (simulation) => {
+    const client = simulation.connect();
+    const input = await client.createQueue("in", "g");
+    const sums = await client.createTopic("sums");
+    await input.appendAll(Array.from({ length: 200 }, () => "input"));
+    const stop = new AbortController();
+    let calls = 0;
+    await input.group("g").run(
+      async (_, { transaction }) => {
+        calls += 1;
+        const sum = (await transaction.latest(sums, ["k"]))[0]?.json<number>() ?? 0;
+        await simulation.sleep(20);
+        transaction.append(sums, { key: "k", value: sum + 1 });
+        if (sum === 20) stop.abort();
+      },
+      { concurrency: 8, signal: stop.signal },
+    );
+    assert.ok(calls < 4 * 20, `${calls} calls`);
+  }),
 );

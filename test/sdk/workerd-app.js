@@ -62,6 +62,14 @@ const ROUTES = {
     own.topic("t").append({ key, value: 7 });
     await own.close();
   },
+  /** The client is closed when its commit asks for the token. */
+  async committing(key) {
+    const sent = Promise.withResolvers();
+    const own = connect(process.env.SERVER, { async token() { sent.resolve(); await scheduler.wait(50); return "any"; } });
+    own.transaction((transaction) => transaction.append(own.topic("t"), { key, value: 8 }));
+    await sent.promise;
+    await own.close();
+  },
 };
 
 export default {

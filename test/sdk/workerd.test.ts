@@ -100,5 +100,7 @@ test("groups, streams and close work, and workerd reports nothing", async () => 
   assert.equal(await call("resume/answer"), "streamed");
   await call("closing/closed");
   assert.equal(await call("latest/closed"), 7);
+  await call("committing/committed");
+  assert.equal(await call("latest/committed"), 8);
   assert.doesNotMatch(output, /different request|hung|Uncaught/);
 });

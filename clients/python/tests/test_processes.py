@@ -16,11 +16,13 @@ FULL_RUN_ONLY = pytest.mark.skipif(
 PATCH = "from gevent import monkey; monkey.patch_all()\n"
 FORK = """
 import os, proglog
-topic = proglog.connect(URL).topic(TOPIC)
+log = proglog.connect(URL)
+topic = log.topic(TOPIC)
 for name in ("unused", "used"):
     if (pid := os.fork()) == 0:
         signal.alarm(50)
         topic.append(name)
+        log.transaction(lambda transaction: transaction.append(topic, "staged"))
         sys.exit(0)
     assert os.waitpid(pid, 0)[1] == 0
     topic.append("parent")
@@ -32,6 +34,7 @@ from proglog import _worker
 _worker._WAIT_SECONDS = 60
 stop = threading.Event()
 def handle(record):
+    record.transaction.latest(one.topic(TOPIC), ["k"])
     print(record.text(), asyncio._get_running_loop()); stop.set()
 with proglog.connect(URL) as one, proglog.connect(URL) as other:
     worker = gevent.spawn(one.topic(TOPIC).create_group("g").run, handle, stop=stop)
@@ -46,7 +49,8 @@ with proglog.connect(URL) as one, proglog.connect(URL) as other:
 )
 def test_a_client_works_after_a_fork(topic: Topic, patch: str) -> None:
     _, errors = start(patch + FORK, topic).communicate(timeout=60)
-    assert [one.text() for one in topic.read()] == ["unused", "parent", "used", "parent"], errors
+    expected = ["unused", "staged", "parent", "used", "staged", "parent"]
+    assert [one.text() for one in topic.read()] == expected, errors
 
 
 def test_other_greenlets_keep_running_and_see_no_event_loop(topic: Topic) -> None:

@@ -5,10 +5,13 @@ import contextlib
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Any
 
 import pytest
+from test_groups import work
 
-from proglog import Delivery, Log, Middleware, Topic, Transaction, aio, connect, testing
+from proglog import Delivery, Log, LogError, Middleware, Topic, Transaction, aio, connect, testing
+from proglog._transport import Transport
 
 
 @dataclass
@@ -64,3 +67,48 @@ def test_a_suppressed_error_and_a_late_call_append_nothing(url: str, topic: Topi
         with pytest.raises(RuntimeError, match="has ended"):
             transactions[0].append(own, "late")
     assert [one.text() for one in topic.read()] == ["input"]
+
+
+PENDING = LogError("held", "unavailable", "TRANSACTION_PENDING", is_retryable=True)
+
+
+def refuse(patch: pytest.MonkeyPatch, layer: str, method: str, *errors: LogError) -> list[str]:
+    """Make the first calls of a method fail, and collect the requests of all."""
+    real, rest, requests = getattr(Transport, layer), list(errors), []
+
+    async def call(self: Transport, name: str, request: object, *args: Any, **more: Any) -> Any:
+        if name.endswith(method):
+            requests.append(str(request))
+            if rest:
+                raise rest.pop(0)
+        return await real(self, name, request, *args, **more)
+
+    patch.setattr(Transport, layer, call)
+    return requests
+
+
+def test_only_an_unknown_outcome_gives_a_retry_an_age(
+    log: Log, topic: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lost = LogError("reset", "unavailable", is_retryable=True, may_be_done=True)
+    requests = refuse(monkeypatch, "attempt", "Commit", PENDING, lost)
+    log.transaction(lambda transaction: transaction.append(topic, "x"))
+    assert ["retry_age" in one for one in requests[:3]] == [False, False, True]
+
+
+def test_a_held_key_and_a_late_commit_use_no_attempt(
+    topic: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    expired = LogError("expired", "aborted", "CONDITION_EXPIRED")
+    forgotten = LogError("forgotten", "failed_precondition", "COMMIT_UNKNOWN", may_be_done=True)
+    refuse(monkeypatch, "call", "GetLatest", PENDING)
+    refuse(monkeypatch, "attempt", "Commit", expired, forgotten)
+    attempts = []
+
+    def handle(record: Delivery) -> None:
+        attempts.append(record.attempt)
+        record.transaction.latest(topic, ["k"])
+
+    topic.append("input")
+    work(topic.create_group("g"), 4, handle, concurrency=2)
+    assert attempts == [1, 1, 1, 1]

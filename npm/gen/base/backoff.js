@@ -34,6 +34,10 @@ export class Backoff {
         const deviation = this.#random.safeInteger() / 2 ** 52 - 1; // from -1 to 1
         return Math.round(nominalMs * (1 + JITTER * deviation));
     }
+    /** Undoes one failure. */
+    relax() {
+        this.#nominalMs = Math.max(this.#nominalMs / 2, this.#delayMsMin);
+    }
     /** Counts a success: the next delay is the shortest one again. */
     reset() {
         this.#nominalMs = this.#delayMsMin;

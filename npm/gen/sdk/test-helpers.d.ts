@@ -1,5 +1,5 @@
 // Generated from src/sdk/test-helpers.ts by "npm run generate". Do not edit.
-import type { AnyRecord, Job, LogRecord, TopicOptions, TypedNewRecord, TypedRecord } from "./types.js";
+import type { AnyRecord, Job, LogRecord, TopicOptions, TypedNewRecord, TypedRecord, WithTransaction } from "./types.js";
 export interface TestServer {
     /** The server's URL. Pass it to `connect`. */
     readonly address: string;
@@ -17,7 +17,7 @@ export declare function startTestServer(options?: {
     readonly flags?: readonly string[];
 }): Promise<TestServer>;
 /** A job that remembers what its handler has asked for. */
-export interface TestJob<Read = LogRecord> extends Job<Read> {
+export interface TestJob<Read = LogRecord> extends Job<Read>, WithTransaction {
     /** The delay that was passed to `retryAfter`. */
     readonly retryAfterMs?: number;
     /** The error that was passed to `fail`. */

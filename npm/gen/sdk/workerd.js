@@ -29,7 +29,7 @@ export function connect(url, options = {}, ...platform) {
     const calls = new FetchCalls(urls, options.token, ...platform);
     return new WorkerdLog(calls, timeoutMs, options);
 }
-/** The calls that one request has in progress on one topic. */
+/** The calls that one request has in progress on one topic, or one of its transactions. */
 class Scope {
     host;
     calls;
@@ -37,6 +37,7 @@ class Scope {
     waitsForServer;
     stop = new AbortController();
     closing = this.stop.signal;
+    commits = new Set();
     appender;
     topic;
     callCount = 0;
@@ -95,15 +96,7 @@ class WorkerdLog {
         checkName(name, "topic");
         const schema = schemaOf(options);
         const open = (scope) => scope.topic.with(schema && { schema });
-        const during = async (scope, work) => {
-            this.#enter(scope);
-            try {
-                return await work(open(scope));
-            }
-            finally {
-                this.#leave(scope);
-            }
-        };
+        const during = (scope, work) => this.#during(scope, () => work(open(scope)));
         const write = (work) => during(this.#writer(name), work);
         const alone = (work) => during(new Scope(this, name), work);
         const log = this;
@@ -141,7 +134,7 @@ class WorkerdLog {
         return topic;
     }
     createQueue = ((...args) => createQueue(this, ...args));
-    transaction = ((...args) => run(this, ...args));
+    transaction = ((...args) => this.#during(new Scope(this, ""), (scope) => run(scope, ...args)));
     /** Refuses all later calls, but stops and waits for only those of the current request. */
     async close(extra) {
         warnExtra("close", extra);
@@ -149,6 +142,7 @@ class WorkerdLog {
         const own = [...this.#scopes].filter((scope) => scope.isOfThisRequest);
         for (const { stop } of own)
             stop.abort(this.#closed);
+        await Promise.allSettled(own.flatMap(({ commits }) => [...commits]));
         await Promise.all(own.map(({ topic }) => topic.whenIdle()));
     }
     /** The scope for an append of the current request. */
@@ -166,6 +160,15 @@ class WorkerdLog {
         }
         scope.endMs = nowMs + this.timeoutMs;
         return scope;
+    }
+    async #during(scope, work) {
+        this.#enter(scope);
+        try {
+            return await work(scope);
+        }
+        finally {
+            this.#leave(scope);
+        }
     }
     #enter(scope) {
         if (this.#closed !== undefined)

@@ -2,6 +2,7 @@
 import { onAbort } from "../../base/abortable.ts";
 import type { Backoff } from "../../base/backoff.ts";
 import { deferred } from "../../base/deferred.ts";
+import { pauseUnlessAborted } from "../../base/pause.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
 import { OUTCOME } from "../../client-core/group-member.ts";
 import { invalid, toMs } from "../input.ts";
@@ -10,7 +11,7 @@ import type { TopicCall } from "../session.ts";
 import { conflictBackoff, isConflict } from "../transactions/commit.ts";
 import type { Settlement } from "../transactions/request.ts";
 import { Staging } from "../transactions/staging.ts";
-import type { BatchHandler, Duration, Job, Logger } from "../types.ts";
+import type { Duration, Job, Logger, TransactionBatchHandler, WithTransaction } from "../types.ts";
 import { addData } from "../values/schema.ts";
 import { failureReason } from "./failure-reason.ts";
 import type { GroupRecord } from "./group-calls.ts";
@@ -62,13 +63,19 @@ export class Attempts {
   readonly call: TopicCall;
   readonly group: string;
   readonly settings: RunSettings;
-  readonly #handle: BatchHandler;
+  readonly #handle: TransactionBatchHandler;
   /** The functions that cancel the handlers and commits in progress. */
   readonly #cancels = new Set<(reason: Error, result: Result) => void>();
   readonly #conflicts: Backoff;
+  #pausedCount = 0;
   #isInterrupted = false;
 
-  constructor(call: TopicCall, group: string, settings: RunSettings, handle: BatchHandler) {
+  constructor(
+    call: TopicCall,
+    group: string,
+    settings: RunSettings,
+    handle: TransactionBatchHandler,
+  ) {
     this.call = call;
     this.group = group;
     this.settings = settings;
@@ -96,6 +103,10 @@ export class Attempts {
       for (const one of records) this.#log("warn", one, "has lost its lease");
       return undefined;
     }
+    if (used && results.some((result, at) => at < used.jobCount && "error" in result)) {
+      const error = await this.#untilInterrupted((signal) => used.staging.checkReads(signal));
+      if (error) results.fill(await this.#afterError(records, error), 0, used.jobCount);
+    }
     const ordered = this.#inKeyOrder(records, results);
     if (used === undefined) return ordered;
     const done = records.filter((_, at) => ordered[at] === DONE);
@@ -120,29 +131,49 @@ export class Attempts {
     const first = records[0] as GroupRecord;
     const offsets = records.map(({ received }) => received.offset);
     const settlement = { ...lease, offsets, group: this.group, topicId: first.topicId };
-    const canceled = new AbortController();
-    const cancel = (reason: Error) => canceled.abort(reason);
     let result = COMMITTED;
-    this.#cancels.add(cancel);
     try {
-      await staging.commit(canceled.signal, settlement);
-      this.#conflicts.reset();
+      await this.#untilInterrupted((signal) => staging.commit(signal, settlement));
+      this.#conflicts.relax();
     } catch (thrown) {
-      const { reason, message, isRetryable } = this.call.log.calls.failureOf(thrown);
-      result = isConflict(thrown) ? this.#afterConflict() : RELEASED;
-      if (reason === "LEASE_LOST") {
-        for (const one of records) this.#log("warn", one, "has lost its lease");
-      } else if (isRetryable || canceled.signal.aborted || reason === "CONDITION_EXPIRED") {
-        this.#log("warn", first, `is released: ${message}`, thrown);
-      } else if (!isConflict(thrown)) result = failure(thrown);
+      result = await this.#afterError(records, thrown);
     }
-    this.#cancels.delete(cancel);
     const results = records.map(() => result);
     return "error" in result ? this.#inKeyOrder(records, results) : results;
   }
 
-  #afterConflict(): Result {
-    return { ...RELEASED, delayMs: this.#conflicts.nextDelayMs() };
+  #untilInterrupted<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const canceled = new AbortController();
+    const cancel = (reason: Error) => canceled.abort(reason);
+    this.#cancels.add(cancel);
+    return work(canceled.signal).finally(() => this.#cancels.delete(cancel));
+  }
+
+  /** A failed transaction uses an attempt only if the server would refuse it again. */
+  async #afterError(records: readonly GroupRecord[], thrown: unknown): Promise<Result> {
+    const { reason, message, isRetryable } = this.call.log.calls.failureOf(thrown);
+    const isTooLate = reason === "CONDITION_EXPIRED" || reason === "COMMIT_UNKNOWN";
+    if (reason === "LEASE_LOST") {
+      for (const one of records) this.#log("warn", one, "has lost its lease");
+      return RELEASED;
+    }
+    if (isRetryable || isTooLate || this.#isInterrupted)
+      this.#log("warn", records[0] as GroupRecord, `is released: ${message}`, thrown);
+    else if (!isConflict(thrown)) return failure(thrown);
+    return await this.#backOff();
+  }
+
+  /**
+   * The handler pauses, because its next record would often meet the same conflict. The last one delays only its records,
+   * so that a blocked key cannot stop the whole worker.
+   */
+  async #backOff(): Promise<Result> {
+    const delayMs = this.#conflicts.nextDelayMs();
+    if (this.#pausedCount + 1 >= this.settings.concurrency) return { ...RELEASED, delayMs };
+    this.#pausedCount += 1;
+    await pauseUnlessAborted(this.call.log.calls.clock, delayMs, this.call.signal);
+    this.#pausedCount -= 1;
+    return RELEASED;
   }
 
   /** Releases the records that follow an unfinished one of their key, and logs the failures. */
@@ -198,7 +229,7 @@ export class Attempts {
   async #run(records: readonly GroupRecord[], signal: AbortSignal): Promise<Run> {
     const { log, schema, sender } = this.call;
     const results: Result[] = [];
-    const jobs: Job[] = [];
+    const jobs: (Job & WithTransaction)[] = [];
     const transaction = new Staging(log, signal);
     for (const { received: record, attempt, idempotencyKey } of records) {
       const refusal =
@@ -238,9 +269,6 @@ export class Attempts {
       results.fill(failure(thrown), 0, length);
     }
     if (!transaction.isUsed) return { results };
-    const hasFailed = results.some((result, at) => at < length && "error" in result);
-    if (hasFailed && (await transaction.wasInconsistent(signal)))
-      results.fill(this.#afterConflict(), 0, length);
     return { results, used: { staging: transaction, jobCount: length } };
   }
 

@@ -10,7 +10,7 @@ import { runPartitions } from "../../client-core/group-scheduler.ts";
 import { readStart } from "../arguments.ts";
 import type { TopicCall } from "../session.ts";
 import { warnOfLimit, withRetries } from "../transport/retry.ts";
-import type { BatchHandler, BatchOptions, Handler, Job } from "../types.ts";
+import type { BatchOptions, Job, TransactionBatchHandler, TransactionHandler } from "../types.ts";
 import { Attempts, COMMITTED } from "./attempts.ts";
 import type { GroupRecord } from "./group-calls.ts";
 import { createGroup, groupCalls } from "./group-calls.ts";
@@ -33,15 +33,15 @@ const AT_ONCE_MAX = 100;
 export async function run(
   call: TopicCall<BatchOptions>,
   group: string,
-  handle: Handler | BatchHandler,
+  handle: TransactionHandler | TransactionBatchHandler,
   isBatch: boolean,
 ): Promise<void> {
   const settings = readRunOptions(call, isBatch);
   if (typeof handle !== "function")
     throw new TypeError("Cannot run a consumer group without a handler function");
-  const handleOne: BatchHandler = (jobs) => {
-    const { record, attempt, idempotencyKey, signal, retryAfter, transaction } = jobs[0] as Job;
-    return (handle as Handler)(record, {
+  const handleOne: TransactionBatchHandler = (jobs, { transaction }) => {
+    const { record, attempt, idempotencyKey, signal, retryAfter } = jobs[0] as Job;
+    return (handle as TransactionHandler)(record, {
       attempt,
       idempotencyKey,
       signal,
@@ -53,7 +53,7 @@ export async function run(
     call,
     group,
     settings,
-    isBatch ? (handle as BatchHandler) : handleOne,
+    isBatch ? (handle as TransactionBatchHandler) : handleOne,
   );
   const { shutdownMs } = settings;
   if (shutdownMs === undefined) return await runMembers(attempts, call.options);

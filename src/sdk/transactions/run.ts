@@ -30,7 +30,7 @@ export async function run(
       await staging.outputs();
     } catch (thrown) {
       staging.end();
-      if (await staging.wasInconsistent(signal)) continue;
+      if (isConflict(await staging.checkReads(signal))) continue;
       throw thrown;
     }
     if (signal.aborted) break;

@@ -35,6 +35,8 @@ export class Staging implements Transaction {
   /** The earliest read of each key. */
   #conditions: Map<string, Condition> | undefined;
   #snapshotCount = 0;
+  /** The error of a read that may succeed later. */
+  #outage: LogError | undefined;
   #isEnded = false;
 
   /** @param log undefined for a test job, which is never committed @param signal cancels reads */
@@ -44,8 +46,11 @@ export class Staging implements Transaction {
   }
 
   get isUsed(): boolean {
-    return this.#outputs.length > 0 || this.#snapshotCount > 0;
+    return this.#outputs.length > 0 || this.#snapshotCount > 0 || this.#outage !== undefined;
   }
+
+  /** Keeps the transaction out of the JSON of a delivery. */
+  toJSON(): void {}
 
   append(handle: Handle, record: unknown, options: PartitionOption = {}): void {
     const { log, schema, topic, name } = this.#open(handle, options);
@@ -136,9 +141,17 @@ export class Staging implements Transaction {
     }
   }
 
-  /** Whether the reads may have seen a state that never existed. An error that was thrown after them then does not count. */
-  wasInconsistent(signal: AbortSignal): Promise<boolean> {
-    return this.#send([], signal).then(() => false, isConflict);
+  /**
+   * Checks the reads of a handler or function that has failed.
+   * @returns a conflict if they may have seen a state that never existed, or a retryable error if a key is unavailable
+   */
+  async checkReads(signal: AbortSignal): Promise<LogError | undefined> {
+    if (this.#outage) return this.#outage;
+    return await this.#send([], signal).then(
+      () => undefined,
+      (error: LogError) =>
+        isConflict(error) || error.isRetryable || signal.aborted ? error : undefined,
+    );
   }
 
   async #send(outputs: readonly Output[], signal?: AbortSignal, settlement?: Settlement) {
@@ -183,7 +196,8 @@ export class Staging implements Transaction {
           this.#conditions.set(id, { name, topicId, since, key });
       }
     } catch (thrown) {
-      const { reason, metadata } = Object(thrown) as LogError;
+      const { reason, metadata, isRetryable } = Object(thrown) as LogError;
+      if (isRetryable) this.#outage = thrown as LogError;
       if (reason === "PARTITION_REQUIRED")
         throw partitionRequired(topic, layoutOf(metadata), "read these keys in a transaction");
       if (reason !== "KEYS_SPAN_PARTITIONS") throw thrown;

@@ -88,12 +88,13 @@ export class FetchCalls implements ReadCalls {
     request: Uint8Array,
     leftMs: number,
     format = "proto",
+    signal?: AbortSignal,
   ): Promise<Uint8Array> {
     const server = this.#servers.current;
     try {
-      return await this.#ask(server, method, request, undefined, 0, leftMs, format);
+      return await this.#ask(server, method, request, signal, 0, leftMs, format);
     } catch (thrown) {
-      this.#servers.leave(server, toLogError(thrown));
+      if (!signal?.aborted) this.#servers.leave(server, toLogError(thrown));
       throw thrown;
     }
   }

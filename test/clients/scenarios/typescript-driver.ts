@@ -158,7 +158,7 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
   });
   const handle = async (
     event: object,
-    { signal: canceled, transaction }: Pick<Job, "signal" | "transaction">,
+    { signal: canceled, transaction }: Pick<Job, "signal"> & { transaction: Transaction },
   ) => {
     const found = { context: context.getStore(), via: via.getStore() };
     if (found.context) context.enterWith("of a handler");

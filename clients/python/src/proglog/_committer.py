@@ -15,10 +15,17 @@ from ._transport import Transport
 
 
 class Committer:
-    def __init__(self, transport: Transport, aborted: asyncio.Future[None]) -> None:
+    def __init__(
+        self,
+        transport: Transport,
+        concurrency: int,
+        stopped: asyncio.Future[None],
+        aborted: asyncio.Future[None],
+    ) -> None:
         self._transport = transport
-        # It is done at the deadline of a shutdown.
-        self._aborted = aborted
+        self._unpaused_count = concurrency
+        # They are done at the start and at the deadline of a shutdown.
+        self._stopped, self._aborted = stopped, aborted
         self._conflicts = conflict_backoff()
 
     async def finish(
@@ -41,8 +48,8 @@ class Committer:
             if len(done) == len(kinds):
                 committing = self._commit(member, lease, attempt.staging, done)
                 return attempt.outcomes(await until(self._aborted, committing))
-            if has_failed and await until(self._aborted, attempt.staging.was_inconsistent()):
-                return attempt.outcomes(self._after_conflict())
+            if has_failed and (error := await until(self._aborted, attempt.staging.check_reads())):
+                return attempt.outcomes(await self._after_error(member, min(kinds), error))
         except Stopped:
             return attempt.outcomes(RELEASED)
         if not done:
@@ -63,17 +70,34 @@ class Committer:
         try:
             await staging.commit(settlement)
         except LogError as error:
-            place = offsets[0], settlement.topic, settlement.group
-            if error.reason == "LEASE_LOST":
-                self._transport.warn('Lost the lease on offset %d of "%s" in group "%s"', *place)
-            elif error.is_retryable or error.reason == "CONDITION_EXPIRED":
-                self._transport.warn('Releasing offset %d of "%s" in group "%s": %s', *place, error)
-            elif not is_conflict(error):
-                return failure(error)
-            return self._after_conflict() if is_conflict(error) else RELEASED
+            return await self._after_error(member, offsets[0], error)
         lease.committed_offset = offsets[-1]
-        self._conflicts.reset()
+        self._conflicts.relax()
         return DONE
 
-    def _after_conflict(self) -> Outcome:
-        return RELEASED._replace(delay=self._conflicts.next())
+    async def _after_error(self, member: Member, offset: int, error: LogError) -> Outcome:
+        """A failed transaction uses an attempt only if the server would refuse it again."""
+        place = offset, member.topic, member.group
+        if error.reason == "LEASE_LOST":
+            self._transport.warn('Lost the lease on offset %d of "%s" in group "%s"', *place)
+            return RELEASED
+        if error.is_retryable or error.reason in ("CONDITION_EXPIRED", "COMMIT_UNKNOWN"):
+            self._transport.warn('Releasing offset %d of "%s" in group "%s": %s', *place, error)
+        elif not is_conflict(error):
+            return failure(error)
+        return await self._back_off()
+
+    async def _back_off(self) -> Outcome:
+        """Pause the handler, because its next record would often meet the same conflict.
+
+        The last one delays only its records, so that a blocked key cannot stop the whole worker.
+        """
+        delay = self._conflicts.next()
+        if self._unpaused_count == 1:
+            return RELEASED._replace(delay=delay)
+        self._unpaused_count -= 1
+        try:
+            await asyncio.wait([self._stopped], timeout=delay)
+        finally:
+            self._unpaused_count += 1
+        return RELEASED

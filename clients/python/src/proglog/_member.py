@@ -85,7 +85,7 @@ class Member:
 
     def __init__(self, transport: Transport, topic: str, group: str, name: str) -> None:
         self._transport = transport
-        self.topic, self._group, self._name = topic, group, name
+        self.topic, self.group, self._name = topic, group, name
         self._receive_count = 0
         self._settle_count = 0
         # They go with the next call.
@@ -96,7 +96,7 @@ class Member:
         self._receive_count += 1
         request = self._unanswered = pb.ReceiveRequest(
             topic=self.topic,
-            group=self._group,
+            group=self.group,
             member=self._name,
             sequence=self._receive_count,
             settlements=self._settlements,
@@ -150,7 +150,7 @@ class Member:
         lease.committing_offset = offsets[-1]
         earlier = [offset for offset in lease.done if offset > lease.committed_offset]
         settlement = TransactionSettlement(
-            topic=self.topic, topic_id=lease.topic_id, group=self._group
+            topic=self.topic, topic_id=lease.topic_id, group=self.group
         )
         settlement.deliveries.add(delivery_id=lease.id, offsets=offsets, earlier_offsets=earlier)
         return settlement
@@ -207,7 +207,7 @@ class Member:
                 await self._transport.call(_SETTLE, settling, pb.SettleResponse, deadline=deadline)
         except LogError as error:
             if self._settlements or (request is not None and request.settlements):
-                self._transport.warn('Group "%s" may deliver records again: %s', self._group, error)
+                self._transport.warn('Group "%s" may deliver records again: %s', self.group, error)
 
     @contextlib.contextmanager
     def renewing(self, lease: Lease) -> Iterator[None]:
@@ -241,13 +241,13 @@ class Member:
         lease.lost.set()
         if lease.open_offset > lease.committing_offset:
             message = 'Lost the lease on offset %d of "%s" in group "%s"'
-            self._transport.warn(message, lease.open_offset, self.topic, self._group)
+            self._transport.warn(message, lease.open_offset, self.topic, self.group)
 
     def _settling(self, settlements: Sequence[pb.Settlement]) -> pb.SettleRequest:
         self._settle_count += 1
         return pb.SettleRequest(
             topic=self.topic,
-            group=self._group,
+            group=self.group,
             member=self._name,
             sequence=self._settle_count,
             settlements=settlements,
@@ -256,4 +256,4 @@ class Member:
     def _report_late(self, count: int) -> None:
         if count:
             message = '%d records of "%s" in group "%s" were settled too late and redelivered'
-            self._transport.warn(message, count, self.topic, self._group)
+            self._transport.warn(message, count, self.topic, self.group)

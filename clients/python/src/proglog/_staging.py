@@ -28,7 +28,7 @@ def is_conflict(error: LogError) -> bool:
 
 
 def conflict_backoff() -> Backoff:
-    return Backoff(0.005, 0.5)
+    return Backoff(0.005, 1.0)
 
 
 def _name(topic: str, partition: int | None) -> str:
@@ -66,10 +66,12 @@ class Staging:
         # The offset of the earliest read of each key, by the name and ID of its partition.
         self._reads: dict[tuple[str, int, bytes], int] = {}
         self._snapshot_count = 0
+        # The error of a read that may succeed later.
+        self._outage: LogError | None = None
 
     @property
     def is_used(self) -> bool:
-        return bool(self.outputs or self._snapshot_count)
+        return bool(self.outputs or self._snapshot_count or self._outage)
 
     def check_open(self) -> None:
         if self.is_ended:
@@ -97,6 +99,8 @@ class Staging:
             try:
                 snapshot = await reader.begin(some, partition, "read these keys in a transaction")
             except LogError as error:
+                if error.is_retryable:
+                    self._outage = error
                 if error.reason != "KEYS_SPAN_PARTITIONS":
                     raise
                 layout = Layout(topic, count=int(error.metadata["partitionCount"]))
@@ -144,11 +148,19 @@ class Staging:
 
     async def was_inconsistent(self) -> bool:
         """Whether the reads may have seen a state that never existed, which excuses an error."""
+        error = await self.check_reads()
+        return error is not None and is_conflict(error)
+
+    async def check_reads(self) -> LogError | None:
+        """Return a conflict among the reads, or a retryable error if a key is unavailable."""
+        if self._outage is not None:
+            return self._outage
         try:
             await self._send(pb.CommitRequest())
         except LogError as error:
-            return is_conflict(error)
-        return False
+            if is_conflict(error) or error.is_retryable:
+                return error
+        return None
 
     def _appends(self) -> list[pb.TransactionAppend]:
         """A record joins the last item of its name, unless a later one may have its partition."""
@@ -186,10 +198,14 @@ class Staging:
 
 async def _repeat(transport: Transport, request: pb.CommitRequest, has_effect: bool) -> None:
     """Send a request until its outcome is known. docs/internals/append-rules.md has the rules."""
-    began_at, backoff, is_unknown = monotonic(), Backoff(), False
-    deadline = began_at + transport.timeout
+    backoff, deadline = Backoff(), monotonic() + transport.timeout
+    # When the first attempt began that may have been committed.
+    unknown_at: float | None = None
     reported: LogError | None = None
     while True:
+        sent_at = monotonic()
+        if unknown_at is not None:
+            request.retry_age.FromMilliseconds(round((sent_at - unknown_at) * 1_000))
         try:
             await transport.attempt(
                 "TransactionService/Commit", request, pb.CommitResponse, deadline
@@ -205,15 +221,15 @@ async def _repeat(transport: Transport, request: pb.CommitRequest, has_effect: b
                 "upgrade it to 0.11.0 or later"
             )
             error = LogError(message, error.code, "UNIMPLEMENTED")
-        is_unknown |= error.may_be_done and has_effect
+        if unknown_at is None and error.may_be_done and has_effect:
+            unknown_at = sent_at
         reported = to_report(error, reported)
         may_learn = error.may_be_done and error.reason not in (None, "COMMIT_UNKNOWN")
         delay = backoff.next()
         if not (error.is_retryable or may_learn) or monotonic() + delay >= deadline:
-            reported = with_outcome(reported, is_unknown)
-            if is_unknown:
+            reported = with_outcome(reported, unknown_at is not None)
+            if reported.may_be_done:
                 reported.args = (f"The outcome of the transaction is unknown: {reported}",)
                 reported.metadata = {**reported.metadata, "outcome": "unknown"}
             raise reported
         await asyncio.sleep(delay)
-        request.retry_age.FromMilliseconds(round((monotonic() - began_at) * 1_000))

@@ -25,6 +25,10 @@ class Backoff:
         delay, self._next = self._next, min(self._next * 2, self._longest)
         return delay * random.uniform(0.5, 1.0)
 
+    def relax(self) -> None:
+        """Undo one failure."""
+        self._next = max(self._next / 2, self._first)
+
     def reset(self) -> None:
         self._next = self._first
 

@@ -150,7 +150,7 @@ class Worker:
     async def run(self) -> None:
         self._stopped = asyncio.create_task(poll(self.is_stopping))
         aborting = asyncio.create_task(self._abort_at_deadline())
-        self._committer = Committer(self._transport, aborting)
+        self._committer = Committer(self._transport, self._concurrency, self._stopped, aborting)
         try:
             self._spawn(self._begin())
             await self._tasks.wait()

@@ -2,6 +2,7 @@
 /** Calls the handler of a worker: it validates the records, applies middleware and time limits, commits, and logs the failures. */
 import { onAbort } from "../../base/abortable.js";
 import { deferred } from "../../base/deferred.js";
+import { pauseUnlessAborted } from "../../base/pause.js";
 import { DAY_MS, printDuration } from "../../base/units.js";
 import { OUTCOME } from "../../client-core/group-member.js";
 import { invalid, toMs } from "../input.js";
@@ -37,6 +38,7 @@ export class Attempts {
     /** The functions that cancel the handlers and commits in progress. */
     #cancels = new Set();
     #conflicts;
+    #pausedCount = 0;
     #isInterrupted = false;
     constructor(call, group, settings, handle) {
         this.call = call;
@@ -66,6 +68,11 @@ export class Attempts {
                 this.#log("warn", one, "has lost its lease");
             return undefined;
         }
+        if (used && results.some((result, at) => at < used.jobCount && "error" in result)) {
+            const error = await this.#untilInterrupted((signal) => used.staging.checkReads(signal));
+            if (error)
+                results.fill(await this.#afterError(records, error), 0, used.jobCount);
+        }
         const ordered = this.#inKeyOrder(records, results);
         if (used === undefined)
             return ordered;
@@ -89,33 +96,50 @@ export class Attempts {
         const first = records[0];
         const offsets = records.map(({ received }) => received.offset);
         const settlement = { ...lease, offsets, group: this.group, topicId: first.topicId };
-        const canceled = new AbortController();
-        const cancel = (reason) => canceled.abort(reason);
         let result = COMMITTED;
-        this.#cancels.add(cancel);
         try {
-            await staging.commit(canceled.signal, settlement);
-            this.#conflicts.reset();
+            await this.#untilInterrupted((signal) => staging.commit(signal, settlement));
+            this.#conflicts.relax();
         }
         catch (thrown) {
-            const { reason, message, isRetryable } = this.call.log.calls.failureOf(thrown);
-            result = isConflict(thrown) ? this.#afterConflict() : RELEASED;
-            if (reason === "LEASE_LOST") {
-                for (const one of records)
-                    this.#log("warn", one, "has lost its lease");
-            }
-            else if (isRetryable || canceled.signal.aborted || reason === "CONDITION_EXPIRED") {
-                this.#log("warn", first, `is released: ${message}`, thrown);
-            }
-            else if (!isConflict(thrown))
-                result = failure(thrown);
+            result = await this.#afterError(records, thrown);
         }
-        this.#cancels.delete(cancel);
         const results = records.map(() => result);
         return "error" in result ? this.#inKeyOrder(records, results) : results;
     }
-    #afterConflict() {
-        return { ...RELEASED, delayMs: this.#conflicts.nextDelayMs() };
+    #untilInterrupted(work) {
+        const canceled = new AbortController();
+        const cancel = (reason) => canceled.abort(reason);
+        this.#cancels.add(cancel);
+        return work(canceled.signal).finally(() => this.#cancels.delete(cancel));
+    }
+    /** A failed transaction uses an attempt only if the server would refuse it again. */
+    async #afterError(records, thrown) {
+        const { reason, message, isRetryable } = this.call.log.calls.failureOf(thrown);
+        const isTooLate = reason === "CONDITION_EXPIRED" || reason === "COMMIT_UNKNOWN";
+        if (reason === "LEASE_LOST") {
+            for (const one of records)
+                this.#log("warn", one, "has lost its lease");
+            return RELEASED;
+        }
+        if (isRetryable || isTooLate || this.#isInterrupted)
+            this.#log("warn", records[0], `is released: ${message}`, thrown);
+        else if (!isConflict(thrown))
+            return failure(thrown);
+        return await this.#backOff();
+    }
+    /**
+     * The handler pauses, because its next record would often meet the same conflict. The last one delays only its records,
+     * so that a blocked key cannot stop the whole worker.
+     */
+    async #backOff() {
+        const delayMs = this.#conflicts.nextDelayMs();
+        if (this.#pausedCount + 1 >= this.settings.concurrency)
+            return { ...RELEASED, delayMs };
+        this.#pausedCount += 1;
+        await pauseUnlessAborted(this.call.log.calls.clock, delayMs, this.call.signal);
+        this.#pausedCount -= 1;
+        return RELEASED;
     }
     /** Releases the records that follow an unfinished one of their key, and logs the failures. */
     #inKeyOrder(records, results) {
@@ -212,9 +236,6 @@ export class Attempts {
         }
         if (!transaction.isUsed)
             return { results };
-        const hasFailed = results.some((result, at) => at < length && "error" in result);
-        if (hasFailed && (await transaction.wasInconsistent(signal)))
-            results.fill(this.#afterConflict(), 0, length);
         return { results, used: { staging: transaction, jobCount: length } };
     }
     /** Logs a failure, unless its record is behind another one. @returns it with its reason */

@@ -24,8 +24,8 @@ export async function run(call, group, handle, isBatch) {
     const settings = readRunOptions(call, isBatch);
     if (typeof handle !== "function")
         throw new TypeError("Cannot run a consumer group without a handler function");
-    const handleOne = (jobs) => {
-        const { record, attempt, idempotencyKey, signal, retryAfter, transaction } = jobs[0];
+    const handleOne = (jobs, { transaction }) => {
+        const { record, attempt, idempotencyKey, signal, retryAfter } = jobs[0];
         return handle(record, {
             attempt,
             idempotencyKey,

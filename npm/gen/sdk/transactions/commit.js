@@ -15,7 +15,7 @@ export function isConflict(thrown) {
     return (thrown instanceof LogError && !thrown.mayBeDone && FAILED_CONDITIONS.includes(thrown.reason));
 }
 export function conflictBackoff(random) {
-    return new Backoff(random, 5, 500);
+    return new Backoff(random, 5, 1_000);
 }
 /** @throws {LogError} with `mayBeDone` unless the transaction is certain to have no effect */
 export async function commit({ calls, timeoutMs }, request, signal) {
@@ -25,12 +25,14 @@ export async function commit({ calls, timeoutMs }, request, signal) {
     const backoff = new Backoff(random);
     const startMs = clock.monotonicMs();
     const ageMs = () => Math.ceil(clock.monotonicMs() - startMs);
-    let isUnknown = false;
+    /** When the first attempt began that may have been committed. The server need not remember earlier ones. */
+    let unknownMs;
     let reported;
     while (!signal?.aborted) {
-        const sent = reported ? withRetryAge(body, ageMs()) : body;
+        const sentMs = ageMs();
+        const sent = unknownMs === undefined ? body : withRetryAge(body, sentMs - unknownMs);
         try {
-            const call = calls.callOnce("TransactionService/Commit", sent, timeoutMs - ageMs());
+            const call = calls.callOnce("TransactionService/Commit", sent, timeoutMs - sentMs, "proto", signal);
             return await unlessAborted(call, signal);
         }
         catch (thrown) {
@@ -38,16 +40,17 @@ export async function commit({ calls, timeoutMs }, request, signal) {
             const { isRetryable, mayBeDone, reason } = error;
             if (!mayBeDone && CONCLUSIVE.includes(reason))
                 throw error;
-            isUnknown ||= mayBeDone && hasEffect;
+            if (mayBeDone && hasEffect)
+                unknownMs ??= sentMs;
             reported = toReport(error, reported);
             const mayLearn = mayBeDone && reason !== undefined && reason !== "COMMIT_UNKNOWN";
             const delayMs = backoff.nextDelayMs();
             if (!(isRetryable || mayLearn) || ageMs() + delayMs >= timeoutMs)
-                throw withOutcome(reported, isUnknown);
+                throw withOutcome(reported, unknownMs !== undefined);
             await pauseUnlessAborted(clock, delayMs, signal);
         }
     }
-    throw withOutcome(canceled(signal, false), isUnknown);
+    throw withOutcome(canceled(signal, false), unknownMs !== undefined);
 }
 function withRetryAge(body, ageMs) {
     const age = new ByteWriter().u8(/* COMMIT_REQUEST_RETRY_AGE_TAG */ 0x12).sized(encodeDuration(ageMs));

@@ -21,7 +21,7 @@ export async function run(log, ...[work, options = {}]) {
         }
         catch (thrown) {
             staging.end();
-            if (await staging.wasInconsistent(signal))
+            if (isConflict(await staging.checkReads(signal)))
                 continue;
             throw thrown;
         }

@@ -21,6 +21,8 @@ export class Staging {
     /** The earliest read of each key. */
     #conditions;
     #snapshotCount = 0;
+    /** The error of a read that may succeed later. */
+    #outage;
     #isEnded = false;
     /** @param log undefined for a test job, which is never committed @param signal cancels reads */
     constructor(log, signal) {
@@ -28,8 +30,10 @@ export class Staging {
         this.#signal = signal;
     }
     get isUsed() {
-        return this.#outputs.length > 0 || this.#snapshotCount > 0;
+        return this.#outputs.length > 0 || this.#snapshotCount > 0 || this.#outage !== undefined;
     }
+    /** Keeps the transaction out of the JSON of a delivery. */
+    toJSON() { }
     append(handle, record, options = {}) {
         const { log, schema, topic, name } = this.#open(handle, options);
         const output = { topic, name, key: "", bytes: EMPTY_BYTES };
@@ -115,9 +119,14 @@ export class Staging {
             await this.commit(signal, settlement);
         }
     }
-    /** Whether the reads may have seen a state that never existed. An error that was thrown after them then does not count. */
-    wasInconsistent(signal) {
-        return this.#send([], signal).then(() => false, isConflict);
+    /**
+     * Checks the reads of a handler or function that has failed.
+     * @returns a conflict if they may have seen a state that never existed, or a retryable error if a key is unavailable
+     */
+    async checkReads(signal) {
+        if (this.#outage)
+            return this.#outage;
+        return await this.#send([], signal).then(() => undefined, (error) => isConflict(error) || error.isRetryable || signal.aborted ? error : undefined);
     }
     async #send(outputs, signal, settlement) {
         // A single read is consistent in itself.
@@ -156,7 +165,9 @@ export class Staging {
             }
         }
         catch (thrown) {
-            const { reason, metadata } = Object(thrown);
+            const { reason, metadata, isRetryable } = Object(thrown);
+            if (isRetryable)
+                this.#outage = thrown;
             if (reason === "PARTITION_REQUIRED")
                 throw partitionRequired(topic, layoutOf(metadata), "read these keys in a transaction");
             if (reason !== "KEYS_SPAN_PARTITIONS")

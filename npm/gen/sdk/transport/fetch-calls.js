@@ -43,13 +43,14 @@ export class FetchCalls {
      * @param format "connect+proto" for streams, with envelopes in the request and in the response
      * @throws {LogError}
      */
-    async callOnce(method, request, leftMs, format = "proto") {
+    async callOnce(method, request, leftMs, format = "proto", signal) {
         const server = this.#servers.current;
         try {
-            return await this.#ask(server, method, request, undefined, 0, leftMs, format);
+            return await this.#ask(server, method, request, signal, 0, leftMs, format);
         }
         catch (thrown) {
-            this.#servers.leave(server, toLogError(thrown));
+            if (!signal?.aborted)
+                this.#servers.leave(server, toLogError(thrown));
             throw thrown;
         }
     }
