@@ -73,12 +73,12 @@ func (e *Error) withOutcome(mayBeDone bool) *Error {
 }
 
 // after returns the error to report for an attempt, given the one for the previous attempt, which may be nil. A timeout
-// must not hide the limit that has refused the attempts before it. The end of the caller's context is reported as it
-// is.
+// must not hide the limit or transaction that has held up the attempts before it. The end of the caller's context is
+// reported as it is.
 func (e *Error) after(before *Error) *Error {
 	isOwnTimeout := e.Code == "deadline_exceeded" && !errors.Is(e.cause, context.DeadlineExceeded)
-	wasLimited := before != nil && before.Code == "resource_exhausted"
-	if isOwnTimeout && wasLimited {
+	wasHeld := before != nil && (before.Code == "resource_exhausted" || before.Reason == ReasonTransactionPending)
+	if isOwnTimeout && wasHeld {
 		return before.withOutcome(e.MayBeDone)
 	}
 	return e

@@ -155,3 +155,10 @@ func TestAHeldKeyUsesNoAttempt(t *testing.T) {
 		t.Fatalf("the attempts are %v", attempts)
 	}
 }
+
+func TestATimeoutDoesNotHideAnOpenTransaction(t *testing.T) {
+	late := &Error{Code: "deadline_exceeded", MayBeDone: true}
+	if err := late.after(&Error{Reason: ReasonTransactionPending}); err.Reason != ReasonTransactionPending || !err.MayBeDone {
+		t.Fatalf("got %#v", err)
+	}
+}

@@ -59,13 +59,15 @@ export function withMore(error: LogError, more: Partial<Failed>): LogError {
 
 /**
  * The error to report after an attempt has failed. A timeout, often of a last attempt with little time left, must not hide
- * the limit that has refused the attempts before it.
+ * the limit or transaction that has held up the attempts before it.
  * @param before what this function has returned for the previous attempt
  * @internal
  */
 export function toReport(error: LogError, before: LogError | undefined): LogError {
-  const hidesLimit = error.code === "deadline_exceeded" && before?.code === "resource_exhausted";
-  return hidesLimit ? withMore(before, { mayBeDone: error.mayBeDone }) : error;
+  const wasHeld = before?.code === "resource_exhausted" || before?.reason === "TRANSACTION_PENDING";
+  return wasHeld && error.code === "deadline_exceeded"
+    ? withMore(before, { mayBeDone: error.mayBeDone })
+    : error;
 }
 
 /** The caller does not want to wait any more. @internal */

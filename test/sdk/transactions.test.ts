@@ -26,6 +26,7 @@ import {
   CommitRequestSchema,
 } from "../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { connect as connectWith } from "../../src/sdk/index.ts";
+import { LogError, toReport } from "../../src/sdk/log-error.ts";
 import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { textsOf, useServer } from "./support.ts";
 
@@ -308,3 +309,11 @@ test("handlers that contend for a key leave it to each other", FULL_RUN_ONLY, ()
     assert.ok(calls < 4 * 20, `${calls} calls`);
   }),
 );
+
+test("a timeout does not hide why a transaction was held up", () => {
+  const { reason, mayBeDone } = toReport(
+    new LogError("late", { code: "deadline_exceeded", mayBeDone: true }),
+    new LogError("held", { code: "unavailable", reason: "TRANSACTION_PENDING" }),
+  );
+  assert.deepEqual([reason, mayBeDone], ["TRANSACTION_PENDING", true]);
+});

@@ -11,6 +11,7 @@ import pytest
 from test_groups import work
 
 from proglog import Delivery, Log, LogError, Middleware, Topic, Transaction, aio, connect, testing
+from proglog._errors import to_report
 from proglog._transport import Transport
 
 
@@ -112,3 +113,8 @@ def test_a_held_key_and_a_late_commit_use_no_attempt(
     topic.append("input")
     work(topic.create_group("g"), 4, handle, concurrency=2)
     assert attempts == [1, 1, 1, 1]
+
+
+def test_a_timeout_does_not_hide_an_open_transaction() -> None:
+    error = to_report(LogError("late", "deadline_exceeded", may_be_done=True), PENDING)
+    assert (error.reason, error.may_be_done) == ("TRANSACTION_PENDING", True)

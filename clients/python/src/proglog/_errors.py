@@ -58,11 +58,13 @@ def with_outcome(error: LogError, may_be_done: bool) -> LogError:
 
 
 def to_report(error: LogError, before: LogError | None) -> LogError:
-    """A timeout must not hide the limit that has refused the attempts before it.
+    """A timeout must not hide the limit or transaction that has held up the attempts before it.
 
     `before` is what this function has returned for the previous attempt.
     """
-    if error.code == "deadline_exceeded" and before and before.code == "resource_exhausted":
+    if error.code != "deadline_exceeded" or before is None:
+        return error
+    if before.code == "resource_exhausted" or before.reason == "TRANSACTION_PENDING":
         return with_outcome(before, error.may_be_done)
     return error
 
