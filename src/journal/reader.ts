@@ -31,7 +31,7 @@ const SKIPPED_BYTES_MAX = 16 * 1024;
 
 /** See `Journal.entries`. Entries that lie together are read at once. */
 export async function* readEntries(
-  files: FileSet,
+  files: Pick<FileSet, "file">,
   replica: Replica,
   fromIndex: number,
   endIndex = Number.POSITIVE_INFINITY,

@@ -19,10 +19,10 @@ import {
   REPLICA_AT,
   TYPE_AT,
 } from "./format.ts";
-import { journalPath, synced, walName } from "./journal-file.ts";
-import { ReadWindow } from "./reader.ts";
+import { JournalFile, journalPath, synced, walName } from "./journal-file.ts";
+import { ReadWindow, readEntries } from "./reader.ts";
 import { ReplicaSet } from "./replica-set.ts";
-import type { JournalRecovery } from "./types.ts";
+import type { JournalRecovery, StoredEntry } from "./types.ts";
 
 /** Where and why no further flush was found. */
 interface Stop {
@@ -82,6 +82,16 @@ export class Recovery {
       await this.closeAll();
       throw error;
     }
+  }
+
+  /** Reads the entries of a partition after its checkpoint, for a tool that does not open the journal. */
+  async *entriesOf(partitionId: number): AsyncGenerator<StoredEntry> {
+    const file = (sequence: number) => {
+      const found = this.files.find((one) => one.sequence === sequence);
+      return found && new JournalFile(found, found.file, found.sizeBytes, found.endPosition);
+    };
+    for (const replica of this.replicas.values())
+      if (replica.record.partitionId === partitionId) yield* readEntries({ file }, replica, 0);
   }
 
   async closeAll(): Promise<void> {

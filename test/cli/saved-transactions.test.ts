@@ -10,15 +10,18 @@ import { startNode } from "../support/simulated/node.ts";
 import { toBody } from "../topics/compaction/mirror.ts";
 
 /** Writes the data directory of a server that has stopped with an open transaction in `default`. */
-async function writeStopped(dir: string): Promise<string> {
-  const { node, fs } = await startNode();
+async function writeStopped(dir: string, crashes = false): Promise<string> {
+  const { clock, node, fs } = await startNode();
+  if (crashes) await node.work.checkpoints.close();
   const recordsOf = (value: string) => [toBody({ key: "", value })];
   await node.topics.topic("default").produce({ records: recordsOf("first") });
   await appendAborted(node, "default", recordsOf("aborted"));
   await appendOpen(node, "default", recordsOf("open"));
   await node.topics.topic("default").produce({ records: recordsOf("held") });
+  await clock.advance(10);
+  const running = fs.dump();
   await node.close();
-  for (const [path, bytes] of fs.dump()) {
+  for (const [path, bytes] of crashes ? running : fs.dump()) {
     mkdirSync(dirname(join(dir, path)), { recursive: true });
     writeFileSync(join(dir, path), bytes);
   }
@@ -69,5 +72,13 @@ test("saving a topic with an aborted and an open transaction", async (t) => {
     assert.match(await run(importing, 1), /--offset 0 --include-undecided/);
     assert.equal(await run("consume imported"), "first\nopen\nheld\n");
     assert.match(await run(`log verify ${stopped}`, 1), /held the outcomes of transactions/);
+  });
+
+  await t.test("an import finds transactions that only the journal shows", async () => {
+    const crashed = await writeStopped(join(dir, "crashed"), true);
+    assert.match(
+      await run(`log import ${crashed}/topics/1 default`, 1),
+      /--offset 0 --include-undecided/,
+    );
   });
 });

@@ -2,6 +2,7 @@ import { realpath } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { toOffset } from "../../base/units.ts";
+import { hasJournalledTransaction } from "../../cluster/transactions/journalled.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
@@ -113,6 +114,7 @@ export const logImportCommand: Command = {
       if (source.kind === "records") {
         context.say(`${name} is a proglog topic: importing its records with keys and headers`);
       }
+      if (data !== undefined) await excludeUndecided(data, folder, source);
       if (data !== undefined && lock !== "taken") await warnOfCrash(data, folder, context);
       await withServer(input, context, (server) =>
         importTo(server, source, offset, input, context),
@@ -146,6 +148,20 @@ async function keepSource(
     );
     return "taken";
   }
+}
+
+/** Counts the records after the checkpoint as undecided if the topic's first transaction is among them. */
+async function excludeUndecided(
+  data: DataFolder,
+  { name }: DataFolder,
+  source: ImportSource,
+): Promise<void> {
+  const { decidedEnd, end, kind, syncedEnd } = source;
+  if (kind !== "records" || Math.min(decidedEnd, end) <= syncedEnd) return;
+  const partitionId = Number(basename(await realpath(name)));
+  // This command also recovers topics from servers whose journal is unreadable.
+  if (await hasJournalledTransaction(data.fs, partitionId).catch(() => false))
+    source.decidedEnd = syncedEnd;
 }
 
 /** After a crash of its server the newest entries of a topic may only be in the journal. */
@@ -208,7 +224,7 @@ interface ImportSource {
   /** Offset before which to stop. */
   readonly end: number;
   /** See {@link decidedEndOf}. */
-  readonly decidedEnd: number;
+  decidedEnd: number;
   /** Offset at which the log must begin at the latest; its files are missing when it begins later. */
   readonly syncedStart: number;
   /** Offset at which the log must end at least; it is damaged when it ends before. */
