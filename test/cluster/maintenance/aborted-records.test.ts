@@ -155,6 +155,46 @@ test(
   },
 );
 
+test(
+  "a replica erases what it has copied before an erasure interrupted its snapshot",
+  FULL_RUN_ONLY,
+  async (t) => {
+    const cluster = await Several.three(1, { settings: SETTINGS });
+    t.after(() => cluster.closeAll());
+    await cluster.create("t", { conflictWindowRecords: 1, maxSegmentRecords: 2 });
+    const { name, node } = await cluster.leads("t");
+    const copier = name === "c" ? "b" : "c";
+    await cluster.run(appendWithAborts(node));
+    await cluster.stop(copier);
+    await cluster.run(
+      cluster.server(copier).fs.remove(`topics/${cluster.topicId("t")}/checkpoint`),
+    );
+    let pieceCount = 0;
+    cluster.network.onCopied = () => {
+      pieceCount += 1;
+      if (pieceCount === 2)
+        cluster.network.partition([[copier], ["a", "b", "c"].filter((one) => one !== copier)]);
+    };
+    await cluster.start(copier, { settings: SETTINGS });
+    await cluster.until(() => pieceCount >= 2);
+    const led = (await cluster.leads("t")).node.work.replicas.find("t");
+    await cluster.run(propose(led, { kind: "erase-aborted", endOffset: 7 }, "done"));
+    await cluster.until(() => led.partition.machine.eraser.savedEnd === 7);
+    await cluster.clock.advance(3 * ROUND_MS);
+    const { history, state } = cluster.node(copier).work.replicas.find("t").partition.machine;
+    assert.ok(history.nextOffset > state.nextOffset, "the copy is unfinished");
+    assert.equal(rangeCountOf(node), 4);
+
+    cluster.network.heal();
+    await cluster.until(
+      () =>
+        cluster.isReplicated("t") && cluster.running().every((one) => rangeCountOf(one.node) === 0),
+    );
+    for (const one of cluster.running())
+      assert.deepEqual(await cluster.run(stored(one.node)), KEPT);
+  },
+);
+
 /** Starts a server on these files, less the checkpoint of `t`. @returns its records, or the error */
 async function readWithoutCheckpoint(files: Map<string, Uint8Array>): Promise<string> {
   assert.ok(files.delete("topics/2/checkpoint"));

@@ -6,6 +6,7 @@ import type { TopicCommand } from "../../../src/topics/commands.ts";
 import type { GroupCommand } from "../../../src/topics/groups/commands.ts";
 import { TopicState } from "../../../src/topics/topic-state.ts";
 import { applyCommand } from "../apply-command.ts";
+import { enlistment, Machine } from "../transactions/machine.ts";
 
 const CREATE = { group: "g", topicsBefore: 0, offset: 0, settings: {} } as const;
 
@@ -41,4 +42,14 @@ test("records are delivered by the entry that appends them, unless one before th
     assert.deepEqual(delivered?.[0]?.offsets, isRefused ? undefined : [0, 1, 2]);
     assert.equal(state.groups.get("g")?.state.position, isRefused ? 0 : 3);
   }
+});
+
+test("an early delivery is ignored if a record of an open transaction precedes its end", () => {
+  const machine = new Machine();
+  machine.apply({ kind: "group", command: { kind: "create-group", ...CREATE } });
+  for (const transaction of [undefined, enlistment(1), undefined]) machine.append(transaction);
+  assert.deepEqual(applyCommand(machine.state, EARLY, 9, 1), {
+    kind: "delivered",
+    delivered: undefined,
+  });
 });

@@ -2,6 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { KAFKA_GROUPS_MAX } from "../../../src/topics/kafka-offsets.ts";
+import { checkRestoredState } from "../../../src/topics/restore-limits.ts";
+import { TopicState } from "../../../src/topics/topic-state.ts";
 import { OPEN_TRANSACTIONS_MAX } from "../../../src/topics/transactions/table.ts";
 import fc from "../../support/fast-check.ts";
 import { commitOf, enlistment, initOf, Machine } from "./machine.ts";
@@ -137,4 +140,20 @@ test("a producer gets a new ID after its last epoch, also in a repeated response
     assert.equal(machine.run({ kind: "decide", ...abort, spareProducerId }), "ok");
     assert.deepEqual([idNow().producerId, idNow().epoch], [2, 0]);
   }
+});
+
+test("a pending offset is committed beyond the limit of groups, and that state can be restored", () => {
+  const machine = new Machine(false);
+  const [stamp, committed] = [
+    { term: 1, sequence: 1 },
+    { offset: 0, metadata: "" },
+  ];
+  const pending = { group: "late", ...stamp, ...committed };
+  machine.run({ kind: "stage-offset", enlistment: enlistment(1), pending });
+  for (let at = 0; at < KAFKA_GROUPS_MAX; at += 1)
+    machine.state.kafkaOffsets.apply({ group: `${at}`, ...stamp, committed }, 1);
+  machine.end(1, true);
+  const saved = TopicState.decode(machine.state.encode("backup"));
+  checkRestoredState(saved);
+  assert.equal(saved.kafkaOffsets.restored(0, 1).count, KAFKA_GROUPS_MAX + 1);
 });
