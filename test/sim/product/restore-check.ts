@@ -89,7 +89,11 @@ function compare(
   const late = source.between(0, source.now.nextOffset).find(({ timeUs }) => timeUs > untilUs);
   const lateCopy = source.copies.find((copy) => copy !== undefined && copy.timeUs > untilUs);
   const endThen = Math.min(...[late, lateCopy].map((one) => one?.offset ?? source.now.nextOffset));
-  const savedEnd = saved.length > 0 ? source.before(lastUs(saved)).nextOffset : 0;
+  // At the very time of a backup, a restore may end before records that were in flight and have been compacted since.
+  const isAtBackup =
+    source.isCompacted && saved.some(({ byUs, isBackupTime }) => isBackupTime && byUs === untilUs);
+  const savedUs = isAtBackup ? untilUs : lastUs(saved);
+  const savedEnd = saved.length > 0 ? source.before(savedUs).nextOffset : 0;
   const endOffset = Math.min(nextOffset, endThen);
   const isShort = nextOffset < Math.min(endThen, savedEnd);
   const isEarlier =
