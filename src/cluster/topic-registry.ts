@@ -40,6 +40,7 @@ import type { NodeView } from "./node-view.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalNode, OpenTopic } from "./replicas/reconciler.ts";
 import { checkGrowth } from "./topic-growth.ts";
+import { completeBeforeDeletion } from "./transactions/deletion.ts";
 
 /** Plans for a new topic, each after the one before was out of date. */
 const PLANS_MAX = 3;
@@ -135,8 +136,10 @@ export class TopicRegistry implements Topics {
     const { state } = this.#node.catalogue;
     const { id = 0, generations } = state.partitioned(name) ?? state.get(name) ?? {};
     const isNamed = topicId === 0 || topicIdsOf(id, generations).includes(topicId);
-    if (isNamed)
+    if (isNamed) {
       await this.#archiver.lastUploads.beforeDeletion(state.partitionsOf(name), uploadMsMax);
+      await completeBeforeDeletion(this.#node, this.#view.transactions.calls, name);
+    }
     const command = { kind: "delete", name, topicId } as const;
     const outcome = await this.#node.catalogue.propose(command, { topic: name, makesRoom: true });
     const entries = entriesOf(outcome);

@@ -117,6 +117,10 @@ export class FileSet {
     return isFitting && this.#end(bytes) + this.#reserveBytes <= allocatedBytes;
   }
 
+  get hasSpareReserve(): boolean {
+    return this.#end(this.#reserveBytes / 2) <= this.current.allocatedBytes;
+  }
+
   /** Does in the background what will be needed soon. Called after each flush; cheap when nothing is. */
   lookAhead(): void {
     if (this.#isBackgroundJobWaiting || this.#jobs.isStopped) return;

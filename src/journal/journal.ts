@@ -280,6 +280,10 @@ export class Journal {
     return this.#writer.isDiskFull;
   }
 
+  get hasSpareReserve(): boolean {
+    return this.#files.hasSpareReserve;
+  }
+
   /** Name of a file of the journal that another program has deleted; undefined when all are there. */
   lostFile(): Promise<string | undefined> {
     return this.#files.lost();

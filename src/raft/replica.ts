@@ -290,6 +290,11 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     return this.#proposals.add(command, options, this.#node.tick);
   }
 
+  /** See `ReplicaJournal.hasSpareReserve`. */
+  get hasSpareReserve(): boolean {
+    return this.#journal.hasSpareReserve;
+  }
+
   /** Commands that were proposed here and are not applied yet. */
   get unapplied(): Iterable<C> {
     return this.#proposals.commands();

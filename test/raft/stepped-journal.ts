@@ -14,6 +14,7 @@ export class SteppedJournal implements ReplicaJournal {
   readonly disk: FakeDisk;
   waiting: Waiting[] = [];
   isDiskFull = false;
+  readonly hasSpareReserve = true;
   readonly #reader: FakeRaftJournal;
   readonly #fills: (() => void)[] = [];
 

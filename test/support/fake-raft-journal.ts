@@ -85,6 +85,7 @@ function lastIndex(replica: DiskReplica): number {
 export class FakeRaftJournal implements ReplicaJournal {
   readonly disk: FakeDisk;
   isDiskFull = false;
+  readonly hasSpareReserve = true;
   /** How long a flush takes. */
   flushMs: () => number;
   /** While true nothing that is under way ends. */

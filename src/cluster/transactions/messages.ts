@@ -20,6 +20,7 @@ import {
   TRANSACTIONAL_PRODUCER,
   USED_TOPIC,
 } from "../../topics/transactions/commands.ts";
+import { DECISION } from "../../topics/transactions/decisions.ts";
 
 /** A transactional producer of Kafka's protocol that wants to use a partition. */
 const CLAIM = struct({
@@ -83,6 +84,8 @@ export const TRANSACTION_CALLS = {
     response: INTEGER,
   },
   abort: { tag: 12, request: struct({ name: TEXT, number: INTEGER }), response: NOTHING },
+  /** The response has the decisions that a participant may still lack. */
+  decisions: { tag: 13, request: NOTHING, response: listOf(DECISION) },
 
   // The requests of operators.
   /** Describes the `limit` oldest open transactions of a partition, without waking it. */

@@ -23,15 +23,14 @@ import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
-import { leaveToSweep, propose } from "./propose.ts";
-
-/** Allows for the time that a retry has spent in the network, and for the difference between the clocks of leaders. */
-const RETRY_MARGIN_MS = 2_000;
+import { barrier, leaveToSweep, propose } from "./propose.ts";
+import { RetryClock } from "./retry-clock.ts";
 
 export class NativeCoordinator {
   readonly #node: LocalNode;
   readonly #calls: PartitionCalls;
   readonly #completer: Completer;
+  readonly #retryClock: RetryClock;
   /** The latest attempt with each ID. A retry waits for it, because it would conflict with its records. */
   readonly #attempts = new Map<string, Promise<unknown>>();
   /** The transactions whose commit may still be proposed. */
@@ -41,6 +40,7 @@ export class NativeCoordinator {
     this.#node = node;
     this.#calls = calls;
     this.#completer = completer;
+    this.#retryClock = new RetryClock(node);
   }
 
   isRunning(key: TransactionKey): boolean {
@@ -121,6 +121,7 @@ export class NativeCoordinator {
     await allEnded(parts.filter((part) => !isChecked(part)).map(validate));
     if (used.length === 0 && settlement === undefined) return committed;
 
+    this.#retryClock.observe();
     const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(coordinator);
     const command = { kind: "commit", id, number: key.number, term, replacesOldestId } as const;
     const decide = () =>
@@ -139,7 +140,7 @@ export class NativeCoordinator {
     transaction: NativeTransaction,
     { key, used }: Attempt,
   ): Promise<number | undefined> {
-    await propose(coordinator, { kind: "barrier" }, "done").catch((error: unknown) => {
+    await barrier(coordinator).catch((error: unknown) => {
       throw error instanceof ProglogError ? withOutcome(error, "unknown") : error;
     });
     const { decisions } = coordinator.partition.machine.state;
@@ -157,10 +158,8 @@ export class NativeCoordinator {
   /** @throws COMMIT_UNKNOWN if the coordinator may have committed an earlier attempt and forgotten its ID */
   #checkRemembered({ partition }: OpenTopic, { firstAttemptMs }: NativeTransaction): void {
     if (firstAttemptMs === undefined) return;
-    const { clock } = this.#node;
-    const ageMs = clock.monotonicMs() - firstAttemptMs + RETRY_MARGIN_MS;
     const { forgottenUs } = partition.machine.state.decisions;
-    if (forgottenUs === 0 || forgottenUs < clock.wallUs() - ageMs * 1_000) return;
+    if (forgottenUs === 0 || forgottenUs < this.#retryClock.earliestUs(firstAttemptMs)) return;
     const message =
       "Cannot retry the transaction: the server no longer knows whether its first attempt was committed";
     throw new ProglogError("COMMIT_UNKNOWN", message, { metadata: { outcome: "unknown" } });

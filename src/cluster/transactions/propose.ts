@@ -1,14 +1,16 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError } from "../../base/errors.ts";
+import type { ProposedCommand } from "../../topics/commands.ts";
 import { refusalError } from "../../topics/errors.ts";
+import type { TopicState } from "../../topics/topic-state.ts";
 import type { TransactionOutcome } from "../../topics/transactions/apply.ts";
 import type { TransactionCommand } from "../../topics/transactions/commands.ts";
 import type { OpenTopic } from "../replicas/reconciler.ts";
 
 const PROPOSAL_BYTES = 1_024;
 
-/** An open transaction stops retention, so the commands that end one must work on a full disk. */
-const MAKING_ROOM: ReadonlySet<TransactionCommand["kind"]> = new Set([
+/** An open transaction stops retention, so the commands that end one never wait behind appends that lack disk space. */
+const ENDING: ReadonlySet<TransactionCommand["kind"]> = new Set([
   "end",
   "complete",
   "barrier",
@@ -18,19 +20,50 @@ const MAKING_ROOM: ReadonlySet<TransactionCommand["kind"]> = new Set([
 
 /** Replicates a command in a partition that this server leads. @throws its refusal, and the errors of `Replica.propose` */
 export async function propose<K extends TransactionOutcome["kind"]>(
-  { entry, partition: { raft } }: OpenTopic,
+  { entry, partition: { machine, raft } }: OpenTopic,
   command: TransactionCommand,
   wanted: K,
   caller?: Abortable,
 ): Promise<Extract<TransactionOutcome, { readonly kind: K }>> {
-  const makesRoom = MAKING_ROOM.has(command.kind) && raft.refusal(false)?.reason === "DISK_FULL";
+  const isFull = raft.refusal(false)?.reason === "DISK_FULL";
+  const makesRoom = isFull
+    ? raft.hasSpareReserve && endsOpen(machine.state, command)
+    : ENDING.has(command.kind);
   const outcome = await raft.propose(
-    { kind: "transaction", command, isAlone: makesRoom },
+    { kind: "transaction", command, isAlone: isFull && makesRoom },
     { bytes: PROPOSAL_BYTES, caller, makesRoom },
   );
   if (outcome.kind === "refused") throw refusalError(outcome, entry.name);
   assert(outcome.kind === wanted, "A transaction command has the outcome %s", outcome.kind);
   return outcome as Extract<TransactionOutcome, { readonly kind: K }>;
+}
+
+/** Clients keep retrying on a full disk, so a command may use the journal's reserve only to end an open transaction. */
+function endsOpen(state: TopicState, command: TransactionCommand): boolean {
+  switch (command.kind) {
+    case "end":
+      return state.transactions.isOpen(command.key);
+    case "decide":
+    case "force-abort":
+      return state.transactionalIds.open.has(command.number);
+    default:
+      return command.kind === "barrier";
+  }
+}
+
+/** Resolves when every commit of an attempt that is no longer running has been applied, or never will be. */
+export async function barrier(coordinator: OpenTopic, caller?: Abortable): Promise<void> {
+  const { raft } = coordinator.partition;
+  const { term } = raft;
+  const isCommit = (one: ProposedCommand) =>
+    one.kind === "transaction" && one.command.kind === "commit";
+  const isFull = raft.refusal(false)?.reason === "DISK_FULL";
+  // This writes nothing. A ready leader has applied the entries of all earlier terms.
+  if (isFull && raft.isLeaderReady && ![...raft.unapplied].some(isCommit)) {
+    await raft.readIndex(caller);
+    if (raft.term === term) return;
+  }
+  await propose(coordinator, { kind: "barrier" }, "done", caller);
 }
 
 /** Handles the failure of work that the next sweep repeats. */

@@ -8,12 +8,13 @@ import { repeat } from "../waiting.ts";
 import { Administration } from "./administration.ts";
 import type { ClusterTransactions, Committed, NativeTransaction } from "./cluster-transactions.ts";
 import { Completer } from "./completer.ts";
+import { decisionsOf } from "./deletion.ts";
 import { type GetLayout, KafkaCoordinator } from "./kafka-coordinator.ts";
 import type { Claim } from "./messages.ts";
 import { NativeCoordinator } from "./native-coordinator.ts";
 import { Participant } from "./participant.ts";
 import { PartitionCalls } from "./partition-calls.ts";
-import { propose } from "./propose.ts";
+import { barrier, propose } from "./propose.ts";
 import { SWEEP_MS, Sweeper } from "./sweeper.ts";
 
 /** The part that one server plays in transactions. */
@@ -40,6 +41,7 @@ export class Transactions implements ClusterTransactions {
       isLive: (topic, { number }, caller) => this.#isLive(topic, number, caller),
       join: (_topic, request, caller) => this.kafka.join(request, caller),
       abort: (_topic, request, caller) => this.kafka.abort(request, caller),
+      decisions: decisionsOf,
       list: (topic, request) => this.administration.describe(topic, request),
       deleteId: (_topic, { name }, caller) => this.kafka.delete(name, caller).then(() => ({})),
     });
@@ -109,7 +111,7 @@ export class Transactions implements ClusterTransactions {
     if (isKnown() || this.#native.isRunning({ coordinatorId: coordinator.entry.id, number }))
       return true;
     // A commit whose proposer has given up may still be in the log. A linearizable read would not wait for it.
-    await propose(coordinator, { kind: "barrier" }, "done", caller);
+    await barrier(coordinator, caller);
     return isKnown();
   }
 }

@@ -10,7 +10,11 @@ const COMMIT_IDS_MIN = 64;
 export const COMMIT_ID_BYTES = 208;
 const DECISION_BYTES = 1_024;
 
-const DECISION = struct({ number: INTEGER, isCommitted: FLAG, partitionIds: listOf(INTEGER) });
+export const DECISION = struct({
+  number: INTEGER,
+  isCommitted: FLAG,
+  partitionIds: listOf(INTEGER),
+});
 
 /** The outcome of a transaction, and its participants. */
 export type Decision = Decoded<typeof DECISION>;

@@ -141,6 +141,10 @@ export class TransactionTable {
     return count;
   }
 
+  isOpen(key: TransactionKey): boolean {
+    return this.#open.has(textOf(key));
+  }
+
   hasRecords(key: TransactionKey): boolean {
     return (this.#open.get(textOf(key))?.records.rangeCount ?? 0) > 0;
   }
@@ -154,7 +158,7 @@ export class TransactionTable {
   refusalOf({ key, opening }: Enlistment): Refusal | undefined {
     if (this.rangeCount >= TRANSACTION_RANGES_MAX)
       return exceeded("ranges of open and aborted records", TRANSACTION_RANGES_MAX);
-    if (this.#open.has(textOf(key))) return undefined;
+    if (this.isOpen(key)) return undefined;
     const isOutdated =
       opening?.producer !== undefined && this.#endedCount - opening.seenEndedCount > ENDED_KEPT;
     if (opening === undefined || isOutdated || this.#ended.includes(key.number))

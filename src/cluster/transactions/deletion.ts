@@ -1,0 +1,54 @@
+import { hasReason, ProglogError } from "../../base/errors.ts";
+import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import type { Decision } from "../../topics/transactions/decisions.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { atMost } from "../waiting.ts";
+import type { PartitionCalls } from "./partition-calls.ts";
+
+/** A partition that has no leader or does not respond in this time does not prevent the deletion of its topic. */
+const ASK_MS_MAX = 1_000;
+
+export async function decisionsOf({ partition }: OpenTopic): Promise<Decision[]> {
+  return [...partition.machine.state.decisions.pending.values()];
+}
+
+/**
+ * Sends the decisions of a topic to their participants, which would abort those transactions after its deletion. A
+ * deletion is the remedy for a lost topic and for a full disk, so neither makes this fail.
+ * @throws TRANSACTION_PENDING if a participant is unavailable
+ */
+export async function completeBeforeDeletion(
+  { catalogue, clock, hasLevel }: LocalNode,
+  calls: PartitionCalls,
+  topic: string,
+): Promise<void> {
+  if (!hasLevel(TRANSACTIONS_LEVEL)) return;
+  const ownIds = new Set(catalogue.state.partitionsOf(topic).map(({ id }) => id));
+  const found: (Decision & { readonly coordinatorId: number })[] = [];
+  const nowMs = clock.monotonicMs();
+  const collect = async (coordinatorId: number) => {
+    try {
+      const decisions = await calls.call(coordinatorId, "decisions", {}, nowMs);
+      for (const decision of decisions) found.push({ ...decision, coordinatorId });
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+    }
+  };
+  await atMost(clock, ASK_MS_MAX, Promise.all(Array.from(ownIds, collect)));
+
+  const refuseUnavailable = (error: unknown) => {
+    if (hasReason(error, "TOPIC_NOT_FOUND") || hasReason(error, "DISK_FULL")) return;
+    if (!hasReason(error, "TRANSACTION_PENDING")) throw error;
+    throw new ProglogError(
+      "TRANSACTION_PENDING",
+      `Cannot delete topic "${topic}" yet: it has the outcome of a transaction that an unavailable topic still needs. Recover or delete that topic first`,
+      { metadata: { topic, outcome: "none" }, cause: error },
+    );
+  };
+  const sending = found.flatMap(({ isCommitted, partitionIds, ...key }) =>
+    partitionIds
+      .filter((id) => !ownIds.has(id))
+      .map((id) => calls.call(id, "end", { key, isCommitted }).catch(refuseUnavailable)),
+  );
+  await Promise.all(sending);
+}
