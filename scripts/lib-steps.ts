@@ -89,6 +89,7 @@ const RELEASE_STEPS = [
   ...testSteps("clients:transactions-guide"),
   ...testSteps("clients:go-jobs", "e2e:released-growth", "e2e:released-readers", "e2e:partitions"),
   ...testSteps("archive-attacks", "clients:answers", "e2e:released-partitions"),
+  ...testSteps("transaction-model", "e2e:bank").map((step) => ({ ...step, minutesMax: 30 })),
   ...testSteps("e2e:upgrade-first", "e2e:transfers", "kubernetes", "bundlers", "setup"),
   ...testSteps(
     "clients:grpc-go",

@@ -35,6 +35,7 @@ const SUITES = {
   "e2e:cluster": system("test/e2e/cluster.test.ts"),
   "e2e:partitions": system("test/e2e/partitions.test.ts"),
   "e2e:transfers": system("test/e2e/transfers.test.ts"),
+  "e2e:bank": system("test/e2e/bank/"),
   "e2e:rest": system("test/e2e/"),
   "clients:answers": system("test/clients/answers.test.ts"),
   "clients:browser": system("test/clients/browser.test.ts"),
@@ -64,6 +65,7 @@ const SUITES = {
   bundlers: system("test/install/npm-bundlers.test.ts"),
   install: system("test/install/"),
   runtime: system("test/runtime/"),
+  "transaction-model": { ...system("test/sim/transactions/"), isSimulated: true },
   sim: { ...system("test/sim/"), isSimulated: true },
   "archive-attacks": { ...system("test/sim/archive-attacks.test.ts"), isSimulated: true },
 } satisfies Record<string, Suite>;

@@ -12,6 +12,7 @@
  *   --product     runs the model of the whole product (test/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
  *   --growth      runs only the part of that model that adds partitions
+ *   --transactions  runs only the part of that model that tests transactions, with faults at their steps
  *   --archive     runs only the part of that model that attacks the archive
  *   --attack NAME with --archive, uses only this attack (test/sim/product/archive/attacks.ts); may be repeated
  *   --seed N      the first seed; default: one that nobody had before
@@ -35,6 +36,7 @@ const { values: options } = parseArgs({
   options: {
     product: { type: "boolean" },
     growth: { type: "boolean" },
+    transactions: { type: "boolean" },
     kafka: { type: "boolean" },
     archive: { type: "boolean" },
     attack: { type: "string", multiple: true },
@@ -49,8 +51,14 @@ const { values: options } = parseArgs({
 
 const isKafkaOnly = options.kafka === true;
 const isGrowthOnly = options.growth === true;
+const isTransactionsOnly = options.transactions === true;
 const attacks = options.attack ?? (options.archive === true ? Object.keys(ATTACKS) : undefined);
-const isProduct = options.product === true || isKafkaOnly || isGrowthOnly || attacks !== undefined;
+const isProduct =
+  options.product === true ||
+  isKafkaOnly ||
+  isGrowthOnly ||
+  isTransactionsOnly ||
+  attacks !== undefined;
 
 function integer(text: string, flag: string): number {
   const value = Number(text);
@@ -105,6 +113,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     ...run,
     isKafkaOnly,
     isGrowthOnly,
+    isTransactionsOnly,
     attacks,
   });
   for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
@@ -117,7 +126,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka, --growth or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth, --transactions or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }

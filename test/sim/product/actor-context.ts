@@ -8,6 +8,7 @@ import { integerFrom } from "../../../src/testing/random.ts";
 import type { Cluster } from "./cluster.ts";
 import type { TopicHistory } from "./history.ts";
 import { Ledger } from "./ledger.ts";
+import { Transactions } from "./transactions/checker.ts";
 import { Witness } from "./witness.ts";
 
 /** One kind of user of the product, with the checks of what it is told. */
@@ -55,6 +56,7 @@ export class ActorContext {
   readonly cluster: Cluster;
   readonly witness: Witness;
   readonly ledger: Ledger;
+  readonly transactions = new Transactions(this);
   /** Reports a violation of a property. */
   readonly report: (text: string) => void;
   readonly trace: (line: string) => void;
@@ -197,6 +199,6 @@ export interface Saved {
   readonly byUs: number;
   /** The backup was one of all topics. */
   readonly isOfAll: boolean;
-  /** `byUs` is exactly the time at which a backup of the whole topic ended. */
+  /** `byUs` is exactly the time at which a backup of the whole topic ended, and no open transaction has cut it short. */
   readonly isBackupTime?: boolean;
 }

@@ -23,6 +23,7 @@ import { ARCHIVE_DIR, Archives } from "./archives.ts";
 import { grpcTransport } from "./grpc.ts";
 import { SimSocket, type SocketFault } from "./kafka/socket.ts";
 import { OUTDATED_VERSION } from "./process.ts";
+import type { OnStep } from "./transactions/steps.ts";
 
 export const ARCHIVE_INTERVAL_MS = 3_000;
 export const ARCHIVE_RETENTION_MS = 7 * 86_400_000;
@@ -66,6 +67,8 @@ export class Cluster {
   readonly core: RaftCore;
   /** Decides the fate of each write to a Kafka connection. */
   socketFault: SocketFault = () => undefined;
+  /** Called at each step that a server takes in a transaction. */
+  onStep: OnStep = () => undefined;
   readonly #kafkaListeners = new WeakMap<object, (socket: SimSocket) => void>();
   /** The times for which servers were cut off from their peers. */
   readonly #isolations: { readonly address: string; untilUs: number }[] = [];

@@ -35,6 +35,8 @@ export function findDifference(
 ): string | undefined {
   const between = (from: number, end: number) =>
     topic.between(from, end).filter((entry) => entry.key === (key ?? entry.key));
+  const exposed = findUncommitted(topic, read, firstOffset, endOffset);
+  if (exposed !== undefined) return `it ${exposed}`;
   let next = firstOffset;
   for (const entry of read) {
     if (entry.offset < next || entry.offset >= endOffset) {
@@ -59,6 +61,22 @@ export function findDifference(
     return `${describe(tombstone)} is missing without DELETIONS_MISSED, so the reader keeps ${describe(kept)}`;
   }
   return undefined;
+}
+
+/** A read must not return an aborted record, and must neither return nor pass an open one. */
+export function findUncommitted(
+  topic: TopicHistory,
+  read: readonly Entry[],
+  firstOffset: number,
+  endOffset: number,
+): string | undefined {
+  const aborted = read.find(({ offset }) => topic.aborted.has(offset));
+  if (aborted !== undefined) return `has the aborted ${describe(aborted)}`;
+  const from = Math.max(firstOffset, topic.now.firstOffset);
+  const open = [...topic.undecided.values()].find(
+    ({ offset }) => offset >= from && offset < endOffset,
+  );
+  return open && `goes beyond the open ${describe(open)}`;
 }
 
 export function latestByKey(entries: readonly Entry[]): Map<string, Entry> {

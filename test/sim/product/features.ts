@@ -6,6 +6,7 @@ import { CONDITIONS } from "./actors/conditions.ts";
 import { DELAYS } from "./actors/delays.ts";
 import { EXPIRY } from "./actors/expiry.ts";
 import { FAULTS } from "./actors/faults.ts";
+import { FIXED_TOPICS } from "./actors/fixed-topics.ts";
 import { groups } from "./actors/groups.ts";
 import { GROWTH } from "./actors/growth.ts";
 import { IMPORTS } from "./actors/imports.ts";
@@ -16,13 +17,17 @@ import { KAFKA_OPERATOR } from "./actors/kafka-operator.ts";
 import { KAFKA_PRODUCERS } from "./actors/kafka-producers.ts";
 import { LEADERSHIP } from "./actors/leadership.ts";
 import { OPERATOR } from "./actors/operator.ts";
+import { KAFKA_PIPELINE, NATIVE_PIPELINE } from "./actors/pipelines.ts";
 import { PRODUCE_COMMAND } from "./actors/produce-command.ts";
 import { PRODUCERS } from "./actors/producers.ts";
 import { READERS } from "./actors/readers.ts";
-import { RESTORES } from "./actors/restores.ts";
+import { restores } from "./actors/restores.ts";
 import { ROUTES } from "./actors/routes.ts";
 import { STREAMS } from "./actors/streams.ts";
+import { TAILS } from "./actors/tails.ts";
 import { TOKENS } from "./actors/tokens.ts";
+import { TRANSACTION_FAULTS } from "./actors/transaction-faults.ts";
+import { TRANSACTIONS } from "./actors/transactions.ts";
 import { UPGRADE } from "./actors/upgrade.ts";
 import { WEBHOOKS } from "./actors/webhooks.ts";
 
@@ -39,12 +44,13 @@ export const FEATURES: readonly Feature[] = [
   CONDITIONS,
   WEBHOOKS,
   STREAMS,
+  TRANSACTIONS,
   DELAYS,
   groups({ hasShareMember: true }),
   READERS,
   ...KAFKA,
   BACKUPS,
-  RESTORES,
+  restores({ replacesTopics: true }),
   IMPORTS,
   EXPIRY,
   CHARTS,
@@ -61,6 +67,14 @@ export const KAFKA_FEATURES: readonly Feature[] = [
   ...[FAULTS, LEADERSHIP, OPERATOR, TOKENS, UPGRADE, KAFKA_FAIL_OVERS],
   ...KAFKA,
   KAFKA_OPERATOR,
+];
+
+/** The features of a run that spends its time on transactions. Its pipelines need topics that are never replaced. */
+export const TRANSACTION_FEATURES: readonly Feature[] = [
+  ...[FAULTS, LEADERSHIP, TRANSACTION_FAULTS, FIXED_TOPICS],
+  ...[TRANSACTIONS, KAFKA_PIPELINE, NATIVE_PIPELINE, CONDITIONS, STREAMS, DELAYS],
+  ...[groups({ hasShareMember: true }), READERS, TAILS, KAFKA_CONSUMERS],
+  ...[BACKUPS, restores({ replacesTopics: false })],
 ];
 
 /** The features of a run in which topics grow. The checks of the others rely on a fixed number of partitions. */

@@ -26,7 +26,10 @@ export interface Entry {
 export interface Moment {
   readonly timeUs: number;
   readonly firstOffset: number;
+  /** Where the topic ends for readers: at the first record of an open transaction, if there is one. */
   readonly nextOffset: number;
+  /** The offset that the next record gets. */
+  readonly logEndOffset: number;
   /** For each consumer group, the offset below which it has finished all records. */
   readonly groups: ReadonlyMap<string, number>;
   /** Compaction may have removed records that others below this offset supersede. */
@@ -39,6 +42,7 @@ const EMPTY: Moment = {
   timeUs: 0,
   firstOffset: 0,
   nextOffset: 0,
+  logEndOffset: 0,
   groups: new Map(),
   compactedTo: 0,
   protectedCount: Number.POSITIVE_INFINITY,
@@ -84,8 +88,11 @@ export class TopicHistory {
   readonly recordLimits = new Set<number>();
   /** The highest offset to which an operator has asked to trim it. */
   trimmedTo = 0;
-  /** By offset, including trimmed and compacted records. A restored topic inherits those of its source. */
+  /** The committed records by offset, including trimmed and compacted records. A restored topic inherits those of its source. */
   entries: (Entry | undefined)[] = [];
+  /** The records of open transactions, by offset. One that is trimmed or deleted before its outcome stays here. */
+  readonly undecided = new Map<number, Entry>();
+  readonly aborted = new Map<number, Entry>();
   /** The delayed records as consumer groups get them, by the offsets of their copies. Readers see none of these. */
   copies: (Entry | undefined)[] = [];
   readonly moments: Moment[] = [];
@@ -125,8 +132,27 @@ export class TopicHistory {
     return !isByKey || partitionOfKey(Buffer.from(key), partitionCount) === (this.partition ?? 0);
   }
 
+  /** The record at an offset, whether or not it is committed. */
+  writtenAt(offset: number): Entry | undefined {
+    return this.entries[offset] ?? this.undecided.get(offset) ?? this.aborted.get(offset);
+  }
+
+  /** Where a linearizable read of these keys, by default of all, ends at the least. That may be behind an open transaction. */
+  committedEnd(keys?: readonly string[]): number {
+    const { nextOffset, logEndOffset } = this.now;
+    const last = this.between(nextOffset, logEndOffset).findLast(
+      ({ key }) => keys?.includes(key) ?? true,
+    );
+    return last === undefined ? nextOffset : last.offset + 1;
+  }
+
+  /** When a replica first applied the record at an offset. */
+  appliedUsAt(offset: number): number {
+    return this.moments.find(({ logEndOffset }) => logEndOffset > offset)?.timeUs ?? 0;
+  }
+
   appendTimeMsAt(offset: number): number | undefined {
-    const entry = this.entries[offset];
+    const entry = this.writtenAt(offset);
     return entry && Math.floor(entry.timeUs / 1_000);
   }
 

@@ -105,7 +105,9 @@ export class Ledger {
     }
     if (sent.outcome === "refused") return "which was refused";
     // A retry may reach a later topic of the same name. It is a duplicate only if that topic has the record too.
-    const earlier = topic.between(0, offset).find((entry) => entry.content === content);
+    const earlier = topic.entries.find(
+      (entry) => entry?.content === content && entry.offset !== offset,
+    );
     if (earlier !== undefined) return `which it already has at offset ${earlier.offset}`;
     const other = topic.siblings.find(
       (one) => one !== topic && one.entries.some((entry) => entry?.content === content),

@@ -12,7 +12,7 @@ import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { NodeFileSystem } from "../../../src/platform/node-file-system.ts";
 import type { Archives } from "./archives.ts";
 
-type Undo = () => void;
+export type Undo = () => void;
 
 /** A server with this version runs the current code, but announces the feature level before Kafka's protocol. */
 export const OUTDATED_VERSION = "outdated";
@@ -99,7 +99,7 @@ export function simulateInput(stdin: Readable): Undo {
   return replace(process, { stdin });
 }
 
-function replace(target: object, properties: Readonly<Record<string, unknown>>): Undo {
+export function replace(target: object, properties: Readonly<Record<string, unknown>>): Undo {
   const before = Object.getOwnPropertyDescriptors(target);
   for (const [name, value] of Object.entries(properties)) {
     Object.defineProperty(target, name, { value, configurable: true, writable: true });

@@ -95,7 +95,13 @@ function compare(
   const savedUs = isAtBackup ? untilUs : lastUs(saved);
   const savedEnd = saved.length > 0 ? source.before(savedUs).nextOffset : 0;
   const endOffset = Math.min(nextOffset, endThen);
-  const isShort = nextOffset < Math.min(endThen, savedEnd);
+  // A restore may end before aborted records, and at a transaction that was open at its time.
+  const isOpenThen = then.nextOffset < then.logEndOffset && nextOffset === then.nextOffset;
+  const isShort =
+    !isOpenThen &&
+    [source.entries, source.copies].some((all) =>
+      all.slice(nextOffset, Math.min(endThen, savedEnd)).some(Boolean),
+    );
   const isEarlier =
     isShort &&
     restored.partition !== undefined &&

@@ -6,11 +6,18 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { isRunning } from "../../../src/testing/sim-machine.ts";
 import { Trace } from "../trace.ts";
 import { Violations } from "../violation.ts";
-import { ActorContext } from "./actor-context.ts";
+import { ActorContext, type Feature } from "./actor-context.ts";
 import { VERIFY_INTERVAL_MS } from "./actors/archive-attacks.ts";
 import { Cluster } from "./cluster.ts";
-import { archiveFeatures, FEATURES, GROWTH_FEATURES, KAFKA_FEATURES } from "./features.ts";
+import {
+  archiveFeatures,
+  FEATURES,
+  GROWTH_FEATURES,
+  KAFKA_FEATURES,
+  TRANSACTION_FEATURES,
+} from "./features.ts";
 import { simulateProcess } from "./process.ts";
+import { observeSteps } from "./transactions/steps.ts";
 
 /** The simulated time for which the actors work under faults. */
 const WORK_MS = 60_000;
@@ -38,6 +45,10 @@ export interface ProductOptions {
   readonly isKafkaOnly?: boolean;
   /** Runs only {@link GROWTH_FEATURES}. */
   readonly isGrowthOnly?: boolean;
+  /** Runs only {@link TRANSACTION_FEATURES}. */
+  readonly isTransactionsOnly?: boolean;
+  /** Runs only this feature, which ends the run itself. */
+  readonly script?: Feature;
   /** Runs only {@link archiveFeatures}, with these attacks. */
   readonly attacks?: readonly string[] | undefined;
   /** A file that gets every command, fault and violation. */
@@ -84,8 +95,10 @@ export async function runProduct(
   });
   const { clock } = cluster;
   const world = new ActorContext(cluster, random, { report, trace });
-  if (options.isKafkaOnly === true) world.kafkaSlowness = 1;
+  if (options.isKafkaOnly) world.kafkaSlowness = 1;
+  if (options.isTransactionsOnly) world.kafkaSlowness = 2;
   const undo = simulateProcess(clock, new SeededRandom(seed), cluster.archives);
+  const endObserving = observeSteps(cluster);
   try {
     let isDone = false;
     world.spawn(
@@ -109,26 +122,30 @@ export async function runProduct(
   } finally {
     for (const machine of cluster.machines) machine.kill();
     await settle();
+    endObserving();
     undo();
   }
   for (const { entries } of world.witness.topics) lines.add(JSON.stringify(entries));
   return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
 }
 
-async function play(
-  world: ActorContext,
-  { isKafkaOnly, isGrowthOnly, attacks }: ProductOptions,
-): Promise<void> {
-  const usual = isKafkaOnly ? KAFKA_FEATURES : isGrowthOnly ? GROWTH_FEATURES : FEATURES;
-  const features = attacks === undefined ? usual : archiveFeatures(attacks);
+function featuresOf(options: ProductOptions): readonly Feature[] {
+  if (options.script !== undefined) return [options.script];
+  if (options.attacks !== undefined) return archiveFeatures(options.attacks);
+  if (options.isKafkaOnly) return KAFKA_FEATURES;
+  if (options.isTransactionsOnly) return TRANSACTION_FEATURES;
+  return options.isGrowthOnly ? GROWTH_FEATURES : FEATURES;
+}
+
+async function play(world: ActorContext, options: ProductOptions): Promise<void> {
   const { machines } = world.cluster;
   for (const machine of machines) machine.start();
   while (!machines.every(isRunning)) await world.sleep(20);
   const { actors } = world;
-  actors.push(...features.map((feature) => feature.create(world)));
+  actors.push(...featuresOf(options).map((feature) => feature.create(world)));
   for (const actor of actors) await actor.prepare?.();
-  // Attacks on the archive end the run themselves.
-  if (attacks === undefined)
+  // Scripts and attacks on the archive end the run themselves.
+  if (options.attacks === undefined && options.script === undefined)
     world.cluster.clock.schedule(WORK_MS, () => {
       world.isEnding = true;
     });

@@ -5,7 +5,9 @@ import type { OpenTopic } from "../../../src/cluster/replicas/reconciler.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { findCopy } from "../../../src/topics/delays/copies.ts";
 import { oldestOpenOf } from "../../../src/topics/groups/lag.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
 import { partitionOf } from "../../../src/topics/partitioning.ts";
+import type { TopicState } from "../../../src/topics/topic-state.ts";
 import type { Cluster } from "./cluster.ts";
 import { describe, type Entry, fromWire, type Moment, TopicHistory } from "./history.ts";
 
@@ -20,11 +22,11 @@ interface Watched {
 
 /**
  * Writes the history of every topic. After each step of the clock it reads what any replica has newly applied, so it
- * has each record before a client hears of it and before compaction or a deletion removes it. It is the only part of the
- * model that looks inside servers; actors compare what the API tells them with its histories.
+ * has each record before a client hears of it and before compaction or a deletion removes it. Actors
+ * compare what the API tells them with its histories.
  */
 export class Witness {
-  /** Called for each record that is appended. */
+  /** Called for each record that is appended. For one of a transaction, that is when its partition commits it. */
   onAppended = (_topic: TopicHistory, _entry: Entry): void => {};
   /** Called for each copy of a delayed record, before it is in the history. */
   onReleased = (_topic: TopicHistory, _copy: Entry, _originalOffset: number): void => {};
@@ -67,6 +69,7 @@ export class Witness {
     let isReading = false;
     for (const machine of this.#cluster.machines) {
       for (const open of this.#cluster.nodeOf(machine)?.work.replicas.topics() ?? []) {
+        if (open.entry.name === TRANSACTIONS_TOPIC_NAME) continue;
         const watched = this.#watched.get(open.entry.id) ?? this.#add(open);
         if (watched.isReading || open.partition.raft.lastCommandIndex <= watched.index) continue;
         isReading = true;
@@ -90,7 +93,7 @@ export class Witness {
 
   async #read(watched: Watched, { partition }: OpenTopic, isServed: () => boolean): Promise<void> {
     const { topic } = watched;
-    const { state, effectiveSettings, reader } = partition.machine;
+    const { state, effectiveSettings, uncommitted: reader } = partition.machine;
     const index = partition.raft.lastCommandIndex;
     if (state.isRestoring) {
       topic.isRestoring = true;
@@ -99,13 +102,17 @@ export class Witness {
     }
     const moment = momentOf(partition.machine, this.#cluster.clock.wallUs());
     const isRestored = state.restore !== undefined && !this.#restored.has(topic.id);
-    const records: Entry[] = [];
+    const hidden = hiddenOf(state, topic.now.nextOffset);
+    const written: Entry[] = [];
     const copies: [copy: Entry, originalOffset: number][] = [];
     watched.isReading = true;
     try {
-      let offset = Math.max(topic.now.nextOffset, moment.firstOffset);
-      while (offset < moment.nextOffset) {
-        const run = await reader.readRun(offset, { ...READ_LIMITS, endOffset: moment.nextOffset });
+      let offset = Math.max(topic.now.logEndOffset, moment.firstOffset);
+      while (offset < moment.logEndOffset) {
+        const run = await reader.readRun(offset, {
+          ...READ_LIMITS,
+          endOffset: moment.logEndOffset,
+        });
         for (let at = 0; at < run.count; at += 1) {
           const found = { originalOffset: 0, start: run.starts[at] ?? 0 };
           const isCopy = findCopy(run.bytes, found.start, run.ends[at] ?? 0, found);
@@ -116,7 +123,7 @@ export class Witness {
               { ...entry, isCancellation: found.start === run.ends[at] },
               found.originalOffset,
             ]);
-          else records.push(entry);
+          else written.push(entry);
         }
         offset = run.resumeOffset;
       }
@@ -132,7 +139,7 @@ export class Witness {
     topic.retentionMs = effectiveSettings.retentionAgeMs;
     topic.showsAppendTime = effectiveSettings["message.timestamp.type"] === "LogAppendTime";
     topic.recordLimits.add(effectiveSettings.maxRecordBytes);
-    for (const entry of records) topic.entries[entry.offset] = entry;
+    const records = decide(topic, written, hidden, moment);
     this.#checkKeys(topic, records);
     for (const [found, originalOffset] of copies) {
       const { content = "" } = topic.entries[originalOffset] ?? {};
@@ -180,6 +187,39 @@ export class Witness {
   }
 }
 
+type Hidden = ReadonlyMap<number, "open" | "aborted">;
+
+/** The offsets from `from` on whose records are not committed. */
+function hiddenOf({ transactions }: TopicState, from: number): Hidden {
+  const hidden = new Map<number, "open" | "aborted">();
+  const add = (ranges: typeof transactions.aborted, why: "open" | "aborted") => {
+    for (const [first, end] of ranges.between(from))
+      for (let offset = first; offset < end; offset += 1) hidden.set(offset, why);
+  };
+  for (const { records } of transactions.open()) add(records, "open");
+  add(transactions.aborted, "aborted");
+  return hidden;
+}
+
+/** Adds new records to a history, and the outcomes of earlier ones. @returns those that are committed now */
+function decide(
+  topic: TopicHistory,
+  written: readonly Entry[],
+  hidden: Hidden,
+  { firstOffset }: Moment,
+): Entry[] {
+  const committed: Entry[] = [];
+  for (const entry of written) topic.undecided.set(entry.offset, entry);
+  for (const [offset, entry] of topic.undecided) {
+    if (offset < firstOffset || hidden.get(offset) === "open") continue;
+    topic.undecided.delete(offset);
+    if (hidden.has(offset)) topic.aborted.set(offset, entry);
+    else committed.push(entry);
+  }
+  for (const entry of committed) topic.entries[entry.offset] = entry;
+  return committed;
+}
+
 function momentOf(
   { state, effectiveSettings }: OpenTopic["partition"]["machine"],
   timeUs: number,
@@ -189,10 +229,13 @@ function momentOf(
     groups.set(name, oldestOpenOf(group));
   }
   const { compaction, conflictWindowRecords } = effectiveSettings;
+  // The model does not rely on the product's stable offset.
+  const opened = Array.from(state.transactions.open(), ({ records }) => records.nextFrom(0));
   return {
     timeUs,
     firstOffset: state.startOffset,
-    nextOffset: state.nextOffset,
+    nextOffset: Math.max(state.startOffset, Math.min(state.nextOffset, ...opened)),
+    logEndOffset: state.nextOffset,
     groups,
     compactedTo: state.compaction.endOffset,
     protectedCount: compaction === 0 ? Number.POSITIVE_INFINITY : conflictWindowRecords,

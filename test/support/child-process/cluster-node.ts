@@ -60,6 +60,11 @@ export class ClusterNode {
     return this.place.address;
   }
 
+  get advertised(): string {
+    const { address, flags } = this.place;
+    return flags.find((_, at) => flags[at - 1] === "--advertise") ?? address;
+  }
+
   get pid(): number {
     return this.#child?.pid ?? -1;
   }

@@ -139,7 +139,7 @@ export class ClusterProcesses {
           .getTopic({ topic }, { timeoutMs: 3_000 })
           .catch(() => undefined);
         const address = answer?.status?.leader?.address;
-        const leader = this.nodes.find((other) => other.address === address && other.isRunning);
+        const leader = this.nodes.find((other) => other.advertised === address && other.isRunning);
         if (leader !== undefined) return leader;
       }
       return undefined;

@@ -70,6 +70,14 @@ export const BACKUPS: Feature = {
   },
 };
 
+/** A backup that ends at an open transaction lacks the records behind it, so a restore may refuse its time. */
+function mayEndAtOpen({ moments }: TopicHistory, endOffset: number, byUs: number): boolean {
+  return moments.some(
+    ({ timeUs, nextOffset, logEndOffset }) =>
+      timeUs <= byUs && nextOffset === endOffset && logEndOffset > endOffset,
+  );
+}
+
 /** Asks what an archive has. @returns the next offset of each topic, by its id */
 async function listArchive(
   world: ActorContext,
@@ -85,8 +93,13 @@ async function listArchive(
     // A backup saves the last partition after all others.
     const isBackupTime =
       topic.siblings.at(-1) === topic &&
-      topic.siblings.every(({ id }) =>
-        rows.some((row) => row["topicId"] === `${id}` && Number(row["timeUs"]) <= byUs),
+      topic.siblings.every((one) =>
+        rows.some(
+          (row) =>
+            row["topicId"] === `${one.id}` &&
+            Number(row["timeUs"]) <= byUs &&
+            !mayEndAtOpen(one, Number(row["nextOffset"]), byUs),
+        ),
       );
     world.saved.push({ dir, topic, fromUs, byUs, isOfAll: false, isBackupTime });
     ends.set(topic.id, Number(nextOffset));

@@ -25,7 +25,7 @@ export const CHARTS: Feature = {
       const recordsMax = Math.max(
         ...world.witness
           .named(topic)
-          .map(({ siblings }) => siblings.reduce((sum, { now }) => sum + now.nextOffset, 0)),
+          .map(({ siblings }) => siblings.reduce((sum, { now }) => sum + now.logEndOffset, 0)),
       );
       if (lags.some((lag) => lag > recordsMax)) {
         world.report(`Topic ${topic} never had over ${recordsMax} records, but a lag of ${lags}`);

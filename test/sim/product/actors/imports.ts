@@ -97,7 +97,7 @@ async function stopReplica(
     if (path.startsWith(dir)) files.set(path.slice(dir.length), bytes);
   machine.kill();
   machine.start();
-  return { files, firstOffset: state.startOffset, nextOffset: state.nextOffset };
+  return { files, firstOffset: state.startOffset, nextOffset: state.stableOffset };
 }
 
 /** The import has the replica's records, in order within each partition, with new offsets and times. Reads check the state of streams. */

@@ -1,10 +1,11 @@
 import type { Feature } from "../actor-context.ts";
 import type { TopicHistory } from "../history.ts";
 import { historyOf, KafkaClient } from "../kafka/client.ts";
-import { type Cursor, Reader } from "../kafka/reader.ts";
+import { type Cursor, type Isolation, Reader } from "../kafka/reader.ts";
 import { RECORD_TOPICS } from "../topics.ts";
 
 const TOPICS = [...new Set(RECORD_TOPICS)];
+const ISOLATIONS: readonly Isolation[] = ["read_committed", "read_committed", "read_uncommitted"];
 
 /** Kafka consumers with assigned partitions. They keep their offsets when a topic is replaced, and now and then seek. */
 export const KAFKA_CONSUMERS: Feature = {
@@ -18,7 +19,7 @@ export const KAFKA_CONSUMERS: Feature = {
 
     const consume = async () => {
       const client = new KafkaClient(world, host, world.applicationToken, TOPICS);
-      const reader = new Reader(client, "start");
+      const readers = ISOLATIONS.map((isolation) => new Reader(client, "start", isolation));
       const cursors = new Map<string, Cursor>();
       await world.repeat(10, 500 * world.kafkaSlowness, async () => {
         const assigned = TOPICS.flatMap((name) => client.placesOf(name)).map((place) => {
@@ -28,18 +29,19 @@ export const KAFKA_CONSUMERS: Feature = {
           cursors.set(key, cursor);
           return cursor;
         });
-        await reader.poll(assigned, 500);
+        await world.pick(readers).poll(assigned, 500);
       });
     };
 
     /** It asks any server, so that one that wrongly believes that it leads is asked too. */
     const probe = async () => {
       const client = new KafkaClient(world, host, world.applicationToken, TOPICS);
-      const reader = new Reader(client, "end");
+      const readers = ISOLATIONS.map((isolation) => new Reader(client, "end", isolation));
       await world.repeat(100, 600 * world.kafkaSlowness, async () => {
         const place = client.pickPlace(world.pick(TOPICS));
         const { address } = world.pick(world.cluster.machines);
-        if (place !== undefined) world.spawn(reader.probe({ ...place, leader: address }));
+        if (place !== undefined)
+          world.spawn(world.pick(readers).probe({ ...place, leader: address }));
       });
     };
 

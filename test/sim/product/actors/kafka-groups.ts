@@ -4,7 +4,7 @@ import { ClassicMember, Plans } from "../kafka/classic-member.ts";
 import { historyOf, KafkaClient } from "../kafka/client.ts";
 import { Commits } from "../kafka/commits.ts";
 import { ConsumerMember } from "../kafka/consumer-member.ts";
-import { GroupClient, type Owned } from "../kafka/group-client.ts";
+import { type Group, GroupClient, type Owned } from "../kafka/group-client.ts";
 
 interface Member {
   readonly isFenced: boolean;
@@ -40,16 +40,17 @@ export const KAFKA_CONSUMER_GROUP: Feature = {
 };
 
 /** Members that come, pause and go, one of them static, and a monitor that reads their offsets. */
-function groupActor(
+export function groupActor(
   world: ActorContext,
   id: string,
   topics: string[],
   newMember: NewMember,
+  newClient = (client: KafkaClient, group: Group) => new GroupClient(client, group),
 ): Actor {
   const host = world.cluster.addHost(`kafka-${id}`);
   const group = { id, topics, commits: new Commits(world, id) };
   const connect = (token = world.applicationToken, names = topics) =>
-    new GroupClient(new KafkaClient(world, host, token, names), group);
+    newClient(new KafkaClient(world, host, token, names), group);
   let isStopped = false;
   let working: Promise<unknown> | undefined;
 

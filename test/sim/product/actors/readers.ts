@@ -82,7 +82,11 @@ async function readAll(
   selection: Selection,
 ): Promise<string | undefined> {
   const { name, partitionCount } = topics[0]?.whole ?? assert.fail();
-  const moments = topics.map(({ now }) => now);
+  const { key } = selection;
+  const moments = topics.map((topic) => ({
+    ...topic.now,
+    nextOffset: topic.committedEnd(key === undefined ? undefined : [key]),
+  }));
   const read: LogRecord[] = [];
   let stopCount = 0;
   const readFrom = async (from: string): Promise<void> => {
@@ -98,7 +102,6 @@ async function readAll(
   };
   const result = await world.whileStable(topics, () => world.attempt(() => readFrom("start")));
   if (result === undefined || result.failure) return result?.failure.message ?? UNSTABLE;
-  const { key } = selection;
   const stray = read.find((one) => !topics.some(({ partition }) => partition === one.partition));
   if (stray !== undefined)
     world.report(`A read of [${topics}] has a record of partition ${stray.partition}`);
@@ -157,7 +160,7 @@ async function readLatest(
   if (!topic.whole.isByKey) return await searchLatest(world, log, topic);
   const keys = KEYS.filter((key) => topic.mayHold(key));
   if (keys.length === 0) return undefined;
-  const { firstOffset, nextOffset } = topic.now;
+  const [{ firstOffset }, nextOffset] = [topic.now, topic.committedEnd(keys)];
   const result = await world.whileStable([topic], () =>
     world.attempt(() => log.topic(topic.whole.name).latest(keys)),
   );

@@ -21,7 +21,7 @@ interface Plan {
 }
 
 /** Runs `proglog restore`. Each restored topic must equal its source at the requested time. */
-export const RESTORES: Feature = {
+export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Feature => ({
   counts: [
     ...["restore of all topics", "restore over a deleted name", "restore --as", "restore --until"],
     ...[
@@ -59,11 +59,12 @@ export const RESTORES: Feature = {
       const latest = Number.POSITIVE_INFINITY;
       const anyUs = world.integer(topic.createdUs, Math.min(topic.deletedUs, world.nowUs));
       const untilUs = world.pick([latest, latest, byUs, byUs, anyUs]);
-      if (world.chance(0.1)) return { dir, name: undefined, copy: undefined, untilUs };
+      if (replacesTopics && world.chance(0.1))
+        return { dir, name: undefined, copy: undefined, untilUs };
       return {
         dir,
         name: topic.whole.name,
-        copy: world.chance(0.55) ? newCopy() : undefined,
+        copy: !replacesTopics || world.chance(0.55) ? newCopy() : undefined,
         untilUs,
       };
     };
@@ -163,6 +164,9 @@ export const RESTORES: Feature = {
         const problem = findPartitionProblem(topic, verdict, messages);
         if (problem !== undefined) world.report(`${line} has restored ${topic} ${problem}`);
       }
+      const split = isClean && world.transactions.findSplit([...verdicts.values()]);
+      if (split && !messages.includes("restored only in part"))
+        world.report(`${line} has restored a part of ${split.name}, and has not said so`);
       for (const [topic, { source }] of verdicts) {
         if (source !== undefined) count(plan, topic, source);
         await world.inspect(topic);
@@ -206,7 +210,7 @@ export const RESTORES: Feature = {
       },
     };
   },
-};
+});
 
 /** A command that succeeds has restored all partitions, with the same settings, and has named those that end early. */
 function findPartitionProblem(

@@ -7,6 +7,8 @@ import { STREAM_TOPIC } from "../topics.ts";
 export const STATE_PREFIX = "$stream/";
 
 const NAMES = ["one", "two", "three"];
+/** Only transactions append to this stream. */
+export const TRANSACTION_STREAM = "four";
 const TEXT = { "content-type": "text/plain" };
 const ATTEMPTS_MAX = 4;
 
@@ -84,7 +86,7 @@ export const STREAMS: Feature = {
 
     /** @returns why the read could not be judged */
     const read = async (topic: TopicHistory, name: string): Promise<string | undefined> => {
-      const { firstOffset, nextOffset } = topic.now;
+      const [{ firstOffset }, nextOffset] = [topic.now, topic.committedEnd([name])];
       const address = world.pick([topic.name, topic.whole.name]);
       const got = await world.whileStable([topic], () => download(`${address}/${name}`));
       if (got === undefined) return "a request fails, or the topic has changed";
@@ -101,8 +103,8 @@ export const STREAMS: Feature = {
     };
 
     const step = async () => {
-      const name = world.pick(NAMES);
-      const dice = world.integer(1, 100);
+      const dice = world.integer(1, 105);
+      const name = dice > 100 ? TRANSACTION_STREAM : world.pick(NAMES);
       const topic = world.witness.usableNamed(STREAM_TOPIC).find((one) => one.mayHold(name));
       if (dice <= 20) await change(name, "stream created", { method: "PUT", headers: TEXT });
       else if (dice <= 23)
@@ -129,7 +131,7 @@ export const STREAMS: Feature = {
         await Promise.all([...producers].map(useStream));
       },
       async inspect(topic) {
-        for (const name of NAMES.filter((key) =>
+        for (const name of [...NAMES, TRANSACTION_STREAM].filter((key) =>
           topic.entries.some((entry) => entry?.key === key),
         )) {
           if (world.isEnding)

@@ -1,7 +1,9 @@
+import { createClient } from "@connectrpc/connect";
 import type { Log } from "proglog";
 import { EXIT } from "../../../../src/cli/errors.ts";
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import { Action } from "../../../../src/gen/proglog/v1/access_service_pb.ts";
+import { TransactionService } from "../../../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { FETCH } from "../../../../src/kafka/gen/messages.ts";
 import type { ActorContext, Feature } from "../actor-context.ts";
 import type { Host, PlainResponse } from "../cluster.ts";
@@ -153,6 +155,19 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
       const index = witness.usableNamed(name).find((one) => one.mayHold(key))?.partition ?? 0;
       return atKafkaLeader(holder, (address) =>
         produceOnce(holder.kafka, address, { name, index }, [sent], { version: PRODUCE_BY_NAME }),
+      );
+    },
+  },
+  "commit a transaction": {
+    needs: PRODUCE,
+    isHarmful: true,
+    call({ ledger }, { services: { transport, callOptions } }, topic) {
+      const sent = ledger.add(topic);
+      ledger.refuse(sent);
+      const appends = [{ topic, records: [{ value: Buffer.from(sent.id) }] }];
+      return createClient(TransactionService, transport).commit(
+        { id: sent.id, appends },
+        callOptions,
       );
     },
   },

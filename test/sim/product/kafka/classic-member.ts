@@ -144,7 +144,9 @@ export class ClassicMember {
         { name: PROTOCOL.protocolName, metadata: encodeSubscription(group.group.topics) },
       ],
     };
-    const joined = await group.call(JOIN_GROUP, request, REBALANCE_TIMEOUT_MS + TIMEOUT_MS);
+    const joined = await group.call(JOIN_GROUP, request, {
+      timeoutMs: REBALANCE_TIMEOUT_MS + TIMEOUT_MS,
+    });
     const code = this.#judge(`JoinGroup (${joined?.generationId})`, joined);
     if (joined === undefined || (code !== "NONE" && code !== "MEMBER_ID_REQUIRED")) return;
     this.#memberId = joined.memberId;

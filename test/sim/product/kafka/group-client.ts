@@ -7,7 +7,7 @@ import { CoordinatorClient } from "./coordinator-client.ts";
 import { type Cursor, Reader } from "./reader.ts";
 
 /** These say that the sender is not a current member, so its request has had no effect. */
-const FENCED: readonly KafkaCodeName[] = [
+export const FENCED: readonly KafkaCodeName[] = [
   "UNKNOWN_MEMBER_ID",
   "ILLEGAL_GENERATION",
   "REBALANCE_IN_PROGRESS",
@@ -41,6 +41,8 @@ export interface Owned extends Place {
 }
 
 interface Position extends Cursor {
+  /** The committed offset at which the member began. */
+  readonly start: number | undefined;
   readonly tenure: number;
   committed?: number | undefined;
 }
@@ -64,6 +66,10 @@ export class GroupClient extends CoordinatorClient {
     return this.group.topics.flatMap((name) => this.client.placesOf(name));
   }
 
+  protected get positions(): Position[] {
+    return [...this.#cursors.values()];
+  }
+
   /** Forgets the positions in the partitions that it no longer owns. */
   keepOnly(isOwned: (place: Place) => boolean): void {
     for (const [key, { place }] of this.#cursors) if (!isOwned(place)) this.#cursors.delete(key);
@@ -76,10 +82,10 @@ export class GroupClient extends CoordinatorClient {
     for (const [place, offset] of await this.fetchOffsets(added)) {
       const topic = historyOf(this.#world, place);
       if (topic !== undefined) this.group.commits.acquired(topic, place.tenure);
-      this.#cursors.set(keyOf(place), { place, offset, tenure: place.tenure });
+      this.#cursors.set(keyOf(place), { place, offset, start: offset, tenure: place.tenure });
     }
     for (const place of places) Object.assign(this.#cursors.get(keyOf(place)) ?? {}, { place });
-    await this.#reader.poll([...this.#cursors.values()], 100);
+    await this.#reader.poll(this.positions, 100);
   }
 
   /** Now and then stops for so long that the member loses its partitions. */
@@ -97,7 +103,7 @@ export class GroupClient extends CoordinatorClient {
   /** Commits the positions that have changed, and some others. */
   async commit({ generation, ...member }: Membership): Promise<void> {
     const { commits, id: groupId } = this.group;
-    const sent = [...this.#cursors.values()].flatMap((cursor) => {
+    const sent = this.positions.flatMap((cursor) => {
       const { offset, committed, place, tenure } = cursor;
       const topic = historyOf(this.#world, place);
       if (offset === undefined || topic === undefined) return [];
@@ -143,7 +149,7 @@ export class GroupClient extends CoordinatorClient {
       const found = resultOf(response, place);
       const topic = historyOf(this.#world, place);
       const what = `OffsetFetch of ${topic} (${found?.metadata})`;
-      const code = this.judge(what, found, TOPIC_MISSING);
+      const code = this.judge(what, found, [...TOPIC_MISSING, "UNSTABLE_OFFSET_COMMIT"]);
       if (code !== "NONE" || found === undefined) continue;
       const { committedOffset: offset, metadata } = found;
       offsets.set(place, offset === -1 ? undefined : offset);

@@ -15,6 +15,9 @@ export const PRODUCE_BY_NAME = 12;
 /** Less than the client's timeout, so that the server's can be seen too. */
 const SERVER_TIMEOUT_MS = 2_500;
 
+/** An attribute of a batch. */
+const TRANSACTIONAL = 16;
+
 const CODECS: readonly BatchOptions[] = [
   {},
   { attributes: 1, compress: (records) => gzipSync(records) },
@@ -27,6 +30,7 @@ const PADDING_BYTES = 4_200;
 interface ProduceOptions extends Pick<BatchOptions, "producer"> {
   readonly version: number;
   readonly acks?: number;
+  readonly transactionalId?: string;
 }
 
 /**
@@ -38,13 +42,14 @@ export async function produceOnce(
   address: string,
   { name, topicId, index }: Pick<Place, "name" | "index"> & Partial<Place>,
   records: readonly Sent[],
-  { version, acks = -1, ...options }: ProduceOptions,
+  { version, acks = -1, transactionalId, ...options }: ProduceOptions,
 ): Promise<KafkaCodeName | "unknown"> {
   const { world } = client;
   const codec = world.pick(CODECS);
-  const batch = batchOf(records.map(toRecord), { ...options, ...codec });
+  const attributes = (codec.attributes ?? 0) | (transactionalId === undefined ? 0 : TRANSACTIONAL);
+  const batch = batchOf(records.map(toRecord), { ...options, ...codec, attributes });
   const topicData = [{ name, topicId, partitionData: [{ index, records: batch }] }];
-  const request = { acks, timeoutMs: SERVER_TIMEOUT_MS, topicData };
+  const request = { transactionalId, acks, timeoutMs: SERVER_TIMEOUT_MS, topicData };
   const response = await client.call(address, PRODUCE, request, { version });
   const result = response?.responses[0]?.partitionResponses[0];
   const code = result && codeOf(result);
@@ -85,9 +90,11 @@ function acknowledge(
     const topics = world.witness
       .named(sent.topic, sent.sentUs)
       .filter(({ partition = 0 }) => partition === index);
-    const topic = topics.find(({ entries }) => entries[offset + at]?.content === sent.id);
+    const topic = topics.find((one) => one.writtenAt(offset + at)?.content === sent.id);
     const likely = topic ?? topics.findLast((one) => one.mayHaveUnseen(offset + at));
-    world.ledger.acknowledge(sent, offset + at, likely === undefined ? index : likely.partition);
+    // A record of a transaction is acknowledged by its commit.
+    if (!world.transactions.has(sent) || likely === undefined)
+      world.ledger.acknowledge(sent, offset + at, likely === undefined ? index : likely.partition);
     if (topic?.showsAppendTime && logAppendTimeMs !== topic.appendTimeMsAt(offset + at))
       world.report(
         `Produce of ${sent.id} to ${topic} got the wrong append time ${logAppendTimeMs}`,

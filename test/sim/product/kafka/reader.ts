@@ -1,10 +1,13 @@
 import { FETCH, type FetchResponse, LIST_OFFSETS } from "../../../../src/kafka/gen/messages.ts";
 import { readBatches, type TestRecord } from "../../../kafka/support/batches.ts";
 import type { ActorContext } from "../actor-context.ts";
+import { findUncommitted } from "../compare.ts";
 import { describe, type Entry, fromWire, type TopicHistory } from "../history.ts";
 import { codeOf, historyOf, type KafkaClient, type Place, RETRIABLE } from "./client.ts";
 
 type Fetched = FetchResponse["responses"][0]["partitions"][0];
+
+export type Isolation = "read_committed" | "read_uncommitted";
 
 const TIMESTAMPS = { start: -2, end: -1 } as const;
 
@@ -20,9 +23,15 @@ export class Reader {
   readonly #client: KafkaClient;
   readonly #world: ActorContext;
   readonly #resetTo: keyof typeof TIMESTAMPS;
+  readonly #isCommitted: boolean;
 
   /** @param resetTo as `auto.offset.reset` */
-  constructor(client: KafkaClient, resetTo: keyof typeof TIMESTAMPS) {
+  constructor(
+    client: KafkaClient,
+    resetTo: keyof typeof TIMESTAMPS,
+    isolation: Isolation = "read_committed",
+  ) {
+    this.#isCommitted = isolation === "read_committed";
     this.#client = client;
     this.#world = client.world;
     this.#resetTo = resetTo;
@@ -54,7 +63,13 @@ export class Reader {
     const world = this.#world;
     const sinceUs = world.nowUs;
     const partitions = [{ partitionIndex: index, timestamp: TIMESTAMPS[which] }];
-    const request = { replicaId: -1, topics: [{ name, partitions }], timeoutMs: 2_500 };
+    const isolationLevel = Number(this.#isCommitted);
+    const request = {
+      replicaId: -1,
+      isolationLevel,
+      topics: [{ name, partitions }],
+      timeoutMs: 2_500,
+    };
     const response = await this.#client.call(leader, LIST_OFFSETS, request);
     const found = response?.topics[0]?.partitions[0];
     if (found === undefined) return undefined;
@@ -62,7 +77,8 @@ export class Reader {
       this.#client.expect(`ListOffsets of ${name}`, codeOf(found), RETRIABLE);
       return undefined;
     }
-    const field = which === "start" ? "firstOffset" : "nextOffset";
+    const end = this.#isCommitted ? "nextOffset" : "logEndOffset";
+    const field = which === "start" ? "firstOffset" : end;
     const ranges = world.witness
       .named(name, sinceUs)
       .filter(({ partition = 0, isRestoring }) => partition === index && !isRestoring)
@@ -92,7 +108,8 @@ export class Reader {
         return { partition: place.index, fetchOffset: offset, partitionMaxBytes };
       }),
     }));
-    const request = { maxWaitMs, minBytes: world.pick([1, 400]), maxBytes, topics };
+    const isolationLevel = Number(this.#isCommitted);
+    const request = { isolationLevel, maxWaitMs, minBytes: world.pick([1, 400]), maxBytes, topics };
     const reportedEnds = cursors.map(({ place }) => historyOf(world, place)?.reportedEnd ?? 0);
     const response = await this.#client.call(leader, FETCH, request);
     if (response === undefined) return;
@@ -121,20 +138,24 @@ export class Reader {
     const topic = historyOf(world, cursor.place);
     if (topic === undefined || topic.isRestoring) return `got ${code} before the topic was ready`;
     const { offset = 0 } = cursor;
-    const [before, { firstOffset, nextOffset }] = [topic.before(sinceUs), topic.now];
+    const [before, { firstOffset, nextOffset, logEndOffset }] = [topic.before(sinceUs), topic.now];
     if (code === "OFFSET_OUT_OF_RANGE") {
       cursor.offset = undefined;
       world.count("Kafka: offset out of range");
-      const isInRange = offset >= firstOffset && offset <= before.nextOffset;
-      return isInRange ? `is out of range, in offsets ${firstOffset} to ${nextOffset}` : undefined;
+      const isInRange = offset >= firstOffset && offset <= before.logEndOffset;
+      return isInRange
+        ? `is out of range, in offsets ${firstOffset} to ${logEndOffset}`
+        : undefined;
     }
     const { records: sent, position = offset } = readBatches(fetched.records);
     // A stored batch is sent whole, and a consumer skips the records before its position.
     const records = sent.filter((record) => record.offset >= offset);
-    const { highWatermark } = fetched;
+    const { highWatermark, lastStableOffset } = fetched;
     if (topic.mayHaveUnseen(highWatermark - 1)) return undefined;
-    if (highWatermark < Math.max(position, endMin) || highWatermark > nextOffset)
-      return `has the high watermark ${highWatermark}, expected ${Math.max(position, endMin)} to ${nextOffset}`;
+    if (highWatermark < Math.max(position, endMin) || highWatermark > logEndOffset)
+      return `has the high watermark ${highWatermark}, expected ${Math.max(position, endMin)} to ${logEndOffset}`;
+    if (lastStableOffset > nextOffset)
+      return `has the stable offset ${lastStableOffset}, which is beyond the open record at ${nextOffset}`;
     if (position < offset) return `goes back to offset ${position}`;
     if (topic.showsAppendTime && records.length > 0) {
       const wrong = records.find((one) => one.timeMs !== topic.appendTimeMsAt(one.offset));
@@ -146,7 +167,21 @@ export class Reader {
     if (records.length > 0) world.count("Kafka: record fetched", records.length);
     if (topic.between(offset, position).length > records.length)
       world.count("Kafka: compacted records passed");
-    return findDifference(topic, records.map(toEntry), offset, position);
+    const read = records.map(toEntry);
+    if (this.#isCommitted)
+      return (
+        findUncommitted(topic, read, offset, position) ??
+        findDifference(topic, read, offset, position)
+      );
+    const isUncommitted = (one: Entry) =>
+      topic.entries[one.offset] === undefined &&
+      topic.writtenAt(one.offset)?.content === one.content;
+    return findDifference(
+      topic,
+      read.filter((one) => !isUncommitted(one)),
+      offset,
+      position,
+    );
   }
 }
 
