@@ -27,7 +27,6 @@ const ENDED_KEPT = 256;
 export const OPEN_TRANSACTION_BYTES = 3_072;
 export const RANGE_BYTES = 40;
 const PENDING_OFFSET_BYTES = 256;
-const NUMBER_BYTES = 16;
 
 /** A transaction whose outcome this partition does not know yet. */
 export interface OpenTransaction {
@@ -112,9 +111,10 @@ export class TransactionTable {
     return this.#openRangeCount + this.#aborted.rangeCount;
   }
 
+  /** The memory that can be freed again. The ended numbers take 2 KiB for ever, and are a fixed cost of the partition. */
   get memoryBytes(): number {
     const openBytes = this.#open.size * OPEN_TRANSACTION_BYTES + this.#offsetBytes;
-    return openBytes + this.rangeCount * RANGE_BYTES + this.#ended.length * NUMBER_BYTES;
+    return openBytes + this.rangeCount * RANGE_BYTES;
   }
 
   /** Whether the record is aborted, and must not be written to a file again. */

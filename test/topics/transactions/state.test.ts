@@ -54,6 +54,7 @@ test("a delayed batch never reopens its transaction, however many have ended sin
     machine.end(number, true);
     assert.equal(machine.append(enlistment(1)), "TRANSACTION_PENDING");
   }
+  assert.equal(machine.state.transactions.memoryBytes, 0);
   assert.equal(machine.append(enlistment(300, machine.state.transactions.endedCount)), "ok");
 });
 
