@@ -1,12 +1,11 @@
 import assert from "node:assert/strict";
-import type { TestContext } from "node:test";
 import { CREATE_TOPICS, FETCH } from "../../../src/kafka/gen/messages.ts";
 import { readBatches } from "../support/batches.ts";
 import { startKafka } from "../support/server.ts";
 
 /** A server, and a connection of its administrator. */
-export async function startScene(t: TestContext) {
-  const started = await startKafka(t);
+export async function startScene(...options: Parameters<typeof startKafka>) {
+  const started = await startKafka(...options);
   const client = await started.connect(started.admin);
   const createTopic = async (name: string, numPartitions = 1) => {
     const topics = [{ name, numPartitions, replicationFactor: 1 }];

@@ -48,10 +48,16 @@ export class IdAccess {
 
   /** Whether the caller may initialize the ID, end its transaction, and see it. */
   mayUse(id: TransactionalId): boolean {
-    const { caller } = this.#context.access;
+    const { caller, isAnonymous } = this.#context.access;
+    if (caller === undefined) return true;
+    // Without access control all callers are anonymous, so the owner of such an ID proves nothing.
+    if (id.scope !== UNGUARDED) {
+      if (id.owner === writerOf(caller)) return true;
+      // Strangers share the grants of these callers.
+      if (isAnonymous || caller.isEndUser) return false;
+    }
     // A policy that allows all topics in general can still deny some, so only grants count here.
-    if (caller === undefined || caller.grants.allows("produce")) return true;
-    if (id.owner === writerOf(caller)) return true;
+    if (caller.grants.allows("produce")) return true;
     const isGranted = ({ isSource, topic }: UsedTopic) =>
       mayDo(caller, isSource ? "consume" : "produce", topic);
     if (id.topics.length > 0 && id.topics.every(isGranted)) return true;
