@@ -74,7 +74,7 @@ export type Authorize = (id: TransactionalId) => void;
 
 /**
  * Coordinates Kafka's transactions while this server leads the partition `_proglog_transactions`. Otherwise its methods
- * throw NOT_LEADER, except for {@link find} and {@link deleteLost}.
+ * throw NOT_LEADER, except for {@link find}, {@link readForList} and {@link deleteLost}.
  * They also throw the refusals of `topics/transactions/kafka-rules.ts`.
  */
 export interface KafkaTransactions {
@@ -88,6 +88,12 @@ export interface KafkaTransactions {
   readonly term: number;
   /** The state, with everything that was acknowledged before the call. */
   read(caller: Abortable): Promise<CoordinatorState>;
+  /**
+   * As {@link read}, but undefined if this server leaves the list of IDs to another. A client asks each server once and
+   * combines the results. It may have asked the next coordinator before a move, so the former one lists the IDs too.
+   * @throws NO_QUORUM, or NOT_LEADER if this server must list them and has no replica
+   */
+  readForList(caller: Abortable): Promise<CoordinatorState | undefined>;
   /** Resolves when the transaction of an earlier producer with this ID has ended in all partitions. */
   init(
     request: Asked<"init-producer">,

@@ -39,6 +39,9 @@ const REPLICATION_FACTOR_MIN = 3;
 const LOST_MS = 5_000;
 const LOST_POLL_MS = 250;
 
+/** It exceeds the minute for which the Java client collects the responses to ListTransactions. */
+const FORMER_COORDINATOR_MS = 90_000;
+
 export type GetLayout = () => Parameters<typeof planTopic>[0];
 
 export class KafkaCoordinator implements KafkaTransactions {
@@ -46,6 +49,8 @@ export class KafkaCoordinator implements KafkaTransactions {
   readonly #leaders: PartitionLeaders;
   readonly #completer: Completer;
   readonly #layout: GetLayout;
+  readonly #started: { readonly wallUs: number; readonly monotonicMs: number };
+  #ledMs = Number.NEGATIVE_INFINITY;
   #creating: Promise<void> | undefined;
 
   constructor(node: LocalNode, leaders: PartitionLeaders, completer: Completer, layout: GetLayout) {
@@ -53,6 +58,7 @@ export class KafkaCoordinator implements KafkaTransactions {
     this.#leaders = leaders;
     this.#completer = completer;
     this.#layout = layout;
+    this.#started = { wallUs: node.clock.wallUs(), monotonicMs: node.clock.monotonicMs() };
   }
 
   async find(): Promise<number | undefined> {
@@ -76,6 +82,33 @@ export class KafkaCoordinator implements KafkaTransactions {
     const { partition } = this.#led();
     await partition.raft.readIndex(caller);
     return partition.machine.state;
+  }
+
+  async readForList(caller: Abortable): Promise<CoordinatorState | undefined> {
+    const { catalogue, clock, replicas } = this.#node;
+    if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined)
+      await catalogue.replica.raft.readIndex(caller);
+    const entry = catalogue.state.get(TRANSACTIONS_TOPIC_NAME);
+    if (entry === undefined) return undefined;
+    if ((await this.#leaderOf(entry)) === undefined)
+      throw new ProglogError(
+        "NO_QUORUM",
+        "Cannot list transactions: their coordinator has no leader",
+      );
+    const isRecent = (atMs: number) => clock.monotonicMs() - atMs < FORMER_COORDINATOR_MS;
+    const partition = replicas.topic(entry.id)?.partition;
+    if (partition === undefined) return isRecent(this.#ledMs) ? await this.read(caller) : undefined;
+    await partition.raft.readIndex(caller);
+    if (partition.raft.role === "leader") this.noteLeading();
+    // It may have led until a restart.
+    const isRestarted =
+      isRecent(this.#started.monotonicMs) && entry.createTimeUs < this.#started.wallUs;
+    return isRecent(this.#ledMs) || isRestarted ? partition.machine.state : undefined;
+  }
+
+  /** Call it regularly while this server leads the coordinator. */
+  noteLeading(): void {
+    this.#ledMs = this.#node.clock.monotonicMs();
   }
 
   async init(

@@ -58,6 +58,7 @@ export class Sweeper {
         if (workCount > 0 && raft.leaderReplicaId === undefined) raft.wake();
         continue;
       }
+      if (topic.entry.name === TRANSACTIONS_TOPIC_NAME) this.#parts.kafka.noteLeading();
       if (transactions.openCount > 0)
         for (const open of transactions.open()) this.#watch(topic, open);
       if (decisions.isUnused && transactionalIds.isUnused) continue;

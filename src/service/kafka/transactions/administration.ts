@@ -3,9 +3,7 @@ import { ProglogError } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import { parsePartitionName } from "../../../base/partitions.ts";
 import { pause } from "../../../base/pause.ts";
-import type { ClusterView } from "../../../cluster/cluster-view.ts";
 import { topicNotFound } from "../../../topics/errors.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../../topics/names.ts";
 import type { ProducerEpoch } from "../../../topics/transactions/commands.ts";
 import type { CoordinatorState } from "../../../topics/transactions/kafka-rules.ts";
 import type { TransactionalId } from "../../../topics/transactions/transactional-ids.ts";
@@ -45,7 +43,6 @@ interface MarkerRequest extends TopicRequest, ProducerEpoch {
   readonly isCommitted: boolean;
 }
 
-/** Clients ask every broker and combine the results, so only the coordinator lists any. */
 export const LIST_TRANSACTIONAL_IDS = operation(
   ANYWHERE,
   async ({ view }, request: ListRequest, context) => {
@@ -54,8 +51,9 @@ export const LIST_TRANSACTIONAL_IDS = operation(
     access.needSomeTopic();
     if (request.pattern !== "") await loadPatternCompiler();
     const expression = request.pattern === "" ? undefined : compilePattern(request.pattern);
-    if (!(await isCoordinator(view, context))) return [];
-    const candidates = select(await view.transactions.kafka.read(context), request, clock.wallUs());
+    const coordinator = await view.transactions.kafka.readForList(context);
+    if (coordinator === undefined) return [];
+    const candidates = select(coordinator, request, clock.wallUs());
     const listed: typeof candidates = [];
     let steps = 0;
     for (const candidate of candidates) {
@@ -142,16 +140,6 @@ async function readProducers(node: NodeSource, request: TopicRequest, caller: Re
   const state = node.view.kafka.producerState(topic.info.id);
   if (state === undefined) throw topicNotFound(request.topic);
   return state;
-}
-
-/** @throws NO_QUORUM if no server may list the IDs, because the client would conclude that there are none */
-async function isCoordinator(view: ClusterView, caller: RequestContext): Promise<boolean> {
-  const exists = () => view.transactions.partitionIdOf(TRANSACTIONS_TOPIC_NAME) !== undefined;
-  if (!exists()) await view.confirmCatalogue({ caller });
-  if (!exists()) return false;
-  const leaderId = await view.transactions.kafka.find();
-  if (leaderId !== undefined) return leaderId === view.kafka.self.id;
-  throw new ProglogError("NO_QUORUM", "Cannot list transactions: their coordinator has no leader");
 }
 
 function select(
