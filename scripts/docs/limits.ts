@@ -10,7 +10,6 @@ import { CATALOGUE_BYTES_MAX } from "../../src/cluster/topic-registry.ts";
 import { HTTP_LIMITS, HTTP2_LIMITS } from "../../src/http/limits.ts";
 import * as kafka from "../../src/kafka/api.ts";
 import { DESCRIBED_TOPICS_MAX } from "../../src/kafka/apis/topics.ts";
-import { DESCRIBED_IDS_MAX } from "../../src/kafka/apis/transaction-admin.ts";
 import { IDLE_MS_MAX } from "../../src/kafka/connection.ts";
 import { MEMBER_COUNT_MAX } from "../../src/metadata/members.ts";
 import { TYPE_LIMITS } from "../../src/rpc/check-request.ts";
@@ -191,7 +190,6 @@ continue. \`proglog group get\` shows the limits in effect.
 | Native transactions whose retries a partition recognizes | The last ${COMMIT_IDS_MAX} that it has coordinated, for ${time(COMMIT_ID_LIFETIME_MS)} |
 | Transactional IDs in a cluster | ${ids.TRANSACTIONAL_IDS_MAX}, each of up to ${ids.TRANSACTIONAL_ID_LENGTH_MAX} characters. An ID expires after ${time(ids.TRANSACTIONAL_ID_LIFETIME_MS)} without use. |
 | Timeout of a Kafka transaction | At most ${time(ids.TRANSACTION_TIMEOUT_MS_MAX)} |
-| IDs in one DescribeTransactions request | ${DESCRIBED_IDS_MAX}. More close the connection. |
 | Items in a list of open transactions | ${adjustable(LISTED_TRANSACTIONS)} |
 | Memory of transactions | See [Memory](../operations/memory.md#state-of-transactions). It can lower the numbers above. |
 

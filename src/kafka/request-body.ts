@@ -2,7 +2,7 @@ import type { Allocate } from "../base/buffer-pool.ts";
 import { isMalformed } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
-import type { Reservation } from "../service/admission/intake.ts";
+import { LARGE_MESSAGE_BYTES, type Reservation } from "../service/admission/intake.ts";
 import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { KafkaCall } from "./call.ts";
 import type { SocketInput } from "./socket.ts";
@@ -11,6 +11,9 @@ import { MessageReader, truncated } from "./wire/decode.ts";
 /** The bytes in which {@link RequestBody.decode} looks for its fields, at first and at most. Two strings fit. */
 const WINDOW_BYTES_FIRST = 512;
 const WINDOW_BYTES_MAX = 128 * KIB;
+
+/** A large body that is read whole is copied from its chunks, which can stay in memory until a full garbage collection. */
+const LARGE_BODY_COPIES = 2;
 
 /**
  * The part of one request that has not been read yet. It is read whole or in pieces, within the budgets of the service.
@@ -33,7 +36,11 @@ export class RequestBody {
     const count = this.bytesLeft;
     const reservation = await this.reserve(count);
     if (reservation !== undefined) call.whenOver(() => reservation.release());
-    const bytes = await this.read(count);
+    const bytes = await this.read(
+      count,
+      undefined,
+      count > LARGE_MESSAGE_BYTES ? LARGE_BODY_COPIES : 1,
+    );
     reservation?.arrived();
     call.meter?.use("bytes", count);
     // A request can wait for long, and a view would keep all of its chunk in memory.
@@ -60,11 +67,11 @@ export class RequestBody {
   }
 
   /** Reads `count` bytes. They count in the budget for requests as they arrive, until `KafkaCall.hold` releases them. */
-  async read(count: number, allocate?: Allocate): Promise<Buffer> {
+  async read(count: number, allocate?: Allocate, copies = 1): Promise<Buffer> {
     this.#claim(count);
     const call = this.#call;
     const onProgress = (bytes: number) => {
-      const error = call.hold(bytes);
+      const error = call.hold(copies * bytes);
       if (error !== undefined) call.disconnect(error);
       else call.noteProgress();
     };

@@ -12,6 +12,8 @@ export interface KafkaSocket extends Connection {
   readonly destroyed: boolean;
   /** The bytes that were written, and that the kernel has not taken yet. */
   readonly writableLength: number;
+  /** A paused socket still reads about this much into its own buffer, without an event. */
+  readonly readableHighWaterMark?: number;
   on(event: "data", listener: (chunk: Uint8Array) => void): unknown;
   on(event: "close", listener: () => void): unknown;
   pause(): unknown;
@@ -190,6 +192,7 @@ export class SocketInput {
       if (isFull) this.#socket.pause();
       else this.#socket.resume();
     }
-    this.#onQueued?.(this.#byteCount + this.#takenBytes - this.#reportedBytes);
+    const bufferedBytes = isFull ? (this.#socket.readableHighWaterMark ?? 0) : 0;
+    this.#onQueued?.(bufferedBytes + this.#byteCount + this.#takenBytes - this.#reportedBytes);
   }
 }

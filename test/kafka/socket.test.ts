@@ -44,3 +44,15 @@ for (const failure of [undefined, new Error("The connection was reset")]) {
     );
   });
 }
+
+test("the buffer of a paused socket counts as queued", async () => {
+  const socket = new Socket();
+  let queuedBytes = 0;
+  const input = new SocketInput(socket, (bytes) => {
+    queuedBytes = bytes;
+  });
+  socket.emit("data", new Uint8Array(20_000));
+  assert.equal(queuedBytes, 20_000 + socket.readableHighWaterMark);
+  await input.read(20_000);
+  assert.equal(queuedBytes, 0);
+});

@@ -178,7 +178,7 @@ async function describe<Type extends GroupDescription["type"]>(
   let operations: readonly number[] = [];
   try {
     results = await call.run(DESCRIBE_KAFKA_GROUPS, { groups, type });
-    if (includeAuthorizedOperations)
+    if (includeAuthorizedOperations && results.some((one) => !(one instanceof ProglogError)))
       operations = (await call.run(GET_GROUP_PERMISSIONS, { groups })).map(groupOperations);
   } catch (thrown) {
     results = Array(groups.length).fill(call.toError(thrown));

@@ -29,7 +29,6 @@ import {
   WRITE_TXN_MARKERS,
   type WriteTxnMarkersRequest,
 } from "../gen/messages.ts";
-import { tooManyItems } from "../wire/decode.ts";
 
 /** The Java client retries ListTransactions only after this code. */
 const LIST_CODES: ErrorCodes = {
@@ -44,9 +43,6 @@ const MARKER_CODES: ErrorCodes = {
 
 /** The memory of a listed ID with the longest name, while the response grows, in list items. */
 const LISTED_ID_ITEMS = 16;
-
-/** The response is several times as large as the request, even for IDs that do not exist. */
-export const DESCRIBED_IDS_MAX = 4_096;
 
 export function transactionAdminApis(): Api[] {
   return [
@@ -99,7 +95,6 @@ async function describeTransactions(
   call: KafkaCall,
 ) {
   call.limitTime();
-  if (transactionalIds.length > DESCRIBED_IDS_MAX) throw tooManyItems(DESCRIBED_IDS_MAX);
   const names = [...new Set(transactionalIds)];
   const results = await call
     .run(DESCRIBE_TRANSACTIONAL_IDS, { names })

@@ -11,6 +11,8 @@ import {
 /** Larger values are not copied, but become parts of their own. */
 const COPIED_BYTES_MAX = 16 * KIB;
 const FIRST_BUFFER_BYTES = 256;
+/** A buffer of this size becomes a part instead of growing. Its spare room and its copies would count in no budget. */
+const PART_BYTES = 32 * KIB;
 
 /** The largest number below 2^63. */
 const INT64_MAX = 2 ** 63 - 1024;
@@ -158,7 +160,9 @@ export class FrameWriter {
 
   #reserve(count: number): void {
     if (this.#at + count <= this.#buffer.length) return;
-    const grown = Buffer.allocUnsafe(2 * (this.#at - this.#start) + count + FIRST_BUFFER_BYTES);
+    const doubled = 2 * (this.#at - this.#start) + FIRST_BUFFER_BYTES;
+    if (doubled > PART_BYTES) this.#cut();
+    const grown = Buffer.allocUnsafe(Math.min(doubled, PART_BYTES) + count);
     this.#at = this.#buffer.copy(grown, 0, this.#start, this.#at);
     this.#start = 0;
     this.#buffer = grown;

@@ -17,10 +17,15 @@ export function locatePartitions(
   view: ClusterView,
   authorize: (topic: string) => void,
 ) {
+  // Responses with several topics have only codes, and thousands of errors would take much memory.
+  let missingTopic: ProglogError | undefined;
   const find = (name: string) => {
     try {
       authorize(name);
-      return view.kafka.topic(name) ?? topicNotFound(name);
+      const found = view.kafka.topic(name);
+      if (found !== undefined) return found;
+      missingTopic ??= topicNotFound(name);
+      return missingTopic;
     } catch (thrown) {
       if (thrown instanceof ProglogError) return thrown;
       throw thrown;

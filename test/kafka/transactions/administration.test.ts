@@ -2,15 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DESCRIBED_IDS_MAX } from "../../../src/kafka/apis/transaction-admin.ts";
 import * as APIS from "../../../src/kafka/gen/messages.ts";
 import type { Init } from "../../../src/kafka/wire/schema.ts";
 import { nameOfCode, startProducer } from "../support/transactions.ts";
-import { ConnectionClosed } from "../support/wire-client.ts";
 import { gets, startScene } from "./scene.ts";
 
 test("Kafka's tools", async (t) => {
-  const { client, connect, createTopic, lines, read } = await startScene(t);
+  const { client, createTopic, lines, read } = await startScene(t);
   const list = async (filters: Init<APIS.ListTransactionsRequest> = {}) => {
     const { errorCode, transactionStates } = await client.call(APIS.LIST_TRANSACTIONS, filters);
     if (errorCode !== 0) return nameOfCode(errorCode);
@@ -53,10 +51,11 @@ test("Kafka's tools", async (t) => {
       [producerId, 600_000, [{ topic: name, partitions: [0, 1, 2] }]],
     );
     assert.equal(nameOfCode(missing?.errorCode), "TRANSACTIONAL_ID_NOT_FOUND");
-    const tooMany = { transactionalIds: Array(DESCRIBED_IDS_MAX + 1).fill("") };
-    await assert.rejects(
-      (await connect()).call(APIS.DESCRIBE_TRANSACTIONS, tooMany),
-      ConnectionClosed,
+    const transactionalIds = Array.from({ length: 5_000 }, (_, at) => `id-${at}`);
+    const many = await client.call(APIS.DESCRIBE_TRANSACTIONS, { transactionalIds });
+    assert.deepEqual(
+      many.transactionStates.map((one) => one.transactionalId),
+      transactionalIds,
     );
     const { topics } = await client.call(APIS.DESCRIBE_PRODUCERS, {
       topics: [{ name, partitionIndexes: [0] }],

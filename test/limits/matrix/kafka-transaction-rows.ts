@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { DESCRIBED_IDS_MAX } from "../../../src/kafka/apis/transaction-admin.ts";
 import * as APIS from "../../../src/kafka/gen/messages.ts";
 import { TRANSACTIONAL_ID_LENGTH_MAX } from "../../../src/topics/transactions/transactional-ids.ts";
 import { addPartitionsRequest, startProducer } from "../../kafka/support/transactions.ts";
@@ -85,9 +84,7 @@ export const KAFKA_TRANSACTION_ROWS: readonly Row[] = [
     { expected: /TRANSACTIONAL_ID_NOT_FOUND$/ },
     async (scene) => {
       const { transactionalId } = await wideTransaction(scene);
-      return ({ items }) => ({
-        transactionalIds: [transactionalId, ...names(Math.min(items, DESCRIBED_IDS_MAX - 1))],
-      });
+      return ({ items }) => ({ transactionalIds: [transactionalId, ...names(items)] });
     },
   ),
   prepared(APIS.LIST_TRANSACTIONS, {}, async (scene) => {

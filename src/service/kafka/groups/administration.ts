@@ -71,30 +71,35 @@ export const DESCRIBE_KAFKA_GROUPS = operation(
   async ({ view }, { groups, type }: DescribeRequest, context) => {
     const call = groupCall(view, context);
     await call.coordinator.confirm();
-    let withOffsets: Promise<Set<string>> | undefined;
-    const hasOffsets = async (id: string) => {
-      if (groups.length > SINGLE_LOOKUPS_MAX) {
-        withOffsets ??= groupsWithOffsets(call);
-        return (await withOffsets).has(id);
-      }
-      const found = await view.kafka.offsets.find(id).catch(notLoaded);
-      return found.some(({ topic }) => call.requester.mayConsume(topic));
-    };
-    const describe = async (id: string): Promise<GroupDescription> => {
-      checkGroupId(id);
-      const group = call.coordinator.group(id);
-      if (group !== undefined) {
+    // An error or a promise for each of thousands of groups would take more memory than the request has reserved.
+    const missing = groupNotFound();
+    const toError = (thrown: unknown) => context.toError(thrown);
+    const results = groups.map((id): GroupDescription | ProglogError => {
+      try {
+        checkGroupId(id);
+        const group = call.coordinator.group(id);
+        if (group === undefined) return missing;
         call.requester.needGroup(group.topics());
-        if (group.type === type) return group.describe();
-        throw groupNotFound(`The group is not a ${type} group`);
+        return group.type === type
+          ? group.describe()
+          : groupNotFound(`The group is not a ${type} group`);
+      } catch (thrown) {
+        return toError(thrown);
       }
-      if (type !== EMPTY_GROUP.type) throw groupNotFound();
-      if (await hasOffsets(id)) return EMPTY_GROUP;
-      throw groupNotFound();
+    });
+    if (type !== EMPTY_GROUP.type || !results.includes(missing)) return results;
+    const replaceMissing = <T>(resultOf: (id: string) => T) =>
+      results.map((result, at) => (result === missing ? resultOf(groups[at] as string) : result));
+    if (groups.length > SINGLE_LOOKUPS_MAX) {
+      const withOffsets = await groupsWithOffsets(call).catch(toError);
+      if (withOffsets instanceof ProglogError) return replaceMissing(() => withOffsets);
+      return replaceMissing((id) => (withOffsets.has(id) ? EMPTY_GROUP : missing));
+    }
+    const lookUp = async (id: string) => {
+      const found = await view.kafka.offsets.find(id).catch(notLoaded);
+      return found.some(({ topic }) => call.requester.mayConsume(topic)) ? EMPTY_GROUP : missing;
     };
-    return await Promise.all(
-      groups.map((id) => describe(id).catch((thrown: unknown) => context.toError(thrown))),
-    );
+    return await Promise.all(replaceMissing((id) => lookUp(id).catch(toError)));
   },
 );
 
