@@ -8,6 +8,8 @@ import { peakMbOf } from "./footprint.ts";
 export const TRANSACTION_CODECS = ["none", "lz4"] as const;
 /** Records per second. A transaction still reaches almost all partitions. */
 export const LIGHT_RATE = 500;
+/** With its default, franz-go accepts more records in 100 ms than either system stores in several times as long. */
+const BUFFERED_RECORDS = 5_000;
 
 /** The warm-up commits more often, because both runtimes optimize only code that has run many times. */
 export const TRANSACTION_TURNS = { warmUp: turnWith("10ms"), measured: turnWith("100ms") };
@@ -25,6 +27,7 @@ function turnWith(commitEvery: string): Turn {
       const flags = {
         codec,
         rate: LIGHT_RATE,
+        buffer: BUFFERED_RECORDS,
         dur: duration(comparison.settings.seconds),
         "commit-every": commitEvery,
       };

@@ -47,15 +47,18 @@ var codecs = map[string]kgo.CompressionCodec{
 }
 
 type options struct {
-	mode, topic, codec, compressionType string
-	addrs                               []string
-	pids                                measure.Processes
-	partitions, records, bytes, rate    int
-	dur, commitEvery                    time.Duration
+	mode, topic, codec, compressionType      string
+	addrs                                    []string
+	pids                                     measure.Processes
+	partitions, records, bytes, rate, buffer int
+	dur, commitEvery                         time.Duration
 }
 
 // connect returns a client that lives until the process exits.
 func (o options) connect(more ...kgo.Opt) (*kgo.Client, error) {
+	if o.buffer > 0 {
+		more = append(more, kgo.MaxBufferedRecords(o.buffer))
+	}
 	return kgo.NewClient(append(more, kgo.SeedBrokers(o.addrs...), kgo.DefaultProduceTopic(o.topic),
 		kgo.ProducerBatchCompression(codecs[o.codec]))...)
 }
@@ -93,6 +96,7 @@ func parseFlags() (options, error) {
 	flag.IntVar(&o.records, "records", 0, "records in the topic (consume), or the most to send (produce)")
 	flag.IntVar(&o.bytes, "bytes", 0, "bytes of all keys and values in the topic (consume)")
 	flag.IntVar(&o.rate, "rate", 5000, "records per second (steady)")
+	flag.IntVar(&o.buffer, "buffer", 0, "the most unacknowledged records, if not franz-go's default")
 	flag.DurationVar(&o.dur, "dur", time.Second, "how long records are sent (produce, steady)")
 	flag.DurationVar(&o.commitEvery, "commit-every", 100*time.Millisecond, "how long a transaction sends records")
 	flag.Parse()
