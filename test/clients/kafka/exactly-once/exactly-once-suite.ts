@@ -126,14 +126,20 @@ async function runEtlUnderFaults(cluster: ClusterProcesses, relays: Relays): Pro
     }
     await killServer(cluster, victim, () => test);
   };
-  // These subtests use KIP-848. The others fail at UNKNOWN_MEMBER_ID, which a classic member gets if its coordinator dies
-  // before it has stored the member's first assignment.
-  const test = runKgoTest("TestTxnEtl", cluster, relays.addresses.join(","), "^sticky$").finally(
-    () => {
-      hasEnded = true;
-    },
-  );
+  const test = checkEtl(cluster, relays.addresses.join(",")).finally(() => {
+    hasEnded = true;
+  });
   for (const result of await Promise.allSettled([test, injectFaults()])) {
     if (result.status === "rejected") throw result.reason;
   }
+}
+
+/**
+ * Runs one subtest for each protocol of groups. The classic one may stop at UNKNOWN_MEMBER_ID, which a member gets if its
+ * coordinator dies before it has stored the member's first assignment. The test treats that as fatal.
+ */
+async function checkEtl(cluster: ClusterProcesses, bootstrap: string): Promise<void> {
+  const { code, output, details } = await runKgoTest("TestTxnEtl", cluster, bootstrap, "^range$");
+  assert.ok(output.includes("--- PASS: TestTxnEtl/range/848 "), details);
+  assert.ok(code === 0 || /poll got unexpected errs.*UNKNOWN_MEMBER_ID/.test(output), details);
 }

@@ -28,7 +28,7 @@ export const KGO_SUITE: Suite = {
       await createTopic(bootstrap, "__consumer_offsets", 1);
       const names = [...PASSING, ...Object.keys({ ...KNOWN_FAILURES, ...KNOWN_SKIPS })].values();
       const runTests = async () => {
-        for (const name of names) await run.check(name, () => runKgoTest(name, cluster, bootstrap));
+        for (const name of names) await run.check(name, () => checkTest(name, cluster, bootstrap));
       };
       await Promise.all(Array.from({ length: TESTS_AT_ONCE }, runTests));
     });
@@ -49,22 +49,29 @@ export async function runKgoTest(
   { dir, nodes }: ClusterProcesses,
   bootstrap: string,
   subtests = "",
-): Promise<void> {
+): Promise<{ code: number; output: string; details: string }> {
   const env = {
     KGO_SEEDS: bootstrap,
     KGO_TEST_RF: `${nodes.length}`,
     KGO_TEST_RECORDS: `${RECORD_COUNT}`,
   };
-  const [failure, skip] = [KNOWN_FAILURES[name], KNOWN_SKIPS[name]];
-  const timeout = failure === undefined ? TIMEOUTS.passing : TIMEOUTS.failing;
+  const timeout = name in KNOWN_FAILURES ? TIMEOUTS.failing : TIMEOUTS.passing;
   const args = ["-test.v", `-test.run=^${name}$/${subtests}`, `-test.timeout=${timeout}`];
   if (RUN_TWICE.includes(name)) args.push("-test.count=2");
   const { code, stdout, stderr } = await runCommand(args, { command: PROGRAM, env });
   const log = join(dir, `${name}.log`);
   writeFileSync(log, `${stdout}${stderr}`);
   const output = stdout.toString().split(`=== RUN   ${name}\n`).at(-1) ?? "";
-  const details = `${output.slice(-1_500)}See ${log}`;
+  return { code, output, details: `${output.slice(-1_500)}See ${log}` };
+}
 
+async function checkTest(
+  name: string,
+  cluster: ClusterProcesses,
+  bootstrap: string,
+): Promise<void> {
+  const { code, output, details } = await runKgoTest(name, cluster, bootstrap);
+  const [failure, skip] = [KNOWN_FAILURES[name], KNOWN_SKIPS[name]];
   // A subtest that skips itself counts as a skip, so that no part of a test is silently left out.
   let result = "passed";
   if (code !== 0) result = "failed";
