@@ -91,7 +91,7 @@ function compare(
   const endThen = Math.min(...[late, lateCopy].map((one) => one?.offset ?? source.now.nextOffset));
   // At the very time of a backup, a restore may end before records that were in flight and have been compacted since.
   const isAtBackup =
-    source.isCompacted && saved.some(({ byUs, isBackupTime }) => isBackupTime && byUs === untilUs);
+    source.isCompacted && saved.some(({ fromUs, byUs }) => fromUs === byUs && byUs === untilUs);
   const savedUs = isAtBackup ? untilUs : lastUs(saved);
   const savedEnd = saved.length > 0 ? source.before(savedUs).nextOffset : 0;
   const endOffset = Math.min(nextOffset, endThen);

@@ -90,7 +90,7 @@ async function failAtEachStep(
       count += 1;
       if (count !== wanted + 1) return undefined;
       steps.push(name);
-      repaired = world.sleep(FAULT_MS).then(fail(cluster, leaders[victim] ?? assert.fail()));
+      repaired = world.sleep(FAULT_MS).then(fail(world, leaders[victim] ?? assert.fail()));
       return undefined;
     };
     await process();

@@ -15,7 +15,7 @@ export const TRANSACTION_FAULTS: Feature = {
         world.pick(Object.entries(FAIL_OVERS)),
       ];
       world.trace(`${machine.name} ${name} at the step "${step}"`);
-      const repair = start(cluster, machine);
+      const repair = start(world, machine);
       await world.sleep(100, 3_000);
       repair();
       world.count("transactions: fail-over at a step");

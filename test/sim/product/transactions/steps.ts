@@ -4,6 +4,7 @@ import { Replica } from "../../../../src/raft/replica.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import type { ProposedCommand } from "../../../../src/topics/commands.ts";
 import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
+import type { ActorContext } from "../actor-context.ts";
 import type { Cluster } from "../cluster.ts";
 import { replace, type Undo } from "../process.ts";
 
@@ -61,10 +62,12 @@ function kindOf(command: ProposedCommand) {
 
 /** Each makes a server lose its leaderships, and returns what repairs it. */
 export const FAIL_OVERS = {
-  "loses power"(_cluster, machine) {
+  "loses power"({ witness }, machine) {
+    // No other replica may have applied yet what this one has applied in the present turn.
+    witness.look();
     machine.crash();
     return () => machine.start();
   },
-  "is cut off": (cluster, machine) => cluster.isolate(machine),
-  "hears no peer": (cluster, machine) => cluster.isolate(machine, true),
-} satisfies Record<string, (cluster: Cluster, machine: Machine) => () => void>;
+  "is cut off": ({ cluster }, machine) => cluster.isolate(machine),
+  "hears no peer": ({ cluster }, machine) => cluster.isolate(machine, true),
+} satisfies Record<string, (world: ActorContext, machine: Machine) => () => void>;
