@@ -20,6 +20,8 @@ export interface Entry {
   readonly isDelayed?: boolean;
   /** The entry takes the place of a copy, and nobody gets it. */
   readonly isCancellation?: boolean;
+  /** A restore lacks this copy, which was made and compacted after the restored state. Its record may be released again. */
+  readonly isUnrestored?: boolean;
 }
 
 /** The state of a topic besides its records. */

@@ -31,7 +31,8 @@ export const DELAYS: Feature = {
         if (mayBeCanceled === undefined) fault("as canceled, which nobody has asked for");
       } else if (mayBeCanceled?.has(topic.id)) fault("after it was canceled");
       else if (world.nowUs < (dueUs.get(copy.content) ?? Number.POSITIVE_INFINITY)) fault("early");
-      if (topic.copies.some((other) => other?.content === copy.content)) fault("twice");
+      if (topic.copies.some((other) => other?.content === copy.content && !other.isUnrestored))
+        fault("twice");
       world.count("delayed record released");
       if (topic.partition !== undefined) world.count("delayed record released in a partition");
     };

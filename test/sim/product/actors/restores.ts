@@ -131,7 +131,10 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
         if (difference === undefined) {
           topic.entries = source?.entries.slice(0, endOffset) ?? [];
           topic.origin = source && { source, savedUs };
-          topic.copies = source?.copies.slice(0, endOffset) ?? [];
+          const stateEnd = source?.isCompacted ? source.before(savedUs).nextOffset : endOffset;
+          topic.copies = (source?.copies.slice(0, endOffset) ?? []).map((one, at) =>
+            one && at >= stateEnd && !topic.copies[at] ? { ...one, isUnrestored: true } : one,
+          );
         } else
           world.report(
             `${line} has restored ${topic}, which differs from ${source}: ${difference}`,
