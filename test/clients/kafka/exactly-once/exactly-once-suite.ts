@@ -1,6 +1,7 @@
 /** Transactional applications run while servers and they themselves are killed. Their committed output must be exact. */
 import assert from "node:assert/strict";
 import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
+import type { ClusterNode } from "../../../support/child-process/cluster-node.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { installKcat } from "../install.ts";
 import type { Relays } from "../relay.ts";
@@ -117,14 +118,16 @@ async function runEtlUnderFaults(cluster: ClusterProcesses, relays: Relays): Pro
     });
     return stalledServer(cluster, stall);
   };
+  // franz-go keeps a dead coordinator as long as its relay accepts connections, so the server must return.
+  const restart = (node: ClusterNode) => killServer(cluster, node, async () => {});
   const injectFaults = async () => {
     // The test has created its topics when it commits its first offsets.
     let victim = await stallAt(GROUP_COORDINATOR);
     for (const fault of [LEADER, ...COORDINATOR]) {
       const next = stallAt(fault);
-      [victim] = await Promise.all([next, killServer(cluster, victim, () => next)]);
+      [victim] = await Promise.all([next, restart(victim)]);
     }
-    await killServer(cluster, victim, () => test);
+    await restart(victim);
   };
   const test = checkEtl(cluster, relays.addresses.join(",")).finally(() => {
     hasEnded = true;
@@ -135,11 +138,14 @@ async function runEtlUnderFaults(cluster: ClusterProcesses, relays: Relays): Pro
 }
 
 /**
- * Runs one subtest for each protocol of groups. The classic one may stop at UNKNOWN_MEMBER_ID, which a member gets if its
- * coordinator dies before it has stored the member's first assignment. The test treats that as fatal.
+ * Runs one subtest for each protocol of groups. The classic one may stop early, because it treats a failed attempt to
+ * join as fatal, and a join fails if the coordinator dies during it.
  */
 async function checkEtl(cluster: ClusterProcesses, bootstrap: string): Promise<void> {
   const { code, output, details } = await runKgoTest("TestTxnEtl", cluster, bootstrap, "^range$");
   assert.ok(output.includes("--- PASS: TestTxnEtl/range/848 "), details);
-  assert.ok(code === 0 || /poll got unexpected errs.*UNKNOWN_MEMBER_ID/.test(output), details);
+  assert.ok(
+    code === 0 || /poll got unexpected errs.*unable to join group session/.test(output),
+    details,
+  );
 }
