@@ -107,7 +107,7 @@ function byKey(lines: readonly string[]) {
   return Map.groupBy(lines, (line) => line.split(" ")[0]);
 }
 
-/** The test checks its own output, and stops some of its members. It cannot end while one of its requests is stalled. */
+/** The test checks its own output, and stops some of its members. It repeats a stalled request after a timeout, so it may end before the later faults. */
 async function runEtlUnderFaults(cluster: ClusterProcesses, relays: Relays): Promise<void> {
   await buildKgoTests();
   let hasEnded = false;
@@ -116,13 +116,15 @@ async function runEtlUnderFaults(cluster: ClusterProcesses, relays: Relays): Pro
     await eventually(`the step at which ${fault.name}`, () => hasEnded || stall.server, {
       deadlineMs: 240_000,
     });
-    return stalledServer(cluster, stall);
+    return stall.server === undefined ? undefined : stalledServer(cluster, stall);
   };
   // franz-go keeps a dead coordinator as long as its relay accepts connections, so the server must return.
-  const restart = (node: ClusterNode) => killServer(cluster, node, async () => {});
+  const restart = (node: ClusterNode | undefined) =>
+    node && killServer(cluster, node, async () => {});
   const injectFaults = async () => {
     // The test has created its topics when it commits its first offsets.
     let victim = await stallAt(GROUP_COORDINATOR);
+    assert.notEqual(victim, undefined, "The test ended before the first fault");
     for (const fault of [LEADER, ...COORDINATOR]) {
       const next = stallAt(fault);
       [victim] = await Promise.all([next, restart(victim)]);
