@@ -65,7 +65,13 @@ const ROUTES = {
   /** The client is closed when its commit asks for the token. */
   async committing(key) {
     const sent = Promise.withResolvers();
-    const own = connect(process.env.SERVER, { async token() { sent.resolve(); await scheduler.wait(50); return "any"; } });
+    const own = connect(process.env.SERVER, {
+      async token() {
+        sent.resolve();
+        await scheduler.wait(50);
+        return "any";
+      },
+    });
     own.transaction((transaction) => transaction.append(own.topic("t"), { key, value: 8 }));
     await sent.promise;
     await own.close();
