@@ -99,7 +99,12 @@ test("offsets are not restored beyond their limits, or below feature level 10", 
 
   t.mock.method(KafkaOffsetTable.prototype, "encode", (writer: ByteWriter) => {
     writer.varint(1).varint(0).varint(1);
-    writer.text("g").varint(0).text("x".repeat(MIB)).varint(0).varint(0);
+    writer
+      .text("g")
+      .varint(0)
+      .text("x".repeat(3 * MIB))
+      .varint(0)
+      .varint(0);
   });
   const { state } = await sourceOf(node, "default").capture();
   t.mock.restoreAll();
