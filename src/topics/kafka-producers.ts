@@ -1,6 +1,7 @@
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../base/codec.ts";
 import { assert } from "../base/errors.ts";
+import { TRANSACTIONAL_SUFFIX } from "../storage/batches/kafka-format.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { clientIdOf, ownerOf } from "./producer-owners.ts";
 import { ProducerSlots } from "./producer-slots.ts";
@@ -40,6 +41,7 @@ const PRODUCERS = listOf(struct({ id: TEXT, producer: PRODUCER }));
 export interface KafkaProducerStatus {
   readonly producerId: number;
   readonly epoch: number;
+  readonly isTransactional: boolean;
   /** The sequence number and the time of its last record. */
   readonly lastSequence: number;
   readonly appendTimeUs: number;
@@ -117,14 +119,14 @@ export class KafkaProducerTable {
 
   /** Leaves out the producers from before a restore. */
   describe(transactions: TransactionTable): KafkaProducerStatus[] {
-    const open = openByProducer(transactions);
     return [...this.#slots.all].flatMap(([id, { batches, epoch, isRestored }]) => {
       const last = batches.at(-1);
       if (isRestored || last === undefined) return [];
-      const openOffset = open.get(unownedNumberOf(id))?.records.nextFrom(0);
+      const openOffset = openOf(id, transactions)?.records.nextFrom(0);
       return {
         producerId: producerNumberOf(id),
         epoch,
+        isTransactional: isTransactional(id),
         lastSequence: (last.sequence + last.recordCount - 1) % SEQUENCE_END,
         appendTimeUs: last.appendTimeUs,
         openOffset: Number.isFinite(openOffset) ? openOffset : undefined,
@@ -196,27 +198,27 @@ export function refusalOfPlainBatch(
   { id }: KafkaProducerBatch,
   transactions: TransactionTable,
 ): Refusal | undefined {
-  if (transactions.openCount === 0 || !transactions.openOf(unownedNumberOf(id))) return undefined;
+  // A producer with an owner cannot have a transaction, whatever ID it has chosen.
+  if (transactions.openCount === 0 || ownerOf(id) !== undefined) return undefined;
+  if (transactions.openOf(producerNumberOf(id)) === undefined) return undefined;
   // The sender may not be the owner of the transactional ID, so the error does not name it.
   const why = "the producer has an open transaction, and the batch is not transactional";
   return refuse("TRANSACTION_STATE_INVALID", { transactionalId: "", why });
 }
 
-/** A producer with an owner cannot have a transaction, whatever ID it has chosen. */
-function unownedNumberOf(storedId: string): number {
-  return ownerOf(storedId) === undefined ? producerNumberOf(storedId) : -1;
+function isTransactional(storedId: string): boolean {
+  return clientIdOf(storedId).includes(TRANSACTIONAL_SUFFIX);
 }
 
-function openByProducer(transactions: TransactionTable) {
-  return new Map(Array.from(transactions.open(), (open) => [open.producer?.producerId, open]));
+function openOf(storedId: string, transactions: TransactionTable) {
+  return isTransactional(storedId) ? transactions.openOf(producerNumberOf(storedId)) : undefined;
 }
 
 /** A retry of a forgotten producer would be appended again, and its transaction would commit both copies. */
 function pinnedBy(transactions: TransactionTable | undefined) {
   if (!transactions?.openCount) return undefined;
-  const open = openByProducer(transactions);
   return (id: string, { isRestored }: Decoded<typeof PRODUCER>) =>
-    !isRestored && open.has(unownedNumberOf(id));
+    !isRestored && openOf(id, transactions) !== undefined;
 }
 
 function isIdle({ batches }: Decoded<typeof PRODUCER>, beforeUs: number): boolean {

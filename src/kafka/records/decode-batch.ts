@@ -7,6 +7,7 @@ import {
   IS_CONTROL,
   IS_TRANSACTIONAL,
   MAGIC,
+  TRANSACTIONAL_SUFFIX,
 } from "../../storage/batches/kafka-format.ts";
 import type { KafkaProducerBatch } from "../../topics/topics.ts";
 
@@ -44,21 +45,23 @@ export function readBatch(records: Uint8Array | null): Batch {
   if (count < 1) throw invalidBatch("it has no records");
   if (bytes.readInt32BE(BATCH.lastOffsetDeltaAt) !== count - 1)
     throw invalidBatch("its last offset does not match its record count");
+  const isTransactional = (attributes & IS_TRANSACTIONAL) !== 0;
   return {
     codec: attributes & CODEC_MASK,
     count,
     baseTimeMs: Number(bytes.readBigInt64BE(BATCH.baseTimeAt)),
-    producer: producerOf(bytes),
-    isTransactional: (attributes & IS_TRANSACTIONAL) !== 0,
+    producer: producerOf(bytes, isTransactional),
+    isTransactional,
     body: bytes.subarray(BATCH.recordsAt),
   };
 }
 
-function producerOf(bytes: Buffer): Batch["producer"] {
+function producerOf(bytes: Buffer, isTransactional: boolean): Batch["producer"] {
   if (bytes.readInt8(BATCH.producerIdAt) < 0) return undefined;
   const epoch = bytes.readInt16BE(BATCH.producerEpochAt);
   const sequence = bytes.readInt32BE(BATCH.sequenceAt);
   // Some clients that are not idempotent leave the producer ID at 0.
   if (epoch < 0 || sequence < 0) return undefined;
-  return { id: bytes.toString("hex", BATCH.producerIdAt, BATCH.producerEpochAt), epoch, sequence };
+  const id = bytes.toString("hex", BATCH.producerIdAt, BATCH.producerEpochAt);
+  return { id: isTransactional ? id + TRANSACTIONAL_SUFFIX : id, epoch, sequence };
 }

@@ -40,3 +40,9 @@ export const IS_CONTROL = 32;
 export const CODECS = [undefined, "gzip", "snappy", "lz4", "zstd"] as const;
 export const UNCOMPRESSED = 0;
 export const ZSTD = 4;
+
+/**
+ * Follows the hexadecimal producer ID of a transactional batch. Other callers can learn that ID, and their plain batches
+ * must not use up its sequence numbers.
+ */
+export const TRANSACTIONAL_SUFFIX = "t";

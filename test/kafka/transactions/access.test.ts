@@ -2,13 +2,14 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DESCRIBE_PRODUCERS } from "../../../src/kafka/gen/messages.ts";
 import { nameOfCode, startProducer, WireProducer } from "../support/transactions.ts";
 import { gets, startScene } from "./scene.ts";
 
 const DENIED = "TRANSACTIONAL_ID_AUTHORIZATION_FAILED";
 
 test("with access control", async (t) => {
-  const { connect, createTopic, token } = await startScene(t);
+  const { client, connect, createTopic, read, token } = await startScene(t);
   for (const topic of ["app-a", "app-b", "foreign"]) await createTopic(topic);
   const anonymous = await connect();
   await startProducer(anonymous, "old and unused");
@@ -51,6 +52,24 @@ test("with access control", async (t) => {
       await gets(init(await as("everywhere", ["*"]), "id"));
     },
   );
+
+  await t.test("no writer can use up the sequence numbers of another producer", async () => {
+    const name = await createTopic("app-shared");
+    const [producer, plain] = [await startProducer(app, "victim"), { attributes: 0 }];
+    const impostor = producer.copy(await as("impostor", [name]));
+    await gets(impostor.produce(name, ["false"], 0, plain));
+    await gets(producer.produce(name, ["true"]));
+    await gets(producer.end(true));
+    assert.deepEqual(await read(name), ["false", "true"]);
+
+    const countFor = async (asker: typeof app) => {
+      const request = { topics: [{ name, partitionIndexes: [0] }] };
+      const { topics } = await asker.call(DESCRIBE_PRODUCERS, request);
+      return topics[0]?.partitions[0]?.activeProducers.length;
+    };
+    assert.equal(await countFor(client), 2);
+    assert.equal(await countFor(await as("reader", [name], "ACTION_CONSUME")), 1);
+  });
 
   await t.test("a caller that may only append finds no coordinator, and gets no ID", async () => {
     const producer = new WireProducer(await as("narrow", ["*"], "ACTION_APPEND"), "narrow");

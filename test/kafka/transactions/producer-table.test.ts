@@ -2,13 +2,14 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { TRANSACTIONAL_SUFFIX } from "../../../src/storage/batches/kafka-format.ts";
 import { KafkaProducerTable } from "../../../src/topics/kafka-producers.ts";
 import { PRODUCERS_MAX } from "../../../src/topics/producer-slots.ts";
 import { TransactionTable } from "../../../src/topics/transactions/table.ts";
 
 test("a producer is neither evicted nor forgotten while its transaction is open", () => {
   const [producers, transactions] = [new KafkaProducerTable(), new TransactionTable()];
-  const idOf = (number: number) => number.toString(16).padStart(16, "0");
+  const idOf = (number: number) => number.toString(16).padStart(16, "0") + TRANSACTIONAL_SUFFIX;
   const key = { coordinatorId: 1, number: 1 };
   const opening = {
     owner: "",

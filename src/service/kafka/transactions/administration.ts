@@ -1,7 +1,8 @@
 /* Listing, describing and aborting transactions, for Kafka's tools. */
+import { mayDo } from "../../../access/caller.ts";
 import { ProglogError } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
-import { parsePartitionName } from "../../../base/partitions.ts";
+import { parsePartitionName, topicOfName } from "../../../base/partitions.ts";
 import { pause } from "../../../base/pause.ts";
 import { topicNotFound } from "../../../topics/errors.ts";
 import type { ProducerEpoch } from "../../../topics/transactions/commands.ts";
@@ -105,7 +106,10 @@ export const DESCRIBE_KAFKA_PRODUCERS = operation(
   AT_LEADER_ONLY,
   async (node, request: TopicRequest, context) => {
     const { kafkaProducers, transactions } = await readProducers(node, request, context);
-    return kafkaProducers.describe(transactions);
+    // Any writer that knows the ID of an idempotent producer can make its batches look like duplicates.
+    const { caller } = context.access;
+    const showsAll = caller === undefined || mayDo(caller, "manage", topicOfName(request.topic));
+    return kafkaProducers.describe(transactions).filter((one) => showsAll || one.isTransactional);
   },
 );
 
