@@ -196,7 +196,7 @@ async function deleteGroups(
   remote: RemoteGroups,
 ) {
   call.limitTime();
-  const search = new OffsetSearch();
+  const search = new OffsetSearch(groupsNames);
   const results = [];
   for (const group of new Set(groupsNames)) {
     const deleteIn = (topic: string) => new BackingGroups(call, remote, group).delete(topic);

@@ -128,15 +128,20 @@ async function changeOffsets<Fields extends { readonly partitionIndex: number }>
   }
 }
 
+function groupsOf(request: OffsetFetchRequest, { version }: KafkaCall) {
+  return version < FETCH_VERSION_WITH_GROUPS ? [request] : request.groups;
+}
+
 /** A request without topics gets the offsets of all partitions. */
-function unnamedPartitionsOf(request: OffsetFetchRequest, { service, version }: KafkaCall): number {
-  const groups = version < FETCH_VERSION_WITH_GROUPS ? [request] : request.groups;
-  return service.kafka.partitionCount * groups.filter(({ topics }) => topics === null).length;
+function unnamedPartitionsOf(request: OffsetFetchRequest, call: KafkaCall): number {
+  const unnamed = groupsOf(request, call).filter(({ topics }) => topics === null);
+  return call.service.kafka.partitionCount * unnamed.length;
 }
 
 async function fetchOffsets(request: OffsetFetchRequest, call: KafkaCall) {
   call.limitTime();
-  const shared = { search: new OffsetSearch(), mustBeStable: request.requireStable };
+  const search = new OffsetSearch(groupsOf(request, call).map(({ groupId }) => groupId));
+  const shared = { search, mustBeStable: request.requireStable };
   if (call.version < FETCH_VERSION_WITH_GROUPS) {
     const topics = request.topics?.map((topic) => ({ ...topic, topicId: NO_UUID })) ?? null;
     const { groupId } = request;

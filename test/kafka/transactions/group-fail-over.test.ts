@@ -8,6 +8,7 @@ import { notCoordinator } from "../../../src/cluster/kafka/coordinator-term.ts";
 import { TRANSACTIONS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import { groupCall } from "../../../src/service/kafka/groups/group-operation.ts";
+import { OffsetSearch } from "../../../src/service/kafka/groups/offset-search.ts";
 import { STAGE_OFFSETS } from "../../../src/service/kafka/transactions/pending-offsets.ts";
 import type { NodeSource } from "../../../src/service/node-source.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
@@ -24,7 +25,11 @@ test("an offset on its way holds up reads, and is not acknowledged by a coordina
   const node = {
     view: {
       access: { featureLevel: TRANSACTIONS_LEVEL },
-      kafka: { beginCoordinating: () => term, topic: () => ({ id: 1, partitionCount: 1 }) },
+      kafka: {
+        offsets: { findPending: async () => [] },
+        beginCoordinating: () => term,
+        topic: () => ({ id: 1, partitionCount: 1 }),
+      },
       transactions: { partitionIdOf: () => 1, call: () => staged.promise },
     },
   } as unknown as NodeSource;
@@ -41,8 +46,12 @@ test("an offset on its way holds up reads, and is not acknowledged by a coordina
   } as const;
 
   const staging = STAGE_OFFSETS.serve(node, request, context, "leader");
-  const settled = groupCall(node.view, context).coordinator.keeper.settled("g");
-  assert.equal(await Promise.race([settled, clock.advance(1).then(() => "waits")]), "waits");
+  const call = groupCall(node.view, context);
+  const reads = [
+    call.coordinator.keeper.settled("g"),
+    new OffsetSearch(["other", "g"]).findPending(call, "other"),
+  ];
+  assert.equal(await Promise.race([...reads, clock.advance(1).then(() => "waits")]), "waits");
   term.confirm = () => Promise.reject(notCoordinator());
   staged.resolve("done");
   await assert.rejects(staging, { reason: "NOT_LEADER" });

@@ -105,10 +105,8 @@ export const DESCRIBE_KAFKA_GROUPS = operation(
 
 /** Deletes all offsets of a group that has no members, or the consumer groups of a share group. If it fails, some may have been deleted. */
 export const DELETE_KAFKA_GROUP = groupOperation(
-  async (
-    { group: id, search, deleteIn }: DeleteRequest,
-    { context, coordinator, requester, view },
-  ) => {
+  async ({ group: id, search, deleteIn }: DeleteRequest, call) => {
+    const { context, coordinator, requester, view } = call;
     const checkEmpty = () => {
       const group = coordinator.group(id);
       if (group !== undefined && [...group.topics()].every(requester.mayConsume))
@@ -130,7 +128,7 @@ export const DELETE_KAFKA_GROUP = groupOperation(
     }
     checkEmpty();
     await coordinator.keeper.settled(id);
-    const pending = await search.findPending(view.kafka.offsets, id).catch(notLoaded);
+    const pending = await search.findPending(call, id).catch(notLoaded);
     if (pending.some(({ topic }) => requester.mayConsume(topic))) throw groupInTransaction();
     const found = await search.find(view.kafka.offsets, id).catch(notLoaded);
     await coordinator.stored(id);

@@ -4,6 +4,7 @@ import type {
   FoundOffset,
   GroupPartition,
 } from "../../../cluster/kafka/committed-offsets.ts";
+import type { GroupCall } from "./group-operation.ts";
 
 /** Up to so many groups are looked up one by one, which does not depend on the partitions of other groups. */
 export const SINGLE_LOOKUPS_MAX = 8;
@@ -15,15 +16,25 @@ type Groups = Awaited<ReturnType<CommittedOffsets["groups"]>>;
  * groups learns the topics of all groups once, and then scans only those.
  */
 export class OffsetSearch {
+  readonly #requested: readonly string[];
   #lookupCount = 0;
   /** Resolves to undefined if some offsets are unavailable, which need not concern the groups of this request. */
   #groups: Promise<Groups | undefined> | undefined;
   #pending: Promise<Map<string, GroupPartition[]>> | undefined;
 
-  /** See `CommittedOffsets.findPending`. */
-  async findPending(offsets: CommittedOffsets, group: string): Promise<GroupPartition[]> {
-    this.#pending ??= offsets.findPending().then((all) => Map.groupBy(all, (one) => one.group));
+  constructor(requested: readonly string[]) {
+    this.#requested = requested;
+  }
+
+  /** See `CommittedOffsets.findPending`. Sees every offset that had arrived before the request. */
+  async findPending(call: GroupCall, group: string): Promise<GroupPartition[]> {
+    this.#pending ??= this.#scanPending(call);
     return (await this.#pending).get(group) ?? [];
+  }
+
+  async #scanPending({ coordinator, view }: GroupCall) {
+    for (const group of this.#requested) await coordinator.keeper.settled(group);
+    return Map.groupBy(await view.kafka.offsets.findPending(), (one) => one.group);
   }
 
   /** Sees every commit that was acknowledged before the request. @throws NO_QUORUM */

@@ -193,9 +193,10 @@ async function checkNonePending(
 
 async function fetchAll(
   { group, mustBeStable, search }: FetchRequest,
-  { requester, view }: GroupCall,
+  call: GroupCall,
 ): Promise<FetchedOffset[]> {
-  const pending = mustBeStable ? await search.findPending(view.kafka.offsets, group) : [];
+  const { requester, view } = call;
+  const pending = mustBeStable ? await search.findPending(call, group) : [];
   const all = new Map<PartitionKey, FetchedOffset>();
   for (const one of await search.find(view.kafka.offsets, group))
     all.set(keyOf(one.topicId, one.partition), { ...one, committed: one });
