@@ -23,7 +23,13 @@ export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, co
   const missingTopics = [...new Set(reported)]
     .filter((name) => node.view.kafka.topic(name) === undefined)
     .filter((name) => caller === undefined || mayKnow(caller, name));
-  return { ...survey, missingTopics, archive: archiveOf(survey) };
+  // The message names the transaction's owner.
+  const problems = survey.problems.map((problem) =>
+    context.isUntrusted && problem.kind === "transactionOpen"
+      ? { ...problem, message: "A transaction has been open for several minutes" }
+      : problem,
+  );
+  return { ...survey, problems, missingTopics, archive: archiveOf(survey) };
 });
 
 /** Sums up what the leaders know. A partition whose leader has not reported is unverified. */

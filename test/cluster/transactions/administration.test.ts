@@ -4,6 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { nodeMetrics } from "../../../src/cluster/status/metrics.ts";
+import { GET_STATUS } from "../../../src/service/cluster.ts";
+import type { RequestContext } from "../../../src/service/context.ts";
+import type { NodeSource } from "../../../src/service/node-source.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
 import { TopicState } from "../../../src/topics/topic-state.ts";
 import { textOf } from "../../../src/topics/transactions/table.ts";
@@ -23,9 +26,12 @@ test("an old transaction is in the problems and metrics until it is aborted, and
       (name) => readings.find((one) => one.name === `proglog_transactions_${name}`)?.value,
     );
   };
-  const problems = async () => {
+  const problems = async (isUntrusted = false) => {
     await several.clock.advance(1_000);
-    return (await several.run(node.cluster.survey())).problems.map(({ message }) => message);
+    const source = { get: async () => node, view: node.cluster } as unknown as NodeSource;
+    const context = { access: {}, isUntrusted } as RequestContext;
+    const status = await several.run(GET_STATUS.serve(source, {}, context, "leader"));
+    return status.problems.map(({ message }) => message);
   };
   const stuck = await several.run(startProducer(node, "stuck\n\u202e"));
   const busy = await several.run(startProducer(node, "busy"));
@@ -45,6 +51,7 @@ test("an old transaction is in the problems and metrics until it is aborted, and
   assert.deepEqual(await problems(), [
     'A transaction of "token:etl" (transactional ID "stuck\\n\\u202e") has been open in topic default for 6 minutes, and holds back the records from offset 0 on',
   ]);
+  assert.deepEqual(await problems(true), ["A transaction has been open for several minutes"]);
   assert(Number(metrics("oldest_open_age_seconds")[0]) > 360);
   const names = ["open", "held_back_records", "aborted_ranges", "committed_total", "aborted_total"];
   assert.deepEqual(metrics(...names), [1, 2, 0, 1, 0]);
