@@ -131,9 +131,11 @@ export const FIND_OFFSET = operation(
   async (node, request: StartRequest & ConsistentRead, caller, need) => {
     const topic = node.topicOf(request);
     const offset = await resolveStart(topic, request, caller, need);
+    const status = topic.status();
     return {
       offset,
-      status: topic.status(),
+      status,
+      isHeldBack: topic.outcomes.countCommitted(status.nextOffset, status.logEndOffset) > 0,
       topicId: topic.info.id,
       cleanOffset: topic.marks.cleanOffset,
     };

@@ -47,9 +47,11 @@ test(`the command lines of ${RELEASE} and of today print only committed records`
   const refused = await run(released, "consume parts --offset=-1");
   assert.notEqual(refused.code, 0);
   assert.match(`${refused.stderr}`, /an open transaction holds up/);
-  const { code, stdout, stderr } = await run(EXECUTABLE, "consume parts --offset=-1");
-  assert.deepEqual([code, `${stdout}`], [0, "b\n"]);
-  assert.match(`${stderr}`, /omits the records that follow an open transaction/);
+  for (const source of ["events", "parts", "parts --partition=1"]) {
+    const { code, stdout, stderr } = await run(EXECUTABLE, `consume ${source} --offset=-1`);
+    assert.deepEqual([code, `${stdout}`], [0, "b\n"]);
+    assert.match(`${stderr}`, /omits the records that follow an open transaction/);
+  }
 
   await printed("group create events workers");
   const waiting = [

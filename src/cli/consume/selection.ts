@@ -61,6 +61,7 @@ export async function findPlace({ topics }: ServerConnection, topic: string, pla
     offset: place.at === "offset" ? place.offset : answered,
     firstOffset,
     nextOffset: Number(found.nextOffset),
+    isHeldBack: found.heldBack,
     topicId: found.topicId,
     /** For `read`, if the reader has none of the records before the place. */
     cleanOffset: Number(found.cleanOffset),

@@ -27,6 +27,8 @@ const PAGE_MS_MAX = 10_000;
 /** A server takes 1,000 streams on one connection, and the pages need some too. */
 const STREAMS_PER_CONNECTION = 900;
 
+const HELD_BACK = "The output omits the records that follow an open transaction";
+
 /** What `consume` is to read. */
 export interface WantedRecords {
   readonly topic: string;
@@ -150,6 +152,7 @@ async function openPartition(
   return {
     recordCount: hasKnownCount ? nextOffset - offset : undefined,
     async *messages() {
+      if (!isFollowing && found.isHeldBack) context.say(HELD_BACK);
       if (!isFollowing && offset === (isNewestFirst ? 0 : nextOffset)) return;
       const messages = read({
         ...commonOptions(server),
@@ -263,7 +266,7 @@ function upToStableOffset(
       if (!isBlocked) return await consume(request, signal);
     } catch (thrown) {
       if (failureOf(thrown).reason !== "TRANSACTION_PENDING") throw thrown;
-      if (!isBlocked) context.say("The output omits the records that follow an open transaction");
+      if (!isBlocked) context.say(HELD_BACK);
       isBlocked = true;
     }
     return await consume(Buffer.concat([request, DEFAULT_CONSISTENCY]), signal);

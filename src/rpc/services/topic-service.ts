@@ -175,12 +175,13 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
         start: toStart(start),
         consistency: toConsistency(consistency),
       }),
-      ({ offset, status, topicId, cleanOffset }) => ({
+      ({ offset, status, topicId, cleanOffset, isHeldBack }) => ({
         offset: BigInt(offset),
         firstOffset: BigInt(status.firstOffset),
         nextOffset: BigInt(status.nextOffset),
         topicId: BigInt(topicId),
         cleanOffset: BigInt(cleanOffset),
+        heldBack: isHeldBack,
       }),
     ),
   };

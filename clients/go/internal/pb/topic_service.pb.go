@@ -1710,6 +1710,7 @@ type FindOffsetResponse struct {
 	NextOffset    uint64                 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	CleanOffset   uint64                 `protobuf:"varint,5,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
+	HeldBack      bool                   `protobuf:"varint,6,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1777,6 +1778,13 @@ func (x *FindOffsetResponse) GetCleanOffset() uint64 {
 		return x.CleanOffset
 	}
 	return 0
+}
+
+func (x *FindOffsetResponse) GetHeldBack() bool {
+	if x != nil {
+		return x.HeldBack
+	}
+	return false
 }
 
 type GetSchemaRequest struct {
@@ -2092,14 +2100,15 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\flast_records\x18\x03 \x01(\x04H\x00R\vlastRecords\x12/\n" +
 	"\x13append_time_unix_us\x18\x04 \x01(\x03H\x00R\x10appendTimeUnixUs\x12=\n" +
 	"\vconsistency\x18\x05 \x01(\x0e2\x1b.proglog_go.ReadConsistencyR\vconsistencyB\a\n" +
-	"\x05start\"\xae\x01\n" +
+	"\x05start\"\xcb\x01\n" +
 	"\x12FindOffsetResponse\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12!\n" +
 	"\ffirst_offset\x18\x02 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x03 \x01(\x04R\n" +
 	"nextOffset\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12!\n" +
-	"\fclean_offset\x18\x05 \x01(\x04R\vcleanOffset\"E\n" +
+	"\fclean_offset\x18\x05 \x01(\x04R\vcleanOffset\x12\x1b\n" +
+	"\theld_back\x18\x06 \x01(\bR\bheldBack\"E\n" +
 	"\x10GetSchemaRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
 	"\tschema_id\x18\x02 \x01(\x05R\bschemaId\"F\n" +

@@ -31,8 +31,9 @@ export type CommitRequest = Message<"proglog.v1.CommitRequest"> & {
   id: string;
 
   /**
-   * In a retry, the time since the first attempt began. The server remembers IDs for up to
-   * ten minutes, and refuses a retry if it may have forgotten the first attempt.
+   * In a retry, the time since the start of the first attempt whose outcome is unknown. The
+   * server remembers IDs for up to ten minutes, and refuses a retry if it may have forgotten
+   * that attempt.
    *
    * @generated from field: google.protobuf.Duration retry_age = 2;
    */

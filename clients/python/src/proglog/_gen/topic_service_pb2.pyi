@@ -300,18 +300,20 @@ class FindOffsetRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ...) -> None: ...
 
 class FindOffsetResponse(_message.Message):
-    __slots__ = ("offset", "first_offset", "next_offset", "topic_id", "clean_offset")
+    __slots__ = ("offset", "first_offset", "next_offset", "topic_id", "clean_offset", "held_back")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HELD_BACK_FIELD_NUMBER: _ClassVar[int]
     offset: int
     first_offset: int
     next_offset: int
     topic_id: int
     clean_offset: int
-    def __init__(self, offset: _Optional[int] = ..., first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., clean_offset: _Optional[int] = ...) -> None: ...
+    held_back: bool
+    def __init__(self, offset: _Optional[int] = ..., first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., clean_offset: _Optional[int] = ..., held_back: bool = ...) -> None: ...
 
 class GetSchemaRequest(_message.Message):
     __slots__ = ("topic", "schema_id")
