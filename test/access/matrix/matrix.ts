@@ -5,6 +5,7 @@ import { FORWARDED_HEADER, PARTITION_HEADER } from "../../../src/frontend/http-o
 import { AccessService } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { proveServer } from "../../rpc/peer/prove-server.ts";
+import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 import { type Credential, KINDS, type Kind, TOPIC_ACTIONS } from "./callers.ts";
 import { CLUSTER_SECRET, GuardedCluster } from "./cluster.ts";
 import { type Encoded, type Entrance, hasSecret } from "./entrances.ts";
@@ -85,9 +86,14 @@ export class Matrix {
     await this.cluster.settle();
     const before = await this.cluster.snapshot(topic);
     const faults: string[] = [];
-    for (const encoded of requests.slice(0, encodingCount)) {
-      const cells = columns.flatMap((column) =>
-        [0, 1].map((server) => this.#checkCell(entrance, encoded, column, server, true)),
+    for (const [at, encoded] of requests.slice(0, encodingCount).entries()) {
+      // In a short run, the servers take turns from one encoding to the next.
+      const serversOf = (turn: number) =>
+        IS_SHORT_RUN && requests.length > 1 ? [turn % 2] : [0, 1];
+      const cells = columns.flatMap((column, index) =>
+        serversOf(at + index).map((server) =>
+          this.#checkCell(entrance, encoded, column, server, true),
+        ),
       );
       faults.push(...(await Promise.all(cells)).flat());
     }
