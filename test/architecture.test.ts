@@ -305,12 +305,14 @@ const UNFILTERED_READERS = {
   "topics/replica.ts": "The key index and the conflict window cover all records.",
   "topics/topic.ts": "It provides the view, and compares retries with their first attempts.",
   "topics/topics.ts": "It declares the view.",
+  "topics/transactions/eraser.ts": "It finds the aborted records that the files still have.",
   "topics/transactions/stable-state.ts": "It finds the due copies that a backup omits.",
 };
 
 test("only the listed files read a topic without the filter of transactions", async () => {
   const view = /\buncommitted\b(?! [a-z])/;
-  const files = /\b(log|recent)\.read(Run|Frames|Batches|Entry|One)\(|\b(log|machine)\.stored\(/;
+  const files =
+    /\b(log|recent)\.read(Run|Frames|Batches|Entry|One)\(|\b(log|machine)\.stored\(|\breadPiece\(this\.#topic/;
   const found = [...(await sources())]
     .filter(([path]) => !/^(gen|storage)\//.test(path))
     .filter(([, text]) => [view, files].some((pattern) => pattern.test(withoutComments(text))))

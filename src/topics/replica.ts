@@ -198,7 +198,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     const accepted = new AcceptedRecords(records, this.#options.buffers);
     const conflicts = this.conflicts;
     const waitingCount = this.state.delays.waiting.count;
-    const wasPlain = this.state.transactions.isUnused;
+    const wasPlain = this.state.transactions.lastUseUs === 0;
     for (const command of commands) {
       if (command.kind === "append" && command.unchanged !== undefined)
         for (const part of accepted.parts) conflicts.add(part);
@@ -214,7 +214,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     accepted.release();
     this.#wakeReaders();
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
-    if (wasPlain && !this.state.transactions.isUnused) this.#options.onCheckpointDue();
+    if (wasPlain && this.state.transactions.lastUseUs > 0) this.#options.onCheckpointDue();
     return outcomes;
   }
 

@@ -279,10 +279,10 @@ export class TopicState {
     return !this.#data.kafkaProducers.isEmpty || !this.#data.kafkaOffsets.isUnused;
   }
 
-  /** True if it has taken part in a transaction, or coordinated one. */
+  /** True if it has taken part in a transaction, or coordinated one. One that it has refused does not count. */
   get usesTransactions(): boolean {
     const { transactions, decisions, transactionalIds } = this.#data;
-    return !transactions.isUnused || !decisions.isUnused || !transactionalIds.isUnused;
+    return transactions.lastUseUs > 0 || !decisions.isUnused || !transactionalIds.isUnused;
   }
 
   get delays(): DelayTable {

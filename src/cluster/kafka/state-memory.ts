@@ -4,9 +4,14 @@ import { printSize } from "../../base/units.ts";
 import { type HasLevel, KAFKA_IDLE_PRODUCERS_LEVEL } from "../../metadata/feature-levels.ts";
 import { KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
-import { COMMIT_ID_BYTES } from "../../topics/transactions/decisions.ts";
+import type { PendingOffset, TransactionKey } from "../../topics/transactions/commands.ts";
+import { COMMIT_ID_BYTES, COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
 import { ABORTED_RANGES_KEPT } from "../../topics/transactions/eraser.ts";
-import { RANGE_BYTES } from "../../topics/transactions/table.ts";
+import {
+  bytesOfOffsets,
+  OPEN_TRANSACTION_BYTES,
+  RANGE_BYTES,
+} from "../../topics/transactions/table.ts";
 import type { LocalTopic, TopicPartition } from "../replicas/topic-partition.ts";
 
 /** When memory is short, a producer is forgotten after this time without a batch. Clients stop retrying much sooner. */
@@ -16,6 +21,12 @@ const SHORT_PART = 1 / 8;
 
 /** The replicas are counted again after this time. Until then, what was admitted is added to the last count. */
 const COUNT_MS = 250;
+/** Most transactions end much sooner, so only a count of at most this age can refuse one. */
+const TRANSACTION_COUNT_MS = 10;
+/** For work that is under way, a topic may use this multiple of what it leaves free. */
+const CONTINUING_WEIGHT = 3;
+/** When half of their budget is used, the IDs of commits expire after this time, which makes room for other topics. */
+const SHORT_COMMIT_ID_LIFETIME_MS = 60_000;
 /** At most one refusal of each kind is logged in this time. */
 const LOG_MS = 10_000;
 const PROPOSAL_BYTES = 256;
@@ -44,49 +55,56 @@ interface Options {
 /** One kind of state in all replicas of a node. A topic may use as much as it leaves free, so none can take it all. */
 class StateBudget {
   readonly #options: Options;
-  readonly #what: string;
-  readonly #remedy: string;
   readonly #bytesOf: (replica: LocalReplica) => number;
   readonly #byTopic = new Map<number, number>();
   #bytes = 0;
   #countedMs = Number.NEGATIVE_INFINITY;
   #loggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(
-    options: Options,
-    what: string,
-    remedy: string,
-    bytesOf: (replica: LocalReplica) => number,
-  ) {
+  constructor(options: Options, bytesOf: (replica: LocalReplica) => number) {
     this.#options = options;
-    this.#what = what;
-    this.#remedy = remedy;
     this.#bytesOf = bytesOf;
   }
 
   get bytes(): number {
-    const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#countedMs < COUNT_MS) return this.#bytes;
-    this.#countedMs = nowMs;
-    this.#byTopic.clear();
-    this.#bytes = 0;
-    for (const replica of this.#options.replicas()) this.#add(replica, this.#bytesOf(replica));
-    return this.#bytes;
+    return this.#count(COUNT_MS);
   }
 
-  /** @returns why the replica may not grow by so many bytes; undefined if it may, and they are counted */
-  admit(replica: LocalReplica, bytes: number): string | undefined {
-    if (bytes <= 0) return undefined;
+  /**
+   * Counts the bytes if the replica may grow by so many.
+   * @param weight the topic may use this multiple of what it leaves free
+   * @param countMs an older count is repeated before a refusal
+   */
+  take(replica: LocalReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
+    if (bytes <= 0) return true;
+    const fits = (usedBytes: number) =>
+      (this.#byTopic.get(topicOf(replica).id) ?? 0) + bytes <=
+      weight * (this.#options.bytesMax - usedBytes - bytes);
+    if (!fits(this.bytes) && !fits(this.#count(countMs))) return false;
+    this.#add(replica, bytes);
+    return true;
+  }
+
+  /** Logs that {@link take} has failed. @returns why */
+  refuse(replica: LocalReplica, what: string, remedy: string): string {
     const { bytesMax, clock, logger } = this.#options;
-    const freeBytes = bytesMax - this.bytes - bytes;
-    const { id, name: topic } = topicOf(replica);
-    if ((this.#byTopic.get(id) ?? 0) + bytes <= freeBytes) return void this.#add(replica, bytes);
-    const why = `the topic has used its share of the ${printSize(bytesMax)} of memory for ${this.#what}; ${this.#remedy}, or raise --memory-limit`;
+    const topic = topicOf(replica).name;
+    const why = `the topic has used its share of the ${printSize(bytesMax)} of memory for ${what}; ${remedy}, or raise --memory-limit`;
     if (clock.monotonicMs() - this.#loggedMs >= LOG_MS) {
       this.#loggedMs = clock.monotonicMs();
       logger.warn("Refused more state of Kafka's clients", { topic, why });
     }
     return why;
+  }
+
+  #count(ageMsMax: number): number {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs - this.#countedMs < ageMsMax) return this.#bytes;
+    this.#countedMs = nowMs;
+    this.#byTopic.clear();
+    this.#bytes = 0;
+    for (const replica of this.#options.replicas()) this.#add(replica, this.#bytesOf(replica));
+    return this.#bytes;
   }
 
   #add(replica: LocalReplica, bytes: number): void {
@@ -112,28 +130,20 @@ export class KafkaStateMemory {
 
   constructor(options: Options) {
     this.#options = options;
-    this.#offsets = new StateBudget(
-      options,
-      "the offsets of Kafka's groups",
-      "delete unused groups",
-      ({ partition }) => partition.machine.state.kafkaOffsets.memoryBytes,
-    );
+    this.#offsets = new StateBudget(options, ({ partition }) => {
+      const { kafkaOffsets, transactions } = partition.machine.state;
+      return kafkaOffsets.memoryBytes + transactions.offsetMemoryBytes;
+    });
     this.#producers = new StateBudget(
       options,
-      "Kafka's idempotent producers",
-      "reuse producers",
       ({ partition }) => partition.machine.state.kafkaProducers.count * KAFKA_PRODUCER_BYTES,
     );
     this.#transactions = new StateBudget(
       { ...options, bytesMax: options.bytesMax * TRANSACTIONS_PART },
-      "open and aborted transactions",
-      "use fewer concurrent transactions",
       ({ partition }) => partition.machine.state.transactions.memoryBytes,
     );
     this.#commitIds = new StateBudget(
       { ...options, bytesMax: options.bytesMax * COMMIT_IDS_PART },
-      "the IDs of committed transactions, so retries are recognized for a shorter time",
-      "use fewer and larger transactions",
       ({ partition }) => partition.machine.state.decisions.memoryBytes,
     );
   }
@@ -153,24 +163,41 @@ export class KafkaStateMemory {
     return Math.min(ABORTED_RANGES_KEPT, totalMax / counts.length);
   }
 
-  /** @throws TRANSACTION_LIMIT */
-  admitTransaction(replica: LocalReplica, bytes: number): void {
-    const why = this.#transactions.admit(replica, bytes);
-    if (why === undefined) return;
-    const metadata = { topic: replica.entry.name, limit: "memory", outcome: "none" };
-    const message = `Cannot use topic "${metadata.topic}" in a transaction: ${why}`;
-    throw new ProglogError("TRANSACTION_LIMIT", message, { metadata });
+  /**
+   * Prefers a transaction that has records in the partition, because its producer must send the rest before it commits.
+   * @throws TRANSACTION_LIMIT
+   */
+  admitRecords(replica: LocalReplica, key: TransactionKey): void {
+    const [bytes, weight] = replica.partition.machine.state.transactions.hasRecords(key)
+      ? [RANGE_BYTES, CONTINUING_WEIGHT]
+      : [RANGE_BYTES + OPEN_TRANSACTION_BYTES, 1];
+    if (!this.#transactions.take(replica, bytes, weight, TRANSACTION_COUNT_MS))
+      throw transactionLimit(this.#transactions, replica, "open and aborted transactions");
+  }
+
+  /** It counts with the committed offsets, so that consumers cannot use the memory of producers. @throws TRANSACTION_LIMIT */
+  admitPendingOffset(replica: LocalReplica, key: TransactionKey, offset: PendingOffset): void {
+    const isOpen = replica.partition.machine.state.transactions.isOpen(key);
+    const bytes = bytesOfOffsets([offset]) + (isOpen ? 0 : OPEN_TRANSACTION_BYTES);
+    if (!this.#offsets.take(replica, bytes, CONTINUING_WEIGHT, TRANSACTION_COUNT_MS))
+      throw transactionLimit(this.#offsets, replica, "the offsets of Kafka's groups");
   }
 
   /** Whether the partition may remember one more ID of a native transaction. */
   admitCommitId(replica: LocalReplica): boolean {
-    return this.#commitIds.admit(replica, COMMIT_ID_BYTES) === undefined;
+    return this.#commitIds.take(replica, COMMIT_ID_BYTES);
+  }
+
+  get commitIdLifetimeMs(): number {
+    const isShort = 2 * this.#commitIds.bytes > this.#options.bytesMax * COMMIT_IDS_PART;
+    return isShort ? SHORT_COMMIT_ID_LIFETIME_MS : COMMIT_ID_LIFETIME_MS;
   }
 
   /** A commit that replaces an offset, with no longer metadata, is always admitted. @returns why it is not */
   admitOffset(replica: LocalReplica, group: string, metadata: string): string | undefined {
     const { kafkaOffsets } = replica.partition.machine.state;
-    return this.#offsets.admit(replica, kafkaOffsets.growthBy(group, metadata));
+    if (this.#offsets.take(replica, kafkaOffsets.growthBy(group, metadata))) return undefined;
+    return this.#offsets.refuse(replica, "the offsets of Kafka's groups", "delete unused groups");
   }
 
   /** A producer that the partition knows is always admitted. @throws RATE_LIMITED */
@@ -180,8 +207,8 @@ export class KafkaStateMemory {
       restore === undefined ? id : kafkaProducers.idAfterRestore(id, restore.epochFloor);
     // Where idle producers cannot be forgotten, a refusal would last for ever.
     if (kafkaProducers.has(storedId) || !this.#options.hasLevel(KAFKA_IDLE_PRODUCERS_LEVEL)) return;
-    const why = this.#producers.admit(replica, KAFKA_PRODUCER_BYTES);
-    if (why === undefined) return;
+    if (this.#producers.take(replica, KAFKA_PRODUCER_BYTES)) return;
+    const why = this.#producers.refuse(replica, "Kafka's idempotent producers", "reuse producers");
     const topic = replica.entry.name;
     const message = `Cannot append to topic "${topic}" with a new producer: ${why}`;
     throw new ProglogError("RATE_LIMITED", message, { metadata: { topic, outcome: "none" } });
@@ -206,6 +233,13 @@ export class KafkaStateMemory {
     );
     this.#isForgetting = false;
   }
+}
+
+function transactionLimit(budget: StateBudget, replica: LocalReplica, what: string): ProglogError {
+  const why = budget.refuse(replica, what, "use fewer concurrent transactions");
+  const metadata = { topic: replica.entry.name, limit: "memory", outcome: "none" };
+  const message = `Cannot use topic "${metadata.topic}" in a transaction: ${why}`;
+  return new ProglogError("TRANSACTION_LIMIT", message, { metadata });
 }
 
 function topicOf({ entry }: LocalReplica): { readonly id: number; readonly name: string } {

@@ -109,7 +109,7 @@ export interface KafkaTransactions {
   /** Forgets an ID that has no open transaction, so that any producer can use it. */
   delete(name: string, caller: Abortable): Promise<void>;
   /**
-   * Deletes a coordinator that is lost for good, with all transactional IDs. This server must lead the catalogue.
+   * Deletes a coordinator that is permanently lost, with all transactional IDs. This server must lead the catalogue.
    * @throws TRANSACTION_STATE_INVALID if there is none, or if it has a leader
    */
   deleteLost(caller: Abortable): Promise<void>;

@@ -18,7 +18,11 @@ import { needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts"
 import { planTopic } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
-import type { ProducerEpoch, TransactionCommand } from "../../topics/transactions/commands.ts";
+import type {
+  ProducerEpoch,
+  TransactionCommand,
+  UsedTopic,
+} from "../../topics/transactions/commands.ts";
 import {
   type CoordinatorState,
   findProducer,
@@ -29,7 +33,7 @@ import type { PartitionLeaders } from "../kafka/partition-leaders.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Asked, Authorize, KafkaTransactions } from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
-import type { RequestOf } from "./messages.ts";
+import type { Claim, RequestOf } from "./messages.ts";
 import { propose } from "./propose.ts";
 
 /** A smaller cluster has a replica of the coordinator on each server. */
@@ -44,12 +48,23 @@ const FORMER_COORDINATOR_MS = 90_000;
 
 export type GetLayout = () => Parameters<typeof planTopic>[0];
 
+/**
+ * The partitions that join one transaction in the same turn of the event loop. They share a command, because
+ * each command copies the transaction's state.
+ */
+interface Joins {
+  readonly partitionIds: number[];
+  readonly topics: UsedTopic[];
+  readonly number: Promise<number>;
+}
+
 export class KafkaCoordinator implements KafkaTransactions {
   readonly #node: LocalNode;
   readonly #leaders: PartitionLeaders;
   readonly #completer: Completer;
   readonly #layout: GetLayout;
   readonly #started: { readonly wallUs: number; readonly monotonicMs: number };
+  readonly #joins = new Map<string, Joins>();
   #ledMs = Number.NEGATIVE_INFINITY;
   #creating: Promise<void> | undefined;
 
@@ -175,8 +190,10 @@ export class KafkaCoordinator implements KafkaTransactions {
   async join({ claim, partitionId, topic }: RequestOf<"join">, caller: Abortable): Promise<number> {
     const { mode, owner, producer } = claim;
     if (mode !== "verify") {
-      const added = { partitionIds: [partitionId], topics: [topic] };
-      return await this.add({ producer, owner, mayBegin: mode === "begin", ...added }, caller);
+      const joins = this.#joinsOf(claim, caller);
+      joins.partitionIds.push(partitionId);
+      joins.topics.push(topic);
+      return await joins.number;
     }
     const found = findProducer(await this.read(caller), producer, owner);
     if (found.kind === "refused") throw refusalError(found, topic.topic);
@@ -185,6 +202,20 @@ export class KafkaCoordinator implements KafkaTransactions {
       invalid(found.id, "no open transaction includes the partition"),
       topic.topic,
     );
+  }
+
+  #joinsOf({ mode, owner, producer }: Claim, caller: Abortable): Joins {
+    const key = JSON.stringify([mode, owner, producer]);
+    const known = this.#joins.get(key);
+    if (known !== undefined) return known;
+    const added = { partitionIds: [], topics: [] };
+    const number = pause(this.#node.clock, 0).then(() => {
+      this.#joins.delete(key);
+      return this.add({ producer, owner, mayBegin: mode === "begin", ...added }, caller);
+    });
+    const joins = { ...added, number };
+    this.#joins.set(key, joins);
+    return joins;
   }
 
   async #conclude(

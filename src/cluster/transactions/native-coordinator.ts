@@ -24,7 +24,7 @@ import type { Committed, NativeTransaction, TransactionPart } from "./cluster-tr
 import type { Completer } from "./completer.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { barrier, leaveToSweep, propose } from "./propose.ts";
-import { RetryClock } from "./retry-clock.ts";
+import type { RetryClock } from "./retry-clock.ts";
 
 export class NativeCoordinator {
   readonly #node: LocalNode;
@@ -36,11 +36,16 @@ export class NativeCoordinator {
   /** The transactions whose commit may still be proposed. */
   readonly #running = new Set<string>();
 
-  constructor(node: LocalNode, calls: PartitionCalls, completer: Completer) {
+  constructor(
+    node: LocalNode,
+    calls: PartitionCalls,
+    completer: Completer,
+    retryClock: RetryClock,
+  ) {
     this.#node = node;
     this.#calls = calls;
     this.#completer = completer;
-    this.#retryClock = new RetryClock(node);
+    this.#retryClock = retryClock;
   }
 
   isRunning(key: TransactionKey): boolean {
@@ -105,6 +110,9 @@ export class NativeCoordinator {
     if (settlement === undefined) this.#checkRemembered(coordinator, transaction);
     else checkHeld(coordinator, settlement);
     const parts = await transaction.plan();
+    // Otherwise the available partitions would hold up their readers while the transaction waits for another.
+    if (parts.length > 1)
+      await Promise.all(parts.map(({ partitionId }) => this.#calls.awaitLeader(partitionId)));
     const append = async ({ partitionId, conditions, records }: TransactionPart) => {
       used.push(partitionId);
       const request = { key, writer, conditions, records };
@@ -155,11 +163,13 @@ export class NativeCoordinator {
     return number;
   }
 
-  /** @throws COMMIT_UNKNOWN if the coordinator may have committed an earlier attempt and forgotten its ID */
-  #checkRemembered({ partition }: OpenTopic, { firstAttemptMs }: NativeTransaction): void {
+  /** @throws COMMIT_UNKNOWN if the ID of a committed attempt may be forgotten, or deleted with a topic of the same name */
+  #checkRemembered({ entry, partition }: OpenTopic, { firstAttemptMs }: NativeTransaction): void {
     if (firstAttemptMs === undefined) return;
     const { forgottenUs } = partition.machine.state.decisions;
-    if (forgottenUs === 0 || forgottenUs < this.#retryClock.earliestUs(firstAttemptMs)) return;
+    const mayBeForgotten =
+      forgottenUs > 0 && forgottenUs >= this.#retryClock.earliestUs(firstAttemptMs);
+    if (!mayBeForgotten && !this.#retryClock.isSince(firstAttemptMs, entry.createTimeUs)) return;
     const message =
       "Cannot retry the transaction: the server no longer knows whether its first attempt was committed";
     throw new ProglogError("COMMIT_UNKNOWN", message, { metadata: { outcome: "unknown" } });

@@ -7,11 +7,6 @@ import { checkKeyBelongs } from "../../topics/partitioning.ts";
 import { hashesOf } from "../../topics/topic.ts";
 import type { UnchangedKeys } from "../../topics/topics.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
-import {
-  bytesOfOffsets,
-  OPEN_TRANSACTION_BYTES,
-  RANGE_BYTES,
-} from "../../topics/transactions/table.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Claim, RequestOf, ResponseOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
@@ -30,26 +25,18 @@ export class Participant {
   }
 
   /**
-   * Calls `use` with the open transaction of a Kafka producer, after asking the coordinator if the partition does not
-   * know it yet (KIP-890). The calls of `use` for one producer keep their order.
+   * Calls `append` with the open transaction of a Kafka producer, after asking the coordinator if the partition does not
+   * know it yet (KIP-890). The calls of `append` for one producer keep their order.
    */
-  async enlist<T>(
+  enlist<T>(
     topic: OpenTopic,
     claim: Claim,
-    use: (enlistment: Enlistment) => Promise<T>,
-    isSource = false,
+    append: (enlistment: Enlistment) => Promise<T>,
   ): Promise<T> {
-    const { producerId, epoch } = claim.producer;
-    const id = `${topic.entry.id} ${producerId} ${epoch} ${claim.owner}`;
-    this.#node.kafkaMemory.admitTransaction(topic, RANGE_BYTES);
-    const shared = this.#joining.get(id);
-    if (shared !== undefined) return await shared.then(use);
-    const open = topic.partition.machine.state.transactions.openOf(producerId);
-    if (open?.producer?.epoch === epoch && open.owner === claim.owner)
-      return await use({ key: open.key, opening: undefined });
-    const joining = this.#join(topic, claim, isSource);
-    this.#joining.set(id, joining);
-    return await joining.then(use).finally(() => this.#joining.delete(id));
+    return this.#enlist(topic, claim, (enlistment) => {
+      this.#node.kafkaMemory.admitRecords(topic, enlistment.key);
+      return append(enlistment);
+    });
   }
 
   async stageOffset(
@@ -60,10 +47,11 @@ export class Participant {
     const { kafkaMemory } = this.#node;
     if (kafkaMemory.admitOffset(topic, pending.group, pending.metadata) !== undefined)
       return "full";
-    kafkaMemory.admitTransaction(topic, bytesOfOffsets([pending]));
-    const stage = (enlistment: Enlistment) =>
-      propose(topic, { kind: "stage-offset", enlistment, pending }, "kafka-offset", caller);
-    return (await this.enlist(topic, claim, stage, true)).verdict;
+    const stage = (enlistment: Enlistment) => {
+      kafkaMemory.admitPendingOffset(topic, enlistment.key, pending);
+      return propose(topic, { kind: "stage-offset", enlistment, pending }, "kafka-offset", caller);
+    };
+    return (await this.#enlist(topic, claim, stage, true)).verdict;
   }
 
   async append(
@@ -71,9 +59,9 @@ export class Participant {
     { key, writer, conditions, records }: RequestOf<"append">,
     caller: Abortable,
   ): Promise<ResponseOf<"append">> {
-    this.#node.kafkaMemory.admitTransaction(topic, OPEN_TRANSACTION_BYTES);
     // Each condition has its own offset. They are checked up to the end now, and from there on when the batch is applied.
     const since = await check(topic, conditions);
+    this.#node.kafkaMemory.admitRecords(topic, key);
     const keys = conditions.flatMap((condition) => condition.keys);
     const unchanged = keys.length === 0 ? undefined : { since, keys };
     const opening = { owner: writer ?? "", producer: undefined, seenEndedCount: 0 };
@@ -91,10 +79,27 @@ export class Participant {
     return {};
   }
 
+  async #enlist<T>(
+    topic: OpenTopic,
+    claim: Claim,
+    use: (enlistment: Enlistment) => Promise<T>,
+    isSource = false,
+  ): Promise<T> {
+    const { producerId, epoch } = claim.producer;
+    const id = `${topic.entry.id} ${producerId} ${epoch} ${claim.owner}`;
+    const shared = this.#joining.get(id);
+    if (shared !== undefined) return await shared.then(use);
+    const open = topic.partition.machine.state.transactions.openOf(producerId);
+    if (open?.producer?.epoch === epoch && open.owner === claim.owner)
+      return await use({ key: open.key, opening: undefined });
+    const joining = this.#join(topic, claim, isSource);
+    this.#joining.set(id, joining);
+    return await joining.then(use).finally(() => this.#joining.delete(id));
+  }
+
   async #join(topic: OpenTopic, claim: Claim, isSource: boolean): Promise<Enlistment> {
-    const { catalogue, kafkaMemory } = this.#node;
+    const { catalogue } = this.#node;
     const { owner, producer } = claim;
-    kafkaMemory.admitTransaction(topic, OPEN_TRANSACTION_BYTES);
     if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined)
       await catalogue.replica.raft.readIndex();
     const coordinatorId = catalogue.state.get(TRANSACTIONS_TOPIC_NAME)?.id;

@@ -42,7 +42,7 @@ export type Handlers = {
 type Request = Decoded<typeof REQUESTS>[number];
 type Response = Decoded<typeof RESPONSES>[number];
 
-/** The requests for one server that were made in the same turn. */
+/** The requests for one server that were made in the same turn of the event loop. */
 interface Batch {
   readonly requests: Request[];
   bytes: number;
@@ -73,26 +73,14 @@ export class PartitionCalls {
     request: RequestOf<K>,
     endMs = this.#node.clock.monotonicMs() + RETRY_MS_MAX,
   ): Promise<ResponseOf<K>> {
-    const { catalogue, clock } = this.#node;
-    for (; ; await pause(clock, RETRY_MS)) {
-      if (catalogue.state.wasDeleted(partitionId))
-        throw new ProglogError("TOPIC_NOT_FOUND", "A topic of the transaction was deleted", {
-          metadata: { topic: "" },
-        });
-      try {
-        return await this.#attempt(partitionId, kind, request);
-      } catch (error) {
-        if (!(error instanceof ProglogError) || !isUnavailable(error)) throw error;
-        const mayRepeat = kind !== "append" || error.metadata["outcome"] === "none";
-        if (mayRepeat && !this.#isClosed && clock.monotonicMs() < endMs) continue;
-        const topic = catalogue.state.byId(partitionId)?.name;
-        const message = `Cannot continue the transaction: topic "${topic ?? partitionId}" is unavailable. ${error.message}`;
-        throw new ProglogError("TRANSACTION_PENDING", message, {
-          metadata: { topic },
-          cause: error,
-        });
-      }
-    }
+    const attempt = () => this.#attempt(partitionId, kind, request);
+    return await this.#retry(partitionId, attempt, kind !== "append", endMs);
+  }
+
+  /** Resolves when the partition has a leader that is not known to be down. @throws as {@link call} */
+  async awaitLeader(partitionId: number): Promise<void> {
+    const endMs = this.#node.clock.monotonicMs() + RETRY_MS_MAX;
+    await this.#retry(partitionId, () => this.#leaderOf(partitionId), true, endMs);
   }
 
   /** See `PeerHost.callTransactions`. */
@@ -106,13 +94,47 @@ export class PartitionCalls {
     this.#isClosed = true;
   }
 
-  async #attempt<K extends CallKind>(partitionId: number, kind: K, request: RequestOf<K>) {
-    const { catalogue, directory, server } = this.#node;
+  async #retry<T>(
+    partitionId: number,
+    attempt: () => Promise<T>,
+    isIdempotent: boolean,
+    endMs: number,
+  ): Promise<T> {
+    const { catalogue, clock } = this.#node;
+    for (; ; await pause(clock, RETRY_MS)) {
+      if (catalogue.state.wasDeleted(partitionId))
+        throw new ProglogError("TOPIC_NOT_FOUND", "A topic of the transaction was deleted", {
+          metadata: { topic: "" },
+        });
+      try {
+        return await attempt();
+      } catch (error) {
+        if (!(error instanceof ProglogError) || !isUnavailable(error)) throw error;
+        const mayRepeat = isIdempotent || error.metadata["outcome"] === "none";
+        if (mayRepeat && !this.#isClosed && clock.monotonicMs() < endMs) continue;
+        const topic = catalogue.state.byId(partitionId)?.name;
+        const message = `Cannot continue the transaction: topic "${topic ?? partitionId}" is unavailable. ${error.message}`;
+        throw new ProglogError("TRANSACTION_PENDING", message, {
+          metadata: { topic },
+          cause: error,
+        });
+      }
+    }
+  }
+
+  async #leaderOf(partitionId: number): Promise<string> {
+    const { catalogue, directory } = this.#node;
     const entry = catalogue.state.byId(partitionId);
     if (entry !== undefined) await this.#leaders.refresh([entry]);
     const nodeId = entry && this.#leaders.of(entry);
     if (nodeId === undefined || directory.isUp(nodeId) === false) throw noLeader();
-    if (nodeId === server.nodeId) return await this.#serveHere(partitionId, kind, request);
+    return nodeId;
+  }
+
+  async #attempt<K extends CallKind>(partitionId: number, kind: K, request: RequestOf<K>) {
+    const nodeId = await this.#leaderOf(partitionId);
+    if (nodeId === this.#node.server.nodeId)
+      return await this.#serveHere(partitionId, kind, request);
     const format = formatOf(kind);
     const batch = this.#batchFor(nodeId);
     const index = addTo(batch, {
@@ -132,7 +154,7 @@ export class PartitionCalls {
     if (open && open.requests.length < CALL_REQUESTS_MAX && open.bytes < CALL_BYTES_MAX)
       return open;
     const requests: Request[] = [];
-    const responses = Promise.resolve().then(() => this.#send(nodeId, requests));
+    const responses = pause(this.#node.clock, 0).then(() => this.#send(nodeId, requests));
     const batch = { requests, bytes: 0, responses };
     this.#batches.set(nodeId, batch);
     return batch;

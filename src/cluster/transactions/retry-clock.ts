@@ -16,13 +16,20 @@ export class RetryClock {
     this.#node = node;
   }
 
-  /** Must be called before each commit is proposed. */
+  /** Must be called before each commit is proposed, and at each sweep, because a follower may get the retry. */
   observe(): void {
     const { clock } = this.#node;
     const atMs = clock.monotonicMs();
     const differenceUs = clock.wallUs() - atMs * 1_000;
     if (differenceUs - this.#last.differenceUs > STEP_US_MIN) this.#beforeStepMs = this.#last.atMs;
     this.#last = { atMs, differenceUs };
+  }
+
+  /** Whether a wall-clock time lies between the first attempt and now. The age is rounded up to a millisecond. */
+  isSince(firstAttemptMs: number, timeUs: number): boolean {
+    const { clock } = this.#node;
+    const ageMs = (clock.wallUs() - timeUs) / 1_000;
+    return ageMs >= 0 && ageMs + 1 < clock.monotonicMs() - firstAttemptMs;
   }
 
   /** The earliest time that any leader can have given to a commit since `firstAttemptMs`; 0 if that is unknown. */

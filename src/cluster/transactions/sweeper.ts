@@ -1,5 +1,4 @@
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
-import { COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
 import type { OpenTransaction } from "../../topics/transactions/table.ts";
 import { TRANSACTIONAL_ID_LIFETIME_MS } from "../../topics/transactions/transactional-ids.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
@@ -7,6 +6,7 @@ import type { Completer } from "./completer.ts";
 import type { KafkaCoordinator } from "./kafka-coordinator.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { leaveToSweep, propose } from "./propose.ts";
+import type { RetryClock } from "./retry-clock.ts";
 
 export const SWEEP_MS = 1_000;
 
@@ -24,6 +24,7 @@ interface Parts {
   readonly calls: PartitionCalls;
   readonly completer: Completer;
   readonly kafka: KafkaCoordinator;
+  readonly retryClock: RetryClock;
 }
 
 interface Inquiry {
@@ -47,6 +48,7 @@ export class Sweeper {
   sweep(): void {
     const deadlinesMs = this.#deadlinesMs;
     this.#deadlinesMs = new Map();
+    this.#parts.retryClock.observe();
     this.#parts.completer.retry();
     for (const topic of this.#node.replicas.topics()) {
       const { machine, raft } = topic.partition;
@@ -126,7 +128,7 @@ export class Sweeper {
     const [{ oldestIdUs }, lifetimeMs] =
       topic.entry.name === TRANSACTIONS_TOPIC_NAME
         ? [transactionalIds, TRANSACTIONAL_ID_LIFETIME_MS]
-        : [decisions, COMMIT_ID_LIFETIME_MS];
+        : [decisions, this.#node.kafkaMemory.commitIdLifetimeMs];
     const isDue = (nowUs: number) => nowUs - oldestIdUs > EXPIRY_SLACK * lifetimeMs * 1_000;
     if (!isDue(this.#node.clock.wallUs())) return;
     const nowUs = this.#node.clockWatch.earliestUs(lifetimeMs);

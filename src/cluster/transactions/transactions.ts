@@ -15,6 +15,7 @@ import { NativeCoordinator } from "./native-coordinator.ts";
 import { Participant } from "./participant.ts";
 import { PartitionCalls } from "./partition-calls.ts";
 import { barrier, propose } from "./propose.ts";
+import { RetryClock } from "./retry-clock.ts";
 import { SWEEP_MS, Sweeper } from "./sweeper.ts";
 
 /** The part that one server plays in transactions. */
@@ -46,14 +47,15 @@ export class Transactions implements ClusterTransactions {
       deleteId: (_topic, { name }, caller) => this.kafka.delete(name, caller).then(() => ({})),
     });
     const completer = new Completer(node, calls);
+    const retryClock = new RetryClock(node);
     this.#node = node;
     this.calls = calls;
     this.administration = new Administration(node, calls);
     this.counts = completer.counts;
     this.kafka = new KafkaCoordinator(node, leaders, completer, layout);
     this.#participant = new Participant(node, calls);
-    this.#native = new NativeCoordinator(node, calls, completer);
-    this.#sweeper = new Sweeper(node, { calls, completer, kafka: this.kafka });
+    this.#native = new NativeCoordinator(node, calls, completer, retryClock);
+    this.#sweeper = new Sweeper(node, { calls, completer, kafka: this.kafka, retryClock });
   }
 
   start(): void {

@@ -71,7 +71,7 @@ export function refusalOfAppend(data: TopicData, enlistment: Enlistment): Refusa
   // A transaction that has only staged an offset is open too, but holds up no reader yet.
   if (data.settings.transactions === 0 && !data.transactions.hasRecords(enlistment.key))
     return refuse("TRANSACTIONS_DISABLED", {});
-  return data.transactions.refusalOf(enlistment);
+  return data.transactions.refusalOfRecords(enlistment);
 }
 
 function stageOffset(

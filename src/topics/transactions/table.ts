@@ -16,6 +16,7 @@ import { exceeded, pending } from "./errors.ts";
 import { ExactRanges } from "./ranges.ts";
 
 /* These limits decide whether a command is refused, so changing one needs a feature level. */
+/** Those with records. As many more may have only offsets, so that consumers cannot lock out producers. */
 export const OPEN_TRANSACTIONS_MAX = 2_048;
 /** The open and the aborted ranges together. */
 export const TRANSACTION_RANGES_MAX = 1_000_000;
@@ -72,6 +73,10 @@ export class TransactionTable {
   forgottenEnd = 0;
   #aborted = new ExactRanges();
   readonly #open = new Map<string, OpenTransaction>();
+  /** Those that have records, in the order of their first ones. */
+  readonly #writing = new Set<OpenTransaction>();
+  /** A producer has several only if its coordinator has lost state. */
+  readonly #byProducer = new Map<number, readonly OpenTransaction[]>();
   #endedCount = 0;
   /** The numbers of the transactions that ended last. A delayed request must not open one of them again. */
   #ended: number[] = [];
@@ -94,9 +99,8 @@ export class TransactionTable {
 
   /** When the transaction with {@link firstOpenOffset} first used this partition. */
   get firstOpenUs(): number {
-    for (const { beginUs, records } of this.#open.values())
-      if (records.nextFrom(0) === this.#firstOpenOffset) return beginUs;
-    return 0;
+    const [first] = this.#writing;
+    return first?.beginUs ?? 0;
   }
 
   get openCount(): number {
@@ -111,10 +115,14 @@ export class TransactionTable {
     return this.#openRangeCount + this.#aborted.rangeCount;
   }
 
-  /** The memory that can be freed again. The ended numbers take 2 KiB for ever, and are a fixed cost of the partition. */
+  /** The memory that producers cause. The ended numbers are not counted: they are a fixed cost of 2 KiB. */
   get memoryBytes(): number {
-    const openBytes = this.#open.size * OPEN_TRANSACTION_BYTES + this.#offsetBytes;
-    return openBytes + this.rangeCount * RANGE_BYTES;
+    return this.#writing.size * OPEN_TRANSACTION_BYTES + this.rangeCount * RANGE_BYTES;
+  }
+
+  /** The memory that consumers cause: pending offsets, and the transactions that have no records. */
+  get offsetMemoryBytes(): number {
+    return (this.#open.size - this.#writing.size) * OPEN_TRANSACTION_BYTES + this.#offsetBytes;
   }
 
   /** Whether the record is aborted, and must not be written to a file again. */
@@ -127,17 +135,15 @@ export class TransactionTable {
     return this.#open.values();
   }
 
-  /** A producer has at most one, because it cannot begin a transaction before the previous one has ended everywhere. */
+  /** A producer cannot begin a transaction before the previous one has ended everywhere. */
   openOf(producerId: number): Readonly<OpenTransaction> | undefined {
-    for (const open of this.#open.values())
-      if (open.producer?.producerId === producerId) return open;
-    return undefined;
+    return this.#byProducer.get(producerId)?.[0];
   }
 
   /** The number of offsets in [first, end) that are neither open nor aborted. */
   countCommitted(first: number, end: number): number {
     let count = Math.max(0, end - first) - this.#aborted.countBetween(first, end);
-    for (const { records } of this.#open.values()) count -= records.countBetween(first, end);
+    for (const { records } of this.#writing) count -= records.countBetween(first, end);
     return count;
   }
 
@@ -156,20 +162,28 @@ export class TransactionTable {
 
   /** Why nothing can be added to the transaction; undefined if something can. */
   refusalOf({ key, opening }: Enlistment): Refusal | undefined {
-    if (this.rangeCount >= TRANSACTION_RANGES_MAX)
-      return exceeded("ranges of open and aborted records", TRANSACTION_RANGES_MAX);
     if (this.isOpen(key)) return undefined;
     const isOutdated =
       opening?.producer !== undefined && this.#endedCount - opening.seenEndedCount > ENDED_KEPT;
     if (opening === undefined || isOutdated || this.#ended.includes(key.number))
       return pending("the transaction may have ended");
-    if (this.#open.size < OPEN_TRANSACTIONS_MAX) return undefined;
-    return exceeded("open transactions in a partition", OPEN_TRANSACTIONS_MAX);
+    return undefined;
   }
 
-  /** Adds the records in [firstOffset, endOffset) to a transaction that {@link refusalOf} has accepted. */
+  /** As {@link refusalOf}, with the limits of records. */
+  refusalOfRecords(enlistment: Enlistment): Refusal | undefined {
+    if (this.rangeCount >= TRANSACTION_RANGES_MAX)
+      return exceeded("ranges of open and aborted records", TRANSACTION_RANGES_MAX);
+    if (this.#writing.size >= OPEN_TRANSACTIONS_MAX && !this.hasRecords(enlistment.key))
+      return exceeded("open transactions in a partition", OPEN_TRANSACTIONS_MAX);
+    return this.refusalOf(enlistment);
+  }
+
+  /** Adds the records in [firstOffset, endOffset) to a transaction that {@link refusalOfRecords} has accepted. */
   appended(enlistment: Enlistment, firstOffset: number, endOffset: number, clockUs: number): void {
-    const { records } = this.#enlist(enlistment, clockUs);
+    const open = this.#enlist(enlistment, clockUs);
+    const { records } = open;
+    this.#writing.add(open);
     this.#openRangeCount -= records.rangeCount;
     records.push(firstOffset, endOffset);
     this.#openRangeCount += records.rangeCount;
@@ -180,6 +194,11 @@ export class TransactionTable {
   stage(enlistment: Enlistment, offset: PendingOffset, clockUs: number): Refusal | undefined {
     if (this.#offsetBytes + bytesOfOffsets([offset]) > PENDING_OFFSETS_BYTES_MAX)
       return exceeded("bytes of pending offsets", PENDING_OFFSETS_BYTES_MAX);
+    if (
+      this.#open.size - this.#writing.size >= OPEN_TRANSACTIONS_MAX &&
+      !this.isOpen(enlistment.key)
+    )
+      return exceeded("transactions with only offsets in a partition", OPEN_TRANSACTIONS_MAX);
     const open = this.#enlist(enlistment, clockUs);
     if (open.offsets.some((one) => replaces(one, offset))) return undefined;
     this.#setOffsets(open, [...open.offsets.filter((one) => !replaces(offset, one)), offset]);
@@ -203,6 +222,8 @@ export class TransactionTable {
     if (open === undefined) return [];
     const { offsets, records } = open;
     this.#open.delete(textOf(key));
+    this.#writing.delete(open);
+    this.#index(open, (all) => all.filter((one) => one !== open));
     this.#openRangeCount -= records.rangeCount;
     this.#offsetBytes -= bytesOfOffsets(offsets);
     this.lastUseUs = clockUs;
@@ -234,10 +255,13 @@ export class TransactionTable {
     table.erasedEnd = saved.erasedEnd;
     table.forgottenEnd = saved.forgottenEnd;
     for (const open of saved.open) {
-      table.#open.set(textOf(open.key), open);
+      table.#add(open);
       table.#openRangeCount += open.records.rangeCount;
       table.#offsetBytes += bytesOfOffsets(open.offsets);
     }
+    const writing = saved.open.filter(({ records }) => records.rangeCount > 0);
+    writing.sort((left, right) => left.records.nextFrom(0) - right.records.nextFrom(0));
+    for (const open of writing) table.#writing.add(open);
     table.#findFirstOpen();
     return table;
   }
@@ -250,8 +274,23 @@ export class TransactionTable {
     const { owner, producer } = opening;
     const records = new ExactRanges();
     const open = { key, owner, producer, beginUs: clockUs, records, offsets: [] };
-    this.#open.set(textOf(key), open);
+    this.#add(open);
     return open;
+  }
+
+  #add(open: OpenTransaction): void {
+    this.#open.set(textOf(open.key), open);
+    this.#index(open, (all) => all.concat(open));
+  }
+
+  #index(
+    { producer }: OpenTransaction,
+    change: (all: readonly OpenTransaction[]) => OpenTransaction[],
+  ): void {
+    if (producer === undefined) return;
+    const all = change(this.#byProducer.get(producer.producerId) ?? []);
+    if (all.length === 0) this.#byProducer.delete(producer.producerId);
+    else this.#byProducer.set(producer.producerId, all);
   }
 
   #setOffsets(open: OpenTransaction, offsets: readonly PendingOffset[]): void {
@@ -260,9 +299,8 @@ export class TransactionTable {
   }
 
   #findFirstOpen(): void {
-    let first = Number.POSITIVE_INFINITY;
-    for (const { records } of this.#open.values()) first = Math.min(first, records.nextFrom(0));
-    this.#firstOpenOffset = first;
+    const [first] = this.#writing;
+    this.#firstOpenOffset = first?.records.nextFrom(0) ?? Number.POSITIVE_INFINITY;
   }
 }
 

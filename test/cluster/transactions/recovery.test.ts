@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { AbortSource } from "../../../src/base/abortable.ts";
 import { hasReason } from "../../../src/base/errors.ts";
 import { MIB } from "../../../src/base/units.ts";
 import { propose } from "../../../src/cluster/transactions/propose.ts";
@@ -11,6 +10,7 @@ import { appendOpen } from "../../support/simulated/held-transactions.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";
 import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 import { commitOf } from "../../topics/transactions/machine.ts";
+import { commit } from "./native-commit.ts";
 
 /** One server with the topic `t`, whose journal has the usual reserve. */
 async function begin(t: TestContext) {
@@ -31,17 +31,6 @@ async function fillJournal(cluster: Several): Promise<void> {
   const batch = { records: [new Uint8Array(200_000)], expectedNextOffset: 1e6 };
   while (!node.work.journal.isDiskFull)
     await assert.rejects(cluster.run(node.topics.topic("t").produce(batch)));
-}
-
-/** Runs a native transaction that `t` coordinates, and that appends its ID to `t`. */
-async function commit(cluster: Several, id: string, firstAttemptMs?: number) {
-  const { node } = await cluster.leads("t");
-  const partitionId = cluster.topicId("t");
-  const plan = async () => [{ partitionId, records: texts(id), conditions: [], readOnly: [] }];
-  const transaction = { id, firstAttemptMs, writer: undefined, settlement: undefined, plan };
-  return await cluster.run(
-    node.cluster.transactions.commit(partitionId, transaction, new AbortSource()),
-  );
 }
 
 /** Appends a record in a transaction of which the coordinator knows nothing yet. */
@@ -92,34 +81,55 @@ test("a retry whose ID is forgotten is not committed again after the clock has j
     propose(node.work.replicas.find("t"), { kind: "expire-ids", beforeUs: 2 ** 52 }, "done"),
   );
   (cluster.server("a").life ?? assert.fail()).wall.offsetUs = 30e6;
-  await assert.rejects(commit(cluster, "once", firstAttemptMs), { reason: "COMMIT_UNKNOWN" });
+  await assert.rejects(commit(cluster, "once", { firstAttemptMs }), { reason: "COMMIT_UNKNOWN" });
   await cluster.clock.advance(3_000);
-  await commit(cluster, "later", node.work.clock.monotonicMs());
+  await commit(cluster, "later", { firstAttemptMs: node.work.clock.monotonicMs() });
 });
 
-test(
-  "a retry whose ID is forgotten is not committed again after a leader with a slow clock",
-  FULL_RUN_ONLY,
-  async (t) => {
-    const cluster = await Several.three();
-    t.after(() => cluster.closeAll());
-    await cluster.create("t");
-    const { life, name, node } = await cluster.leads("t");
-    (life ?? assert.fail()).wall.offsetUs = -30e6;
-    await cluster.clock.advance(3_000);
-    const firstAttemptMs = cluster.clock.monotonicMs();
-    await commit(cluster, "once");
-    await cluster.run(
-      propose(node.work.replicas.find("t"), { kind: "expire-ids", beforeUs: 2 ** 52 }, "done"),
-    );
-    await cluster.stop(name);
-    const { clock } = (await cluster.leads("t")).node.work;
-    const ageMs = cluster.clock.monotonicMs() - firstAttemptMs;
-    await assert.rejects(commit(cluster, "once", clock.monotonicMs() - ageMs), {
-      reason: "COMMIT_UNKNOWN",
-    });
-  },
-);
+test("a retry is not committed again in a topic that has replaced its coordinator", async (t) => {
+  const { cluster, node } = await begin(t);
+  const firstAttemptMs = node.work.clock.monotonicMs();
+  await commit(cluster, "once", { firstAttemptMs });
+  await cluster.clock.advance(10);
+  await cluster.run(node.topics.delete("t"));
+  await cluster.create("t");
+  await assert.rejects(commit(cluster, "once", { firstAttemptMs }), { reason: "COMMIT_UNKNOWN" });
+});
+
+for (const [when, slowUs, stepUs] of [
+  ["a leader with a slow clock", 30e6, 0],
+  ["a step of all clocks and a fail-over", 0, 30e6],
+] as const) {
+  test(
+    `a retry whose ID is forgotten is not committed again after ${when}`,
+    FULL_RUN_ONLY,
+    async (t) => {
+      const cluster = await Several.three();
+      t.after(() => cluster.closeAll());
+      await cluster.create("t");
+      const { life, name, node } = await cluster.leads("t");
+      (life ?? assert.fail()).wall.offsetUs = -slowUs;
+      await cluster.clock.advance(3_000);
+      const firstAttemptMs = cluster.clock.monotonicMs();
+      await commit(cluster, "once");
+      await cluster.run(
+        propose(node.work.replicas.find("t"), { kind: "expire-ids", beforeUs: 2 ** 52 }, "done"),
+      );
+      for (const server of ["a", "b", "c"])
+        (cluster.server(server).life ?? assert.fail()).wall.offsetUs += stepUs;
+      await cluster.clock.advance(3_000);
+      await cluster.stop(name);
+      const { clock } = (await cluster.leads("t")).node.work;
+      const ageMs = cluster.clock.monotonicMs() - firstAttemptMs;
+      await assert.rejects(
+        commit(cluster, "once", { firstAttemptMs: clock.monotonicMs() - ageMs }),
+        {
+          reason: "COMMIT_UNKNOWN",
+        },
+      );
+    },
+  );
+}
 
 test("a topic is not deleted while a participant lacks one of its commits", async (t) => {
   const cluster = await Several.three();

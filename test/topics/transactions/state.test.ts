@@ -5,7 +5,10 @@ import { test } from "node:test";
 import { KAFKA_GROUPS_MAX } from "../../../src/topics/kafka-offsets.ts";
 import { checkRestoredState } from "../../../src/topics/restore-limits.ts";
 import { TopicState } from "../../../src/topics/topic-state.ts";
-import { OPEN_TRANSACTIONS_MAX } from "../../../src/topics/transactions/table.ts";
+import {
+  OPEN_TRANSACTIONS_MAX,
+  TRANSACTION_RANGES_MAX,
+} from "../../../src/topics/transactions/table.ts";
 import fc from "../../support/fast-check.ts";
 import { commitOf, enlistment, initOf, Machine } from "./machine.ts";
 
@@ -65,6 +68,66 @@ test("a partition with the most open transactions refuses only new ones", () => 
   assert.equal(machine.append(enlistment(0)), "TRANSACTION_LIMIT");
   assert.equal(machine.append(enlistment(1)), "ok");
   assert.equal(machine.append(undefined), "ok");
+});
+
+test("pending offsets are limited in number and size, and leave room for transactions with records", () => {
+  for (const [metadata, countMax] of [
+    ["", OPEN_TRANSACTIONS_MAX],
+    ["m".repeat(4_000), 126],
+  ] as const) {
+    const machine = new Machine(false);
+    const pending = { group: "g", term: 1, sequence: 1, offset: 0, metadata };
+    const stage = (number: number) =>
+      machine.run({ kind: "stage-offset", enlistment: enlistment(number), pending });
+    for (let number = 1; number <= countMax; number += 1) assert.equal(stage(number), "ok");
+    assert.equal(stage(0), "TRANSACTION_LIMIT");
+    assert.equal(machine.append(enlistment(0)), "ok");
+  }
+});
+
+test("the first record decides the stable offset, also if another transaction is older", () => {
+  const machine = new Machine();
+  const pending = { group: "g", term: 1, sequence: 1, offset: 0, metadata: "" };
+  machine.run({ kind: "stage-offset", enlistment: enlistment(1), pending });
+  for (const number of [2, 1]) machine.append(enlistment(number));
+  assert.equal(machine.state.stableOffset, 0);
+});
+
+test("a partition with the most ranges refuses the records of transactions until one commits", () => {
+  const machine = new Machine(false);
+  const open = enlistment(1);
+  for (let at = 0; at < TRANSACTION_RANGES_MAX; at += 1)
+    machine.state.transactions.appended(open, 2 * at, 2 * at + 1, 1);
+  assert.equal(machine.append(enlistment(2)), "TRANSACTION_LIMIT");
+  machine.end(1, true);
+  assert.equal(machine.append(enlistment(2)), "ok");
+});
+
+test("a partition that only learns of an abort can still be rebuilt from its records", () => {
+  const machine = new Machine();
+  machine.end(1, false);
+  assert.equal(machine.state.usesTransactions, false);
+  machine.append(enlistment(2));
+  assert.equal(machine.state.usesTransactions, true);
+});
+
+test("one caller can open transactions with half of the memory for IDs, and those IDs do not expire", () => {
+  const machine = new Machine();
+  const begin = (name: string, owner = "token:a", bytesMax = 4_000) => {
+    machine.run(initOf(name, owner, bytesMax));
+    const added = { owner, mayBegin: true, partitionIds: [3], topics: [], bytesMax };
+    return machine.run({
+      kind: "add-partitions",
+      producer: { name, producerId: 1, epoch: 0 },
+      ...added,
+    });
+  };
+  assert.deepEqual(
+    [begin("1"), begin("2"), begin("3"), begin("4", "token:b")],
+    ["ok", "ok", "TRANSACTION_LIMIT", "ok"],
+  );
+  machine.run({ kind: "expire-ids", beforeUs: 2 ** 52 });
+  assert.deepEqual([...machine.state.transactionalIds.all.keys()], ["1", "2", "4"]);
 });
 
 test("a pending offset survives a new coordinator, and yields to a later commit", () => {

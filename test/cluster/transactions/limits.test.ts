@@ -1,0 +1,106 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { KIB } from "../../../src/base/units.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { TransactionalIdTable } from "../../../src/topics/transactions/transactional-ids.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { commit } from "./native-commit.ts";
+import { startProducer } from "./test-producer.ts";
+
+const LIMIT = { reason: "TRANSACTION_LIMIT" };
+
+/** One server, on which a topic has memory for five open transactions. */
+async function begin(t: TestContext) {
+  const cluster = new Several();
+  t.after(() => cluster.closeAll());
+  const node = await cluster.start("a", { settings: { kafkaStateBytesMax: 64 * KIB } });
+  for (const topic of ["t", "other"]) await cluster.create(topic);
+  const start = (name: string, timeoutMs?: number) =>
+    cluster.run(startProducer(node, name, name, timeoutMs));
+  return { cluster, node, start };
+}
+
+test("when a topic has used its memory, open transactions can finish, and others follow at once", async (t) => {
+  const { cluster, start } = await begin(t);
+  const late = await start("late");
+  const holders = [];
+  for (const name of "abcde") holders.push(await start(name));
+  for (let round = 0; round < 10; round += 1)
+    for (const holder of holders) await cluster.run(holder.append("t"));
+  await assert.rejects(cluster.run(late.append("t")), LIMIT);
+  await cluster.run(late.append("other"));
+  for (const holder of holders) await cluster.run(holder.commit());
+  await cluster.clock.advance(10);
+  await cluster.run(late.append("t"));
+});
+
+test("pending offsets have a limit, and do not use the memory of producers", async (t) => {
+  const { cluster, start } = await begin(t);
+  const consumers = [];
+  for (let at = 0; at < 16; at += 1) consumers.push(await start(`consumer-${at}`));
+  await assert.rejects(
+    cluster.run(Promise.all(consumers.map((one) => one.stageOffset("t")))),
+    LIMIT,
+  );
+  for (const name of "abcde") await cluster.run((await start(name)).append("t"));
+});
+
+test("the IDs of commits expire sooner while several topics need their memory", async (t) => {
+  const { cluster, node } = await begin(t);
+  const { decisions } = node.work.replicas.find("t").partition.machine.state;
+  for (const topic of ["t", "other"]) {
+    assert.equal(decisions.forgottenUs, 0);
+    for (let at = 0; at < 25; at += 1) {
+      await commit(cluster, `${at}`, { topics: [topic] });
+      await cluster.clock.advance(10);
+    }
+    await cluster.clock.advance(70_000);
+  }
+  assert.equal(decisions.memoryBytes, 0);
+});
+
+test("partitions that join a transaction together change its state once", async (t) => {
+  const { cluster, start } = await begin(t);
+  const producer = await start("app");
+  const { mock } = t.mock.method(TransactionalIdTable.prototype, "admit");
+  await cluster.run(Promise.all(["t", "other", "default"].map((topic) => producer.append(topic))));
+  assert.deepEqual(
+    mock.calls.map((call) => call.arguments[0].open?.partitionIds.length),
+    [3],
+  );
+});
+
+test("a transaction is aborted after its timeout, but not at once after an outage", async (t) => {
+  const { cluster, node, start } = await begin(t);
+  const [slow, interrupted] = [await start("slow", 5_000), await start("interrupted", 30_000)];
+  for (const producer of [slow, interrupted]) await cluster.run(producer.append("t"));
+  await cluster.clock.advance(4_000);
+  assert.equal(node.topics.topic("t").status().nextOffset, 0);
+  await cluster.clock.advance(4_000);
+  assert.equal(node.topics.topic("t").status().nextOffset, 1);
+  await assert.rejects(cluster.run(slow.commit()), /has timed out/);
+
+  await cluster.stop("a");
+  await cluster.clock.advance(60_000);
+  const restarted = await cluster.start("a");
+  await cluster.leads(TRANSACTIONS_TOPIC_NAME);
+  for (const stableOffset of [1, 2]) {
+    await cluster.clock.advance(7_000);
+    assert.equal(restarted.topics.topic("t").status().nextOffset, stableOffset);
+  }
+});
+
+test("a native transaction appends nothing while one of its partitions is down", async (t) => {
+  const cluster = await Several.three();
+  t.after(() => cluster.closeAll());
+  for (const topic of ["up", "down"]) await cluster.create(topic, { replicationFactor: 1 });
+  const { node } = await cluster.leads("up");
+  cluster.kill((await cluster.leads("down")).name);
+  await cluster.clock.advance(5_000);
+  await assert.rejects(commit(cluster, "id", { topics: ["up", "down"] }), {
+    reason: "TRANSACTION_PENDING",
+  });
+  assert.equal(node.topics.topic("up").status().logEndOffset, 0);
+});
