@@ -109,7 +109,7 @@ type Pending struct {
 	isAsync  bool
 	done     chan struct{}
 	results  []Appended
-	// one is the memory of results, except in a transaction.
+	// one is the memory of results, except in Transact.
 	one [1]Appended
 	err *Error
 	// isAbandoned is guarded by the appender's lock, and counted by the client's.

@@ -57,7 +57,7 @@ type entry struct {
 
 type conditional struct {
 	nextOffset *uint64
-	// The rest belongs to a transaction. more holds its records after the first.
+	// The rest belongs to Transact. more holds its records after the first.
 	more           []encodedRecord
 	unchangedKeys  [][]byte
 	unchangedSince *uint64
@@ -353,7 +353,7 @@ func (a *appender) checkKeys(e *entry) *Error {
 			metadata["otherKey"], metadata["otherPartition"] = string(key), strconv.Itoa(own)
 			return refusal(ReasonKeysSpanPartitions, metadata,
 				"cannot append to partition %d of topic %q after reading keys of partition %d: "+
-					"a transaction is atomic only within one partition", own, a.topic, e.partition)
+					"Transact is atomic only within one partition", own, a.topic, e.partition)
 		}
 		metadata["key"], metadata["expectedPartition"] = string(key), strconv.Itoa(own)
 		return refusal(ReasonWrongPartition, metadata,

@@ -30,7 +30,7 @@ func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) 
 		if err == nil || err.MayBeDone || err.Reason != ReasonTopicNotFound {
 			return err
 		}
-		// The only partition of a topic has the topic's own name.
+		// A topic with one partition has no NAME~0, so the request is repeated with NAME.
 		isRenamed := false
 		for _, item := range appends {
 			if topic, isFirst := strings.CutSuffix(item.Topic, "~0"); isFirst && item.Topic == err.Metadata["topic"] {
@@ -104,7 +104,7 @@ func (tx *Tx) send(ctx context.Context, appends []*pb.TransactionAppend, settlem
 	}
 	var delays backoff
 	var reported *Error
-	// since is when the first attempt began that may have been committed.
+	// since is the start of the first attempt that may have been committed.
 	var since time.Time
 	for isUnknown := false; ; {
 		if isUnknown {
@@ -123,9 +123,9 @@ func (tx *Tx) send(ctx context.Context, appends []*pb.TransactionAppend, settlem
 		}
 		isUnknown = isUnknown || err.MayBeDone && hasEffect
 		reported = err.after(reported)
-		mayLearn := err.MayBeDone && err.Reason != "" && err.Reason != ReasonCommitUnknown
+		mayLearnOutcome := err.MayBeDone && err.Reason != "" && err.Reason != ReasonCommitUnknown
 		delay := delays.next()
-		if !err.Retryable && !mayLearn || time.Until(c.end) <= delay {
+		if !err.Retryable && !mayLearnOutcome || time.Until(c.end) <= delay {
 			return commitError(reported, isUnknown)
 		}
 		if !sleep(ctx, delay) {

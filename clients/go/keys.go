@@ -17,7 +17,7 @@ type snapshot struct {
 	readOffset uint64
 	topicID    uint64
 	partition  int
-	// name is that of the partition, or of the only one's topic.
+	// name is that of the partition, or of the topic if it has only one.
 	name string
 }
 
@@ -109,7 +109,7 @@ func (t *Topic) Transact(
 	ctx context.Context, keys [][]byte, decide func(latest []*StoredRecord) ([]Record, error),
 ) ([]Appended, error) {
 	if len(keys) == 0 || len(keys) > callKeysMax || decide == nil {
-		return nil, invalid("a transaction needs 1 to %d keys and a function", callKeysMax)
+		return nil, invalid("Transact needs 1 to %d keys and a function", callKeysMax)
 	}
 	// The request may outlive a call that is canceled.
 	owned := make([][]byte, len(keys))
@@ -119,7 +119,7 @@ func (t *Topic) Transact(
 	for {
 		found, err := t.snapshot(ctx, owned)
 		if layout := layoutOf(err); layout != nil {
-			return nil, layout.required(t.name, "run a transaction")
+			return nil, layout.required(t.name, "run Transact")
 		} else if err != nil {
 			return nil, err
 		}

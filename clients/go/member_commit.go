@@ -42,8 +42,8 @@ func (m *member) process(
 		result := m.commit(tx, l, done, earlier)
 		return slices.Repeat([]outcome{result}, len(done)), result.kind == pb.Outcome_OUTCOME_DONE
 	default:
-		// The outputs may stem from a record that has failed. If the others were released, the server would not count a
-		// failure behind them, and deliver the same batch for ever.
+		// The records that are done run again, because the outputs may stem from one that has failed. If they were
+		// released instead, the server would not count a failure behind them, and would deliver the same batch forever.
 		ofDone, isCommitted = m.process(ctx, l, done, earlier)
 	}
 	for at, place := range places {
@@ -89,8 +89,8 @@ func (m *member) afterError(ctx context.Context, first *pb.ReceivedRecord, err *
 	return w.backOff()
 }
 
-// backOff pauses the handler, because its next record would often meet the same conflict. The last one delays only its
-// records, so that a blocked key cannot stop the whole worker.
+// backOff pauses the handler, because its next record would often meet the same conflict. If all other handlers are
+// pausing, it postpones its records instead, so that a blocked key cannot stop the whole worker.
 func (w *worker) backOff() outcome {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -223,7 +223,7 @@ func (q *partitionQueue) refuse(b *batch, later []*batch, err *Error) {
 	defer a.mu.Unlock()
 	var failed, again []*entry
 	first := b.entries[0]
-	isTransaction := first.conditional != nil && first.conditional.topicID != 0
+	isTransact := first.conditional != nil && first.conditional.topicID != 0
 	wrong, notNumber := strconv.Atoi(err.Metadata["recordNumber"])
 	namesRecord := notNumber == nil && wrong >= 0 && wrong < len(b.entries)
 	switch {
@@ -231,7 +231,7 @@ func (q *partitionQueue) refuse(b *batch, later []*batch, err *Error) {
 		failed = b.entries
 	case b.isGivenUp:
 		again = b.entries
-	case err.Reason.outdatesLayout() && !(isTransaction && err.Reason == ReasonTopicReplaced):
+	case err.Reason.outdatesLayout() && !(isTransact && err.Reason == ReasonTopicReplaced):
 		if again = b.entries; a.layout == q.layout {
 			a.layout = nil
 		}

@@ -249,7 +249,7 @@ func (tx *Tx) read(ctx context.Context, topic *Topic, keys [][]byte, found map[s
 	})
 }
 
-var errHiddenBatchError error = invalid("cannot commit a batch whose BatchError middleware has discarded")
+var errHiddenBatchError error = invalid("cannot commit the batch: middleware has discarded its BatchError")
 
 // undoingOnError discards what a handler has staged unless it succeeds. Middleware may hide its error, or call it again.
 func undoingOnError(handle BatchHandler) BatchHandler {

@@ -65,7 +65,8 @@ export async function findRestorableTimes(
     } else open = undefined;
   }
   const last = archive.head?.state;
-  const [count, description] = [last?.transactions?.heldCount ?? 0, last && describeHeld(last)];
+  const count = last?.transactions?.heldCount ?? 0;
+  const description = last && describeHeld(last);
   const held = description !== undefined && { held: { count, description } };
   return { spans, isLatestExact: await isExact(undefined), ...held };
 }

@@ -1,7 +1,7 @@
 /*
  * Partitions are saved at different moments, so a restore can have a transaction in one partition and lack it in another.
  * An archive does not list transactions. It has the times at which they used each partition, which can prove that none
- * was split: all that any restored partition has had ended before the first that another one may lack.
+ * was split: that is so if every partition is complete up to a time after the end of the last restored transaction.
  */
 import { printTime } from "../base/units.ts";
 import type { ArchivedState } from "./heads.ts";
@@ -11,13 +11,13 @@ export const QUIET_MARGIN_US = 1_000_000;
 
 /** Where the restore of one partition cuts the history of transactions. */
 export interface TransactionCut {
-  /** Every transaction whose records, offsets or settlements it has had ended by then; 0 if it has none. */
+  /** The time by which all transactions with restored records, offsets or settlements had ended; 0 if there are none. */
   readonly usedUs: number;
-  /** It has its part of every transaction that had ended by then. */
+  /** The partition has its part of every transaction that had ended by this time. */
   readonly completeUs: number;
 }
 
-/** That of a partition that the archive lacks. */
+/** The cut of a partition that the archive lacks. */
 export const NOTHING_RESTORED: TransactionCut = { usedUs: 0, completeUs: 0 };
 
 /** The cut of a restore that has exactly one backup. */

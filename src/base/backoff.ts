@@ -44,7 +44,7 @@ export class Backoff {
     return Math.round(nominalMs * (1 + JITTER * deviation));
   }
 
-  /** Undoes one failure. */
+  /** Halves the next delay, which undoes one failure. */
   relax(): void {
     this.#nominalMs = Math.max(this.#nominalMs / 2, this.#delayMsMin);
   }

@@ -110,7 +110,7 @@ const TABLE = {
   KEYS_SPAN_PARTITIONS: {
     code: "invalid_argument",
     when: "The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.",
-    fix: "Send one request for each partition. Keep data that must change together under one key, or in a topic with one partition.",
+    fix: "Send one request for each partition. To change several partitions atomically, use a transaction.",
     metadata: ["topic", "key", "otherKey", "partition", "otherPartition", "partitionCount"],
   },
   WRONG_PARTITION: {

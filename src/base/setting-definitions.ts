@@ -256,7 +256,7 @@ export const TOPIC_SETTINGS = {
     help: "Store the batches of Kafka's producers as they arrive, and compress other records with zstd when their segment is closed.",
     hint: "Store records in compressed batches.",
   },
-  /** Outcomes depend on it, so the fallback never changes. */
+  /** Replicas refuse appends by this setting, so its default must be the same in every version. */
   transactions: {
     tag: 18,
     field: "transactions",

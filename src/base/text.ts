@@ -37,6 +37,12 @@ export function splitList(text: string): string[] {
     .filter((item) => item !== "");
 }
 
+/** Prints the first items of a list of `totalCount`, for example `a, b and 3 more`. */
+export function printFirst(items: readonly string[], totalCount: number): string {
+  const more = totalCount - items.length;
+  return `${items.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+}
+
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /**

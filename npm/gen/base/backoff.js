@@ -34,7 +34,7 @@ export class Backoff {
         const deviation = this.#random.safeInteger() / 2 ** 52 - 1; // from -1 to 1
         return Math.round(nominalMs * (1 + JITTER * deviation));
     }
-    /** Undoes one failure. */
+    /** Halves the next delay, which undoes one failure. */
     relax() {
         this.#nominalMs = Math.max(this.#nominalMs / 2, this.#delayMsMin);
     }

@@ -26,6 +26,11 @@ export function splitList(text) {
         .map((item) => item.trim())
         .filter((item) => item !== "");
 }
+/** Prints the first items of a list of `totalCount`, for example `a, b and 3 more`. */
+export function printFirst(items, totalCount) {
+    const more = totalCount - items.length;
+    return `${items.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+}
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 /**
  * True for base64 as an encoder writes it, in either alphabet, padded or not. Decoders take more, and

@@ -6,7 +6,7 @@ import { resolve } from "node:path";
 import { TLSSocket } from "node:tls";
 import { describeAllVerified } from "../../base/archive-status.ts";
 import { messageOf } from "../../base/errors.ts";
-import { parseHostPort, splitList } from "../../base/text.ts";
+import { parseHostPort, printFirst, splitList } from "../../base/text.ts";
 import { GIB, MIB } from "../../base/units.ts";
 import { describeDivergence, readDivergences } from "../../cluster/replicas/divergence-file.ts";
 import { EXPIRES_SOON_MS } from "../../cluster/status/problems.ts";
@@ -416,8 +416,7 @@ function* examineArchive({ archive, problems }: GetStatusResponse): Generator<Di
 }
 
 function describeMissingTopics(names: readonly string[]): Diagnosis {
-  const more = names.length - TOPICS_NAMED_MAX;
-  const list = `${names.slice(0, TOPICS_NAMED_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+  const list = printFirst(names.slice(0, TOPICS_NAMED_MAX), names.length);
   const [what, them] =
     names.length === 1 ? ["a topic that does", "it"] : ["topics that do", "them"];
   const fix = `Create ${them} with proglog topic create, or start the servers with --kafka-auto-create-partitions 1.`;

@@ -1,8 +1,8 @@
 import { realpath } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { printFirst } from "../../base/text.ts";
 import { toOffset } from "../../base/units.ts";
-import { hasJournalledTransaction } from "../../cluster/transactions/journalled.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
@@ -18,7 +18,7 @@ import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
-import { decidedEndOf, describeUndecided } from "../import/outcomes.ts";
+import { decidedEndByJournal, decidedEndOf, describeUndecided } from "../import/outcomes.ts";
 import type { ImportedRecord } from "../import/target.ts";
 import { ImportTopic } from "../import/topic.ts";
 import {
@@ -113,8 +113,8 @@ export const logImportCommand: Command = {
       }
       if (source.kind === "records") {
         context.say(`${name} is a proglog topic: importing its records with keys and headers`);
+        if (data !== undefined) source.decidedEnd = await decidedEndByJournal(data, folder, source);
       }
-      if (data !== undefined) await excludeUndecided(data, folder, source);
       if (data !== undefined && lock !== "taken") await warnOfCrash(data, folder, context);
       await withServer(input, context, (server) =>
         importTo(server, source, offset, input, context),
@@ -148,20 +148,6 @@ async function keepSource(
     );
     return "taken";
   }
-}
-
-/** Counts the records after the checkpoint as undecided if the topic's first transaction is among them. */
-async function excludeUndecided(
-  data: DataFolder,
-  { name }: DataFolder,
-  source: ImportSource,
-): Promise<void> {
-  const { decidedEnd, end, kind, syncedEnd } = source;
-  if (kind !== "records" || Math.min(decidedEnd, end) <= syncedEnd) return;
-  const partitionId = Number(basename(await realpath(name)));
-  // This command also recovers topics from servers whose journal is unreadable.
-  if (await hasJournalledTransaction(data.fs, partitionId).catch(() => false))
-    source.decidedEnd = syncedEnd;
 }
 
 /** After a crash of its server the newest entries of a topic may only be in the journal. */
@@ -371,12 +357,9 @@ async function copy(
   context: CommandContext,
 ): Promise<void> {
   const { log } = source;
-  const [skipsDamaged, includesUndecided] = [
-    input.has("skip-damaged"),
-    input.has("include-undecided"),
-  ];
+  const skipsDamaged = input.has("skip-damaged");
   const undecided = Math.max(start, source.decidedEnd);
-  const end = includesUndecided ? source.end : Math.min(source.end, undecided);
+  const end = input.has("include-undecided") ? source.end : Math.min(source.end, undecided);
   const missing: { readonly from: number; readonly to: number }[] = [];
   let fault: unknown;
   let at = start;
@@ -505,8 +488,7 @@ function warningsOf(
 
 function listOf(names: readonly (string | number)[]): string {
   const named = names.slice(0, NAMED_MAX).map((name) => JSON.stringify(name));
-  const others = names.length - named.length;
-  return `${named.join(", ")}${others > 0 ? ` and ${others} more` : ""}`;
+  return printFirst(named, names.length);
 }
 
 /** Where reading can go on behind damage; `end` when nothing before it can be read. */

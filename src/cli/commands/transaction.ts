@@ -105,7 +105,7 @@ export const TRANSACTION_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["transaction", "delete-coordinator"],
-    summary: "Delete a coordinator that has lost its quorum for good.",
+    summary: "Delete a coordinator that has permanently lost its quorum.",
     examples: {
       "proglog transaction delete-coordinator": "Delete _proglog_transactions, after confirmation.",
       "proglog transaction delete-coordinator --yes": "Delete it without a prompt.",

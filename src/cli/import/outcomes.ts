@@ -1,9 +1,16 @@
-/* A record does not show whether its transaction was committed. Only the state in the checkpoint does. */
+/*
+ * Finds how far `log import` knows the outcomes of transactions. A record does not show whether its transaction was
+ * committed. Only the state in the checkpoint does.
+ */
+import { realpath } from "node:fs/promises";
+import { basename } from "node:path";
+import { hasJournalledTransaction } from "../../cluster/transactions/journalled.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { TRANSACTIONS_NAME } from "../../storage/layout.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import type { TopicState } from "../../topics/topic-state.ts";
 import { CommandError } from "../errors.ts";
+import type { DataFolder } from "../offline/data-folder.ts";
 
 /**
  * The offset below which each record in a topic's directory is known to be committed or aborted.
@@ -14,6 +21,19 @@ export async function decidedEndOf(fs: FileSystem, state: TopicState | undefined
     throw new CommandError(`Cannot import ${TRANSACTIONS_TOPIC_NAME}: it has no records`);
   const isUsed = state?.usesTransactions || (await fs.exists(TRANSACTIONS_NAME));
   return isUsed ? (state?.stableOffset ?? 0) : Number.POSITIVE_INFINITY;
+}
+
+/** Lowers that offset to the checkpoint's end if the journal shows that the topic's first transaction came later. */
+export async function decidedEndByJournal(
+  data: DataFolder,
+  topic: DataFolder,
+  { decidedEnd, end, syncedEnd }: { decidedEnd: number; end: number; syncedEnd: number },
+): Promise<number> {
+  if (Math.min(decidedEnd, end) <= syncedEnd) return decidedEnd;
+  const partitionId = Number(basename(await realpath(topic.name)));
+  // The command also recovers topics from servers whose journal is unreadable.
+  const hasTransaction = await hasJournalledTransaction(data.fs, partitionId).catch(() => false);
+  return hasTransaction ? syncedEnd : decidedEnd;
 }
 
 export function describeUndecided(offset: number, isIncluded: boolean): string {

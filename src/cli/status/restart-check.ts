@@ -1,3 +1,4 @@
+import { printFirst } from "../../base/text.ts";
 import {
   type GetStatusResponse,
   type Replica,
@@ -75,10 +76,7 @@ function interruptionsOf({ servers, replicas, serverId }: RestartQuestion): read
   return servers.flatMap(({ id, address }) => {
     const topics = stopped.get(id);
     if (topics === undefined || (serverId !== undefined && id !== serverId)) return [];
-    const more = topics.length - TOPICS_NAMED_MAX;
-    const names = topics.slice(0, TOPICS_NAMED_MAX).join(", ");
-    return [
-      `Server ${id} at ${address} is needed by ${names}${more > 0 ? ` and ${more} more` : ""}`,
-    ];
+    const names = printFirst(topics.slice(0, TOPICS_NAMED_MAX), topics.length);
+    return [`Server ${id} at ${address} is needed by ${names}`];
   });
 }

@@ -9,6 +9,7 @@ import {
 import { describeDamage } from "../../archive/verify.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
+import { printFirst } from "../../base/text.ts";
 import { HOUR_MS, KIB, MIB } from "../../base/units.ts";
 import type { ArchiveReport, ArchiveStatus } from "../cluster-view.ts";
 import type { ArchiveSession } from "./archive-session.ts";
@@ -255,8 +256,7 @@ function namesOf(subjects: readonly Subject[]): string {
   const names = subjects.slice(0, NAMED_MAX).map(({ led }) => {
     return led === undefined ? "the list of topics" : `topic "${led.open.entry.name}"`;
   });
-  const more = subjects.length - names.length;
-  return `${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+  return printFirst(names, subjects.length);
 }
 
 /** As the end of a sentence about the server. A saved verification has its worst damage first. */

@@ -9,7 +9,7 @@
  * | `archived-offsets.ts` | Replicates how far each topic is archived, and confirms it before retention removes records. |
  * | `cluster-list.ts` | Saves the list of topics, tokens and grants. |
  * | `last-uploads.ts` | Uploads the last interval before a stop or a deletion. |
- * | `quiet-heads.ts` | Has unchanged topics saved once more when transactions pause. |
+ * | `quiet-heads.ts` | Requests a new head for each unchanged topic when transactions pause. |
  * | `archive-cleanup.ts` | Deletes what has expired. |
  * | `archive-verifier.ts` | Reads the archive back, and has damage repaired. |
  */

@@ -1,3 +1,4 @@
+import { printFirst } from "../../base/text.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { FlushRequest } from "../peers/peers.ts";
 import type { OpenTopic } from "../replicas/reconciler.ts";
@@ -167,6 +168,5 @@ export class LastUploads {
 
 function namesOf(topics: readonly { readonly name: string }[]): string {
   const names = topics.slice(0, TOPICS_NAMED_MAX).map(({ name }) => name);
-  const more = topics.length - names.length;
-  return `${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+  return printFirst(names, topics.length);
 }

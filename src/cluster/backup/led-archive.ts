@@ -233,6 +233,7 @@ export class LedArchive {
       if (!isDone) continue;
       this.#savedIndex = changedIndex;
       this.#savedGenerationCount = captured.generations?.length;
+      // The archive's lag counts from the oldest record that an open transaction holds back.
       const heldUs = captured.timeUs - (captured.transactions?.heldSinceUs ?? captured.timeUs);
       this.savedMs = savedMs - heldUs / 1_000;
       this.isTidy = false;

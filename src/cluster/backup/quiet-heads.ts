@@ -3,16 +3,16 @@ import type { LocalNode } from "../replicas/reconciler.ts";
 import type { LedArchive } from "./led-archive.ts";
 
 /** Occasional transactions make idle topics write at most one head in this time. */
-const PAUSE_MS = 600_000;
+const INTERVAL_MS_MIN = 600_000;
 
 /**
- * An unchanged topic is not uploaded, so its archive does not show that later transactions have left it alone. When
+ * An unchanged topic is not uploaded, so its archive does not show that later transactions did not use it. When
  * transactions pause, every topic therefore gets one more head, which proves to a restore that it splits none.
  */
 export class QuietHeads {
   readonly #node: LocalNode;
   #requestedUs = 0;
-  #pausedUntilMs = Number.NEGATIVE_INFINITY;
+  #nextRequestMs = Number.NEGATIVE_INFINITY;
 
   constructor(node: LocalNode) {
     this.#node = node;
@@ -21,7 +21,7 @@ export class QuietHeads {
   /** @param isLast the cluster may be stopping, so there may be no later round */
   request(topics: readonly LedArchive[], isLast = false): void {
     const { clock, replicas } = this.#node;
-    if (!isLast && clock.monotonicMs() < this.#pausedUntilMs) return;
+    if (!isLast && clock.monotonicMs() < this.#nextRequestMs) return;
     let usedUs = 0;
     for (const { partition } of replicas.topics()) {
       const { lastUseUs, openCount } = partition.machine.state.transactions;
@@ -30,7 +30,7 @@ export class QuietHeads {
     }
     if (usedUs === this.#requestedUs || clock.wallUs() < usedUs + QUIET_MARGIN_US) return;
     this.#requestedUs = usedUs;
-    this.#pausedUntilMs = clock.monotonicMs() + PAUSE_MS;
+    this.#nextRequestMs = clock.monotonicMs() + INTERVAL_MS_MIN;
     for (const led of topics) led.wantedUs = usedUs + QUIET_MARGIN_US;
   }
 }

@@ -43,7 +43,7 @@ interface Run {
   readonly used?: { readonly staging: Staging; readonly jobCount: number };
 }
 
-/** A transaction has settled the record. */
+/** A transaction has settled the record. Only its identity distinguishes it from `DONE`. */
 export const COMMITTED: Result = { outcome: OUTCOME.done };
 const DONE: Result = { outcome: OUTCOME.done };
 const RELEASED: Result = { outcome: OUTCOME.released };
@@ -110,12 +110,13 @@ export class Attempts {
     const ordered = this.#inKeyOrder(records, results);
     if (used === undefined) return ordered;
     const done = records.filter((_, at) => ordered[at] === DONE);
-    let ofDone: Result[] | undefined;
-    if (done.length === 0 || this.#isInterrupted) ofDone = [];
-    else if (done.length === used.jobCount) ofDone = await this.#commit(done, used.staging, lease);
-    // The outputs may stem from a job that has failed. If the others were released, the server would not count a failure
-    // behind them, and deliver the same batch for ever.
-    else ofDone = await this.attempt(done, lease);
+    if (done.length === 0 || this.#isInterrupted)
+      return ordered.map((one) => (one === DONE ? RELEASED : one));
+    // If only some jobs are done, they run again, because the outputs may stem from one that has failed. If they were
+    // released instead, the server would not count a failure behind them, and would deliver the same batch forever.
+    const ofDone = await (done.length === used.jobCount
+      ? this.#commit(done, used.staging, lease)
+      : this.attempt(done, lease));
     return ofDone && ordered.map((one) => (one === DONE ? (ofDone.shift() ?? RELEASED) : one));
   }
 
@@ -164,8 +165,8 @@ export class Attempts {
   }
 
   /**
-   * The handler pauses, because its next record would often meet the same conflict. The last one delays only its records,
-   * so that a blocked key cannot stop the whole worker.
+   * The handler pauses, because its next record would often meet the same conflict. If all other handlers are pausing, it
+   * postpones its records instead, so that a blocked key cannot stop the whole worker.
    */
   async #backOff(): Promise<Result> {
     const delayMs = this.#conflicts.nextDelayMs();

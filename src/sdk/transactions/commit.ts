@@ -36,7 +36,7 @@ export async function commit(
   const backoff = new Backoff(random);
   const startMs = clock.monotonicMs();
   const ageMs = () => Math.ceil(clock.monotonicMs() - startMs);
-  /** When the first attempt began that may have been committed. The server need not remember earlier ones. */
+  /** The start of the first attempt that may have been committed. The server need not remember earlier ones. */
   let unknownMs: number | undefined;
   let reported: LogError | undefined;
   while (!signal?.aborted) {
@@ -52,14 +52,14 @@ export async function commit(
       );
       return await unlessAborted(call, signal);
     } catch (thrown) {
-      const error = explained(calls.failureOf(thrown));
+      const error = explainOldServer(calls.failureOf(thrown));
       const { isRetryable, mayBeDone, reason } = error;
       if (!mayBeDone && CONCLUSIVE.includes(reason)) throw error;
       if (mayBeDone && hasEffect) unknownMs ??= sentMs;
       reported = toReport(error, reported);
-      const mayLearn = mayBeDone && reason !== undefined && reason !== "COMMIT_UNKNOWN";
+      const mayLearnOutcome = mayBeDone && reason !== undefined && reason !== "COMMIT_UNKNOWN";
       const delayMs = backoff.nextDelayMs();
-      if (!(isRetryable || mayLearn) || ageMs() + delayMs >= timeoutMs)
+      if (!(isRetryable || mayLearnOutcome) || ageMs() + delayMs >= timeoutMs)
         throw withOutcome(reported, unknownMs !== undefined);
       await pauseUnlessAborted(clock, delayMs, signal);
     }
@@ -72,6 +72,7 @@ function withRetryAge(body: Uint8Array, ageMs: number): Uint8Array {
   return concat([body, age.bytes]);
 }
 
+/** A call does not notice the signal while it waits for the application's token function. */
 async function unlessAborted(call: Promise<unknown>, signal: AbortSignal | undefined) {
   let stop = () => {};
   await new Promise((resolve, reject) => {
@@ -80,7 +81,7 @@ async function unlessAborted(call: Promise<unknown>, signal: AbortSignal | undef
   }).finally(stop);
 }
 
-function explained(error: LogError): LogError {
+function explainOldServer(error: LogError): LogError {
   if (error.code !== "unimplemented" && error.metadata["httpStatus"] !== "404") return error;
   const message =
     "Cannot commit the transaction: the server has no TransactionService; upgrade it to 0.11.0 or later";

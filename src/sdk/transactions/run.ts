@@ -17,11 +17,8 @@ export async function run(
   checkKnown(options, { signal: 1 });
   const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
   const backoff = conflictBackoff(log.calls.random);
-  for (
-    ;
-    !signal.aborted;
-    await pauseUnlessAborted(log.calls.clock, backoff.nextDelayMs(), signal)
-  ) {
+  const backOff = () => pauseUnlessAborted(log.calls.clock, backoff.nextDelayMs(), signal);
+  for (; !signal.aborted; await backOff()) {
     const staging = new Staging(log, signal);
     let result: unknown;
     try {

@@ -53,7 +53,7 @@ export class Staging implements Transaction {
   toJSON(): void {}
 
   append(handle: Handle, record: unknown, options: PartitionOption = {}): void {
-    const { log, schema, topic, name } = this.#open(handle, options);
+    const { log, schema, topic, name } = this.#resolve(handle, options);
     const output: Staged = { topic, name, key: "", bytes: EMPTY_BYTES };
     const encode = (one: AnyRecord) => {
       const parts = partsOf(one, schema !== undefined);
@@ -80,7 +80,7 @@ export class Staging implements Transaction {
     keys: readonly (string | Uint8Array)[],
     options: PartitionOption = {},
   ): Promise<(Read | undefined)[]> {
-    const { log, schema, topic, name } = this.#open(handle, options);
+    const { log, schema, topic, name } = this.#resolve(handle, options);
     if (!Array.isArray(keys) || keys.length > KEYS_MAX)
       throw new TypeError(`Cannot read the keys: expected an array of up to ${KEYS_MAX}`);
     // The conditions keep the keys, and the caller may reuse its buffers.
@@ -132,7 +132,7 @@ export class Staging implements Transaction {
     } catch (thrown) {
       const { reason, mayBeDone, metadata } = thrown as LogError;
       if (reason !== "TOPIC_NOT_FOUND" || mayBeDone) throw thrown;
-      // The only partition of a topic has the topic's own name.
+      // A topic with one partition has no `NAME~0`, so the request is repeated with `NAME`.
       const first = partitionName(topicOfName(metadata["topic"] ?? ""), 0);
       const misnamed = outputs.filter(({ name }) => name === first);
       if (first !== metadata["topic"] || misnamed.length === 0) throw thrown;
@@ -161,8 +161,8 @@ export class Staging implements Transaction {
     await commit(this.#log as Session, { outputs, conditions, settlement }, signal);
   }
 
-  /** @throws {TypeError} */
-  #open(handle: Handle, options: PartitionOption) {
+  /** Checks the arguments, and returns the topic or partition that they select. @throws {TypeError} */
+  #resolve(handle: Handle, options: PartitionOption) {
     if (this.#isEnded)
       throw new TypeError("Cannot use a transaction after its handler or function has ended");
     const [log, schema] = (handle as Partial<TopicInternals>)?.internals?.() ?? [];

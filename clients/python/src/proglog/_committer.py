@@ -54,8 +54,9 @@ class Committer:
             return attempt.outcomes(RELEASED)
         if not done:
             return outcomes
-        # The outputs may stem from a record that has failed. If the others were released, the
-        # server would not count a failure behind them, and deliver the same batch for ever.
+        # The records that are done run again, because the outputs may stem from one that has
+        # failed. If they were released instead, the server would not count a failure behind them,
+        # and would deliver the same batch forever.
         again = {one[0].offset: one for one in await run_again(set(done))}
         return [again.get(one[0].offset, one) for one in outcomes]
 
@@ -90,7 +91,8 @@ class Committer:
     async def _back_off(self) -> Outcome:
         """Pause the handler, because its next record would often meet the same conflict.
 
-        The last one delays only its records, so that a blocked key cannot stop the whole worker.
+        If all other handlers are pausing, postpone its records instead, so that a blocked key
+        cannot stop the whole worker.
         """
         delay = self._conflicts.next()
         if self._unpaused_count == 1:

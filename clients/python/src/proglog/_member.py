@@ -233,7 +233,7 @@ class Member:
             except LogError:
                 continue
             if response.lost_count:
-                # A commit may have settled the record. Its own response tells.
+                # A commit may have settled the record. Its response shows if the lease was lost.
                 if renewal.offsets[0] <= lease.committing_offset:
                     continue
                 break

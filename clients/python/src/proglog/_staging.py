@@ -128,7 +128,7 @@ class Staging:
             try:
                 return await self._send(pb.CommitRequest(appends=appends, settlement=settlement))
             except LogError as error:
-                # The only partition of a topic has the topic's own name.
+                # A topic with one partition has no NAME~0, so the request is repeated with NAME.
                 name = error.metadata.get("topic", "")
                 misnamed = [item for item in appends if item.topic == name and name.endswith("~0")]
                 if error.reason != "TOPIC_NOT_FOUND" or error.may_be_done or not misnamed:
@@ -147,7 +147,7 @@ class Staging:
         return True
 
     async def was_inconsistent(self) -> bool:
-        """Whether the reads may have seen a state that never existed, which excuses an error."""
+        """Whether the reads may have seen a state that never existed, and so caused an error."""
         error = await self.check_reads()
         return error is not None and is_conflict(error)
 
@@ -199,7 +199,7 @@ class Staging:
 async def _repeat(transport: Transport, request: pb.CommitRequest, has_effect: bool) -> None:
     """Send a request until its outcome is known. docs/internals/append-rules.md has the rules."""
     backoff, deadline = Backoff(), monotonic() + transport.timeout
-    # When the first attempt began that may have been committed.
+    # The start of the first attempt that may have been committed.
     unknown_at: float | None = None
     reported: LogError | None = None
     while True:
@@ -224,9 +224,9 @@ async def _repeat(transport: Transport, request: pb.CommitRequest, has_effect: b
         if unknown_at is None and error.may_be_done and has_effect:
             unknown_at = sent_at
         reported = to_report(error, reported)
-        may_learn = error.may_be_done and error.reason not in (None, "COMMIT_UNKNOWN")
+        may_learn_outcome = error.may_be_done and error.reason not in (None, "COMMIT_UNKNOWN")
         delay = backoff.next()
-        if not (error.is_retryable or may_learn) or monotonic() + delay >= deadline:
+        if not (error.is_retryable or may_learn_outcome) or monotonic() + delay >= deadline:
             reported = with_outcome(reported, unknown_at is not None)
             if reported.may_be_done:
                 reported.args = (f"The outcome of the transaction is unknown: {reported}",)

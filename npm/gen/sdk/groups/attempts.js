@@ -16,7 +16,7 @@ import { isPermanent } from "./permanent-error.js";
 const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
 /** A canceled handler has this long to end. Then the worker continues without it. */
 const GRACE_MS = 1_000;
-/** A transaction has settled the record. */
+/** A transaction has settled the record. Only its identity distinguishes it from `DONE`. */
 export const COMMITTED = { outcome: OUTCOME.done };
 const DONE = { outcome: OUTCOME.done };
 const RELEASED = { outcome: OUTCOME.released };
@@ -77,15 +77,13 @@ export class Attempts {
         if (used === undefined)
             return ordered;
         const done = records.filter((_, at) => ordered[at] === DONE);
-        let ofDone;
         if (done.length === 0 || this.#isInterrupted)
-            ofDone = [];
-        else if (done.length === used.jobCount)
-            ofDone = await this.#commit(done, used.staging, lease);
-        // The outputs may stem from a job that has failed. If the others were released, the server would not count a failure
-        // behind them, and deliver the same batch for ever.
-        else
-            ofDone = await this.attempt(done, lease);
+            return ordered.map((one) => (one === DONE ? RELEASED : one));
+        // If only some jobs are done, they run again, because the outputs may stem from one that has failed. If they were
+        // released instead, the server would not count a failure behind them, and would deliver the same batch forever.
+        const ofDone = await (done.length === used.jobCount
+            ? this.#commit(done, used.staging, lease)
+            : this.attempt(done, lease));
         return ofDone && ordered.map((one) => (one === DONE ? (ofDone.shift() ?? RELEASED) : one));
     }
     /**
@@ -129,8 +127,8 @@ export class Attempts {
         return await this.#backOff();
     }
     /**
-     * The handler pauses, because its next record would often meet the same conflict. The last one delays only its records,
-     * so that a blocked key cannot stop the whole worker.
+     * The handler pauses, because its next record would often meet the same conflict. If all other handlers are pausing, it
+     * postpones its records instead, so that a blocked key cannot stop the whole worker.
      */
     async #backOff() {
         const delayMs = this.#conflicts.nextDelayMs();

@@ -25,7 +25,7 @@ export async function commit({ calls, timeoutMs }, request, signal) {
     const backoff = new Backoff(random);
     const startMs = clock.monotonicMs();
     const ageMs = () => Math.ceil(clock.monotonicMs() - startMs);
-    /** When the first attempt began that may have been committed. The server need not remember earlier ones. */
+    /** The start of the first attempt that may have been committed. The server need not remember earlier ones. */
     let unknownMs;
     let reported;
     while (!signal?.aborted) {
@@ -36,16 +36,16 @@ export async function commit({ calls, timeoutMs }, request, signal) {
             return await unlessAborted(call, signal);
         }
         catch (thrown) {
-            const error = explained(calls.failureOf(thrown));
+            const error = explainOldServer(calls.failureOf(thrown));
             const { isRetryable, mayBeDone, reason } = error;
             if (!mayBeDone && CONCLUSIVE.includes(reason))
                 throw error;
             if (mayBeDone && hasEffect)
                 unknownMs ??= sentMs;
             reported = toReport(error, reported);
-            const mayLearn = mayBeDone && reason !== undefined && reason !== "COMMIT_UNKNOWN";
+            const mayLearnOutcome = mayBeDone && reason !== undefined && reason !== "COMMIT_UNKNOWN";
             const delayMs = backoff.nextDelayMs();
-            if (!(isRetryable || mayLearn) || ageMs() + delayMs >= timeoutMs)
+            if (!(isRetryable || mayLearnOutcome) || ageMs() + delayMs >= timeoutMs)
                 throw withOutcome(reported, unknownMs !== undefined);
             await pauseUnlessAborted(clock, delayMs, signal);
         }
@@ -56,6 +56,7 @@ function withRetryAge(body, ageMs) {
     const age = new ByteWriter().u8(/* COMMIT_REQUEST_RETRY_AGE_TAG */ 0x12).sized(encodeDuration(ageMs));
     return concat([body, age.bytes]);
 }
+/** A call does not notice the signal while it waits for the application's token function. */
 async function unlessAborted(call, signal) {
     let stop = () => { };
     await new Promise((resolve, reject) => {
@@ -64,7 +65,7 @@ async function unlessAborted(call, signal) {
         call.then(resolve, reject);
     }).finally(stop);
 }
-function explained(error) {
+function explainOldServer(error) {
     if (error.code !== "unimplemented" && error.metadata["httpStatus"] !== "404")
         return error;
     const message = "Cannot commit the transaction: the server has no TransactionService; upgrade it to 0.11.0 or later";

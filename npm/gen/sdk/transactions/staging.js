@@ -35,7 +35,7 @@ export class Staging {
     /** Keeps the transaction out of the JSON of a delivery. */
     toJSON() { }
     append(handle, record, options = {}) {
-        const { log, schema, topic, name } = this.#open(handle, options);
+        const { log, schema, topic, name } = this.#resolve(handle, options);
         const output = { topic, name, key: "", bytes: EMPTY_BYTES };
         const encode = (one) => {
             const parts = partsOf(one, schema !== undefined);
@@ -55,7 +55,7 @@ export class Staging {
         this.#outputs.push(output);
     }
     async latest(handle, keys, options = {}) {
-        const { log, schema, topic, name } = this.#open(handle, options);
+        const { log, schema, topic, name } = this.#resolve(handle, options);
         if (!Array.isArray(keys) || keys.length > KEYS_MAX)
             throw new TypeError(`Cannot read the keys: expected an array of up to ${KEYS_MAX}`);
         // The conditions keep the keys, and the caller may reuse its buffers.
@@ -109,7 +109,7 @@ export class Staging {
             const { reason, mayBeDone, metadata } = thrown;
             if (reason !== "TOPIC_NOT_FOUND" || mayBeDone)
                 throw thrown;
-            // The only partition of a topic has the topic's own name.
+            // A topic with one partition has no `NAME~0`, so the request is repeated with `NAME`.
             const first = partitionName(topicOfName(metadata["topic"] ?? ""), 0);
             const misnamed = outputs.filter(({ name }) => name === first);
             if (first !== metadata["topic"] || misnamed.length === 0)
@@ -135,8 +135,8 @@ export class Staging {
         const conditions = [...(this.#conditions?.values() ?? [])];
         await commit(this.#log, { outputs, conditions, settlement }, signal);
     }
-    /** @throws {TypeError} */
-    #open(handle, options) {
+    /** Checks the arguments, and returns the topic or partition that they select. @throws {TypeError} */
+    #resolve(handle, options) {
         if (this.#isEnded)
             throw new TypeError("Cannot use a transaction after its handler or function has ended");
         const [log, schema] = handle?.internals?.() ?? [];
