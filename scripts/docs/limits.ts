@@ -181,7 +181,7 @@ continue. \`proglog group get\` shows the limits in effect.
 
 | Limit | Value |
 | --- | --- |
-| Open [transactions](../concepts/transactions.md) in a partition | ${OPEN_TRANSACTIONS_MAX} |
+| Open [transactions](../concepts/transactions.md) in a partition | ${OPEN_TRANSACTIONS_MAX} with records, and as many with only offsets |
 | Ranges of open and aborted records in a partition | ${TRANSACTION_RANGES_MAX} |
 | Offsets of Kafka's groups in the open transactions of a partition | ${size(PENDING_OFFSETS_BYTES_MAX)} |
 | Partitions of a native transaction | ${calls.TRANSACTION_PARTITIONS_MAX} |

@@ -76,7 +76,7 @@ export const OF_TRANSACTIONS: ErrorCodes["byReason"] = {
   TRANSACTION_STATE_INVALID: "INVALID_TXN_STATE",
 };
 
-/** librdkafka repeats a request for ever after most other codes, so a low feature level is reported as a denial too. */
+/** librdkafka repeats a request indefinitely after most other codes, so a low feature level is reported as a denial too. */
 export const TRANSACTIONS_REFUSED: ErrorCodes["byReason"] = {
   ...denialsAs("TRANSACTIONAL_ID_AUTHORIZATION_FAILED"),
   FEATURE_LEVEL_LOW: "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",

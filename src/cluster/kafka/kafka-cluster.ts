@@ -127,7 +127,7 @@ export interface KafkaCluster {
   backlogProgress(topic: string, group: string, member: string): number;
   /**
    * Waits a few seconds for the election of a controller, if transactions are in use. To send a transaction's offsets,
-   * librdkafka asks only three times for the group's coordinator, within 300 ms, and then waits for ever.
+   * librdkafka asks only three times for the group's coordinator, within 300 ms, and then waits indefinitely.
    */
   awaitController(): Promise<void>;
   /** The servers that are not known to be down. During a fail-over of the controller, it may include the others. */

@@ -30,7 +30,7 @@ import { callServer } from "./peer-calls.ts";
 
 /**
  * How long after a change of the groups' coordinator the servers that are down remain brokers, if transactions are in use.
- * librdkafka looks for the successor only while it tries to reconnect. If the broker disappears first, it waits for ever
+ * librdkafka looks for the successor only while it tries to reconnect. If the broker disappears first, it waits indefinitely
  * to send a transaction's offsets (confluentinc/librdkafka#5511). Kafka lists a dead broker for about as long.
  */
 const FAIL_OVER_MS = 10_000;

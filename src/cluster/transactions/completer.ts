@@ -47,7 +47,7 @@ export class Completer {
     await this.#attempt(completion);
   }
 
-  /** Repeats the failed attempts. A decision is valid for ever, also if its coordinator has a new leader or was deleted. */
+  /** Repeats the failed attempts. A decision is valid indefinitely, also if its coordinator has a new leader or was deleted. */
   retry(): void {
     for (const completion of this.#completions.values())
       this.#attempt(completion).catch(leaveToSweep);

@@ -165,7 +165,7 @@ function decided({ decisions }: CoordinatorState, id: TransactionalId, isCommitt
   return { ...id, open: undefined, last: { number, isCommitted, isOfThisEpoch: true } };
 }
 
-/** @param cause undefined fences the present epoch for ever */
+/** @param cause undefined fences the present epoch permanently */
 function raised(id: TransactionalId, spareProducerId: number, cause: Cause | undefined) {
   const { producerId, epoch } = id;
   const next = epoch < EPOCH_MAX ? { epoch: epoch + 1 } : { producerId: spareProducerId, epoch: 0 };
