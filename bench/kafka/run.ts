@@ -1,4 +1,5 @@
 /** Measures Kafka's clients against proglog and against Kafka. docs/reference/benchmarks.md describes the method. */
+
 import { mkdirSync } from "node:fs";
 import { resolve } from "node:path";
 import { Comparison, type Settings } from "../compare/comparison.ts";
@@ -9,6 +10,7 @@ import { BASELINE, formatNumber, type Results, type Run } from "../compare/resul
 import { checkMachine, settingsOf } from "../compare/setup.ts";
 import { KAFKA, proglogSystem, type System } from "../compare/systems.ts";
 import { type Bench, withBench } from "../rpc/bench-folder.ts";
+import type { DefaultsOptions } from "./defaults.ts";
 import { CLIENT, defaultsStage, KAFKA_DEFAULTS, SERVER_COUNTS } from "./defaults.ts";
 import {
   choose,
@@ -37,40 +39,52 @@ interface Part {
   readonly sectionsOf: (results: Results) => Record<string, string>;
 }
 
-function defaultsPart(options: Options): Part {
-  const own = defaultsOptionsOf(options);
+/** The parts in which Kafka has its defaults differ only in their turns and their tables. */
+function besideDefaults(
+  options: Options,
+  own: DefaultsOptions,
+  notesOf: (seconds: number) => string[],
+  turns?: typeof TRANSACTION_TURNS,
+) {
   const settings = settingsOf(options, { rounds: 3, seconds: 2 });
   const serverCounts = choose("number of servers", options.servers, SERVER_COUNTS);
   return {
-    name: "defaults",
     kafka: KAFKA_DEFAULTS,
     settings,
     notes: [
-      `Fixed rate: ${formatNumber(own.rate)} records/s, for ${settings.seconds / 2} s in each round`,
-      `Reads of each topic: ${own.reads}`,
+      ...notesOf(settings.seconds),
       `Warm-up of each system: at least ${own.warmUpSeconds} s on one server, and twice that on three`,
       ...(own.compressionType === ""
         ? []
         : [`Topics: \`compression.type=${own.compressionType}\``]),
     ],
-    stages: serverCounts.map((count) => defaultsStage(count, own)),
+    stages: serverCounts.map((count) => defaultsStage(count, own, turns)),
+  };
+}
+
+function rateNote(rate: number, seconds: number): string {
+  return `Fixed rate: ${formatNumber(rate)} records/s, for ${seconds} s in each round`;
+}
+
+function defaultsPart(options: Options): Part {
+  const own = defaultsOptionsOf(options);
+  const notesOf = (seconds: number) => [
+    rateNote(own.rate, seconds / 2),
+    `Reads of each topic: ${own.reads}`,
+  ];
+  return {
+    name: "defaults",
+    ...besideDefaults(options, own, notesOf),
     sectionsOf: defaultsSections,
   };
 }
 
 function transactionsPart(options: Options): Part {
   const own = defaultsOptionsOf({ codecs: TRANSACTION_CODECS.join(","), ...options });
-  const settings = settingsOf(options, { rounds: 3, seconds: 2 });
-  const serverCounts = choose("number of servers", options.servers, SERVER_COUNTS);
+  const notesOf = (seconds: number) => [rateNote(LIGHT_RATE, seconds)];
   return {
     name: "transactions",
-    kafka: KAFKA_DEFAULTS,
-    settings,
-    notes: [
-      `Fixed rate: ${formatNumber(LIGHT_RATE)} records/s, for ${settings.seconds} s in each round`,
-      `Warm-up of each system: at least ${own.warmUpSeconds} s on one server, and twice that on three`,
-    ],
-    stages: serverCounts.map((count) => defaultsStage(count, own, TRANSACTION_TURNS)),
+    ...besideDefaults(options, own, notesOf, TRANSACTION_TURNS),
     sectionsOf: transactionSections,
   };
 }
