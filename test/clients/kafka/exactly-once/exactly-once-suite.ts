@@ -1,24 +1,15 @@
 /** Transactional applications run while servers and they themselves are killed. Their committed output must be exact. */
+
 import assert from "node:assert/strict";
-import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
-import type { ClusterNode } from "../../../support/child-process/cluster-node.ts";
-import { eventually } from "../../../support/eventually.ts";
 import { installKcat } from "../install.ts";
 import type { Relays } from "../relay.ts";
 import { withRelays } from "../servers.ts";
 import type { Suite } from "../suite.ts";
 import { JavaPrograms } from "../tools/java.ts";
-import { buildKgoTests, runKgoTest } from "../tools/kgo-suite.ts";
 import type { RecipeRun } from "../tools/recipe-suite.ts";
 import { APPLICATIONS, type Application } from "./applications.ts";
-import {
-  COORDINATOR,
-  type Fault,
-  GROUP_COORDINATOR,
-  killServer,
-  LEADER,
-  stalledServer,
-} from "./faults.ts";
+import { checkEtl } from "./etl.ts";
+import { COORDINATOR, GROUP_COORDINATOR, killServer, LEADER, stalledServer } from "./faults.ts";
 
 const KEYS = [..."abcdefgh"];
 /** The inputs that each key gets in a round. */
@@ -47,7 +38,10 @@ export const EXACTLY_ONCE_SUITE: Suite = {
         );
       });
     }
-    await check("TestTxnEtl", ["go"], runEtlUnderFaults);
+    for (const [at, fault] of [LEADER, GROUP_COORDINATOR, ...COORDINATOR].entries())
+      await check(`TestTxnEtl ${at + 1}`, ["go"], (cluster, relays) =>
+        checkEtl(fault, cluster, relays),
+      );
   },
 };
 
@@ -105,49 +99,4 @@ async function processUnderFaults(
 
 function byKey(lines: readonly string[]) {
   return Map.groupBy(lines, (line) => line.split(" ")[0]);
-}
-
-/** The test checks its own output, and stops some of its members. It repeats a stalled request after a timeout, so it may end before the later faults. */
-async function runEtlUnderFaults(cluster: ClusterProcesses, relays: Relays): Promise<void> {
-  await buildKgoTests();
-  let hasEnded = false;
-  const stallAt = async (fault: Fault) => {
-    const stall = relays.stall(fault, "");
-    await eventually(`the step at which ${fault.name}`, () => hasEnded || stall.server, {
-      deadlineMs: 240_000,
-    });
-    return stall.server === undefined ? undefined : stalledServer(cluster, stall);
-  };
-  // franz-go keeps a dead coordinator as long as its relay accepts connections, so the server must return.
-  const restart = (node: ClusterNode | undefined) =>
-    node && killServer(cluster, node, async () => {});
-  const injectFaults = async () => {
-    // The test has created its topics when it commits its first offsets.
-    let victim = await stallAt(GROUP_COORDINATOR);
-    assert.notEqual(victim, undefined, "The test ended before the first fault");
-    for (const fault of [LEADER, ...COORDINATOR]) {
-      const next = stallAt(fault);
-      [victim] = await Promise.all([next, restart(victim)]);
-    }
-    await restart(victim);
-  };
-  const test = checkEtl(cluster, relays.addresses.join(",")).finally(() => {
-    hasEnded = true;
-  });
-  for (const result of await Promise.allSettled([test, injectFaults()])) {
-    if (result.status === "rejected") throw result.reason;
-  }
-}
-
-/**
- * Runs one subtest for each protocol of groups. The classic one may stop early, because it treats a failed attempt to
- * join as fatal, and a join fails if the coordinator dies during it.
- */
-async function checkEtl(cluster: ClusterProcesses, bootstrap: string): Promise<void> {
-  const { code, output, details } = await runKgoTest("TestTxnEtl", cluster, bootstrap, "^range$");
-  assert.ok(output.includes("--- PASS: TestTxnEtl/range/848 "), details);
-  assert.ok(
-    code === 0 || /poll got unexpected errs.*unable to join group session/.test(output),
-    details,
-  );
 }
