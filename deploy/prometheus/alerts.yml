@@ -133,12 +133,12 @@ groups:
           summary: "Retention has removed records that consumer group {{ $labels.group }} of topic {{ $labels.topic }} had not processed."
           description: "Increase the topic's retention with `proglog topic update`, or make retention wait for the consumer group with `proglog group update`. Then find out why its workers are behind."
       - alert: ProglogTransactionOpen
-        expr: proglog_transactions_oldest_open_age_seconds > 300
+        expr: (proglog_transactions_oldest_open_age_seconds * ignoring (topic, owner) group_right proglog_transactions_oldest_open_info or ignoring (topic, owner) proglog_transactions_oldest_open_age_seconds) > 300
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "A transaction has been open on {{ $labels.instance }} for {{ $value | humanizeDuration }}, and holds up the readers of its partitions."
-          description: "Run `proglog transaction list` for its topics and owner, and restart its producer. Before you abort it, see docs/operations/transactions.md."
+          summary: "A transaction{{ with $labels.owner }} of {{ . }}{{ end }} has been open{{ with $labels.topic }} in topic {{ . }}{{ end }} on {{ $labels.instance }} for {{ $value | humanizeDuration }}, and holds up the readers of its partitions."
+          description: "Run `proglog transaction list` for details, and restart its producer. Before you abort it, see docs/operations/transactions.md."
       - alert: ProglogArchiveBehind
         expr: proglog_archive_lag_seconds > 300
         for: 5m

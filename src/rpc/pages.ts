@@ -134,6 +134,8 @@ export interface PageContext {
   readonly logger: Logger;
   /** In the text format of Prometheus; absent: there are none. */
   readonly metrics?: (() => Promise<Uint8Array>) | undefined;
+  /** Replaces `metrics` for callers that are neither anonymous nor end users. It may name other callers. */
+  readonly trustedMetrics?: (() => Promise<Uint8Array>) | undefined;
   readonly hold: HoldPage;
   /** Why the server at this address, or any server, must not be stopped now; absent: this port does not tell. */
   readonly restartBlockers?: (address: string | undefined) => Promise<readonly string[]>;
@@ -213,12 +215,12 @@ async function metricsPage(
   stream: HttpStream,
   path: string,
   metrics: () => Promise<Uint8Array>,
-  { guard, hosts, logger }: PageContext,
+  { guard, hosts, logger, trustedMetrics = metrics }: PageContext,
 ): Promise<Page> {
   try {
-    const meter = await guard?.enterPage(path, new HttpOrigin(stream, "connect", hosts));
-    const text = await metrics();
-    meter?.use("bytes", text.length);
+    const entry = await guard?.enterPage(path, new HttpOrigin(stream, "connect", hosts));
+    const text = await (entry?.isUntrusted === false ? trustedMetrics : metrics)();
+    entry?.meter?.use("bytes", text.length);
     return { status: 200, text, type: METRICS_TYPE };
   } catch (error) {
     const status = error instanceof ProglogError ? STATUSES[REASONS[error.reason].code] : undefined;

@@ -102,6 +102,8 @@ export interface ApiServerOptions {
   readonly schemas?: SchemaSource;
   /** Prints the page `/metrics`; absent: there is no such page. */
   readonly metrics?: () => Promise<string>;
+  /** See `PageContext.trustedMetrics`. */
+  readonly trustedMetrics?: () => Promise<string>;
   /** The same for the port for probes, whose callers have no credentials. */
   readonly probeMetrics?: () => Promise<string>;
   /** Counts the calls; absent: they are not counted. */
@@ -148,11 +150,13 @@ export class ApiServer {
     this.#guard = guard;
     const hold: HoldPage = (stream, bytes) => this.#calls.admission.enterOther(stream, bytes);
     const metrics = options.metrics && sharedPage(options.metrics, clock);
-    this.#pages = { ...options, guard, hold, hosts, metrics };
+    const trustedMetrics = options.trustedMetrics && sharedPage(options.trustedMetrics, clock);
+    this.#pages = { ...options, guard, hold, hosts, metrics, trustedMetrics };
     this.#probes = {
       ...options,
       hold,
       metrics: options.probeMetrics && sharedPage(options.probeMetrics, clock),
+      trustedMetrics: undefined,
       restartBlockers: (address) => restartBlockers(node.view, address),
     };
     const service = new Service(node);

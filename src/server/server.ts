@@ -20,6 +20,7 @@ import {
   TOPIC_METRICS,
   TopicMetrics,
 } from "../cluster/status/metrics.ts";
+import { OWNER_METRICS, ownerMetrics } from "../cluster/status/transaction-metrics.ts";
 import { HTTP_LIMITS } from "../http/limits.ts";
 import { openPort, type Port, type PortOptions } from "../http/port.ts";
 import type { StreamHandler } from "../http/stream.ts";
@@ -164,7 +165,7 @@ export class Server {
     ];
     const named = settings["metrics-topics"];
     const topics = new TopicMetrics(node, named, BUSIEST_TOPICS_MAX, this.#clock);
-    this.#metrics = [...common, topics];
+    this.#metrics = [...common, topics, ownerMetrics(() => node()?.work)];
     // The port for probes knows no callers, so its metrics only name the topics that `--metrics-topics` allows.
     const probeMetrics = [...common, new TopicMetrics(node, named, 0, this.#clock)];
     this.#api = new ApiServer({
@@ -191,7 +192,8 @@ export class Server {
       },
       stats: this.#stats,
       ...(telemetry?.tracer && { hook: tracingHook(telemetry.tracer) }),
-      metrics: prometheusPage(this.#metrics),
+      metrics: prometheusPage([...common, topics]),
+      trustedMetrics: prometheusPage(this.#metrics),
       ...(settings["probe-metrics"] && { probeMetrics: prometheusPage(probeMetrics) }),
       ...(settings["schema-registry"] !== "" && {
         schemas: (id: number) =>
@@ -547,6 +549,7 @@ export const METRIC_TABLES: readonly MetricTable[] = [
   CALL_METRICS,
   BUDGET_METRICS,
   NODE_METRICS,
+  OWNER_METRICS,
   TOPIC_METRICS,
   TLS_METRICS,
   PORT_METRICS,

@@ -50,7 +50,7 @@ test("every alert is about metrics that exist, and says what to do", () => {
     assert.match(alert, /^ +summary: ".+\."$/m, alert);
     assert.match(alert, /^ +description: "[A-Z].+\."$/m, alert);
     for (const [, label = ""] of alert.matchAll(/\$labels\.(\w+)/g)) {
-      assert.ok([...TARGET_LABELS, "server_id", "topic", "group"].includes(label), alert);
+      assert.ok([...TARGET_LABELS, "server_id", "topic", "group", "owner"].includes(label), alert);
     }
   }
   const names = new Set(COMMANDS.map(({ words }) => words.join(" ")));

@@ -1,8 +1,9 @@
-import type { MetricInfo, Reading } from "../../base/environment.ts";
+import type { MetricInfo, MetricSource, Reading } from "../../base/environment.ts";
+import { topicOfName } from "../../base/partitions.ts";
 import type { TopicState } from "../../topics/topic-state.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import type { ClusterTransactions } from "../transactions/cluster-transactions.ts";
-import { summarize } from "../transactions/descriptions.ts";
+import { findOld, summarize } from "../transactions/descriptions.ts";
 
 /** They have no label for the topic, because a topic that is held up may not be among the busiest ones. */
 export const TRANSACTION_METRICS = {
@@ -60,4 +61,28 @@ export function readTransactions(
     proglog_transactions_aborted_total: counts.aborted,
   };
   return Object.entries(values).map(([name, value]) => ({ name, value }));
+}
+
+/** Younger transactions would create a new series at almost every scrape. */
+const NAMED_AGE_MS = 60_000;
+
+export const OWNER_METRICS = {
+  proglog_transactions_oldest_open_info: {
+    kind: "gauge",
+    labels: ["topic", "owner"],
+    help: "Always 1. The labels describe the oldest open transaction in the partitions that this server leads, once it is a minute old. It is absent on the probe port, and for anonymous callers and end users.",
+  },
+} as const satisfies Record<string, MetricInfo>;
+
+export function ownerMetrics(node: () => LocalNode | undefined): MetricSource {
+  return {
+    table: OWNER_METRICS,
+    read() {
+      const open = node();
+      const [oldest] = open === undefined ? [] : findOld(open, NAMED_AGE_MS);
+      if (oldest === undefined) return [];
+      const labels = { topic: topicOfName(oldest.topic), owner: oldest.owner };
+      return [{ name: "proglog_transactions_oldest_open_info", value: 1, labels }];
+    },
+  };
 }

@@ -39,17 +39,22 @@ export function describeOldest(
   return described;
 }
 
-/** Sentences about the transactions that have been open for too long in the partitions that this server leads. */
-export function reportOldTransactions({ clock, replicas }: LocalNode): readonly string[] {
+/** The oldest transaction of each partition that this server leads, if it is older than `ageMsMin`. The oldest comes first. */
+export function findOld({ clock, replicas }: LocalNode, ageMsMin: number) {
   const nowUs = clock.wallUs();
-  const old = replicas
+  return replicas
     .topics()
     .filter(({ partition }) => partition.raft.isLeaderReady)
     .flatMap((topic) =>
       describeOldest(topic, nowUs, 1).map((one) => ({ ...one, topic: topic.entry.name })),
     )
-    .filter(({ ageMs }) => ageMs > OLD_MS)
+    .filter(({ ageMs }) => ageMs > ageMsMin)
     .sort((left, right) => right.ageMs - left.ageMs);
+}
+
+/** Sentences about the transactions that have been open for too long in the partitions that this server leads. */
+export function reportOldTransactions(node: LocalNode): readonly string[] {
+  const old = findOld(node, OLD_MS);
   const named = old
     .slice(0, OLD_NAMED_MAX)
     .map(({ ageMs, firstOffset, owner, topic, transactionalId }) => {

@@ -133,19 +133,22 @@ export class AccessGuard implements Guard {
 
   /**
    * Authorizes a request for a page of the port.
-   * @returns the meter of a caller that has limits
+   * @returns the meter of a caller that has limits, and whether the caller is anonymous or an end user
    * @throws why the caller may not see the page
    */
-  async enterPage(path: string, origin: Origin): Promise<CallerMeter | undefined> {
+  async enterPage(
+    path: string,
+    origin: Origin,
+  ): Promise<{ readonly meter: CallerMeter | undefined; readonly isUntrusted: boolean }> {
     try {
       const needs = ACCESS_RULES[path];
       if (needs === undefined) throw undecided(path);
       const caller = await this.#identify(origin, new AbortSource());
       this.#check(origin, { caller, needs });
-      this.#noteCaller(origin, caller);
+      const isUntrusted = this.#noteCaller(origin, caller) || caller.isEndUser === true;
       const meter = caller.limits === NO_LIMITS ? undefined : this.#meters.of(caller);
       meter?.begin();
-      return meter;
+      return { meter, isUntrusted };
     } catch (thrown) {
       return this.#refuse({ method: path, origin, access: UNDECIDED }, thrown);
     }

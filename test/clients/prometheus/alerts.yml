@@ -157,6 +157,23 @@ tests:
             value: 1
           - labels: '{alertname="ProglogTransactionOpen"}'
             value: 1
+  - name: an old transaction is reported once, with its owner if that is known
+    interval: 1m
+    input_series:
+      - series: 'proglog_transactions_oldest_open_age_seconds{instance="named"}'
+        values: 0+60x10
+      - series: 'proglog_transactions_oldest_open_info{instance="named", topic="t", owner="token:etl"}'
+        values: 1x10
+      - series: 'proglog_transactions_oldest_open_age_seconds{instance="probe"}'
+        values: 0+60x10
+    promql_expr_test:
+      - expr: count by (instance, topic, owner) (ALERTS{alertname="ProglogTransactionOpen", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{instance="named", topic="t", owner="token:etl"}'
+            value: 1
+          - labels: '{instance="probe"}'
+            value: 1
   - name: all servers of a job are down
     interval: 1m
     input_series:

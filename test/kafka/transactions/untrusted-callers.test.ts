@@ -5,6 +5,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { LIST_TRANSACTIONS } from "../../../src/kafka/gen/messages.ts";
+import { SystemClock } from "../../../src/platform/runtime.ts";
 import { Issuer } from "../../access/matrix/callers.ts";
 import { startProducer, WireProducer } from "../support/transactions.ts";
 import { gets, startScene } from "./scene.ts";
@@ -62,4 +63,20 @@ test("an anonymous caller does not own the IDs from before access control", asyn
   const own = await begin(await connect(), "own");
   await checkSeparate(own, [old, await begin(client, "backend")]);
   await gets(own.end(true));
+});
+
+test("the metrics name the owner of an old transaction, but not to an anonymous caller", async (t) => {
+  const { call, connect, server, token } = await startScene(t);
+  await begin(await connect(await token("etl")), "stuck");
+  const grants = [{ actions: ["ACTION_MONITOR"], topic: "*" }];
+  await call("AccessService/GrantAccess", { name: "anonymous", grants });
+  const monitor = await token("monitor", { grants });
+  const scrape = async (headers = {}) =>
+    await (await fetch(`http://${server.address}/metrics`, { headers })).text();
+  assert.doesNotMatch(await scrape(monitor), /token:etl/);
+  t.mock.method(SystemClock.prototype, "wallUs", () => (Date.now() + 90_000) * 1_000);
+  assert.match(await scrape(monitor), /oldest_open_info\{topic="default",owner="token:etl"\} 1/);
+  const page = await scrape();
+  assert.match(page, /^proglog_transactions_open 1$/m);
+  assert.doesNotMatch(page, /token:etl/);
 });
