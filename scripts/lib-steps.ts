@@ -86,7 +86,7 @@ const RELEASE_STEPS = [
   },
   // Each of about 150 rows starts a server, and floods it for several seconds.
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
-  ...testSteps("clients:transactions-guide"),
+  ...testSteps("clients:transactions-guide", "clients:proxies"),
   ...testSteps("clients:go-jobs", "e2e:released-growth", "e2e:released-readers", "e2e:partitions"),
   ...testSteps("archive-attacks", "clients:answers", "e2e:released-partitions"),
   ...testSteps("transaction-model", "e2e:bank").map((step) => ({ ...step, minutesMax: 30 })),
@@ -122,7 +122,7 @@ export const BUILT_STEPS: readonly Step[] = [
     count: countOptional("clients:kafka"),
     minutesMax: 20,
   },
-  ...testSteps("install", "sim", "clients:browser", "clients:proxies", "clients:rest"),
+  ...testSteps("install", "sim", "clients:browser", "clients:rest"),
   ...testSteps("clients:go-race"),
   {
     name: "conformance",

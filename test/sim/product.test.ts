@@ -40,9 +40,13 @@ for (const seed of seedsFromEnv(SEEDS)) {
 
 // Goal: while leaders change, Kafka's clients see no lost, duplicated or reordered record, and no offset that goes back.
 for (const seed of seedsFromEnv(KAFKA_SEEDS)) {
-  test(`Kafka's clients see no anomaly under frequent faults (seed ${seed})`, async () => {
-    await resultOf(seed, true);
-  });
+  test(
+    `Kafka's clients see no anomaly under frequent faults (seed ${seed})`,
+    FULL_RUN_ONLY,
+    async () => {
+      await resultOf(seed, true);
+    },
+  );
 }
 
 test("every operation and every fault of the model has happened", {

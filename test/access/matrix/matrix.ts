@@ -30,6 +30,9 @@ const ABOUT_PARTITIONS = /partition/i;
 /** A partition that no topic of the matrix has. */
 const MISSING_PARTITION = 999;
 
+/** In a short run, the two servers take turns from one encoding to the next. */
+const SERVERS_PER_ENCODING = IS_SHORT_RUN ? 1 : 2;
+
 /** A caller, and the outcome that it must get. */
 type Column = readonly [Credential, RegExp];
 
@@ -87,9 +90,8 @@ export class Matrix {
     const before = await this.cluster.snapshot(topic);
     const faults: string[] = [];
     for (const [at, encoded] of requests.slice(0, encodingCount).entries()) {
-      // In a short run, the servers take turns from one encoding to the next.
       const serversOf = (turn: number) =>
-        IS_SHORT_RUN && requests.length > 1 ? [turn % 2] : [0, 1];
+        SERVERS_PER_ENCODING === 1 && requests.length > 1 ? [turn % 2] : [0, 1];
       const cells = columns.flatMap((column, index) =>
         serversOf(at + index).map((server) =>
           this.#checkCell(entrance, encoded, column, server, true),
@@ -114,8 +116,9 @@ export class Matrix {
     let hasChanged = false;
     for (let turn = 0, turnCount = 1; turn < turnCount; turn += 1) {
       const { topic, requests } = await entrance.prepare(scene);
-      turnCount = Math.max(2 * requests.length, KINDS.length);
-      const encoded = requests[Math.floor(turn / 2) % requests.length] ?? assert.fail();
+      turnCount = Math.max(SERVERS_PER_ENCODING * requests.length, KINDS.length);
+      const encoded =
+        requests[Math.floor(turn / SERVERS_PER_ENCODING) % requests.length] ?? assert.fail();
       const kind = KINDS[(turn + Math.floor(turn / KINDS.length)) % KINDS.length] ?? assert.fail();
       const column = [this.#rightCredential(entrance.rule, kind, turn), entrance.allowed] as const;
       if (turn === 0) await this.cluster.settle();

@@ -1,5 +1,3 @@
-// @runtimes bun node
-
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";

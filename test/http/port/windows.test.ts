@@ -1,5 +1,3 @@
-// @runtimes bun node
-
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { MIB } from "../../../src/base/units.ts";
