@@ -1033,6 +1033,8 @@ pub struct FindOffsetResponse {
     pub topic_id: u64,
     #[prost(uint64, tag = "5")]
     pub clean_offset: u64,
+    #[prost(bool, tag = "6")]
+    pub held_back: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1346,6 +1348,8 @@ pub mod topic_service_client {
         /// Errors:
         /// - FAILED_PRECONDITION (TOPIC_RESERVED): `default` and the server's internal topics
         ///   cannot be deleted.
+        /// - UNAVAILABLE (TRANSACTION_PENDING): the topic has the outcome of a transaction that an
+        ///   unavailable topic still needs.
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTopicRequest>,
