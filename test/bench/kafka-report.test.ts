@@ -9,6 +9,7 @@ import { encodeResults, measurementOf, type Results } from "../../bench/compare/
 import {
   publishedFiles,
   RESULTS_DIR,
+  readPart,
   readResults,
   resultsPath,
   transactionFiles,
@@ -52,6 +53,8 @@ test("the pages and the chart match the recorded comparison with Kafka", () => {
     const hint = `${path} is stale: run npm run bench:kafka -- --from ${RESULTS_DIR}`;
     assert.equal(readFileSync(path, "utf8"), content, hint);
   }
+  for (const [path, content] of transactionFiles(readPart(RESULTS_DIR, "transactions")))
+    assert.equal(readFileSync(path, "utf8"), content, `${path} has stale figures of transactions`);
 });
 
 test("the README has the ratios to both configurations of Kafka, and the chart has no baseline", () => {
