@@ -65,7 +65,7 @@ export interface TextAnswer {
 export interface TextCall {
   readonly path: string;
   /** Each is sent by itself. */
-  readonly pieces: readonly string[];
+  readonly pieces: readonly (string | Promise<string>)[];
   readonly headers?: http.OutgoingHttpHeaders;
 }
 
@@ -145,13 +145,15 @@ function answerOf(headers: http.IncomingHttpHeaders, body: string): TextAnswer {
 }
 
 /** Each with a pause after it, so that they arrive one by one. */
-function sendPieces(to: NodeJS.WritableStream, pieces: readonly string[]): void {
+function sendPieces(to: NodeJS.WritableStream, pieces: TextCall["pieces"]): void {
   const [first, ...others] = pieces;
   if (first === undefined) {
     to.end();
     return;
   }
-  to.write(first, "latin1", () => setTimeout(() => sendPieces(to, others), 1));
+  void Promise.resolve(first).then((piece) =>
+    to.write(piece, "latin1", () => setTimeout(() => sendPieces(to, others), 1)),
+  );
 }
 
 /** Checks why a call failed. @returns the metadata */

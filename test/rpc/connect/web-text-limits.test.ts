@@ -9,6 +9,7 @@ import { ProduceStreamRequestSchema } from "../../../src/gen/proglog/v1/log_serv
 import type { Call } from "../../../src/rpc/calls/call.ts";
 import { decodeWebText } from "../../../src/rpc/connect/connect-body.ts";
 import { REQUEST_SLACK_BYTES } from "../../../src/service/limits.ts";
+import { eventually } from "../../support/eventually.ts";
 import fc from "../../support/fast-check.ts";
 import { startApi, text } from "../../support/in-process/api.ts";
 import { request } from "../../support/in-process/ports.ts";
@@ -106,7 +107,11 @@ test("a stream of batches may be text, and ends where its text is none", async (
   const good = await callText(t, port, "HTTP/2", { path: PRODUCE_STREAM, pieces });
   assert.equal(good.error, undefined);
   assert.equal(good.messages.length, 2);
-  const bad = await callText(t, port, "HTTP/2", { path: PRODUCE_STREAM, pieces: [batch, "****"] });
+  // If both pieces arrived together, the call could fail before the batch is appended.
+  const invalid = eventually("the batch", () => topics.topic("default").batches.length === 3).then(
+    () => "****",
+  );
+  const bad = await callText(t, port, "HTTP/2", { path: PRODUCE_STREAM, pieces: [batch, invalid] });
   assertReason(bad, "MESSAGE_INVALID", Code.InvalidArgument);
   assert.equal(topics.topic("default").batches.length, 3, "what came before counts");
 });
