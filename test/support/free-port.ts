@@ -3,6 +3,8 @@ import { createServer } from "node:net";
 /** Above are those that the system gives to outgoing connections, and to servers that take any port. */
 const PORT_MIN = 20_000;
 const PORT_COUNT = 10_000;
+/** The Fetch standard forbids this port. All others that it forbids are below 10,000. */
+const BLOCKED_PORT = 10_080;
 
 /** A port that was handed out may look free, because its server has not started yet or is down. */
 const handedOut = new Set<number>();
@@ -11,7 +13,7 @@ const handedOut = new Set<number>();
 export async function freePort(portMin = PORT_MIN): Promise<number> {
   for (;;) {
     const port = portMin + Math.floor(Math.random() * PORT_COUNT);
-    if (handedOut.has(port)) continue;
+    if (port === BLOCKED_PORT || handedOut.has(port)) continue;
     handedOut.add(port);
     const isFree = await new Promise<boolean>((done) => {
       const probe = createServer();
