@@ -23,7 +23,7 @@ const SHORT_PART = 1 / 8;
 const COUNT_MS = 250;
 /** Most transactions end much sooner, so only a count of at most this age can refuse one. */
 const TRANSACTION_COUNT_MS = 10;
-/** For work that is under way, a topic may use this multiple of what it leaves free. */
+/** For a transaction in progress, a topic may use this multiple of what it leaves free. */
 const CONTINUING_WEIGHT = 3;
 /** When half of their budget is used, the IDs of commits expire after this time, which makes room for other topics. */
 const SHORT_COMMIT_ID_LIFETIME_MS = 60_000;

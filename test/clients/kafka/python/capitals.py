@@ -6,7 +6,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
 
 config = {"bootstrap.servers": sys.argv[1]}
 if "," not in sys.argv[1]:
-    # After librdkafka 2.16 has lost all servers and bootstrapped again, it can wait indefinitely to
+    # After librdkafka 2.16 has lost all servers and bootstrapped again, it can wait forever to
     # send offsets through a connection that it has discarded (confluentinc/librdkafka#5511).
     config["metadata.recovery.strategy"] = "none"
 producer = Producer(config | {"transactional.id": "capitals"})
