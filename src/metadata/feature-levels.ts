@@ -37,6 +37,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *              the catalogue: Kafka's share groups and their configs
  *              the catalogue: command `grow`, state version 8. Archives: heads of format 6. Topics: `grownFromOne`
  *     level 15 topics: the commands, sections and setting of transactions
+ *     level 16 topics: the sizes that retention uses
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -51,7 +52,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 15;
+export const FEATURE_LEVEL = 16;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;

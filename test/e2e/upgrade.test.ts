@@ -3,4 +3,4 @@
 import { testUpgrade } from "./upgrade.ts";
 
 // The last release with a lower feature level.
-testUpgrade({ revision: "926748b2", featureLevel: 14, refusal: /written by a newer version/ });
+testUpgrade({ revision: "3aef8f58", featureLevel: 15, refusal: /written by a newer version/ });

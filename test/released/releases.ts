@@ -31,6 +31,7 @@ export const RELEASES = [
   { version: "0.8.1", revision: "bdc1c60e", featureLevel: 12 },
   { version: "0.9.0", revision: "4b74c3e2", featureLevel: 13 },
   { version: "0.10.0", revision: "926748b2", featureLevel: 14 },
+  { version: "0.11.0", revision: "3aef8f58", featureLevel: 15 },
 ] as const;
 
 /**
