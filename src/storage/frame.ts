@@ -416,6 +416,13 @@ export function isGuessed(
   return kind === "removed" && dataBytes > headBytes;
 }
 
+/** As {@link isGuessed}, for the data of a sound frame of any kind. */
+export function isPadded(data: Uint8Array): boolean {
+  readHead(data, 0, data.length, envelope);
+  const { bodyAt, count, isBatch, isRecord, isRun } = envelope;
+  return !isRecord && !isBatch && data.length > bodyAt + (isRun ? varintSize(count) : 0);
+}
+
 function frameBytes({ starts, ends, count }: RecordSpans, headBytes: number): number {
   let total = 0;
   for (let record = 0; record < count; record += 1) {

@@ -13,6 +13,7 @@ import type { Offset } from "../base/units.ts";
  *       00000000000000000000.idx   its index
  *       00000000000000000000-0.keys  which of 65,536 records have which keys; 1 and 2: of 16 and 256 times as many
  *       00000000000000000000.2.log a later generation of the same segment: see `storeName`
+ *       00000000000000000000.log.quarantined-5-8  empty; see `quarantine.ts`
  *       checkpoint                 what of the topic is synced
  *       checkpoint.pending         the same for a copy that is not yet adopted
  *       compaction.tmp             keys that compaction spills; unlinked as soon as it is open

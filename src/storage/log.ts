@@ -7,6 +7,7 @@ import { namingPlatformErrors, offsetOutOfRange } from "./errors.ts";
 import type { FrameBatch } from "./frame.ts";
 import { copiedBatch, type FrameRun, type StoredFrames } from "./frame-run.ts";
 import { LogFiles } from "./log-files.ts";
+import { LogQuarantine } from "./log-quarantine.ts";
 import { LogReader, readWritten, withPending } from "./log-reader.ts";
 import type {
   CompactedExtent,
@@ -51,6 +52,7 @@ import { measureStored } from "./sparse-walk.ts";
  */
 export class Log {
   readonly recovery: LogRecovery;
+  readonly quarantine: LogQuarantine;
   /** How far compaction has come; part of the extent. The owner sets it. */
   compacted: CompactedExtent | undefined;
   /** First offset that was repaired from a peer since the owner has set this. */
@@ -78,6 +80,7 @@ export class Log {
       (base) => new Segment(options, base),
       options,
     );
+    this.quarantine = new LogQuarantine(options, this.#segments);
     this.#writer = new LogWriter(options, (segment, batches) =>
       this.#files.write(segment, batches),
     );

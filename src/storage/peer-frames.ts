@@ -50,7 +50,7 @@ export function copiedBatches(piece: StoredFrames, wantedFirst: number): FrameBa
 
 /** The same pieces with one frame for each offset. @throws MESSAGE_INVALID, STORE_CORRUPT */
 export async function* expandFrames(
-  pieces: AsyncIterable<StoredFrames>,
+  pieces: AsyncIterable<StoredFrames> | Iterable<StoredFrames>,
 ): AsyncGenerator<StoredFrames, void, void> {
   for await (const piece of pieces) {
     if (!hasBatches(piece)) {

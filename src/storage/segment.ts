@@ -8,6 +8,7 @@ import type { FrameBatch } from "./frame.ts";
 import { decodeFrames, type FrameRun } from "./frame-run.ts";
 import { indexName, joinPath, storeName } from "./layout.ts";
 import type { SegmentExtent, SegmentInfo } from "./log-types.ts";
+import { Quarantine } from "./quarantine.ts";
 import { giveBackReadBuffer, takeReadBuffer } from "./read-buffers.ts";
 import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
 import {
@@ -52,6 +53,8 @@ export class Segment {
   readonly generation: number;
   readonly store: Store;
   readonly index: SegmentIndex;
+  /** Every read ends before these offsets, and fails at them as it does at a corrupt frame. */
+  readonly quarantine = new Quarantine();
   readonly #reader: SegmentReader;
   readonly batchCache: BatchCache;
   /** Set unless the generation is 0. */
@@ -255,13 +258,29 @@ export class Segment {
    * Reads written frames from offset `from` on, which must be one of them; see SegmentReader.
    * @throws STORE_CORRUPT when the frame at `from` is damaged
    */
-  read(from: Offset, limits: FrameLimits): Promise<FrameRange> {
+  async read(from: Offset, limits: FrameLimits): Promise<FrameRange> {
+    return await this.readWithPlaceholders(from, this.#beforeQuarantine(from, limits));
+  }
+
+  #beforeQuarantine(from: Offset, limits: FrameLimits): FrameLimits {
+    const end = this.quarantine.readableEnd(from);
+    if (end === undefined) return limits;
+    const recordsMax = Math.min(limits.recordsMax, end - from);
+    return { ...limits, recordsMax, end: toOffset(Math.min(end, limits.end ?? end)) };
+  }
+
+  /** As {@link read}, but quarantined records are returned as removed ones. */
+  readWithPlaceholders(from: Offset, limits: FrameLimits): Promise<FrameRange> {
     return (this.#sparse ?? this.#reader).read(from, limits, this.written);
   }
 
   /** The stored frames from the one that covers `from`, up to a damaged one; at least one. @throws STORE_CORRUPT */
   async readStored(from: Offset, bytesMax: number): Promise<StoredRuns> {
-    if (this.#sparse !== undefined) return await this.#sparse.readStored(from, bytesMax);
+    if (this.#sparse !== undefined) {
+      const end = this.quarantine.readableEnd(from);
+      const stored = await this.#sparse.readStored(from, bytesMax);
+      return end === undefined ? stored : framesBefore(stored, end);
+    }
     const limits = { bytesMax, recordsMax: Number.MAX_SAFE_INTEGER };
     const { bytes } = await this.read(from, limits);
     const found = splitFrames(bytes, from);
@@ -275,7 +294,8 @@ export class Segment {
    *
    * @returns undefined when it gives none
    */
-  async readRun(from: Offset, limits: FrameLimits): Promise<FrameRun | undefined> {
+  async readRun(from: Offset, wanted: FrameLimits): Promise<FrameRun | undefined> {
+    const limits = this.#beforeQuarantine(from, wanted);
     if (this.#sparse !== undefined) return await this.#sparse.readRun(from, limits);
     const { records, bytes } = this.written;
     const record = from - this.base;
@@ -303,11 +323,14 @@ export class Segment {
 
   /** See `Log.readBatches`. The offset `from` must be written. */
   async readBatches(from: Offset, limits: BatchLimits): Promise<BatchFrames> {
-    return (await this.#sparse?.readBatches(from, limits)) ?? NO_BATCH_FRAMES;
+    const end = toOffset(Math.min(limits.end, this.quarantine.readableEnd(from) ?? limits.end));
+    return (await this.#sparse?.readBatches(from, { ...limits, end })) ?? NO_BATCH_FRAMES;
   }
 
   /** See `Log.frameAt`. */
   async frameAt(offset: Offset): Promise<{ readonly first: number; readonly end: number }> {
+    const quarantined = this.quarantine.rangeAt(offset);
+    if (quarantined !== undefined) return quarantined;
     return (await this.#sparse?.frameAt(offset)) ?? { first: offset, end: offset + 1 };
   }
 
@@ -363,6 +386,16 @@ export class Segment {
     await this.#writes.run(work);
     this.#dirty.mark();
   }
+}
+
+/** The frames that begin below `end`, of which there is at least one. */
+function framesBefore({ bytes, ends, offsets }: StoredRuns, end: number): StoredRuns {
+  const count = Math.min(ends.length, offsets.findLastIndex((offset) => offset < end) + 1);
+  return {
+    bytes: bytes.subarray(0, ends[count - 1]),
+    ends: ends.slice(0, count),
+    offsets: offsets.slice(0, count + 1),
+  };
 }
 
 function frameCountOf({ batches, records }: StoreSize): number {

@@ -3,7 +3,7 @@ import { elementAt, hasReason } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
 import { decodeRecord } from "../storage/frame.ts";
-import { decodeFrames } from "../storage/frame-run.ts";
+import { decodeFrames, type StoredFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
 import { READ_BUFFER_BYTES } from "../storage/read-buffers.ts";
 import type { FrameLimits } from "../storage/read-types.ts";
@@ -37,6 +37,12 @@ export interface RecordRepair {
    * @returns true when the record at `offset` should be read once more
    */
   repair(offset: number): Promise<boolean>;
+  /**
+   * Quarantines the offsets of a piece that lack a record although the topic has not removed it and a peer has it. Offline
+   * repairs before 0.12.0 left such gaps, and copies passed them on.
+   * @returns true if there were any
+   */
+  quarantineGaps(piece: StoredFrames): Promise<boolean>;
   /** Starts no more repairs, and ends those in progress. */
   close(): void;
 }
@@ -266,6 +272,12 @@ export class TopicReader {
       if (offset < this.#state.startOffset) return undefined;
       throw error;
     }
+  }
+
+  /** The end of the offsets that share a frame with `offset`, and so are corrupt if it is. */
+  async frameEnd(offset: number): Promise<number> {
+    if (offset < this.#state.startOffset) return offset + 1;
+    return (await this.#topic.log.frameAt(toOffset(offset))).end;
   }
 
   /** Reads again after a damaged record was repaired. */

@@ -416,6 +416,18 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     return (await this.#options.repair?.repair(offset)) ?? false;
   }
 
+  /** See `RecordRepair.quarantineGaps`. */
+  async repairGaps(piece: StoredFrames): Promise<void> {
+    if (!(await this.#options.repair?.quarantineGaps(piece))) return;
+    // These keys were collected without the missing records.
+    this.conflicts.evict();
+    await this.keys.discard();
+  }
+
+  get quarantine(): Log["quarantine"] {
+    return this.#log.quarantine;
+  }
+
   /** False while a copy is unfinished, whose notes on disk and in memory describe the present files. */
   get mayReplaceFiles(): boolean {
     return !this.#isPreparing && this.canCapture;

@@ -160,6 +160,12 @@ async function backUpPartitions(
         );
         context.exitCode = EXIT.failed;
       }
+      for (const { first, end } of topic.quarantined) {
+        notes.push(
+          `Topic ${topic.name}: the backup lacks offsets ${first} to ${end - 1}, which are quarantined in this directory. Another replica may have them: ${RUNBOOK}`,
+        );
+        context.exitCode = EXIT.failed;
+      }
       if (topic.lastEntry !== undefined) {
         const { term, index } = topic.lastEntry;
         notes.push(`Topic ${topic.name}: the last Raft entry has term ${term} and index ${index}`);

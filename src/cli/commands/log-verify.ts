@@ -11,6 +11,7 @@ import {
 } from "../../storage/frame.ts";
 import { joinPath, storeName, topicDir } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
+import { writeMarker } from "../../storage/quarantine.ts";
 import { HEADER_BYTES, RECORD_BYTES_MAX } from "../../storage/scan.ts";
 import { Segment } from "../../storage/segment.ts";
 import { ENTRY_BYTES, listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
@@ -88,14 +89,14 @@ export const logRepairCommand: Command = {
   flags: [
     flag(
       "--quarantine",
-      "Quarantine corrupt records: move their bytes to separate files next to the segment. Readers then skip them.",
+      "Quarantine corrupt records: move their bytes to separate files next to the segment. Readers then skip them, unless another replica has them.",
     ),
     YES_FLAG,
     OUTPUT_FLAG,
   ],
   details: [
     "Rebuilds indexes, and truncates any partial write that a crash left after the last complete record. Corrupt records and a corrupt journal are left unchanged, and the command exits with code 1 if any remain. Stop the server before you run it.",
-    "With --quarantine, corrupt and missing records are permanently lost, and all other records keep their offsets. The corrupt bytes are saved in NNN.log.damaged-POSITION. Recover from a replica or a backup instead if you can. See docs/operations/corruption.md.",
+    "With --quarantine, the server fetches the corrupt and missing records from the other replicas when it starts. Those that no replica has are permanently lost, and all other records keep their offsets. The corrupt bytes are saved in NNN.log.damaged-POSITION. Recover from a backup instead if you can. See docs/operations/corruption.md.",
   ],
   async run(input, context) {
     const folder = await openFolder(input.argument("DIR"));
@@ -106,13 +107,20 @@ export const logRepairCommand: Command = {
     const lock = await takeFolder(folder);
     let mended = 0;
     let left = 0;
+    let hasQuarantined = false;
     try {
       for await (const { finding, done } of repairFolder(folder, doesQuarantine)) {
         if (done !== undefined) mended += 1;
         else if (finding.severity === "damage") left += 1;
+        const kind = finding.fix?.kind;
+        hasQuarantined ||= done !== undefined && (kind === "frame" || kind === "rest");
         const text = `${describe(finding)}: ${done ?? "not repaired"}\n`;
         context.print(JSON.stringify({ ...toJson(finding), done }), text);
       }
+      if (hasQuarantined)
+        context.say(
+          "If other replicas have the quarantined records, the server fetches them when it starts",
+        );
       context.say(`Repaired ${plural(mended, "finding")}, ${plural(left, "problem")} left`);
     } finally {
       await lock.release();
@@ -232,7 +240,7 @@ async function vouchedSize(
 
 /**
  * Copies a damaged frame to a file of its own beside the store, then puts a removed
- * record in its place. Readers skip it; nobody's offset changes.
+ * record in its place. No offset changes. See `storage/quarantine.ts`.
  *
  * @returns what was done; undefined when a removed record does not fit there
  */
@@ -257,6 +265,10 @@ async function quarantineFrame(log: LogFolder, fix: FrameFix): Promise<string | 
     if (removed === undefined) return undefined;
     const name = `${storeName(fix.base, fix.generation)}.damaged-${fix.start}`;
     await saveDamaged(log, name, damaged);
+    await writeMarker(fs, segment, "quarantined", {
+      first: record.offset,
+      end: record.offset + count,
+    });
     await store.write((file) => file.write([removed], toPosition(fix.start)));
     await store.sync();
     const what =
@@ -293,6 +305,10 @@ async function quarantineRest(
     const name = `${storeName(base, generation)}.damaged-${sound.bytes}`;
     const isLeft = fileBytes > sound.bytes;
     if (isLeft) await saveDamaged(log, name, await store.readRange(sound.bytes, fileBytes));
+    await writeMarker(fs, segment, "quarantined", {
+      first: base + sound.records,
+      end: base + synced.records,
+    });
     let at = sound.bytes;
     for (let record = sound.records; record < sound.records + count; record += 1) {
       const isLast = record === sound.records + count - 1;

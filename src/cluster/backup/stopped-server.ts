@@ -8,6 +8,7 @@ import type { Generations } from "../../base/generations.ts";
 import { MIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { OverlayFileSystem } from "../../platform/overlay-file-system.ts";
+import type { QuarantinedRange } from "../../storage/quarantine.ts";
 import { Node } from "../node.ts";
 import type { NodeOptions } from "../node-options.ts";
 import { applyRest, onlyRead } from "../replicas/apply-rest.ts";
@@ -32,6 +33,8 @@ export type StoppedTopic = {
   | { readonly missing: string }
   | {
       readonly source: TopicSource;
+      /** The source lacks these records, although another replica may have them. */
+      readonly quarantined: readonly QuarantinedRange[];
       /** Why it may differ from what clients have seen, apart from what holds for the whole server. */
       readonly doubts: readonly string[];
       /**
@@ -164,6 +167,9 @@ async function recoverTopic(
   } else if (!raft.conf.voters.includes(partition.replicaId)) {
     doubts.push("this replica was not a voter, so records were acknowledged without it");
   }
+  const quarantined = (await machine.quarantine.acceptLoss()).filter(
+    ({ end }) => end > machine.state.startOffset,
+  );
   const committedOffset = machine.state.nextOffset;
   try {
     const count = await applyRest(journal, partition);
@@ -196,7 +202,13 @@ async function recoverTopic(
   };
   const index = journal.lastIndex(partition.replicaId);
   const term = journal.termAt(partition.replicaId, index) ?? 0;
-  return { ...topic, source, doubts, lastEntry: hasOthers ? { term, index } : undefined };
+  return {
+    ...topic,
+    source,
+    quarantined,
+    doubts,
+    lastEntry: hasOthers ? { term, index } : undefined,
+  };
 }
 
 function neverJoined(nodeId: string): ProglogError {

@@ -1,53 +1,32 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { pauseUnlessAborted } from "../../base/pause.ts";
 import { MIB, toOffset } from "../../base/units.ts";
-import type { Replica } from "../../raft/replica.ts";
 import { hasRecord } from "../../storage/frame.ts";
-import type { StoredFrames } from "../../storage/frame-run.ts";
-import { soundUpTo } from "../../storage/frame-run.ts";
+import { type StoredFrames, soundUpTo } from "../../storage/frame-run.ts";
+import { gapsIn } from "../../storage/gaps.ts";
 import type { Log } from "../../storage/log.ts";
-import { expandFrames } from "../../storage/peer-frames.ts";
 import type { RecordRepair } from "../../topics/reader.ts";
-import type { TopicState } from "../../topics/topic-state.ts";
 import type { NodeContext } from "../context.ts";
-import type { CopyRequest } from "../peers/peers.ts";
-
-export interface OffsetRange {
-  readonly firstOffset: number;
-  readonly endOffset: number;
-}
+import {
+  notAvailable,
+  type OffsetRange,
+  type RepairedPartition,
+  RepairSources,
+} from "./repair-sources.ts";
 
 /** Frames that are held at once to be written over damaged ones; what is wider is left to the operator. */
 const RANGE_BYTES_MAX = 64 * MIB;
 
-/** A peer that is silent for so long is given up. */
-const PEER_SILENCE_MS = 5_000;
-
 const AGAIN_MS = 10_000;
+
+/** The first pause between attempts to fetch quarantined records. It is short, because the server has just started. */
+const FIRST_AGAIN_MS = 500;
 
 /** Frames that are looked at one by one, each way, to find where the damage ends. */
 const PROBES_MAX = 256;
 
 /** Records by which a range is widened that does not fit between its neighbours; then four times as many. */
 const FIRST_MARGIN = 16;
-
-/** A replica that may have what is damaged here. */
-interface Source extends Omit<CopyRequest, keyof OffsetRange> {
-  readonly nodeId: string;
-}
-
-/** The replica as this sees it. */
-interface RepairedPartition {
-  readonly partitionId: number;
-  readonly replicaId: number;
-  readonly raft: Pick<
-    Replica<unknown, unknown>,
-    "role" | "conf" | "transferLeadership" | "sentSnapshots"
-  >;
-  readonly machine: {
-    readonly state: Pick<TopicState, "gapEnd" | "startOffset" | "transactions">;
-    readonly mayReplaceFiles: boolean;
-  };
-}
 
 /**
  * Writes what other replicas have over damaged records of this one: all have the same bytes at the same offsets, but
@@ -60,6 +39,9 @@ export class ReplicaRepair implements RecordRepair {
   readonly #log: Log;
   readonly #abort = new AbortController();
   readonly #partitionOf: () => RepairedPartition;
+  readonly #sources: RepairSources;
+  /** It doubles with each failed attempt, up to {@link AGAIN_MS}. */
+  #quarantinePauseMs = FIRST_AGAIN_MS;
   /** One at a time: the next one finds what the one before has done. */
   #running: Promise<unknown> = Promise.resolve();
   readonly #waiting = new Map<number, Promise<boolean>>();
@@ -71,6 +53,43 @@ export class ReplicaRepair implements RecordRepair {
     this.#context = context;
     this.#topic = topic;
     this.#log = log;
+    this.#sources = new RepairSources(context, {
+      topic,
+      partitionOf,
+      quarantine: log.quarantine,
+      signal: this.#abort.signal,
+    });
+  }
+
+  /** Repairs all quarantined records, whether or not they are read. It tries until none is left, and never rejects. */
+  async repairQuarantined(): Promise<void> {
+    const { signal } = this.#abort;
+    while (!signal.aborted && this.#quarantinedOffsets.length > 0) {
+      await pauseUnlessAborted(this.#context.clock, this.#quarantinePauseMs, signal);
+      for (const offset of this.#quarantinedOffsets) await this.repair(offset);
+    }
+  }
+
+  /** The first offset of each quarantined range that is not trimmed. */
+  get #quarantinedOffsets(): number[] {
+    const { startOffset } = this.#partitionOf().machine.state;
+    return this.#log.quarantine.ranges
+      .filter(({ end }) => end > startOffset)
+      .map(({ first }) => Math.max(first, startOffset));
+  }
+
+  async quarantineGaps(piece: StoredFrames): Promise<boolean> {
+    const { gapEnd } = this.#partitionOf().machine.state;
+    const wasIdle = this.#quarantinedOffsets.length === 0;
+    let isFound = false;
+    for (const gap of await gapsIn(piece, gapEnd)) {
+      const range = { firstOffset: gap.first, endOffset: gap.end };
+      if (!(await this.#sources.hasRecordIn(range))) continue;
+      await this.#log.quarantine.add(gap);
+      isFound = true;
+    }
+    if (isFound && wasIdle) void this.repairQuarantined();
+    return isFound;
   }
 
   repair(offset: number): Promise<boolean> {
@@ -93,13 +112,29 @@ export class ReplicaRepair implements RecordRepair {
     const partition = this.#partitionOf();
     if (this.#abort.signal.aborted || this.#isHopeless(offset)) return false;
     let range: OffsetRange = { firstOffset: offset, endOffset: offset + 1 };
+    let pauseMs = AGAIN_MS;
     try {
       if (await this.#isSound(offset)) return true;
       damage.found += 1;
       range = await this.#damaged(offset);
       const fields = { topic, ...range };
-      const sources = this.#sources(partition);
-      if (sources.length === 0) {
+      const { firstOffset, endOffset } = this.#segmentOf(offset);
+      if (
+        this.#log.quarantine.ranges.some(({ first }) => first >= firstOffset && first < endOffset)
+      ) {
+        range = { firstOffset, endOffset };
+        pauseMs = Math.min(2 * this.#quarantinePauseMs, AGAIN_MS);
+        this.#quarantinePauseMs = pauseMs;
+        await this.#endQuarantine(range);
+        this.#quarantinePauseMs = FIRST_AGAIN_MS;
+        damage.repaired += 1;
+        logger.info(
+          "Compared quarantined records with the other replicas, and restored those that they have",
+          fields,
+        );
+        return true;
+      }
+      if (this.#sources.reachable.length === 0) {
         logger.error("Found corrupt records, and no other replica has a copy", fields);
         this.#hopeless = { ...range, untilMs: clock.monotonicMs() + AGAIN_MS };
         return false;
@@ -112,16 +147,25 @@ export class ReplicaRepair implements RecordRepair {
           logger.debug("Failed to transfer leadership away from a corrupt replica", { topic, why });
         });
       }
-      await this.#overwrite(range, sources, partition);
+      await this.#overwrite(range);
       damage.repaired += 1;
       logger.info("Repaired corrupt records", fields);
       return true;
     } catch (error) {
       if (this.#abort.signal.aborted) return false;
-      this.#hopeless = { ...range, untilMs: clock.monotonicMs() + AGAIN_MS };
+      this.#hopeless = { ...range, untilMs: clock.monotonicMs() + pauseMs };
       logger.error("Failed to repair corrupt records", { topic, ...range }, error);
       return false;
     }
+  }
+
+  /** Rewrites a segment. It asks the peers first, so that nothing is written again and again while one of them is down. */
+  async #endQuarantine(segment: OffsetRange): Promise<void> {
+    for (const firstOffset of this.#quarantinedOffsets) {
+      if (firstOffset >= segment.firstOffset && firstOffset < segment.endOffset)
+        await this.#copyAll({ firstOffset, endOffset: firstOffset + 1 });
+    }
+    await this.#rewrite(segment.firstOffset);
   }
 
   #isHopeless(offset: number): boolean {
@@ -130,30 +174,10 @@ export class ReplicaRepair implements RecordRepair {
     return offset >= known.firstOffset && offset < known.endOffset;
   }
 
-  /** Those of the other replicas first that are known to be there. */
-  #sources({ raft, partitionId, replicaId }: RepairedPartition): Source[] {
-    const { raft: node, directory } = this.#context;
-    const { voters, learners } = raft.conf;
-    const others = [...voters, ...learners].filter((id) => id !== replicaId);
-    const isUp = ({ nodeId }: Source) => directory.isUp(nodeId);
-    const sources = others.flatMap((toReplica) => {
-      const nodeId = node.nodeOf(partitionId, toReplica);
-      return nodeId === undefined
-        ? []
-        : [{ nodeId, partitionId, fromReplica: replicaId, toReplica }];
-    });
-    const usable = sources.filter((source) => isUp(source) !== false);
-    return usable.sort((left, right) => Number(isUp(right)) - Number(isUp(left)));
-  }
-
-  async #overwrite(
-    range: OffsetRange,
-    sources: readonly Source[],
-    partition: RepairedPartition,
-  ): Promise<void> {
+  async #overwrite(range: OffsetRange): Promise<void> {
     await this.#log.written();
     const segment = this.#segmentOf(range.firstOffset);
-    if (segment.isSparse) return await this.#rewrite(range.firstOffset, sources, partition);
+    if (segment.isSparse) return await this.#rewrite(range.firstOffset);
     for (let margin = 0; ; margin = margin === 0 ? FIRST_MARGIN : margin * 4) {
       const wide = {
         firstOffset: Math.max(segment.firstOffset, range.firstOffset - margin),
@@ -161,92 +185,48 @@ export class ReplicaRepair implements RecordRepair {
       };
       const isAll =
         wide.firstOffset === segment.firstOffset && wide.endOffset === segment.endOffset;
-      const copied = await this.#copyAll(wide, sources);
+      const copied = await this.#copyAll(wide);
       // Frames below this offset may be shorter in one of the two replicas.
-      const { gapEnd, transactions } = partition.machine.state;
-      if (wide.firstOffset < transactions.erasedEnd)
-        return await this.#rewrite(range.firstOffset, sources, partition);
-      const mayRewrite = gapEnd > 0 && usableCount(copied, gapEnd) === copied.frames.length;
+      const { gapEnd, transactions } = this.#partitionOf().machine.state;
+      if (wide.firstOffset < transactions.erasedEnd) return await this.#rewrite(range.firstOffset);
+      const mayRewrite = gapEnd > 0 || !copied.frames.every(hasRecord);
       if (await isRepaired(this.#log.repair(copied), isAll && !mayRewrite)) return;
-      if (mayRewrite) return await this.#rewrite(range.firstOffset, sources, partition);
+      if (mayRewrite) return await this.#rewrite(range.firstOffset);
     }
   }
 
-  #rewrite(
-    offset: number,
-    sources: readonly Source[],
-    { machine, raft }: RepairedPartition,
-  ): Promise<void> {
+  async #rewrite(offset: number): Promise<void> {
+    const { machine, raft, replicaId } = this.#partitionOf();
     const { state } = machine;
     const { erasedEnd, forgottenEnd } = state.transactions;
     // The peer may still have aborted records that are erased here, so their ranges must not change meanwhile.
     const isSameErasure = () =>
       state.transactions.erasedEnd === erasedEnd &&
       state.transactions.forgottenEnd === forgottenEnd;
-    return this.#log.repairSegment(toOffset(offset), {
+    await this.#log.repairSegment(toOffset(offset), {
       // A snapshot that is being sent may begin before a later trim.
       neededFrom: raft.sentSnapshots.isIdle ? machine.state.startOffset : 0,
       isRemoved: (at) => state.transactions.isErased(at),
       mayReplace: () => machine.mayReplaceFiles && isSameErasure(),
-      copy: (firstOffset, endOffset) =>
-        this.#copySome({ firstOffset, endOffset }, sources, machine.state.gapEnd),
+      copy: (firstOffset, endOffset) => this.#sources.copy({ firstOffset, endOffset }),
     });
+    // Until a checkpoint has the new files, a crash undoes the repair, and no snapshot can be installed.
+    this.#context.listener.checkpointWanted(replicaId);
   }
 
-  /** Each source continues where the records of the previous one were damaged. @throws as {@link #copySome} */
-  async #copyAll(
-    { firstOffset, endOffset }: OffsetRange,
-    sources: readonly Source[],
-  ): Promise<StoredFrames> {
+  /** Each source continues where the records of the previous one were damaged. @throws as `RepairSources.copy` */
+  async #copyAll({ firstOffset, endOffset }: OffsetRange): Promise<StoredFrames> {
     const frames: Uint8Array[] = [];
     let bytes = 0;
     while (firstOffset + frames.length < endOffset) {
-      for await (const piece of this.#copySome(
-        { firstOffset: firstOffset + frames.length, endOffset },
-        sources,
-      )) {
+      const rest = { firstOffset: firstOffset + frames.length, endOffset };
+      for await (const piece of this.#sources.copy(rest)) {
         for (const frame of piece.frames) bytes += frame.length;
         if (bytes > RANGE_BYTES_MAX) throw tooWide(firstOffset, endOffset);
         frames.push(...piece.frames);
       }
     }
     return { firstOffset, frames };
-  }
-
-  /**
-   * The frames that the first source with the beginning of the range has of it.
-   * @param gapEnd a source that has removed a record from this offset on counts as not having it
-   * @throws what the last source says when none has the first record
-   */
-  async *#copySome(
-    range: OffsetRange,
-    sources: readonly Source[],
-    gapEnd = Number.POSITIVE_INFINITY,
-  ): AsyncGenerator<StoredFrames, void, void> {
-    const options = { timeoutMs: PEER_SILENCE_MS, signal: this.#abort.signal };
-    let next = range.firstOffset;
-    let failure: unknown = tooShort(next);
-    for (const { nodeId, ...request } of sources) {
-      try {
-        for await (const piece of expandFrames(
-          this.#context.peers.copyRange(nodeId, { ...request, ...range }, options),
-        )) {
-          if (piece.firstOffset !== next) break;
-          const frames = piece.frames.slice(
-            0,
-            Math.min(usableCount(piece, gapEnd), range.endOffset - next),
-          );
-          if (frames.length === 0) break;
-          yield { firstOffset: next, frames };
-          next += frames.length;
-        }
-      } catch (error) {
-        this.#abort.signal.throwIfAborted();
-        failure = error;
-      }
-      if (next > range.firstOffset) return;
-    }
-    throw failure;
   }
 
   /** The damaged records around `offset` that are found one by one; the range may be too small. */
@@ -280,19 +260,13 @@ export class ReplicaRepair implements RecordRepair {
     const found = this.#log
       .segments()
       .find(({ base, nextOffset }) => offset >= base && offset < nextOffset);
-    if (found === undefined) throw tooShort(offset);
+    if (found === undefined) throw notAvailable(offset);
     return {
       firstOffset: found.base,
       endOffset: found.nextOffset,
       isSparse: found.generation !== undefined,
     };
   }
-}
-
-/** The frames before the first record that a peer has removed from `gapEnd` on. Conditions over keys may still need it. */
-function usableCount({ firstOffset, frames }: StoredFrames, gapEnd: number): number {
-  const missing = frames.findIndex((data, at) => firstOffset + at >= gapEnd && !hasRecord(data));
-  return missing < 0 ? frames.length : missing;
 }
 
 /** False when a wider range is wanted; if there is none, that is an error. */
@@ -304,14 +278,6 @@ async function isRepaired(repair: Promise<void>, isWidest: boolean): Promise<boo
     if (isWidest || !hasReason(error, "STORE_CORRUPT")) throw error;
     return false;
   }
-}
-
-function tooShort(offset: number): ProglogError {
-  return new ProglogError(
-    "OFFSET_OUT_OF_RANGE",
-    `Cannot repair the records starting at offset ${offset}: some of them are not available`,
-    { metadata: { offset } },
-  );
 }
 
 function tooWide(firstOffset: number, endOffset: number): ProglogError {

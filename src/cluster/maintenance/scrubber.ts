@@ -4,7 +4,7 @@ import { MIB } from "../../base/units.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import { endOfFrames } from "../../storage/peer-frames.ts";
 import type { NodeContext } from "../context.ts";
-import type { OffsetRange } from "./repair.ts";
+import type { OffsetRange } from "./repair-sources.ts";
 
 const MINUTE_MS = 60_000;
 
@@ -29,6 +29,7 @@ export interface ScrubbedTopic {
       }[];
       stored(range: OffsetRange): AsyncGenerator<StoredFrames, void, void>;
       repair(offset: number): Promise<boolean>;
+      repairGaps(piece: StoredFrames): Promise<void>;
     };
   };
 }
@@ -117,6 +118,7 @@ export class Scrubber {
         for (const frame of piece.frames) bytes += frame.length;
         damage.scrubbedBytes += bytes;
         next = endOfFrames(piece);
+        await partition.machine.repairGaps(piece);
         await pauseUnlessAborted(clock, bytes / this.#bytesPerMs, this.#abort.signal);
         if (this.#abort.signal.aborted) return undefined;
       }

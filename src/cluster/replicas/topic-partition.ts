@@ -7,7 +7,7 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { DOUBTED_CLOCK_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
 import { placeOn, type ReplicaRole } from "../../metadata/members.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
-import { isOnlyVoter } from "../../raft/core.ts";
+import { isOnlyVoter, isSoleMember } from "../../raft/core.ts";
 import { ENTRY_COMMAND, ENTRY_KIND_MAX } from "../../raft/entries.ts";
 import { entryMissing, entryUnknown } from "../../raft/errors.ts";
 import {
@@ -270,6 +270,7 @@ async function openFound(
     await log.close();
     throw damaged(entry, `its files end at offset ${log.nextOffset}, expected ${state.nextOffset}`);
   }
+  if (log.nextOffset > 0) await loadQuarantine(context, entry, found, log);
   const { id: partitionId, replicaId, name } = entry;
   const onCheckpointDue = () => listener.checkpointWanted(replicaId);
   const recent = new RecentRecords(context.recentMemory, settings.topicRecentBytesMax);
@@ -294,6 +295,8 @@ async function openFound(
       context.hasLevel(DOUBTED_CLOCK_LEVEL) ? context.clockWatch.otherTimesUs(lifetimeMs) : [],
     defaults: settings.topicDefaults,
   });
+  // A version before 0.12.0 may have written key files without the quarantined records.
+  if (log.quarantine.ranges.length > 0) await machine.keys.discard();
   const partition: TopicPartition = new Checkpointer(context, machine, {
     partitionId,
     replicaId,
@@ -306,7 +309,30 @@ async function openFound(
     // A new one has acknowledged nothing.
     mayHaveLost: !isNew && context.unsynced.mayHaveLost,
   });
+  void repair.repairQuarantined();
   return partition;
+}
+
+/** Finds the records that an offline repair has quarantined, and gives them up if the topic has no other replica. */
+async function loadQuarantine(
+  { logger }: NodeContext,
+  { name: topic, replicaId, replicas, leaving }: LocalTopic,
+  { conf }: FoundTopic,
+  log: Log,
+): Promise<void> {
+  try {
+    await log.quarantine.load();
+  } catch (error) {
+    await log.close();
+    throw error;
+  }
+  if (replicas.length + leaving.length > 1 || !isSoleMember(conf, replicaId)) return;
+  for (const { first: firstOffset, end: endOffset } of await log.quarantine.acceptLoss())
+    logger.warn("No other replica has these quarantined records", {
+      topic,
+      firstOffset,
+      endOffset,
+    });
 }
 
 /**

@@ -206,6 +206,13 @@ export class KeyIndex implements Evictable {
     this.#files.memory.forget(this);
   }
 
+  /** Forgets all keys, also those in files. They are read again when they are needed. */
+  async discard(): Promise<void> {
+    await this.idle();
+    this.reset();
+    await this.#files.dropBefore(Number.POSITIVE_INFINITY);
+  }
+
   /** All records below `offset` are gone. */
   async freeBefore(offset: number): Promise<void> {
     for (const one of this.#damaged) if (one < offset) this.#damaged.delete(one);

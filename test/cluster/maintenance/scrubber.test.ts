@@ -41,6 +41,7 @@ function fakeTopic(options: {
             yield { firstOffset: offset, frames: [new Uint8Array(FRAME_BYTES)] };
           }
         },
+        async repairGaps() {},
         repair: async (offset) => {
           repaired.push(offset);
           if (options.hopeless?.includes(offset)) return false;

@@ -158,7 +158,11 @@ export class Mirror {
       buffers: poisoningPool(),
       recent: new RecentRecords(new RecentRecordsMemory(MIB), MIB),
       keyFiles: new KeyFiles(this.fs, DIR, new KeyMemory(0), options.logger),
-      repair: { repair: (offset) => this.repair(offset).catch(() => false), close() {} },
+      repair: {
+        repair: (offset) => this.repair(offset).catch(() => false),
+        quarantineGaps: async () => false,
+        close() {},
+      },
       onCutOff: () => Promise.resolve(),
       onCheckpointDue: () => {},
     });

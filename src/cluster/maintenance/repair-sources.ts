@@ -1,0 +1,225 @@
+import { hasReason, ProglogError } from "../../base/errors.ts";
+import type { Replica } from "../../raft/replica.ts";
+import { hasRecord } from "../../storage/frame.ts";
+import type { StoredFrames } from "../../storage/frame-run.ts";
+import type { LogQuarantine } from "../../storage/log-quarantine.ts";
+import { expandFrames } from "../../storage/peer-frames.ts";
+import type { TopicState } from "../../topics/topic-state.ts";
+import type { NodeContext } from "../context.ts";
+
+export interface OffsetRange {
+  readonly firstOffset: number;
+  readonly endOffset: number;
+}
+
+/** The replica that is repaired. */
+export interface RepairedPartition {
+  readonly partitionId: number;
+  readonly replicaId: number;
+  readonly raft: Pick<
+    Replica<unknown, unknown>,
+    | "appliedIndex"
+    | "conf"
+    | "hardState"
+    | "isRecovering"
+    | "leaderReplicaId"
+    | "role"
+    | "sentSnapshots"
+    | "transferLeadership"
+  >;
+  readonly machine: { readonly state: TopicState; readonly mayReplaceFiles: boolean };
+}
+
+/** A peer that is silent for this long is given up. */
+const PEER_SILENCE_MS = 5_000;
+
+/** A replica that makes no progress for this long under a leader is waiting for a copy, so no journal supplies the records. */
+const STALLED_MS = 15_000;
+
+/** A peer's response that it has no record from the requested offset up to `endOffset`. */
+interface Absence {
+  readonly endOffset: number;
+  /** The peer's frames, if its readers skip these offsets. */
+  readonly removed?: StoredFrames["frames"];
+}
+
+interface SourcesOptions {
+  readonly topic: string;
+  readonly partitionOf: () => RepairedPartition;
+  readonly quarantine: LogQuarantine;
+  readonly signal: AbortSignal;
+}
+
+/** Gets the frames for a repair from the other replicas, and decides when none of them has a record (ADR 79). */
+export class RepairSources {
+  readonly #context: NodeContext;
+  readonly #topic: string;
+  readonly #partitionOf: () => RepairedPartition;
+  readonly #quarantine: LogQuarantine;
+  readonly #signal: AbortSignal;
+  /** The replicas that ended before a requested offset, and since when they have ended there. */
+  readonly #behind = new Map<number, { readonly nextOffset: number; readonly sinceMs: number }>();
+
+  constructor(context: NodeContext, { topic, partitionOf, quarantine, signal }: SourcesOptions) {
+    this.#topic = topic;
+    this.#context = context;
+    this.#partitionOf = partitionOf;
+    this.#quarantine = quarantine;
+    this.#signal = signal;
+  }
+
+  get #others(): number[] {
+    const { raft, replicaId } = this.#partitionOf();
+    const { voters, votersOutgoing, learners } = raft.conf;
+    const all = new Set([...voters, ...votersOutgoing, ...learners]);
+    return [...all].filter((id) => id !== replicaId);
+  }
+
+  /** The other replicas that are not known to be down. Those that are known to be up come first. */
+  get reachable(): Source[] {
+    const { raft, directory } = this.#context;
+    const { partitionId } = this.#partitionOf();
+    const isUp = ({ nodeId }: Source) => directory.isUp(nodeId);
+    return this.#others
+      .flatMap((replicaId) => {
+        const nodeId = raft.nodeOf(partitionId, replicaId);
+        return nodeId === undefined ? [] : [{ nodeId, replicaId }];
+      })
+      .filter((source) => isUp(source) !== false)
+      .sort((left, right) => Number(isUp(right) === true) - Number(isUp(left) === true));
+  }
+
+  /**
+   * Yields one frame for each offset of the beginning of `range`, and at least one. A record that the topic has not
+   * removed is returned as removed only if every other replica has responded that it lacks the record.
+   *
+   * @throws the error of a replica that may have the first record
+   */
+  async *copy(range: OffsetRange): AsyncGenerator<StoredFrames, void, void> {
+    const { gapEnd } = this.#partitionOf().machine.state;
+    const absences = new Map<number, Absence | undefined>();
+    let next = range.firstOffset;
+    let failure: unknown = notAvailable(next);
+    for (const source of this.reachable) {
+      try {
+        for await (const piece of this.#read(source, range)) {
+          if (piece.firstOffset !== next) break;
+          const sent = piece.frames.slice(0, range.endOffset - next);
+          const frames = leading(sent, (data, at) => next + at < gapEnd || hasRecord(data));
+          if (frames.length === 0) {
+            absences.set(source.replicaId, this.#absenceInFrames(next, sent));
+            break;
+          }
+          yield { firstOffset: next, frames };
+          next += frames.length;
+        }
+      } catch (error) {
+        this.#signal.throwIfAborted();
+        const absence = this.#absenceInError(source, range, error);
+        absences.set(source.replicaId, absence);
+        if (absence === undefined) failure = error;
+      }
+      if (next > range.firstOffset) return;
+    }
+    const responses = this.#others.map((replicaId) => absences.get(replicaId));
+    // Until the journal is applied, the list of replicas may be incomplete.
+    if (this.#partitionOf().raft.isRecovering) throw failure;
+    if (!responses.every((absence) => absence !== undefined)) throw failure;
+    const lost = await this.#lostFrames(range, responses);
+    const fields = { topic: this.#topic, firstOffset: next, endOffset: next + lost.frames.length };
+    this.#context.logger.warn("No other replica has these quarantined records", fields);
+    yield lost;
+  }
+
+  /** Whether a replica that responds has any record of `range`. */
+  async hasRecordIn(range: OffsetRange): Promise<boolean> {
+    for (const source of this.reachable) {
+      try {
+        for await (const { frames } of this.#read(source, range))
+          if (frames.some(hasRecord)) return true;
+      } catch {
+        this.#signal.throwIfAborted();
+      }
+    }
+    return false;
+  }
+
+  /** A peer refuses a range that it has only in part, so that part is then requested. */
+  async *#read(source: Source, range: OffsetRange): AsyncGenerator<StoredFrames, void, void> {
+    const { partitionId, replicaId: fromReplica } = this.#partitionOf();
+    const request = { partitionId, fromReplica, toReplica: source.replicaId, ...range };
+    const options = { timeoutMs: PEER_SILENCE_MS, signal: this.#signal };
+    try {
+      yield* expandFrames(this.#context.peers.copyRange(source.nodeId, request, options));
+    } catch (error) {
+      const endOffset = nextOffsetIn(error);
+      if (!(endOffset > range.firstOffset && endOffset < range.endOffset)) throw error;
+      yield* this.#read(source, { ...range, endOffset });
+    }
+  }
+
+  #absenceInFrames(firstOffset: number, frames: StoredFrames["frames"]): Absence | undefined {
+    const { machine, raft } = this.#partitionOf();
+    const { settings, usesTransactions } = machine.state;
+    // The peer may have applied a later compaction. Conditions in the entries before that still need the record here.
+    const mayBeBehind =
+      raft.leaderReplicaId === undefined || raft.appliedIndex < raft.hardState.commit;
+    if (mayBeBehind && (settings.compaction === 1 || usesTransactions)) return undefined;
+    const removed = leading(frames, (data) => !hasRecord(data));
+    return removed.length === 0 ? undefined : { endOffset: firstOffset + removed.length, removed };
+  }
+
+  #absenceInError({ replicaId }: Source, range: OffsetRange, error: unknown): Absence | undefined {
+    if (hasReason(error, "STORE_CORRUPT")) {
+      // Corruption that nobody has quarantined may be a temporary failure of the disk.
+      const endOffset = Number(error.metadata["quarantinedEnd"]);
+      return endOffset > range.firstOffset ? { endOffset } : undefined;
+    }
+    const nextOffset = nextOffsetIn(error);
+    const hasLeader = this.#partitionOf().raft.leaderReplicaId !== undefined;
+    if (!(hasLeader && nextOffset <= range.firstOffset)) {
+      this.#behind.delete(replicaId);
+      return undefined;
+    }
+    const nowMs = this.#context.clock.monotonicMs();
+    const known = this.#behind.get(replicaId);
+    const sinceMs = known?.nextOffset === nextOffset ? known.sinceMs : nowMs;
+    this.#behind.set(replicaId, { nextOffset, sinceMs });
+    return nowMs - sinceMs >= STALLED_MS ? { endOffset: range.endOffset } : undefined;
+  }
+
+  /** Only records that an operator has quarantined are given up. */
+  async #lostFrames(range: OffsetRange, absences: readonly Absence[]): Promise<StoredFrames> {
+    const { firstOffset: first } = range;
+    const end = Math.min(range.endOffset, ...absences.map(({ endOffset }) => endOffset));
+    const own = this.#quarantine.rangeAt(first);
+    if (own !== undefined)
+      return await this.#quarantine.placeholders({ first, end: Math.min(end, own.end) });
+    const removed = absences.find((absence) => absence.removed !== undefined)?.removed;
+    if (removed === undefined) throw notAvailable(first);
+    return { firstOffset: first, frames: removed.slice(0, end - first) };
+  }
+}
+
+interface Source {
+  readonly nodeId: string;
+  readonly replicaId: number;
+}
+
+/** The end of the peer's replica if it has refused a range; otherwise NaN. */
+function nextOffsetIn(error: unknown): number {
+  return Number(hasReason(error, "OFFSET_OUT_OF_RANGE") ? error.metadata["nextOffset"] : undefined);
+}
+
+function leading<T>(items: readonly T[], matches: (item: T, at: number) => boolean): readonly T[] {
+  const end = items.findIndex((item, at) => !matches(item, at));
+  return end < 0 ? items : items.slice(0, end);
+}
+
+export function notAvailable(offset: number): ProglogError {
+  return new ProglogError(
+    "OFFSET_OUT_OF_RANGE",
+    `Cannot repair the records starting at offset ${offset}: some of them are not available`,
+    { metadata: { offset } },
+  );
+}
