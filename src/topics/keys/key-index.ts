@@ -3,6 +3,7 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
+import { ifSound } from "../../storage/errors.ts";
 import { KeyWaiters } from "../key-waiters.ts";
 import type { TopicReader } from "../reader.ts";
 import { emptyRun } from "../runs.ts";
@@ -14,15 +15,13 @@ import { DamagedKeyFileError, type KeyQuery, toFileHash } from "./key-file.ts";
 import type { KeyFiles, StoredKeyFile } from "./key-files.ts";
 import type { Evictable } from "./memory.ts";
 import { RecentKeys } from "./recent-keys.ts";
+import { UnindexedOffsets } from "./unindexed-offsets.ts";
 
 /** Key files that one look-up reads at the same time. */
 const READS_MAX = 8;
 
 /** The limits of one read while a key file is built. */
 const READ_BYTES = MIB;
-
-/** With more damaged records, the topic cannot be read by key there. */
-const DAMAGED_MAX = 1_000;
 
 /** The keys of as many records as so many files cover stay in memory while a topic is read by key: up to 7 MB. */
 const FILES_IN_MEMORY = 8;
@@ -74,8 +73,7 @@ export class KeyIndex implements Evictable {
   /** The same for records that are older than those in memory. */
   #needsFiles = false;
   #isClosed = false;
-  /** Offsets of records whose keys could not be read: they may have any key. */
-  readonly #damaged = new Set<number>();
+  readonly #unindexed = new UnindexedOffsets();
   /** Offset of the first record that was passed to the last {@link appended}. */
   appendedFrom = 0;
 
@@ -108,6 +106,7 @@ export class KeyIndex implements Evictable {
   /** False when no record at or after `offset` has this hash. True also when that is not known at once. */
   mayHaveFrom(hash: KeyHash, offset: number): boolean {
     if (offset >= this.#state.nextOffset) return false;
+    if (this.#unindexed.hasAnyBetween(offset, this.#state.nextOffset)) return true;
     const recent = this.#recent;
     const isKnown = recent !== undefined && offset >= recent.firstOffset;
     return !isKnown || recent.latest(hash, offset) !== undefined;
@@ -118,26 +117,23 @@ export class KeyIndex implements Evictable {
    * called again from `resumeOffset`.
    *
    * @param query within the topic
-   * @throws STORE_CORRUPT when too many records are damaged; DRAINING
+   * @throws DRAINING
    */
   async find(wanted: KeyHash, query: KeyQuery): Promise<KeyMatches> {
     return this.#withDamaged(await this.#find(wanted, query), query);
   }
 
   /** Readers that come to a damaged record report it, if it was not repaired meanwhile. */
-  #withDamaged(matches: KeyMatches, { newestFirst, from, before }: KeyQuery): KeyMatches {
+  #withDamaged(matches: KeyMatches, query: KeyQuery): KeyMatches {
     const { offsets, resumeOffset } = matches;
-    const [first, end] = newestFirst ? [resumeOffset, before] : [from, resumeOffset];
-    const damaged = this.#damagedIn(first, end);
-    if (damaged.length === 0) return matches;
-    const all = [...new Set([...offsets, ...damaged])];
+    const { newestFirst, max } = query;
+    const [from, before] = newestFirst ? [resumeOffset, query.before] : [query.from, resumeOffset];
+    if (!this.#unindexed.hasAnyBetween(from, before)) return matches;
+    const all = [...new Set([...offsets, ...this.#unindexed.find({ ...query, from, before })])];
     all.sort((one, other) => (newestFirst ? other - one : one - other));
-    return { offsets: all, resumeOffset };
-  }
-
-  #damagedIn(first: number, end: number): readonly number[] {
-    if (this.#damaged.size === 0) return [];
-    return [...this.#damaged].filter((offset) => offset >= first && offset < end);
+    const last = all[max - 1];
+    if (last === undefined) return { offsets: all, resumeOffset };
+    return { offsets: all.slice(0, max), resumeOffset: newestFirst ? last : last + 1 };
   }
 
   async #find(wanted: KeyHash, query: KeyQuery): Promise<KeyMatches> {
@@ -215,7 +211,7 @@ export class KeyIndex implements Evictable {
 
   /** All records below `offset` are gone. */
   async freeBefore(offset: number): Promise<void> {
-    for (const one of this.#damaged) if (one < offset) this.#damaged.delete(one);
+    this.#unindexed.dropBefore(offset);
     await this.#files.dropBefore(offset);
   }
 
@@ -261,7 +257,8 @@ export class KeyIndex implements Evictable {
   ): Promise<number[] | undefined> {
     const search = async (file: StoredKeyFile): Promise<number[] | undefined> => {
       try {
-        if (!this.#checked.has(file)) await this.#check(file);
+        // A file that is not whole has never been on the disk, so it cannot be older than the log.
+        if (file.isWhole && !this.#checked.has(file)) await this.#check(file);
         return await file.find(fileHash, query);
       } catch (error) {
         if (!(error instanceof DamagedKeyFileError)) throw error;
@@ -296,8 +293,9 @@ export class KeyIndex implements Evictable {
     this.#checked.add(file);
   }
 
-  #timeBefore(end: number): Promise<number> {
-    return this.#reader.appendTimeAt(toOffset(end - 1));
+  /** Undefined if that record is corrupt. */
+  #timeBefore(end: number): Promise<number | undefined> {
+    return ifSound(this.#reader.appendTimeAt(toOffset(end - 1)));
   }
 
   /** Reads the records that no complete file can cover yet, and keeps up with appends from then on. */
@@ -397,20 +395,23 @@ export class KeyIndex implements Evictable {
     const end = first + this.#files.recordsOf(0);
     const lastTimeUs = await this.#timeBefore(end);
     if (this.#isClosed || end <= this.#state.startOffset) return;
-    const isWhole = this.#damagedIn(first, end).length === 0;
-    await this.#files.add(first, entries.toFile({ first, end, lastTimeUs }), isWhole);
+    const isWhole = lastTimeUs !== undefined && !this.#unindexed.hasAnyBetween(first, end);
+    await this.#files.add(
+      first,
+      entries.toFile({ first, end, lastTimeUs: lastTimeUs ?? 0 }),
+      isWhole,
+    );
     if (isWhole) void this.#files.merge(first, this.#state.startOffset);
   }
 
-  /** As `TopicReader.readKept`. A damaged record is noted, and left out. */
+  /** As `TopicReader.readKept`. A damaged frame is noted, and left out. */
   async #read(offset: number, endOffset: number): Promise<RecordRun | undefined> {
     const limits = { recordsMax: endOffset - offset, bytesMax: READ_BYTES, endOffset };
     try {
       return await this.#reader.readKept(offset, { ...limits, givesBack: true });
     } catch (error) {
-      if (!hasReason(error, "STORE_CORRUPT") || this.#damaged.size >= DAMAGED_MAX) throw error;
-      this.#damaged.add(offset);
-      return emptyRun(offset + 1);
+      if (!hasReason(error, "STORE_CORRUPT")) throw error;
+      return emptyRun(this.#unindexed.add(offset, await this.#reader.frameEnd(offset), endOffset));
     }
   }
 }

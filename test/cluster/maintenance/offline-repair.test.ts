@@ -2,8 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { repairFolder } from "../../../src/cli/commands/log-verify.ts";
+import { readStoppedServer } from "../../../src/cluster/backup/stopped-server.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
+import { SeededRandom } from "../../support/prng.ts";
+import { testCore } from "../../support/raft-core.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
 import { toBody, toText } from "../../topics/compaction/mirror.ts";
@@ -161,6 +165,40 @@ for (const [form, settings] of Object.entries(FORMS)) {
     assert.deepEqual(await readAlone(cluster, "a"), left);
   });
 }
+
+test("a backup of a stopped member names the quarantined records that it lacks", async () => {
+  const { cluster } = await filled(FORMS.plain);
+  await quarantine(cluster, "c", DAMAGES.corrupt);
+  const options = {
+    fs: cluster.server("c").fs,
+    clock: cluster.clock,
+    random: new SeededRandom(1),
+    logger: SILENT_LOGGER,
+    identity: { bootId: "boot 1", pid: 1, startTime: "1" },
+    isAlive: () => false,
+    core: testCore(),
+  };
+  const reading = readStoppedServer(options, async ({ topics }) => {
+    const topic = topics.find(({ name }) => name === "t");
+    assert(topic !== undefined && "source" in topic);
+    await topic.source.read(1, 40);
+    return topic.quarantined;
+  });
+  assert.deepEqual(await cluster.run(reading), [{ first: 1, end: 2 }]);
+});
+
+test("a corrupt batch on a single server hides only the keys that may be in it", async () => {
+  const { cluster } = await filled(FORMS.compressed, ["a"]);
+  await cluster.stop("a");
+  await start(cluster, "a");
+  await DAMAGES.corrupt(cluster, "a", firstStore(cluster, "a"));
+  const latest = async (key: string) => {
+    const records = cluster.node("a").topics.topic("t").ofKey(new TextEncoder().encode(key));
+    return (await cluster.run(records.readBack(40, { recordsMax: 1, bytesMax: 1_000 }))).offsets[0];
+  };
+  assert.equal(await latest("key 16"), 16);
+  await assert.rejects(latest("key 14"), { reason: "STORE_CORRUPT" });
+});
 
 test("of overlapping holes, only the records that no replica has are lost", async () => {
   const { cluster, written } = await filled(FORMS.plain);

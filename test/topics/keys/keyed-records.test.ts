@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { toPosition } from "../../../src/base/units.ts";
+import { splitFrames } from "../../../src/storage/stored-runs.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { KeyedRecords, ReadLimits } from "../../../src/topics/topics.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
@@ -178,6 +180,57 @@ for (const fileRecords of [8, 1000]) {
       await assert.rejects(topic.ofKey("none").readRun(0, MANY), isDamage);
       topic.append(["a"]);
       assert.deepEqual(await readOn(records, 40 + round, 41 + round), [40 + round]);
+    }
+    await topic.replica.close();
+  });
+}
+
+/** A topic with a record for each key, of which `isCorrupt` selects those that get a flipped bit. */
+async function corruptTopic(
+  keys: string[],
+  fileRecords: number,
+  isCorrupt: (offset: number) => boolean,
+) {
+  const fs = new SimFileSystem(makeRandom(1));
+  const options = { fileRecords, segmentRecords: keys.length, keyBytesMax: 100_000_000 };
+  const written = await KeyedTopic.open(fs, options);
+  written.append(keys);
+  const saved = await written.save();
+  await written.replica.close();
+  const store = "log/00000000000000000000.log";
+  const bytes = Uint8Array.from(await readFile(fs, store));
+  for (const [offset, end] of splitFrames(bytes, 0).ends.entries())
+    if (isCorrupt(offset)) bytes.fill(0xff, end - 1, end);
+  const file = await fs.open(store, { mode: "write" });
+  await file.write([bytes], toPosition(0));
+  await file.close();
+  return await KeyedTopic.open(fs, options, saved);
+}
+
+for (const [what, fileRecords, isCorrupt] of [
+  ["2,000 corrupt records", 65_536, (at: number) => at >= 400 && at < 2_400],
+  ["1,200 separate corrupt records", 65_536, (at: number) => at % 2 === 1 && at < 2_400],
+  ["a corrupt record at the end of a key file", 800, (at: number) => at === 2_399],
+] as const) {
+  test(`the latest record of a key is found next to ${what}, unless it may be stale`, async () => {
+    const keys = ["old", ...Array<string>(2_449).fill("other"), "later", "other"];
+    const topic = await corruptTopic(keys, fileRecords, isCorrupt);
+    topic.append(["new"]);
+    const latest = async (key: string, before = keys.length + 1) => [
+      ...(await topic.ofKey(key).readBack(before, { ...MANY, recordsMax: 1 })).offsets,
+    ];
+    assert.deepEqual(await latest("new"), [2_452]);
+    assert.deepEqual(await latest("later"), [2_450]);
+    assert.deepEqual(
+      await latest(
+        "old",
+        keys.findIndex((_, at) => isCorrupt(at)),
+      ),
+      [0],
+    );
+    for (const key of ["old", "absent"]) {
+      await assert.rejects(latest(key), { reason: "STORE_CORRUPT" });
+      assert.ok(topic.ofKey(key).mayHaveFrom(1), "a tail must not wait past the corruption");
     }
     await topic.replica.close();
   });
