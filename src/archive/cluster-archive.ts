@@ -3,7 +3,7 @@ import type { Generations } from "../base/generations.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { topicIdOf } from "../topics/partitioning.ts";
 import { folderOf, Heads } from "./heads.ts";
-import type { ArchiveStore } from "./store.ts";
+import { type ArchiveStore, unlessRefused } from "./store.ts";
 
 interface ListedTopic {
   readonly name: string;
@@ -81,7 +81,7 @@ export async function backUpCluster(
     const isSaved = newest !== undefined && isSame(newest, cluster);
     if (isSaved && (damage === undefined || attempt > 1)) return heads.sequence;
     if (!(await heads.commit(cluster))) continue;
-    await heads.thin(cluster.timeUs / 1_000, keepMs, ({ timeUs }) => timeUs);
+    await unlessRefused(() => heads.thin(cluster.timeUs / 1_000, keepMs, ({ timeUs }) => timeUs));
     return heads.sequence;
   }
   throw new ProglogError(

@@ -10,6 +10,8 @@ import {
   type ArchiveStore,
   type ByteRange,
   checkKey,
+  isListed,
+  type ListOptions,
   OBJECT_BYTES_MAX,
   objectTooLarge,
   type StoredObject,
@@ -41,19 +43,9 @@ export class FolderStore implements ArchiveStore {
     this.#signal = signal;
   }
 
-  async put(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<void> {
-    await this.#do("write", key, () =>
-      this.#write(body, async (written) => {
-        await this.#makeFolder(dirname(key));
-        await this.#fs.rename(written, key);
-        await this.#fs.syncDir(dirname(key));
-      }),
-    );
-  }
-
-  async putIfAbsent(key: string, body: Uint8Array): Promise<boolean> {
+  async putIfAbsent(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<boolean> {
     return await this.#do("write", key, async () => {
-      if (await this.#fs.exists(key)) return false;
+      if (await this.#fs.exists(key).catch(() => isListed(this, key))) return false;
       return await this.#write(body, async (written) => {
         await this.#makeFolder(dirname(key));
         if (!(await this.#link(written, key))) return false;
@@ -80,7 +72,10 @@ export class FolderStore implements ArchiveStore {
     });
   }
 
-  async *list(prefix: string, isShallow = false): AsyncGenerator<StoredObject, void, void> {
+  async *list(
+    prefix: string,
+    { isShallow = false }: ListOptions = {},
+  ): AsyncGenerator<StoredObject, void, void> {
     yield* this.#walk(prefix.slice(0, prefix.lastIndexOf("/") + 1), prefix, isShallow);
   }
 
@@ -100,16 +95,28 @@ export class FolderStore implements ArchiveStore {
       .map((entry) => `${folder}${entry.name}${entry.isDirectory() ? "/" : ""}`)
       .sort();
     for (const key of keys) {
-      if (!key.startsWith(prefix) && !prefix.startsWith(key)) continue;
+      if (!key.startsWith(prefix)) continue;
       if (key.endsWith("/")) {
         for await (const object of this.#walk(key, prefix, false)) {
           yield isShallow ? { key, bytes: 0, modifiedMs: 0 } : object;
           if (isShallow) break;
         }
       } else {
-        const found = await this.#do("read", key, () => ifThere(stat(join(this.name, key))));
-        if (found !== undefined) yield { key, bytes: found.size, modifiedMs: found.mtimeMs };
+        const found = await this.#do("read", key, () => this.#describe(key));
+        if (found !== undefined) yield found;
       }
+    }
+  }
+
+  /** A file whose inode is unreadable is listed as empty, and with the time of its directory, which is not earlier. */
+  async #describe(key: string): Promise<StoredObject | undefined> {
+    const path = join(this.name, key);
+    try {
+      const found = await ifThere(stat(path));
+      return found && { key, bytes: found.size, modifiedMs: found.mtimeMs };
+    } catch (error) {
+      if (isPermissionError(error)) throw error;
+      return { key, bytes: 0, modifiedMs: (await stat(dirname(path))).mtimeMs };
     }
   }
 

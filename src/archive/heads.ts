@@ -1,13 +1,14 @@
 import { createHash } from "node:crypto";
 import { ByteReader, ByteWriter, concat, MalformedBytesError } from "../base/bytes.ts";
-import { hasReason, madeByNewer, ProglogError } from "../base/errors.ts";
+import { hasReason, madeByNewer } from "../base/errors.ts";
 import type { Generations } from "../base/generations.ts";
 import { HOUR_MS, MIB } from "../base/units.ts";
 import type { CapturedTransactions } from "../storage/record-block.ts";
 import type { CompactedRange } from "./compacted-ranges.ts";
+import { damagedObject, readObject, UNREADABLE, unlessCorrupt } from "./damaged-objects.ts";
 import { hashInSteps } from "./hashing.ts";
 import type { StateLayout } from "./state-layout.ts";
-import type { ArchiveStore, StoredObject } from "./store.ts";
+import { type ArchiveStore, hasObject, type StoredObject } from "./store.ts";
 
 /**
  * A part of an archived topic: `["PLGA"][version u8 = 1]`, then `[length varint][block]` for each block of records
@@ -135,6 +136,8 @@ export interface Orphans {
   readonly first: number;
   readonly end: number;
   readonly foundUs: number;
+  /** The sequences of the damaged heads. They are kept too, because an unreadable one may become readable again. */
+  readonly heads?: readonly number[];
 }
 
 /** In JSON a part is a list, since names would make up a third of a long one. */
@@ -260,7 +263,7 @@ export class Heads<T extends object> {
    * @throws ARCHIVE_DAMAGED, and what the store throws, as all methods
    */
   async refresh(known = 0): Promise<void> {
-    const sequence = Math.max((await this.sequences()).at(-1) ?? 0, known);
+    const sequence = Math.max(await this.lastFrom(this.#sequence), known);
     if (sequence <= this.#sequence) return;
     this.newest = await this.at(sequence);
     this.#sequence = sequence;
@@ -290,8 +293,17 @@ export class Heads<T extends object> {
   async isNewestLost(): Promise<boolean> {
     const sequence = this.#sequence;
     if (sequence === 0) return false;
-    const found = await this.#store.get(this.#keyOf(sequence), { start: 0, end: 1 });
-    return found === undefined && ((await this.sequences()).at(-1) ?? 0) < sequence;
+    if (await hasObject(this.#store, this.#keyOf(sequence))) return false;
+    return (await this.lastFrom(sequence)) < sequence;
+  }
+
+  /**
+   * The highest listed sequence if it is at least `sequence`, and otherwise any lower number. The listing skips the older
+   * heads, and so the delete markers that they leave in a versioned bucket.
+   */
+  async lastFrom(sequence: number): Promise<number> {
+    const last = (await this.#objects(sequence > 1 ? this.#keyOf(sequence - 1) : undefined)).at(-1);
+    return last === undefined ? 0 : sequenceOf(last);
   }
 
   /** Sequences of all heads in the archive, rising. */
@@ -300,9 +312,9 @@ export class Heads<T extends object> {
   }
 
   /** By rising sequence, whatever the order of the store's listing. */
-  async #objects(): Promise<readonly StoredObject[]> {
+  async #objects(after?: string): Promise<readonly StoredObject[]> {
     const found: StoredObject[] = [];
-    for await (const object of this.#store.list(this.#folder)) {
+    for await (const object of this.#store.list(this.#folder, { after })) {
       // Others may have put something there, such as a copy with another name.
       if (!/^\d{16}$/.test(object.key.slice(this.#folder.length))) continue;
       found.push(object);
@@ -317,12 +329,14 @@ export class Heads<T extends object> {
    *
    * @param nowMs by the clock here, which may be wrong
    * @param timeUsOf when a head was captured; undefined: it describes no point in time
+   * @param spared sequences of heads that stay in any case
    * @returns the time by the store's clock, or an earlier one
    */
   async thin(
     nowMs: number,
     keepMs: number,
     timeUsOf: (head: T) => number | undefined,
+    spared: readonly number[] = [],
   ): Promise<number> {
     const found = await this.#objects();
     const storeMs = Math.min(nowMs, this.storeMs);
@@ -332,9 +346,11 @@ export class Heads<T extends object> {
     for (const [at, object] of found.slice(0, -KEPT_MIN).entries()) {
       const next = found[at + 1];
       if (next === undefined) break;
+      if (spared.includes(sequenceOf(object))) continue;
       const hour = hourOf(object.modifiedMs);
       if (next.modifiedMs < storeMs - keepMs) {
         const replacedMs = (await timeOf(next)) ?? 0;
+        if (replacedMs === UNREADABLE) continue;
         // A time in the future comes from a wrong clock, and must not keep a head forever.
         if (replacedMs < storeMs - keepMs || replacedMs > storeMs + CREDIBLE_MS) {
           await this.#store.delete(object.key);
@@ -344,22 +360,26 @@ export class Heads<T extends object> {
       if (hour !== hourOf(next.modifiedMs)) continue;
       if (hour !== credibleHour) {
         const timeMs = await timeOf(object);
+        if (timeMs === UNREADABLE) continue;
         const isCredible = Math.abs((timeMs ?? Number.NaN) - object.modifiedMs) <= CREDIBLE_MS;
         if (isCredible) credibleHour = hour;
-        else if (timeMs !== undefined && hourOf(timeMs) !== hourOf((await timeOf(next)) ?? 0))
-          continue;
+        else if (timeMs !== undefined) {
+          const nextMs = (await timeOf(next)) ?? 0;
+          if (nextMs === UNREADABLE || hourOf(timeMs) !== hourOf(nextMs)) continue;
+        }
       }
       await this.#store.delete(object.key);
     }
     return storeMs;
   }
 
-  /** Reads the time in a head, in milliseconds. It is undefined if the head has none, is damaged or is gone. */
+  /** Reads the time in a head, in milliseconds. It is undefined if the head has none, is corrupt or is gone. */
   #captureTimes(timeUsOf: (head: T) => number | undefined) {
     let last: { key: string; timeMs: number | undefined } | undefined;
-    return async (object: StoredObject): Promise<number | undefined> => {
+    return async (object: StoredObject): Promise<number | undefined | typeof UNREADABLE> => {
       if (last?.key !== object.key) {
-        const head = await unlessDamaged(this.find(sequenceOf(object)));
+        const head = await unlessCorrupt(this.find(sequenceOf(object)));
+        if (head === UNREADABLE) return UNREADABLE;
         const timeUs = head && timeUsOf(head);
         last = { key: object.key, timeMs: timeUs === undefined ? undefined : timeUs / 1_000 };
       }
@@ -382,7 +402,7 @@ export class Heads<T extends object> {
   /** @returns undefined when it is not there, as others delete old ones */
   async find(sequence: number): Promise<T | undefined> {
     const key = this.#keyOf(sequence);
-    const bytes = await this.#store.get(key);
+    const bytes = await readObject(this.#store, key);
     if (bytes === undefined) return undefined;
     const lineEnd = bytes.indexOf(0x0a);
     const line = new TextDecoder().decode(bytes.subarray(0, Math.max(0, lineEnd)));
@@ -408,7 +428,7 @@ export class Heads<T extends object> {
     const key = this.#keyOf(sequence);
     const isFirst = await this.#store.putIfAbsent(key, concat([bytes, body]));
     // An old sequence may be free again: then newer heads count.
-    const newest = isFirst ? ((await this.sequences()).at(-1) ?? 0) : sequence;
+    const newest = isFirst ? await this.lastFrom(sequence) : sequence;
     if (!isFirst || newest > sequence) {
       await this.refresh(newest);
       return false;
@@ -421,27 +441,4 @@ export class Heads<T extends object> {
   #keyOf(sequence: number): string {
     return `${this.#folder}${padded(sequence)}`;
   }
-}
-
-/** Undefined if what is read is damaged. */
-export async function unlessDamaged<T>(reading: Promise<T>): Promise<T | undefined> {
-  try {
-    return await reading;
-  } catch (error) {
-    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
-    return undefined;
-  }
-}
-
-/** @param why undefined: there is no such object */
-export function damagedObject(
-  { name }: ArchiveStore,
-  key: string,
-  why = "it is missing",
-): ProglogError {
-  return new ProglogError(
-    "ARCHIVE_DAMAGED",
-    `The archive in ${name} is damaged: "${key}" is corrupt: ${why}`,
-    { metadata: { key } },
-  );
 }

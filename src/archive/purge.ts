@@ -3,13 +3,15 @@ import { HOUR_MS } from "../base/units.ts";
 import { folderOf, padded } from "./heads.ts";
 import { VERIFIED_NAME } from "./read-back.ts";
 import { archivedTopicIds } from "./restore.ts";
-import type { ArchiveStore, StoredObject } from "./store.ts";
+import { versionsOf } from "./status-objects.ts";
+import { type ArchiveStore, type StoredObject, unlessRefused } from "./store.ts";
 import { UNUSED_MS } from "./topic-archive.ts";
 
 /** The objects of a topic's archive, below its directory. Others are never deleted. */
 const HEAD = /^\d{16}$/;
-const PART = /^\d{16}-\d{16}-[0-9a-f]{64}$/;
-const STATE = /^[0-9a-f]{64}$/;
+const PART = /^\d{16}-\d{16}-[0-9a-f]{64}(-\d{1,6})?$/;
+const STATE = /^[0-9a-f]{64}(-\d{1,6})?$/;
+const CLOCK = /^clock-\d{16}$/;
 const MARKER = /^(recorded|expired|clock)-\d{16}$/;
 
 /**
@@ -76,7 +78,7 @@ class DeletedTopic {
       if (!(await this.#isOlder(expired, UNUSED_MS, 0))) return false;
       await this.#deleteAll("heads/", HEAD);
       await this.#deleteAll("parts/", PART);
-      await this.#store.delete(`${this.#directory}${VERIFIED_NAME}`);
+      await this.#deleteVerification();
       await this.#deleteAll("states/", STATE);
       await this.#deleteAll("deleted/", MARKER);
     } else if (recorded.length === 0) {
@@ -85,7 +87,7 @@ class DeletedTopic {
         (await this.#list("heads/", HEAD)).length === 0 &&
         (await this.#list("parts/", PART)).length === 0;
       // An earlier version has removed everything else.
-      if (isEmpty) await this.#store.delete(`${this.#directory}${VERIFIED_NAME}`);
+      if (isEmpty) await this.#deleteVerification();
       else await this.mark("recorded");
     } else if (await this.#isOlder(recorded, Math.max(retentionMs, HOUR_MS), retentionMs)) {
       await this.#deleteAll("heads/", HEAD);
@@ -114,15 +116,20 @@ class DeletedTopic {
     // A store shows its clock only in the time of a new object.
     const key = await this.mark("clock");
     const probe = (await this.#list("deleted/", MARKER)).find((marker) => marker.key === key);
-    await this.#store.delete(key);
+    await unlessRefused(() => this.#deleteAll("deleted/", CLOCK));
     return probe !== undefined && probe.modifiedMs - writtenMs >= storeAgeMs;
   }
 
   /** @returns the key, which ends with the time by the clock here */
   async mark(name: string): Promise<string> {
     const key = `${this.#directory}deleted/${name}-${padded(this.#nowMs)}`;
-    await this.#store.put(key, encodeText("\n"));
+    await this.#store.putIfAbsent(key, encodeText("\n"));
     return key;
+  }
+
+  async #deleteVerification(): Promise<void> {
+    for (const { key } of await versionsOf(this.#store, `${this.#directory}${VERIFIED_NAME}`))
+      await this.#store.delete(key);
   }
 
   /** In the order of the names, so that an interruption leaves the newest head. */

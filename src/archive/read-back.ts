@@ -4,12 +4,14 @@
  */
 
 import { encodeText } from "../base/bytes.ts";
+import { readObject, unlessDamaged } from "./damaged-objects.ts";
 import { type ArchivedPart, folderOf, hashOf } from "./heads.ts";
-import type { ArchiveStore } from "./store.ts";
+import { putVersion, versionsOf } from "./status-objects.ts";
+import { type ArchiveStore, unlessRefused } from "./store.ts";
 import { UNUSED_MS } from "./topic-archive.ts";
 import { type CheckOptions, checkClusterLists, type Damage, TopicCheck } from "./verify.ts";
 
-/** The name of the object with a {@link Verification}, in the directory of a topic or of the cluster's lists. */
+/** The name of the status object with a {@link Verification}, in the directory of a topic or of the cluster's lists. */
 export const VERIFIED_NAME = "verified";
 
 /** Damage beyond this count is not saved. The next pass finds it again. */
@@ -56,7 +58,13 @@ export async function loadVerification(
   store: ArchiveStore,
   folder: string,
 ): Promise<Verification | undefined> {
-  const bytes = await store.get(`${folder}${VERIFIED_NAME}`, { start: 0, end: OBJECT_BYTES_MAX });
+  const newestKey = async () => (await versionsOf(store, `${folder}${VERIFIED_NAME}`)).at(-1)?.key;
+  const key = await newestKey();
+  if (key === undefined) return undefined;
+  const bytes = await unlessDamaged(readObject(store, key, { start: 0, end: OBJECT_BYTES_MAX }));
+  // A writer may have superseded and deleted it meanwhile.
+  if (bytes === undefined && ((await newestKey()) ?? "") > key)
+    return await loadVerification(store, folder);
   const [line, json = ""] = new TextDecoder().decode(bytes).split("\n");
   return line === firstLineOf(json) ? JSON.parse(json) : undefined;
 }
@@ -73,7 +81,11 @@ async function save(
   const worstFirst = found.damage.toSorted((a, b) => Number(b.isCurrent) - Number(a.isCurrent));
   const verification = { ...found, damage: worstFirst.slice(0, DAMAGE_MAX) };
   const json = JSON.stringify(verification);
-  await store.put(`${folder}${VERIFIED_NAME}`, encodeText(`${firstLineOf(json)}\n${json}\n`));
+  await putVersion(
+    store,
+    `${folder}${VERIFIED_NAME}`,
+    encodeText(`${firstLineOf(json)}\n${json}\n`),
+  );
   return verification;
 }
 
@@ -157,7 +169,7 @@ export async function readBackCluster(
 
 /**
  * Deletes the damaged heads that were superseded before the retention. Clean-up keeps a number of heads whatever their
- * age, so those of a quiet topic would be reported for ever.
+ * age, so those of a quiet topic would be reported for ever. An unreadable one is no longer reported, but stays.
  */
 async function withoutExpiredHeads(
   store: ArchiveStore,
@@ -171,8 +183,7 @@ async function withoutExpiredHeads(
     if (/\/heads\/\d{16}$/.test(key)) written.set(key, modifiedMs);
   }
   // Not by the writer's clock alone, which may be ahead. The last verification shows the store's clock.
-  let storeMs = 0;
-  for await (const { modifiedMs } of store.list(`${folder}${VERIFIED_NAME}`)) storeMs = modifiedMs;
+  const storeMs = (await versionsOf(store, `${folder}${VERIFIED_NAME}`)).at(-1)?.modifiedMs ?? 0;
   const oldestMs = Math.min(nowUs / 1_000, storeMs) - Math.max(retentionMs, UNUSED_MS);
   for (const { key } of damage) written.delete(key);
   const kept: Damage[] = [];
@@ -180,8 +191,8 @@ async function withoutExpiredHeads(
     const isExpired =
       one.kind === "head" &&
       [...written].some(([key, timeMs]) => key > one.key && timeMs < oldestMs);
-    if (isExpired) await store.delete(one.key);
-    else kept.push(one);
+    if (!isExpired) kept.push(one);
+    else if (!one.isUnreadable) await unlessRefused(() => store.delete(one.key));
   }
   return kept;
 }

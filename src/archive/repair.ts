@@ -3,7 +3,7 @@
  *
  * | the topic | the result |
  * | --- | --- |
- * | has all damaged records | The new part replaces the damaged one everywhere. If it has the same bytes, it gets the same name. |
+ * | has all damaged records | The new part replaces the damaged one everywhere. If it has the same bytes, it is stored as a copy, and no head changes. |
  * | has trimmed some of them | The present records get a gap there, which no exact restore crosses. |
  * | has compacted some of them | The present records get what is left, and a compacted range that says so. |
  * | may have removed a tombstone among them | An older part could revive its key, so the present records get a gap, and a renewal begins. |
@@ -23,13 +23,8 @@ import {
   isCompressedBlock,
 } from "../storage/record-block.ts";
 import { type CompactedRange, firstRemoved, orderOf, withRange } from "./compacted-ranges.ts";
-import {
-  type ArchivedPart,
-  type ArchivedRecords,
-  type ArchiveHead,
-  PART_BYTES,
-  unlessDamaged,
-} from "./heads.ts";
+import { unlessDamaged } from "./damaged-objects.ts";
+import { type ArchivedPart, type ArchivedRecords, type ArchiveHead, PART_BYTES } from "./heads.ts";
 import { salvage } from "./salvage.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 import type { TopicSource } from "./topic-source.ts";

@@ -1,7 +1,8 @@
 import { bytesEqual } from "../base/bytes.ts";
 import { elementAt } from "../base/errors.ts";
 import { blockHeader, decodeBlock, type RecordBlock } from "../storage/record-block.ts";
-import { type ArchivedPart, unlessDamaged } from "./heads.ts";
+import { unlessDamaged } from "./damaged-objects.ts";
+import type { ArchivedPart } from "./heads.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 import type { TopicSource } from "./topic-source.ts";
 

@@ -2,7 +2,8 @@
 
 import { MIB } from "../base/units.ts";
 import { orderOf } from "./compacted-ranges.ts";
-import { type ArchivedState, stateOf, unlessDamaged } from "./heads.ts";
+import { unlessDamaged } from "./damaged-objects.ts";
+import { type ArchivedState, stateOf } from "./heads.ts";
 import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
@@ -84,7 +85,6 @@ function cached(store: ArchiveStore): ArchiveStore {
   const refuse = () => Promise.reject(new Error("A verification must not write"));
   return {
     name: store.name,
-    put: refuse,
     putIfAbsent: refuse,
     delete: refuse,
     close: refuse,

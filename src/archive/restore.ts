@@ -65,7 +65,7 @@ export async function archivedTopicIds(
 /** The names of the directories directly below `parent`, sorted. */
 async function directoriesIn(store: ArchiveStore, parent: string): Promise<readonly string[]> {
   const names = new Set<string>();
-  for await (const { key } of store.list(parent, true)) {
+  for await (const { key } of store.list(parent, { isShallow: true })) {
     const end = key.indexOf("/", parent.length);
     if (end >= 0) names.add(key.slice(parent.length, end));
   }

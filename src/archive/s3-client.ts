@@ -53,11 +53,14 @@ export async function makeClient(region?: string): Promise<S3Client> {
   return client;
 }
 
-/** The XML API of Google Cloud Storage has no `x-amz-checksum-crc32`, which the library sends by default. */
+/**
+ * The library sends `x-amz-checksum-crc32` by default. The XML API of Google Cloud Storage lacks it, and Cloudflare R2
+ * does not list it for whole objects.
+ */
 function lacksChecksums(): boolean {
   if (variable("AWS_REQUEST_CHECKSUM_CALCULATION") !== undefined) return false;
   const address = variable("AWS_ENDPOINT_URL_S3") ?? variable("AWS_ENDPOINT_URL") ?? "";
-  return /^https?:\/\/[^/:]+\.googleapis\.com(?:[:/]|$)/i.test(address);
+  return /^https?:\/\/[^/:]+\.(?:googleapis|r2\.cloudflarestorage)\.com(?:[:/]|$)/i.test(address);
 }
 
 async function configuredRegion(): Promise<string> {
@@ -140,7 +143,9 @@ function setAttempts(client: S3Client): void {
         await readBody(result.output);
         return result;
       } catch (error) {
-        const { name } = error as Error;
+        const { name, $metadata = {} } = error as Error & ServiceError;
+        // After it has corrected its clock, the library would repeat the request whatever the error.
+        if (name === "NoSuchKey") Object.assign($metadata, { clockSkewCorrected: false });
         if (DAMAGED_UPLOADS.includes(name)) throw damaged(error);
         // The library gives the same name to connections that were refused or closed; those have a code.
         if (name === "TimeoutError" && platformCode(error) === undefined) silences += 1;
@@ -244,6 +249,8 @@ const REFUSALS: Readonly<Record<string, (place: Place) => string>> = {
     "the session token is not valid. Check that AWS_SESSION_TOKEN matches the access key ID",
   RequestTimeTooSkewed: ({ host }) =>
     `the clocks of this machine and ${host} differ by more than 15 minutes. Synchronize the clock with NTP`,
+  InvalidObjectState: () =>
+    "it is in a storage class that cannot be read directly. Retrieve it with the service's RestoreObject request",
   AuthorizationHeaderMalformed: regionIsWrong,
   PermanentRedirect: regionIsWrong,
   IllegalLocationConstraintException: regionIsWrong,

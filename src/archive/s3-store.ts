@@ -15,7 +15,7 @@ import {
   UploadPartCommand,
 } from "@aws-sdk/client-s3";
 import { bytesEqual, concat } from "../base/bytes.ts";
-import { ProglogError } from "../base/errors.ts";
+import { hasReason, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
 import { hashInSteps } from "./hashing.ts";
@@ -28,11 +28,14 @@ import {
   TOO_LARGE,
   variable,
 } from "./s3-client.ts";
+import { addGoogleCondition, isFromGoogle } from "./s3-google.ts";
 import {
   type ArchiveStore,
   type ByteRange,
   checkKey,
+  hasObject,
   isKey,
+  type ListOptions,
   objectTooLarge,
   type StoredObject,
 } from "./store.ts";
@@ -53,6 +56,14 @@ const UPLOAD = "proglog-upload";
 /** The outcome of a write to a new key. "unclear": the key exists, perhaps because of an earlier attempt. */
 type Outcome = "written" | "exists" | "unclear";
 
+/** Storage classes whose objects must be retrieved before they can be read. */
+const COLD_CLASSES: readonly unknown[] = ["GLACIER", "DEEP_ARCHIVE"];
+
+const AMAZON_HOST = /(^|\.)s3(express-[\w-]+)?\.(dualstack\.)?[\w-]+\.amazonaws\.com$/;
+
+/** The end of the name of a directory bucket of Amazon S3, or of its access point. */
+const DIRECTORY_BUCKET = /--xa?-s3$/;
+
 /** Longest time for a request without an interested caller, which must not delay the end of a program. */
 const ABANDON_MS_MAX = 5_000;
 
@@ -65,12 +76,17 @@ export class S3Store implements ArchiveStore {
   readonly name: string;
   readonly #bucket: string;
   readonly #prefix: string;
-  /** Whether the service refuses to write a key that is there, when it is asked to; undefined until it was tried. */
+  /**
+   * Whether the service honours the condition of a write, or rejects it. Undefined: it may silently ignore it, as Garage
+   * does. Trying that out would overwrite an object.
+   */
   #hasConditions: boolean | undefined;
   readonly #signal: AbortSignal | undefined;
   #client: S3Client;
   /** Host and port of the last request. */
   #host = "";
+  /** Known from the response to the read that precedes the first write. */
+  #isGoogle = false;
 
   /**
    * Reads the settings, without a request.
@@ -94,29 +110,44 @@ export class S3Store implements ArchiveStore {
     this.#client = this.#addressed(client);
   }
 
-  async put(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<void> {
-    if (body instanceof Uint8Array && body.length <= WHOLE_BYTES_MAX) {
-      return await this.#putWhole(key, body);
-    }
+  async putIfAbsent(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<boolean> {
+    const isWhole = body instanceof Uint8Array && body.length <= WHOLE_BYTES_MAX;
     const parts = partsOf(body);
-    const first = (await parts.next()).value ?? new Uint8Array();
-    if (first.length < PART_BYTES) await this.#putWhole(key, first);
-    else await this.#putParts(key, first, parts);
+    const first = isWhole ? body : ((await parts.next()).value ?? new Uint8Array());
+    const isMultipart = !isWhole && first.length === PART_BYTES;
+    const isConditional = this.#isAmazon || (this.#hasConditions === true && !isMultipart);
+    if (!isConditional && (await hasObject(this, key))) return false;
+    const writing = isMultipart ? this.#putParts(key, first, parts) : this.#putNew(key, first);
+    const outcome = await writing.catch(async (error): Promise<Outcome> => {
+      // A locked bucket may answer with its own refusal instead of a failed condition.
+      const isRefused = hasReason(error, "ARCHIVE_REFUSED");
+      if (isRefused && (await hasObject(this, key).catch(() => false))) return "unclear";
+      throw error;
+    });
+    if (outcome === "exists") return false;
+    if (!isWhole) return outcome === "written";
+    if (outcome === "written" && isConditional) return true;
+    const found = await this.get(key);
+    return found !== undefined && bytesEqual(found, body);
   }
 
-  async #putWhole(
-    key: string,
-    Body: Uint8Array,
-    condition: { IfNoneMatch?: "*" } = {},
-  ): Promise<void> {
-    await this.#sendBody(new PutObjectCommand({ ...this.#objectOf(key), ...condition, Body }));
+  /** Amazon S3 documents conditions for all writes. False before the first request. */
+  get #isAmazon(): boolean {
+    return AMAZON_HOST.test(this.#host) && this.#hasConditions !== false;
+  }
+
+  async #putWhole(key: string, Body: Uint8Array, isConditional: boolean): Promise<void> {
+    const command = new PutObjectCommand({ ...this.#objectOf(key), Body });
+    if (isConditional && this.#isGoogle) addGoogleCondition(command, this.#client);
+    else if (isConditional) command.input.IfNoneMatch = "*";
+    await this.#sendBody(command);
   }
 
   async #putParts(
     key: string,
     first: Uint8Array,
     others: AsyncIterable<Uint8Array>,
-  ): Promise<void> {
+  ): Promise<Outcome> {
     const object = this.#objectOf(key);
     const id = randomUUID();
     const begin = new CreateMultipartUploadCommand({
@@ -136,12 +167,17 @@ export class S3Store implements ArchiveStore {
     try {
       await putPart(first);
       for await (const part of others) await putPart(part);
-      const end = new CompleteMultipartUploadCommand({ ...upload, MultipartUpload: { Parts } });
+      const end = new CompleteMultipartUploadCommand({
+        ...upload,
+        MultipartUpload: { Parts },
+        ...(this.#isAmazon && { IfNoneMatch: "*" }),
+      });
       await this.#send("write", end, "ETag");
+      return "written";
     } catch (error) {
       // The answer to the last request may have been lost, and the upload has ended.
       const hasEnded = answerOf(error)["serviceCode"] === "NoSuchUpload";
-      if (hasEnded && (await this.#isOfUpload(key, id))) return;
+      if (hasEnded && (await this.#isOfUpload(key, id))) return "written";
       // Its outcome matters little: the service deletes the parts later, if the bucket has a rule for it.
       const options = { abortSignal: AbortSignal.timeout(ABANDON_MS_MAX) };
       await this.#client.send(new AbortMultipartUploadCommand(upload), options).catch(() => {});
@@ -155,30 +191,25 @@ export class S3Store implements ArchiveStore {
     return found?.Metadata?.[UPLOAD] === id;
   }
 
-  async putIfAbsent(key: string, body: Uint8Array): Promise<boolean> {
-    if (this.#hasConditions !== true && (await this.get(key)) !== undefined) return false;
-    const outcome = await this.#putNew(key, body);
-    if (outcome === "exists") return false;
-    if (outcome === "written") {
-      // Some services silently ignore conditions: they accept the same write again.
-      this.#hasConditions ??= (await this.#putNew(key, body)) !== "written";
-      if (this.#hasConditions) return true;
-    }
-    const found = await this.get(key);
-    return found !== undefined && bytesEqual(found, body);
-  }
-
   async #putNew(key: string, body: Uint8Array): Promise<Outcome> {
+    let isConditional = this.#hasConditions !== false;
     for (let conflicts = 0; ; conflicts += 1) {
       try {
-        await this.#putWhole(key, body, this.#hasConditions === false ? {} : { IfNoneMatch: "*" });
+        await this.#putWhole(key, body, isConditional);
+        // Only this success shows that the condition was the reason for the refusal.
+        if (!isConditional) this.#hasConditions = false;
         return "written";
       } catch (error) {
         const { httpStatus, attempts } = answerOf(error);
-        if (httpStatus === "412") return Number(attempts ?? 1) > 1 ? "unclear" : "exists";
-        if (httpStatus === "501" && this.#hasConditions !== false) {
-          this.#hasConditions = false;
-        } else if (httpStatus !== "409" || conflicts === CONFLICTS_MAX) {
+        if (httpStatus === "412") {
+          this.#hasConditions = true;
+          return Number(attempts ?? 1) > 1 ? "unclear" : "exists";
+        }
+        const mayBeUnsupported =
+          httpStatus === "501" || (this.#isGoogle && hasReason(error, "ARCHIVE_REFUSED"));
+        if (mayBeUnsupported && isConditional && this.#hasConditions !== true) {
+          isConditional = false;
+        } else if (httpStatus !== "409" || conflicts >= CONFLICTS_MAX) {
           throw error;
         } else {
           const pauseMs = CONFLICT_PAUSE_MS * 2 ** conflicts;
@@ -205,24 +236,32 @@ export class S3Store implements ArchiveStore {
     }
   }
 
-  async *list(prefix: string, isShallow = false): AsyncGenerator<StoredObject, void, void> {
+  async *list(
+    prefix: string,
+    { isShallow, after }: ListOptions = {},
+  ): AsyncGenerator<StoredObject, void, void> {
+    // A directory bucket has no `StartAfter`, and only prefixes that end with "/".
+    const isDirectoryBucket = DIRECTORY_BUCKET.test(this.#bucket);
     const command = {
       Bucket: this.#bucket,
-      Prefix: this.#prefix + prefix,
+      Prefix: this.#prefix + (isDirectoryBucket ? prefix.replace(/[^/]+$/, "") : prefix),
+      ...(after !== undefined && !isDirectoryBucket && { StartAfter: this.#prefix + after }),
       ...(isShallow && { Delimiter: "/" }),
     };
     let ContinuationToken: string | undefined;
     do {
       const next = new ListObjectsV2Command({ ...command, ContinuationToken });
       const page = await this.#send("list", next, "IsTruncated");
-      for (const { Key = "", Size = 0, LastModified } of page.Contents ?? []) {
+      for (const { Key = "", Size = 0, LastModified, StorageClass } of page.Contents ?? []) {
         const key = Key.slice(this.#prefix.length);
         const modifiedMs = LastModified?.getTime() ?? 0;
-        if (isKey(key)) yield { key, bytes: Size, modifiedMs };
+        const cold = COLD_CLASSES.includes(StorageClass) && { hasColdClass: true };
+        if (isKey(key) && key.startsWith(prefix)) yield { key, bytes: Size, modifiedMs, ...cold };
       }
       for (const { Prefix = "" } of page.CommonPrefixes ?? []) {
         const key = Prefix.slice(this.#prefix.length);
-        if (isKey(key.slice(0, -1))) yield { key, bytes: 0, modifiedMs: 0 };
+        if (isKey(key.slice(0, -1)) && key.startsWith(prefix))
+          yield { key, bytes: 0, modifiedMs: 0 };
       }
       ContinuationToken = page.IsTruncated === true ? page.NextContinuationToken : undefined;
     } while (ContinuationToken !== undefined);
@@ -265,6 +304,7 @@ export class S3Store implements ArchiveStore {
         throw Object.assign(new Error(), { name: STRANGE, $metadata: output.$metadata });
       } catch (error) {
         this.#signal?.throwIfAborted();
+        this.#isGoogle ||= isFromGoogle(error);
         if ((error as Error).name === TOO_LARGE) throw objectTooLarge(object);
         const home = isMoved ? undefined : regionIn(error);
         if (home === undefined || home === region) {

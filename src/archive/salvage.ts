@@ -2,6 +2,8 @@
 
 import { MalformedBytesError, readVarint } from "../base/bytes.ts";
 import { checkedBlockHeader, startsLikeBlock } from "../storage/record-block.ts";
+import { readObject, unlessDamaged } from "./damaged-objects.ts";
+import { copiesOf } from "./hashed-objects.ts";
 import { hashInSteps } from "./hashing.ts";
 import { type ArchivedPart, decodePart, encodePart } from "./heads.ts";
 import type { TopicArchive } from "./topic-archive.ts";
@@ -23,13 +25,22 @@ const SEARCH_COST_MAX = 4;
 
 const HEADER_BYTES = encodePart([])[0]?.length ?? 0;
 
-/** @returns the intact blocks by rising offsets; none if the object is missing, or is another part under this name */
+/** @returns the intact blocks by rising offsets; none if the object is missing or unreadable, or is another part under this name */
 export async function salvage(
   archive: TopicArchive,
   part: ArchivedPart,
 ): Promise<readonly SalvagedBlock[]> {
-  const found = await archive.store.get(archive.keyOf(part), { start: 0, end: part.bytes + 1 });
-  if (found === undefined) return [];
+  const { store } = archive;
+  let best: readonly SalvagedBlock[] = [];
+  for await (const key of copiesOf(store, archive.keyOf(part))) {
+    const found = await unlessDamaged(readObject(store, key, { start: 0, end: part.bytes + 1 }));
+    const blocks = found === undefined ? [] : await intactBlocks(found, part);
+    if (blocks.length > best.length) best = blocks;
+  }
+  return best;
+}
+
+async function intactBlocks(found: Uint8Array, part: ArchivedPart): Promise<SalvagedBlock[]> {
   const bytes = found.subarray(0, part.bytes);
   const isOriginal = (await hashInSteps([bytes])) === part.sha256;
   if (!isOriginal && (found.length > part.bytes || isWellFormed(bytes))) return [];

@@ -2,15 +2,10 @@ import { concat, MalformedBytesError } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import { TopicState } from "../topics/topic-state.ts";
+import { damagedObject, UNREADABLE, unlessCorrupt } from "./damaged-objects.ts";
+import { originalOf, putHashed, readHashed } from "./hashed-objects.ts";
 import { hashInSteps } from "./hashing.ts";
-import {
-  type ArchivedState,
-  damagedObject,
-  type Heads,
-  type LargeState,
-  type StoredHead,
-  unlessDamaged,
-} from "./heads.ts";
+import type { ArchivedState, Heads, LargeState, StoredHead } from "./heads.ts";
 import {
   type ChunkIndex,
   chunksOf,
@@ -84,27 +79,31 @@ export class StateObjects {
   async tidy(heads: Heads<StoredHead>, beforeMs: number): Promise<boolean> {
     const objects = await this.list();
     if (objects.length === 0) return false;
-    const unused = new Set(
-      objects.filter((one) => one.modifiedMs < beforeMs).map(({ key }) => key),
-    );
+    const unused = new Set(objects.map(({ key }) => originalOf(key)));
+    const count = unused.size;
+    for (const { key, modifiedMs } of objects)
+      if (modifiedMs >= beforeMs) unused.delete(originalOf(key));
     let newestCount: number | undefined;
     // After the objects were listed, and from the newest head: a later one names only its objects, or new ones.
     for (const sequence of (await heads.sequences()).toReversed()) {
-      const head = await unlessDamaged(heads.find(sequence));
+      const head = await unlessCorrupt(heads.find(sequence));
+      // It may name any of them.
+      if (head === UNREADABLE) return true;
       const named = head?.state?.large?.objects ?? [];
       for (const object of named) unused.delete(this.keyOf(object));
       newestCount ??= named.length;
       if (unused.size === 0) break;
     }
-    for (const key of unused) await this.#store.delete(key);
-    return objects.length - unused.size > (newestCount ?? 0);
+    for (const { key } of objects) if (unused.has(originalOf(key))) await this.#store.delete(key);
+    return count - unused.size > (newestCount ?? 0);
   }
 
   /** The state objects that exist. Others may have put something among them. */
   async list(): Promise<readonly StoredObject[]> {
     const found: StoredObject[] = [];
     for await (const object of this.#store.list(this.#directory)) {
-      if (OBJECT_NAME.test(object.key.slice(this.#directory.length))) found.push(object);
+      if (OBJECT_NAME.test(originalOf(object.key).slice(this.#directory.length)))
+        found.push(object);
     }
     return found;
   }
@@ -115,11 +114,7 @@ export class StateObjects {
 
   /** @throws ARCHIVE_DAMAGED, and what the store throws */
   async read(object: StateObject): Promise<Uint8Array> {
-    const key = this.keyOf(object);
-    const bytes = await this.#store.get(key);
-    if (bytes === undefined) throw damagedObject(this.#store, key);
-    if ((await hashInSteps([bytes])) === object[0]) return bytes;
-    throw damagedObject(this.#store, key, "checksum mismatch");
+    return await readHashed(this.#store, this.keyOf(object), object[1]);
   }
 
   async #indexOf(large: LargeState | undefined): Promise<ChunkIndex> {
@@ -136,7 +131,7 @@ export class StateObjects {
 
   async #put(bytes: Uint8Array): Promise<StateObject> {
     const object = [await hashInSteps([bytes]), bytes.length] as const;
-    await this.#store.put(this.keyOf(object), bytes);
+    await putHashed(this.#store, this.keyOf(object), [bytes]);
     return object;
   }
 

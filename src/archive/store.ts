@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/errors.ts";
+import { hasReason, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 
 export interface StoredObject {
@@ -6,6 +6,15 @@ export interface StoredObject {
   readonly bytes: number;
   /** When it was written, by the store's clock, in milliseconds since 1970. */
   readonly modifiedMs: number;
+  /** It is in a storage class from which it can be read only after an operator has retrieved it. */
+  readonly hasColdClass?: boolean;
+}
+
+export interface ListOptions {
+  /** All objects of a directory below the prefix may be listed as one entry, whose key ends with "/". */
+  readonly isShallow?: boolean;
+  /** The keys up to and including this one may be left out. */
+  readonly after?: string | undefined;
 }
 
 /**
@@ -17,20 +26,22 @@ export interface StoredObject {
 export interface ArchiveStore {
   /** For people: `s3://bucket/prefix`, or the folder. */
   readonly name: string;
-  /** Writes all or nothing; durable when it resolves. The same key may be written again. */
-  put(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<void>;
-  /** @returns false when there is such a key already; true when it has these bytes now */
-  putIfAbsent(key: string, body: Uint8Array): Promise<boolean>;
   /**
+   * Creates an object, completely or not at all. It is durable when this resolves. No method replaces an object, because a
+   * locked bucket would refuse that.
+   *
+   * @param body a stream only if all writers of this key have the same bytes: its result does not say who was first
+   * @returns false when there is such a key already; true when it has these bytes now
+   */
+  putIfAbsent(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<boolean>;
+  /**
+   * Use `readObject`, which tells an unreadable object from a failure of the store.
    * @param range needed for objects of more than 1 GiB
    * @returns undefined when there is no such key
    */
   get(key: string, range?: ByteRange): Promise<Uint8Array | undefined>;
-  /**
-   * Objects whose keys begin with `prefix`, in any order: directory buckets of Amazon S3 do not sort them.
-   * @param isShallow all objects of a directory below `prefix` may be listed as one entry, whose key ends with "/"
-   */
-  list(prefix: string, isShallow?: boolean): AsyncIterable<StoredObject>;
+  /** Objects whose keys begin with `prefix`, in any order: directory buckets of Amazon S3 do not sort them. */
+  list(prefix: string, options?: ListOptions): AsyncIterable<StoredObject>;
   /** No error when there is none. */
   delete(key: string): Promise<void>;
   close(): Promise<void>;
@@ -49,6 +60,43 @@ const KEY = /^[a-z0-9/-]{1,200}$/;
 
 export function isKey(text: string): boolean {
   return KEY.test(text) && !`/${text}/`.includes("//");
+}
+
+export function isStoreFailure(error: unknown): error is ProglogError {
+  return hasReason(error, "ARCHIVE_UNAVAILABLE") || hasReason(error, "ARCHIVE_REFUSED");
+}
+
+/** True for the refusal to read an object that must first be retrieved from its storage class. */
+export function isCold(error: unknown): boolean {
+  return isStoreFailure(error) && error.metadata["serviceCode"] === "InvalidObjectState";
+}
+
+export async function isListed(store: ArchiveStore, key: string): Promise<boolean> {
+  for await (const object of store.list(key)) if (object.key === key) return true;
+  return false;
+}
+
+/** Whether an object exists, readable or not. A read comes first, because a listing may be out of date. */
+export async function hasObject(store: ArchiveStore, key: string): Promise<boolean> {
+  try {
+    return (await store.get(key, { start: 0, end: 1 })) !== undefined;
+  } catch (error) {
+    if (isStoreFailure(error) && (await isListed(store, key).catch(() => false))) return true;
+    throw error;
+  }
+}
+
+/** Runs deletions that nothing depends on. @returns the refusal, as of a locked bucket */
+export async function unlessRefused(
+  deletions: () => Promise<unknown>,
+): Promise<ProglogError | undefined> {
+  try {
+    await deletions();
+    return undefined;
+  } catch (error) {
+    if (!hasReason(error, "ARCHIVE_REFUSED")) throw error;
+    return error;
+  }
 }
 
 /** An object that is larger than {@link OBJECT_BYTES_MAX}. @param name of the object, for people */

@@ -4,13 +4,20 @@ import type { Generations } from "../base/generations.ts";
 import { DAY_MS, HOUR_MS } from "../base/units.ts";
 import { isCompressedBlock } from "../storage/record-block.ts";
 import { assumedRanges, orderOf } from "./compacted-ranges.ts";
+import {
+  damagedObject,
+  readObject,
+  UNREADABLE,
+  unlessCorrupt,
+  unlessDamaged,
+} from "./damaged-objects.ts";
+import { fromAnyCopy, originalOf, putHashed, readHashed } from "./hashed-objects.ts";
 import { hashInSteps } from "./hashing.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
   type ArchivedState,
   type ArchiveHead,
-  damagedObject,
   decodePart,
   encodePart,
   folderOf,
@@ -21,11 +28,10 @@ import {
   type StoredPart,
   type StoredRecords,
   stateOf,
-  unlessDamaged,
 } from "./heads.ts";
 import { encodeList, endsList, findEntries, fromStored, toStored } from "./part-lists.ts";
 import { StateObjects } from "./state-objects.ts";
-import type { ArchiveStore } from "./store.ts";
+import type { ArchiveStore, StoredObject } from "./store.ts";
 
 /** How long parts and lists stay after the last head that lists them was replaced: a restore may be reading them. */
 export const UNUSED_MS = DAY_MS;
@@ -37,7 +43,7 @@ export const UNUSED_MS = DAY_MS;
 const THINNED_MS = 2 * HOUR_MS;
 
 /** Others may have put something among the parts. */
-const PART_NAME = /\/parts\/(\d{16})-(\d{16})-([0-9a-f]{64})$/;
+const PART_NAME = /\/parts\/(\d{16})-(\d{16})-([0-9a-f]{64})(?:-\d{1,6})?$/;
 
 /** A page of a bucket's listing has so many objects. */
 const LISTED_PER_REQUEST = 1_000;
@@ -271,7 +277,7 @@ export class TopicArchive {
     const pieces = encodePart(blocks);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     const part = { first, end, bytes, sha256: await hashInSteps(pieces) };
-    await this.store.put(this.keyOf(part), each(pieces));
+    await putHashed(this.store, this.keyOf(part), pieces);
     return part;
   }
 
@@ -282,15 +288,7 @@ export class TopicArchive {
 
   async readPart(part: ArchivedPart): Promise<readonly Uint8Array[]> {
     const key = this.keyOf(part);
-    const bytes = await this.store.get(key);
-    if (bytes === undefined) throw damagedObject(this.store, key);
-    if (bytes.length !== part.bytes) {
-      const why = `it has ${bytes.length} bytes, expected ${part.bytes}`;
-      throw damagedObject(this.store, key, why);
-    }
-    if ((await hashInSteps([bytes])) !== part.sha256) {
-      throw damagedObject(this.store, key, "checksum mismatch");
-    }
+    const bytes = await readHashed(this.store, key, part.bytes);
     try {
       const blocks = decodePart(bytes);
       // The head that said so may be lost, and the part may be listed again.
@@ -317,27 +315,40 @@ export class TopicArchive {
     // Listing a long archive takes many more requests than probing a few of its parts.
     const isFew = parts.length * LISTED_PER_REQUEST < (this.head?.parts.length ?? 0);
     const listed = isFew || parts.length === 0 ? [] : await this.listParts();
-    const sizes = new Map(listed.map((part) => [this.keyOf(part), part.bytes]));
+    const copies = Map.groupBy(listed, (part) => this.keyOf(part));
     const missing: ArchivedPart[] = [];
     for (const part of parts) {
       const key = this.keyOf(part);
-      if (sizes.get(key) === part.bytes) continue;
+      if (copies.get(key)?.some(({ bytes }) => bytes === part.bytes)) continue;
       // The list may be older than the part.
-      const last = await this.store.get(key, { start: part.bytes - 1, end: part.bytes + 1 });
-      if (last?.length !== 1) missing.push(part);
+      const probe = fromAnyCopy(this.store, key, async (copy) => {
+        const last = await readObject(this.store, copy, {
+          start: part.bytes - 1,
+          end: part.bytes + 1,
+        });
+        if (last?.length !== 1) throw this.missingPart(part);
+        return last;
+      });
+      if ((await unlessDamaged(probe)) === undefined) missing.push(part);
     }
     return missing;
   }
 
   /** The objects that are named like parts, whether or not a head lists them, with their present sizes. */
   async listParts(): Promise<readonly ArchivedPart[]> {
-    const found: ArchivedPart[] = [];
+    // A copy counts only if its size differs from the original's.
+    const found = new Map<string, ArchivedPart>();
     for await (const { key, bytes } of this.store.list(`${this.folder}parts/`)) {
       const [, first, end, sha256] = PART_NAME.exec(key) ?? [];
       if (sha256 !== undefined)
-        found.push({ first: Number(first), end: Number(end), bytes, sha256 });
+        found.set(`${originalOf(key)} ${bytes}`, {
+          first: Number(first),
+          end: Number(end),
+          bytes,
+          sha256,
+        });
     }
-    return found;
+    return [...found.values()];
   }
 
   /**
@@ -352,25 +363,33 @@ export class TopicArchive {
     // The parts that only the damaged head lists may be the last copy of their records.
     if (this.isHeadDamaged) return true;
     const keptMs = Math.max(keepMs, UNUSED_MS);
-    const usedMs = (await this.heads.thin(nowMs, keptMs, ({ state }) => state?.timeUs)) - UNUSED_MS;
+    const spared = this.head?.orphans?.heads;
+    const usedMs =
+      (await this.heads.thin(nowMs, keptMs, ({ state }) => state?.timeUs, spared)) - UNUSED_MS;
     const hasUnusedStates = await this.states.tidy(this.heads, usedMs);
-    const modifiedMs = new Map<string, number>();
+    const objects: StoredObject[] = [];
     for await (const object of this.store.list(`${this.folder}parts/`)) {
-      if (PART_NAME.test(object.key)) modifiedMs.set(object.key, object.modifiedMs);
+      if (PART_NAME.test(object.key)) objects.push(object);
     }
+    const copies = Map.groupBy(objects, ({ key }) => originalOf(key));
     // After the parts were listed: this writer may have slept while another one has used them.
     await this.#refresh();
-    const unlisted = new Set(modifiedMs.keys());
+    const unlisted = new Set(copies.keys());
     await this.#spare(unlisted, this.heads.newest);
-    const isOld = (key: string) => (modifiedMs.get(key) ?? usedMs) < usedMs - THINNED_MS;
+    const isOld = (key: string) =>
+      copies.get(key)?.every(({ modifiedMs }) => modifiedMs < usedMs - THINNED_MS);
     const unused = new Set([...unlisted].filter(isOld));
     const sequences = unused.size === 0 ? [] : await this.heads.validSince(usedMs);
     for (let at = 0; at < sequences.length && unused.size > 0; at += READS_MAX) {
       const some = sequences.slice(at, at + READS_MAX);
-      const heads = await Promise.all(some.map((one) => unlessDamaged(this.heads.find(one))));
-      for (const head of heads) await this.#spare(unused, head);
+      const heads = await Promise.all(some.map((one) => unlessCorrupt(this.heads.find(one))));
+      for (const head of heads) {
+        // It may list any of them.
+        if (head === UNREADABLE) return true;
+        await this.#spare(unused, head);
+      }
     }
-    for (const key of unused) await this.store.delete(key);
+    for (const { key } of objects) if (unused.has(originalOf(key))) await this.store.delete(key);
     return unlisted.size > unused.size || hasUnusedStates;
   }
 
@@ -473,10 +492,6 @@ function recordsIn(head: StoredHead): readonly StoredRecords[] {
   return [head, ...(renewal === undefined ? [] : [renewal]), ...earlier];
 }
 
-async function* each(pieces: readonly Uint8Array[]): AsyncGenerator<Uint8Array, void, void> {
-  yield* pieces;
-}
-
 /** Most parts in the head itself, which take about 25 kB. */
 const LISTED_MAX = 256;
 
@@ -563,7 +578,7 @@ class PartLists {
     const body = encodeList(parts);
     const [first, end] = [parts[0]?.first ?? 0, parts.at(-1)?.end ?? 0];
     const list = { first, end, bytes: body.length, sha256: hashOf([body]) };
-    await this.#store.put(this.#keyOf(list), body);
+    await putHashed(this.#store, this.#keyOf(list), [body]);
     this.#remember(list, parts);
     return list;
   }
@@ -571,12 +586,7 @@ class PartLists {
   async #read(list: ArchivedPart): Promise<readonly ArchivedPart[]> {
     const known = this.#known.get(list.sha256);
     if (known !== undefined) return known;
-    const key = this.#keyOf(list);
-    const body = await this.#store.get(key);
-    if (body === undefined) throw damagedObject(this.#store, key);
-    if (hashOf([body]) !== list.sha256) {
-      throw damagedObject(this.#store, key, "checksum mismatch");
-    }
+    const body = await readHashed(this.#store, this.#keyOf(list), list.bytes);
     const stored: StoredPart[] = JSON.parse(new TextDecoder().decode(body));
     const parts = stored.map(fromStored);
     this.#remember(list, parts);

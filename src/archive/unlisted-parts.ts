@@ -7,13 +7,8 @@ import {
   hasRemovedRecords,
 } from "../storage/record-block.ts";
 import { orderOf } from "./compacted-ranges.ts";
-import {
-  type ArchivedPart,
-  type ArchiveHead,
-  endOf,
-  type Orphans,
-  unlessDamaged,
-} from "./heads.ts";
+import { UNREADABLE, unlessCorrupt } from "./damaged-objects.ts";
+import { type ArchivedPart, type ArchiveHead, endOf, type Orphans } from "./heads.ts";
 import type { RepairLimits } from "./repair.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 
@@ -27,11 +22,13 @@ interface UnlistedParts {
 /**
  * Finds the parts after the last listed one that have records which the topic lacks.
  * @param head the newest intact one, or an empty one if there is none
+ * @param missing those of its parts that are gone. A lost head may have merged them into another one
  */
 export async function findUnlisted(
   archive: TopicArchive,
   head: ArchiveHead,
   { startOffset, nextOffset, state, transactions }: CapturedTopic,
+  missing: readonly ArchivedPart[],
   { beforePart }: RepairLimits,
 ): Promise<UnlistedParts> {
   const { compactedTo } = orderOf(state, nextOffset);
@@ -48,30 +45,34 @@ export async function findUnlisted(
     // Compaction may force a renewal, which keeps only the parts of a complete backup.
     (head.state !== undefined || compactedTo === 0);
   if (!isHeadLost && (!mayRelist || from >= removedTo)) return { relisted: [], orphaned: [] };
-  const objects = (await archive.listParts())
-    .filter(({ end }) => end > from)
-    .sort((left, right) => left.first - right.first || right.end - left.end);
+  const objects = (await archive.listParts()).toSorted(
+    (left, right) => left.first - right.first || right.end - left.end,
+  );
   const candidates = objects.filter(({ first }) => mayRelist && first >= from && first < removedTo);
   const relisted: ArchivedPart[] = [];
   let next = from;
   const abortedFrom = transactions === undefined ? Number.POSITIVE_INFINITY : compactedTo;
-  for (const part of await provenParts(archive, candidates, abortedFrom, beforePart)) {
+  const { proven, unreadable } = await provenParts(archive, candidates, abortedFrom, beforePart);
+  for (const part of proven) {
     // A gap is allowed only where the topic has no records to fill it.
     if (next >= removedTo || part.first > Math.max(next, startOffset)) break;
     if (part.first < next || part.end > nextOffset) continue;
     relisted.push(part);
     next = part.end;
   }
-  if (!isHeadLost) return { relisted, orphaned: [] };
-  const listed = new Set(head.renewal?.parts.map(({ sha256 }) => sha256));
+  if (!isHeadLost) return { relisted, orphaned: unreadable };
+  const listed = new Set(
+    [...head.parts, ...(head.renewal?.parts ?? [])].map(({ sha256 }) => sha256),
+  );
   for (const records of head.earlier) {
     for (const { sha256 } of await archive.listedBy(records)) listed.add(sha256);
   }
   const gaps = [...relisted, { first: removedTo }]
     .map(({ first }, at) => ({ first: relisted[at - 1]?.end ?? from, end: first }))
+    .concat(missing.map(({ first, end }) => ({ first, end: Math.min(end, removedTo) })))
     .filter(({ first, end }) => first < end);
   const isOnlyCopy = ({ first, end }: ArchivedPart) =>
-    end > nextOffset || gaps.some((gap) => first < gap.end && end > gap.first);
+    end > Math.max(from, nextOffset) || gaps.some((gap) => first < gap.end && end > gap.first);
   return {
     relisted,
     orphaned: objects.filter((one) => !listed.has(one.sha256) && isOnlyCopy(one)),
@@ -88,15 +89,17 @@ async function provenParts(
   parts: readonly ArchivedPart[],
   abortedFrom: number,
   beforePart: RepairLimits["beforePart"],
-): Promise<readonly ArchivedPart[]> {
+): Promise<Record<"proven" | "unreadable", readonly ArchivedPart[]>> {
   // If two parts differ, they differ at the last offset that they share, and one of them ends there.
   const lastOffsets = new Set(parts.map(({ end }) => end - 1));
   const timesUs = new Map<number, number | undefined>();
   const proven: ArchivedPart[] = [];
+  const unreadable: ArchivedPart[] = [];
   for (const part of parts) {
     await beforePart?.(part.bytes);
-    const blocks = await unlessDamaged(archive.readPart(part));
-    if (blocks === undefined) continue;
+    const blocks = await unlessCorrupt(archive.readPart(part));
+    if (blocks === UNREADABLE) unreadable.push(part);
+    if (blocks === undefined || blocks === UNREADABLE) continue;
     const ends = parts.map(({ end }) => end).filter((end) => part.first < end && end <= part.end);
     for (const block of blocks) {
       const { firstOffset, endOffset } = blockHeader(block);
@@ -106,14 +109,15 @@ async function provenParts(
         if (offset < firstOffset || offset >= endOffset) continue;
         const timeUs = appendTimesUs[offsets.indexOf(offset)];
         if (timeUs === undefined && offset < abortedFrom) continue;
-        if (timesUs.has(offset) && timesUs.get(offset) !== timeUs) return [];
+        if (timesUs.has(offset) && timesUs.get(offset) !== timeUs)
+          return { proven: [], unreadable };
         timesUs.set(offset, timeUs);
       }
     }
     if (part.first >= abortedFrom || !blocks.some((block) => hasRemovedRecords({ block })))
       proven.push(part);
   }
-  return proven;
+  return { proven, unreadable };
 }
 
 /** Adds parts to the orphans of a head. The archive retention begins again for all of them. */
@@ -121,9 +125,11 @@ export function withOrphans(
   known: Orphans | undefined,
   parts: readonly ArchivedPart[],
   foundUs: number,
+  damagedHead: number | undefined,
 ): Orphans | undefined {
   if (parts.length === 0) return known;
   let { first = Number.POSITIVE_INFINITY, end = 0 } = known ?? {};
   for (const part of parts) [first, end] = [Math.min(first, part.first), Math.max(end, part.end)];
-  return { first, end, foundUs };
+  const heads = (known?.heads ?? []).concat(damagedHead ?? []);
+  return { first, end, foundUs, ...(heads.length > 0 && { heads }) };
 }

@@ -9,12 +9,12 @@ import {
   type RecordBlock,
 } from "../storage/record-block.ts";
 import { firstRemoved, orderOf, supersededTo, withRange } from "./compacted-ranges.ts";
+import { damagedObject } from "./damaged-objects.ts";
 import { needsRenewal, withoutExpired } from "./expiry.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
   type ArchiveHead,
-  damagedObject,
   endOf,
   hashOf,
   PART_BYTES,
@@ -23,7 +23,7 @@ import { readBackTopic } from "./read-back.ts";
 import { noRecords, type RepairLimits, repairParts } from "./repair.ts";
 import { findReplaced, isSameRecord } from "./replaced-records.ts";
 import { salvage } from "./salvage.ts";
-import type { ArchiveStore } from "./store.ts";
+import { type ArchiveStore, isStoreFailure, unlessRefused } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
 import type { TopicSource } from "./topic-source.ts";
 import { findUnlisted, withOrphans } from "./unlisted-parts.ts";
@@ -53,6 +53,8 @@ export interface BackedUpTopic {
   readonly damage: readonly Damage[];
   /** Why the archive could not be read back. The new records are saved nevertheless. */
   readonly readBackFailure?: string | undefined;
+  /** The store has refused to delete expired objects, as a locked bucket does. The new records are saved nevertheless. */
+  readonly cleanUpRefusal?: ProglogError | undefined;
 }
 
 interface BackupOptions {
@@ -136,7 +138,9 @@ export async function backUpTopic(
         await beginRenewal(archive, noRecords(archive.head?.life ?? 0));
         continue;
       }
-      await archive.tidy(captured.timeUs / 1_000, retentionMs);
+      const cleanUpRefusal = await unlessRefused(() =>
+        archive.tidy(captured.timeUs / 1_000, retentionMs),
+      );
       if (archive.damage !== undefined || verification?.damage.length) {
         verification = await readBack("recheck");
       }
@@ -154,6 +158,7 @@ export async function backUpTopic(
         fault: fault ?? archive.damage,
         damage: verification?.damage ?? [],
         readBackFailure,
+        cleanUpRefusal,
       };
     } catch (error) {
       // The topic has removed records before they were read: it begins later now.
@@ -161,11 +166,6 @@ export async function backUpTopic(
       uploadedBytes += upload?.uploadedBytes ?? 0;
     }
   }
-}
-
-/** It may concern a single object, such as a file on a bad sector. */
-function isStoreFailure(error: unknown): boolean {
-  return hasReason(error, "ARCHIVE_UNAVAILABLE") || hasReason(error, "ARCHIVE_REFUSED");
 }
 
 function alwaysChanged({ name }: ArchiveStore, topic: string): ProglogError {
@@ -435,7 +435,7 @@ async function mergedParts(
     try {
       blocks.push(...(await archive.readPart(part)));
     } catch (error) {
-      // The verification reports an object that stays unreadable.
+      // The new records are saved without the merge.
       if (isStoreFailure(error)) return { parts };
       if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
       archive.damage ??= error.message;
@@ -484,7 +484,8 @@ export async function findFault(
 ): Promise<string | undefined> {
   const captured = await source.capture();
   const head = archive.head ?? emptyHead(captured);
-  const { relisted, orphaned } = await findUnlisted(archive, head, captured, limits);
+  const missing = await archive.findMissing([...head.parts, ...(head.renewal?.parts ?? [])]);
+  const { relisted, orphaned } = await findUnlisted(archive, head, captured, missing, limits);
   if (archive.head === undefined) {
     if (relisted.length === 0 && orphaned.length === 0) return archive.damage;
     archive.damage ??= damagedObject(
@@ -495,7 +496,6 @@ export async function findFault(
   }
   const parts = [...head.parts, ...relisted];
   const records = head.renewal ?? { ...head, parts };
-  const missing = await archive.findMissing([...head.parts, ...(head.renewal?.parts ?? [])]);
   const { lostOffset, unread } = await findLostEnd(archive, records, source);
   const damaged = [...missing, ...unread, ...found.flatMap(({ part }) => part ?? [])];
   if (missing[0] !== undefined) archive.damage ??= archive.missingPart(missing[0]).message;
@@ -510,7 +510,8 @@ export async function findFault(
   // A renewal keeps the replaced parts only if they belong to a complete backup.
   const dropped = lostOffset !== undefined && head.state === undefined ? relisted : [];
   const foundUs = Math.max(captured.timeUs, archive.heads.storeMs * 1_000);
-  const orphans = withOrphans(head.orphans, [...orphaned, ...dropped], foundUs);
+  const damagedHead = archive.isHeadDamaged ? archive.heads.sequence : undefined;
+  const orphans = withOrphans(head.orphans, [...orphaned, ...dropped], foundUs, damagedHead);
   const isChanged = renewal !== head.renewal || orphans !== head.orphans || relisted.length > 0;
   if (isChanged || archive.isHeadDamaged) {
     // Otherwise another writer was faster, and has compared them too.

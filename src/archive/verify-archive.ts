@@ -7,7 +7,7 @@ import { folderOf, padded } from "./heads.ts";
 import { loadVerification, type Verification } from "./read-back.ts";
 import { findRestorableTimes, type RestorableTimes } from "./restorable-times.ts";
 import { archivedTopicIds } from "./restore.ts";
-import type { ArchiveStore } from "./store.ts";
+import { type ArchiveStore, hasObject } from "./store.ts";
 import { checkClusterLists, type Damage, TopicCheck } from "./verify.ts";
 
 const READS_MAX = 4;
@@ -143,15 +143,18 @@ async function verifyTopic(
     if (!isExpected || (await has("deleted/"))) return undefined;
     return { ...found, condition: "missing", damage: [], spans: [], isLatestExact: false };
   }
+  const cold = await check.checkStorageClasses();
+  const coldKeys = new Set(cold.map(({ key }) => key));
+  const readable = parts.filter((part) => !coldKeys.has(archive.keyOf(part)));
   const suspects = [
     ...(await check.checkHeads(() => true)),
     ...(await check.checkStates(options.isFull)),
     ...(await check.checkListing()),
-    ...(options.isFull ? await check.checkParts(parts) : []),
+    ...(options.isFull ? await check.checkParts(readable) : []),
   ];
   // A listing does not show the modified parts that a writer has found.
   const confirmed = await check.confirm([...suspects, ...(last?.damage ?? [])]);
-  const damage = [...confirmed, ...(await findLostHead(check, last))];
+  const damage = [...confirmed, ...cold, ...(await findLostHead(check, last))];
   const keys = new Set(damage.map(({ key }) => key));
   const times = await findRestorableTimes(store, clusterId, topicId, keys);
   let condition: Condition = damage.length > 0 ? "damaged" : "ok";
@@ -171,6 +174,6 @@ async function findLostHead(
   if (archive.heads.sequence >= sequence || (head?.state?.timeUs ?? 0) >= timeUs) return [];
   const key = `${archive.folder}heads/${padded(sequence)}`;
   // A listing may be out of date.
-  if ((await archive.store.get(key, { start: 0, end: 1 })) !== undefined) return [];
+  if (await hasObject(archive.store, key)) return [];
   return [{ kind: "head", key, why: "it is missing", isCurrent: true }];
 }

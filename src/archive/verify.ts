@@ -4,8 +4,9 @@ import { setImmediate } from "node:timers/promises";
 import { bytesEqual, concat, EMPTY_BYTES, MalformedBytesError, readVarint } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
-import { MIB } from "../base/units.ts";
 import { decodeBlock, decompressedBytesOf } from "../storage/record-block.ts";
+import { damagedObject, isUnreadable, readObject } from "./damaged-objects.ts";
+import { fromAnyCopy, originalOf, READ_BYTES, readRanges, WRONG_SIZE } from "./hashed-objects.ts";
 import { hashInSteps } from "./hashing.ts";
 import {
   type ArchivedPart,
@@ -16,13 +17,8 @@ import {
   type StoredHead,
 } from "./heads.ts";
 import type { StateObject } from "./state-layout.ts";
-import type { ArchiveStore } from "./store.ts";
+import { type ArchiveStore, isCold } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
-
-/** A part is read in ranges of this size, so that a verification needs little memory. */
-const READ_BYTES = 4 * MIB;
-
-const MISSING = "it is missing or has the wrong size";
 
 /** The longest varint. */
 const LENGTH_BYTES_MAX = 10;
@@ -37,6 +33,8 @@ export interface Damage {
   readonly part?: ArchivedPart | undefined;
   /** The last backup needs the object. Otherwise only restores of an earlier time do. */
   readonly isCurrent: boolean;
+  /** For a head: the store fails to read it, so it may be intact. */
+  readonly isUnreadable?: true;
 }
 
 export interface CheckOptions {
@@ -170,7 +168,30 @@ export class TopicCheck {
   /** Finds damaged lists, and parts that are missing or have another size. It reads no part. */
   async checkListing(): Promise<readonly Damage[]> {
     const missing = await this.archive.findMissing(this.parts);
-    return [...this.#listDamage, ...missing.map((part) => this.#damageOf(part, MISSING))];
+    return [...this.#listDamage, ...missing.map((part) => this.#damageOf(part, WRONG_SIZE))];
+  }
+
+  /** Finds the parts that a restore cannot read until they are retrieved from their storage class. */
+  async checkStorageClasses(): Promise<readonly Damage[]> {
+    const { store, folder } = this.archive;
+    const why = "it must be retrieved from its storage class before it can be read";
+    const cold = new Set<string>();
+    for await (const { key, hasColdClass } of store.list(`${folder}parts/`))
+      if (hasColdClass) cold.add(originalOf(key));
+    const suspects = this.parts
+      .map((part) => this.#damageOf(part, why))
+      .filter(({ key }) => cold.has(key));
+    const found: Damage[] = [];
+    await forEachOf(suspects, this.#options.concurrency ?? 1, async (suspect) => {
+      // A retrieved object keeps its class.
+      const probe = (copy: string) => readObject(store, copy, { start: 0, end: 1 });
+      await fromAnyCopy(store, suspect.key, probe).catch((error) => {
+        if (isCold(error)) found.push(suspect);
+        else if (hasReason(error, "ARCHIVE_DAMAGED")) found.push({ ...suspect, why: whyOf(error) });
+        else throw error;
+      });
+    });
+    return found;
   }
 
   /** Reads every byte of the parts. */
@@ -197,7 +218,7 @@ export class TopicCheck {
       ...(await now.checkHeads((key) => hasStates || isSuspect(key))),
       ...(await now.checkStates(true, isSuspect)),
       ...now.#listDamage.filter(({ key }) => isSuspect(key)),
-      ...[...missing].map((part) => now.#damageOf(part, MISSING)),
+      ...[...missing].map((part) => now.#damageOf(part, WRONG_SIZE)),
       ...(await now.checkParts(parts.filter((part) => !missing.has(part)))),
     ];
     return found.sort((left, right) => (left.key < right.key ? -1 : 1));
@@ -210,22 +231,29 @@ export class TopicCheck {
 
   /** @returns what is wrong with the part */
   async #read(part: ArchivedPart): Promise<string | undefined> {
-    const blocks = new BlockCheck(part);
-    const sha256 = await hashInSteps(this.#ranges(part, blocks));
-    if (blocks.byteCount !== part.bytes) return MISSING;
-    return sha256 === part.sha256 ? blocks.flaw : "checksum mismatch";
+    const { store } = this.archive;
+    try {
+      return await fromAnyCopy(store, this.archive.keyOf(part), async (key) => {
+        const blocks = new BlockCheck(part);
+        const sha256 = await hashInSteps(this.#ranges(key, part, blocks));
+        if (sha256 !== part.sha256) throw damagedObject(store, key, "checksum mismatch");
+        return blocks.flaw;
+      });
+    } catch (error) {
+      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+      await this.#options.onRead?.(0);
+      return whyOf(error);
+    }
   }
 
-  /** The bytes of a part, which `blocks` gets too. They end early if the object has the wrong size. */
-  async *#ranges(part: ArchivedPart, blocks: BlockCheck): AsyncGenerator<Uint8Array, void, void> {
-    const key = this.archive.keyOf(part);
-    for (let start = 0; start < part.bytes; start += READ_BYTES) {
-      const wanted = Math.min(READ_BYTES, part.bytes - start);
-      // One more byte at the end shows an object that is too long.
-      const end = start + wanted + Number(start + wanted === part.bytes);
-      const bytes = await this.archive.store.get(key, { start, end });
-      await this.#options.onRead?.(wanted);
-      if (bytes?.length !== wanted) return;
+  /** The bytes of a part, which `blocks` gets too. */
+  async *#ranges(
+    key: string,
+    part: ArchivedPart,
+    blocks: BlockCheck,
+  ): AsyncGenerator<Uint8Array, void, void> {
+    for await (const bytes of readRanges(this.archive.store, key, part.bytes)) {
+      await this.#options.onRead?.(bytes.length);
       await blocks.add(bytes);
       yield bytes;
     }
@@ -323,20 +351,20 @@ async function checkHeads<T extends { readonly clusterId: string; readonly topic
   await forEachOf([...sequences.entries()], concurrency, async ([age, sequence]) => {
     const key = `${folder}${padded(sequence)}`;
     if (!isWanted(key, age)) return;
-    const why = await heads.find(sequence).then(
+    const flaw = await heads.find(sequence).then(
       (head) => {
         const owner = head?.topicId === undefined ? "cluster" : `topics/${head.topicId}`;
         const isForeign = head !== undefined && !folder.endsWith(`/${owner}/heads/`);
         if (head !== undefined && !isForeign) onHead(head, age);
-        return isForeign ? "it belongs in another directory" : undefined;
+        return isForeign ? { why: "it belongs in another directory" } : undefined;
       },
       (error) => {
         if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
-        return whyOf(error);
+        return { why: whyOf(error), ...(isUnreadable(error) && { isUnreadable: true as const }) };
       },
     );
     await onRead?.(0);
-    if (why !== undefined) found.push({ kind: "head", key, why, isCurrent: age === 0 });
+    if (flaw !== undefined) found.push({ kind: "head", key, ...flaw, isCurrent: age === 0 });
   });
   return found.sort((left, right) => (left.key < right.key ? -1 : 1));
 }

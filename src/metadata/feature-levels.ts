@@ -108,6 +108,8 @@ export const APPEND_TIME_LEVEL = 14;
 export const GROWTH_LEVEL = 14;
 /** Topics have the commands, sections and setting of transactions. */
 export const TRANSACTIONS_LEVEL = 15;
+/** Every server finds the visits to an archive that have their numbers in their names. */
+export const NUMBERED_VISITS_LEVEL = 16;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

@@ -20,7 +20,8 @@ async function keysIn(store: ArchiveStore, pattern = /./): Promise<string[]> {
 
 async function changeLastByte(store: ArchiveStore, key: string): Promise<void> {
   const bytes = (await store.get(key)) ?? assert.fail(`${key} is missing`);
-  await store.put(key, bytes.with(-1, (bytes.at(-1) ?? 0) ^ 1));
+  await store.delete(key);
+  await store.putIfAbsent(key, bytes.with(-1, (bytes.at(-1) ?? 0) ^ 1));
 }
 
 async function printed(server: LocalServer, args: readonly string[], input = ""): Promise<string> {
@@ -88,7 +89,7 @@ describe("an archive in a bucket", { skip: Garage.whyNot() ?? false }, () => {
 
     const copy = await bucketFor(t, "copy");
     for (const key of await keysIn(store)) {
-      await copy.store.put(key, (await store.get(key)) ?? assert.fail(key));
+      await copy.store.putIfAbsent(key, (await store.get(key)) ?? assert.fail(key));
     }
     const lines = (await contentOf(server, "orders")).split(/^/m);
     const time = lines[2]?.split(" ")[1] ?? "";

@@ -32,7 +32,7 @@ archiveStoreSuite("folder", async () => new FolderStore(join(newFolder(), "1+1 &
 
 test("a path and a file:// URL name the same folder", async () => {
   const dir = newFolder();
-  await (await openStore(dir)).put("a", text("x"));
+  await (await openStore(dir)).putIfAbsent("a", text("x"));
   const store = await openStore(pathToFileURL(dir).href);
   assert.equal(store.name, dir);
   assert.equal(textOf(await store.get("a")), "x");
@@ -52,7 +52,7 @@ test("others' files in the folder are no objects, and only the owner may read ou
   await mkdir(join(dir, "lost+found"), { recursive: true });
   await writeFile(join(dir, ".DS_Store"), "");
   const store = new FolderStore(dir);
-  await store.put("a/b", text("x"));
+  await store.putIfAbsent("a/b", text("x"));
   assert.deepEqual(await keysOf(store), ["a/b"]);
   assert.equal((await stat(join(dir, "a/b"))).mode & 0o777, 0o600);
   assert.equal((await stat(join(dir, "a"))).mode & 0o777, 0o700);
@@ -66,7 +66,7 @@ test("what a crash left unfinished is deleted after a day", async () => {
   const yesterday = Date.now() / 1000 - 25 * 60 * 60;
   await utimes(join(unfinished, "old"), yesterday, yesterday);
   const store = new FolderStore(dir);
-  await store.put("a", text("x"));
+  await store.putIfAbsent("a", text("x"));
   assert.deepEqual(await readdir(unfinished), ["new"]);
   assert.deepEqual(await keysOf(store), ["a"]);
 });
@@ -80,7 +80,7 @@ test("an aborted store does nothing more, and leaves no part of an object", asyn
     abort.abort(new Error("stopped"));
     yield text("y");
   }
-  await assert.rejects(store.put("a", pieces()), /stopped/);
+  await assert.rejects(store.putIfAbsent("a", pieces()), /stopped/);
   await assert.rejects(store.get("a"), /stopped/);
   assert.deepEqual(await readdir(join(dir, ".unfinished")), []);
   assert.deepEqual(await keysOf(new FolderStore(dir)), []);
@@ -92,17 +92,17 @@ test("a file in the place of a folder, and a circle of links, are named", async 
   await writeFile(join(dir, "file"), "");
   await symlink("circle", join(dir, "circle"));
   await assert.rejects(
-    new FolderStore(join(dir, "file")).put("a", text("x")),
+    new FolderStore(join(dir, "file")).putIfAbsent("a", text("x")),
     refusedAs(
       "ARCHIVE_REFUSED",
       /^Cannot write .*\/file\/a: .*(is not a directory|already exists)$/,
     ),
   );
   await assert.rejects(
-    new FolderStore(join(dir, "circle")).put("a", text("x")),
+    new FolderStore(join(dir, "circle")).putIfAbsent("a", text("x")),
     refusedAs(
       "ARCHIVE_REFUSED",
-      /^Cannot write .*\/circle\/a: .*(symbolic links|is not a directory|already exists)/,
+      /^Cannot list .*\/circle: .*(symbolic links|is not a directory|already exists)/,
     ),
   );
 });
@@ -112,10 +112,10 @@ test("missing rights are named", {
 }, async () => {
   const dir = newFolder();
   const store = new FolderStore(dir);
-  await store.put("a/b", text("x"));
+  await store.putIfAbsent("a/b", text("x"));
   await chmod(join(dir, "a"), 0o500);
   await assert.rejects(
-    store.put("a/c", text("x")),
+    store.putIfAbsent("a/c", text("x")),
     refusedAs("ARCHIVE_REFUSED", /^Cannot write .*\/a\/c: permission denied$/),
   );
   await chmod(join(dir, "a"), 0o700);
@@ -138,12 +138,12 @@ test("a full disk and a read-only one are named, and lose nothing", {
 }, async () => {
   const dir = smallDisk ?? "";
   const store = new FolderStore(dir);
-  await store.put("a", text("kept"));
-  const isFull = refusedAs("DISK_FULL", /^Cannot write .*\/a: the disk is full$/);
-  await assert.rejects(store.put("a", new Uint8Array(2_000_000)), isFull);
+  await store.putIfAbsent("a", text("kept"));
+  const isFull = refusedAs("DISK_FULL", /^Cannot write .*\/b: the disk is full$/);
+  await assert.rejects(store.putIfAbsent("b", new Uint8Array(2_000_000)), isFull);
   assert.equal(textOf(await store.get("a")), "kept");
   assert.deepEqual(await readdir(join(dir, ".unfinished")), []);
   execFileSync("mount", ["-o", "remount,ro", dir]);
   const isReadOnly = /^Cannot write .*\/b: the file system is read-only$/;
-  await assert.rejects(store.put("b", text("x")), refusedAs("ARCHIVE_REFUSED", isReadOnly));
+  await assert.rejects(store.putIfAbsent("b", text("x")), refusedAs("ARCHIVE_REFUSED", isReadOnly));
 });

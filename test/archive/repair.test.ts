@@ -41,7 +41,7 @@ test("a backup finds a modified part, and reads only the damaged block from the 
     reads.filter((offset) => offset !== 11),
     [4],
   );
-  assert.deepEqual(store.objects.get(key), intact);
+  assert.deepEqual(store.objects.get(`${key}-1`), intact);
   assert.deepEqual(await restored(), content);
   assert.equal((await verify()).spans[0]?.backups, 3);
 });
@@ -95,7 +95,7 @@ test("a damaged part that is to be merged does not stop uploads, also if it cann
   }
 });
 
-test("a part that cannot be read stops neither backups nor merges, and is reported", async (t) => {
+test("a part that cannot be read stops neither backups nor merges", async (t) => {
   const { store, append, backUp, keys } = await start(t);
   for (let round = 0; round < 2; round += 1) {
     await append(1);
@@ -109,8 +109,9 @@ test("a part that cannot be read stops neither backups nor merges, and is report
   for (let count = 3; count <= 10; count += 1) {
     await append(1);
     const { nextOffset, readBackFailure } = await backUp();
-    assert.deepEqual([nextOffset, readBackFailure], [count, "I/O error"]);
+    assert.deepEqual([nextOffset, readBackFailure], [count, undefined]);
   }
+  assert.ok(keys("parts").some((key) => /\/0{16}-0{15}8-/.test(key)));
 });
 
 test("what only the archive has survives a repair, and what is lost is reported until it expires", async (t) => {
@@ -390,7 +391,7 @@ test("a pass continues where the last step ended, and only a complete one counts
     await append(2);
     await backUp();
   }
-  store.objects.delete(`${clusterId}/topics/${topicId}/verified`);
+  for (const key of store.objects.keys()) if (key.includes("/verified")) store.objects.delete(key);
   flip(keys("parts")[1]);
   const steps: unknown[] = [];
   for (const nowUs of [1, 2, 3, 4]) {

@@ -3,6 +3,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { S3Client } from "@aws-sdk/client-s3";
 import { makeClient } from "../../src/archive/s3-client.ts";
+import { googleHeaders } from "../../src/archive/s3-google.ts";
 import { addressing } from "../../src/archive/s3-store.ts";
 
 test("buckets are a part of the host at Amazon, and of the path elsewhere", () => {
@@ -19,7 +20,7 @@ test("buckets are a part of the host at Amazon, and of the path elsewhere", () =
   assert.equal(urlOf("backups", "https://backups.example.com"), "https://backups.example.com/");
 });
 
-test("Google Cloud Storage gets no CRC-32 header unless the operator asks for it", async (t) => {
+test("Google Cloud Storage and Cloudflare R2 get no CRC-32 header unless the operator asks for it", async (t) => {
   const names = ["AWS_ENDPOINT_URL_S3", "AWS_REQUEST_CHECKSUM_CALCULATION"] as const;
   const before = names.map((name) => process.env[name]);
   const set = (values: readonly (string | undefined)[]) => {
@@ -39,7 +40,25 @@ test("Google Cloud Storage gets no CRC-32 header unless the operator asks for it
     await checksumsOf("https://storage.googleapis.com", "when_supported"),
     "WHEN_SUPPORTED",
   );
+  assert.equal(await checksumsOf("https://0a.eu.r2.cloudflarestorage.com"), "WHEN_REQUIRED");
   assert.equal(await checksumsOf("https://minio.example.com"), "WHEN_SUPPORTED");
+});
+
+test("a conditional write for Google has the signature that curl --aws-sigv4 goog:goog:auto:storage computes", () => {
+  const headers = {
+    host: "storage.example",
+    "x-amz-date": "20261229T001959Z",
+    "x-amz-content-sha256": "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
+  };
+  assert.equal(
+    googleHeaders(
+      { path: "/backups/head", headers },
+      { accessKeyId: "ID", secretAccessKey: "secret" },
+    )["authorization"],
+    "GOOG4-HMAC-SHA256 Credential=ID/20261229/auto/storage/goog4_request, " +
+      "SignedHeaders=host;x-goog-content-sha256;x-goog-date;x-goog-if-generation-match, " +
+      "Signature=4e13c4f082ad3078491b2dfe0de2cec174c91b029a49ae1aa861850a08e48e8f",
+  );
 });
 
 test("the client for buckets is loaded only when there is one", async () => {

@@ -38,7 +38,7 @@ describe("credentials for buckets", () => {
       seen = `${id} ${region} ${headers["x-amz-security-token"]}`;
       return serve();
     });
-    await store.put("a", text("x"));
+    await store.putIfAbsent("a", text("x"));
     await store.close();
     return seen;
   }
@@ -153,7 +153,7 @@ test("a certificate is trusted by AWS_CA_BUNDLE", async () => {
     };
     setAwsVariables(variables);
     const distrusting = await openStore("s3://backups");
-    await assert.rejects(distrusting.put("a", text("x")), (error: Error) => {
+    await assert.rejects(distrusting.putIfAbsent("a", text("x")), (error: Error) => {
       assert.ok(hasReason(error, "ARCHIVE_REFUSED"), `${error}`);
       assert.match(error.message, /certificate of 127\.0\.0\.1:\d+ is not trusted .*AWS_CA_BUNDLE/);
       return true;
@@ -164,7 +164,7 @@ test("a certificate is trusted by AWS_CA_BUNDLE", async () => {
     const store = await openStore("s3://backups");
     // Large bodies go another way in the library.
     const body = new Uint8Array(5_000_000);
-    await store.put("a", body);
+    await store.putIfAbsent("a", body);
     assert.equal((await store.get("a"))?.length, body.length);
     setAwsVariables({ ...variables, AWS_CA_BUNDLE: join(dir, "none.pem") });
     await assert.rejects(openStore("s3://backups"), /Cannot read .*none\.pem \(from AWS_CA_BUNDLE/);

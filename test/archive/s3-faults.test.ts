@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { after, beforeEach, describe, test } from "node:test";
 import { inspect } from "node:util";
+import { readObject } from "../../src/archive/damaged-objects.ts";
+import { Heads } from "../../src/archive/heads.ts";
 import type { ArchiveStore } from "../../src/archive/store.ts";
 import { openStore } from "../../src/archive/target.ts";
 import { hasReason } from "../../src/base/errors.ts";
@@ -44,6 +46,9 @@ describe("a bucket with faults", () => {
     });
   }
 
+  const countOf = (method: string) =>
+    bucket.requests.filter((one) => one.startsWith(method)).length;
+
   const repeated: readonly (readonly [string, Fault])[] = [
     ["500", refusal(500, "InternalError")],
     ["503", refusal(503, "ServiceUnavailable")],
@@ -55,34 +60,37 @@ describe("a bucket with faults", () => {
   ];
   for (const [name, fault] of repeated) {
     test(`repeats a request after ${name}`, async () => {
-      bucket.faults.push(fault);
-      await store.put("a", text("kept"));
-      assert.equal(bucket.requests.length, 2);
+      // The first request of a write looks whether the key exists.
+      bucket.faults.push(undefined, fault);
+      await store.putIfAbsent("a", text("kept"));
+      assert.equal(countOf("PUT"), 2);
+      bucket.requests.length = 0;
       bucket.faults.push(fault);
       assert.equal(textOf(await store.get("a")), "kept");
-      assert.equal(bucket.requests.length, 4);
+      assert.equal(countOf("GET"), 2);
     });
   }
 
   test("repeats a read whose body is cut off", async () => {
-    await store.put("a", text("whole"));
+    await store.putIfAbsent("a", text("whole"));
+    bucket.requests.length = 0;
     bucket.faults.push(CUT_BODY, CUT_BODY);
     assert.equal(textOf(await store.get("a")), "whole");
-    assert.equal(bucket.requests.length, 4);
+    assert.equal(countOf("GET"), 3);
   });
 
   test("repeats a large body that was cut off on its way", async () => {
     const body = Uint8Array.from({ length: 3_000_000 }, (_, at) => at % 251);
     const cut: Fault = (request) => void request.once("data", () => request.socket.destroy());
-    bucket.faults.push(cut, CUT_REQUEST, refusal(500, "InternalError"));
-    await store.put("a", body);
-    assert.equal(bucket.requests.length, 4);
+    bucket.faults.push(undefined, cut, CUT_REQUEST, refusal(500, "InternalError"));
+    await store.putIfAbsent("a", body);
+    assert.equal(countOf("PUT"), 4);
     assert.ok(bucket.objects.get("x/a")?.bytes.equals(body));
   });
 
   test("lists all pages, also when the service fails between them", async () => {
     const keys = ["a", "b/1", "b/2", "b/3", "b/4", "b/5", "c"];
-    for (const key of keys) await store.put(key, text("x"));
+    for (const key of keys) await store.putIfAbsent(key, text("x"));
     assert.deepEqual(await keysOf(store), keys);
     bucket.faults.push(undefined, refusal(500, "InternalError"));
     assert.deepEqual(await keysOf(store, "b/"), keys.slice(1, 6));
@@ -103,8 +111,7 @@ describe("a bucket with faults", () => {
   });
 
   test("knows a write that has succeeded although its answer was lost", async () => {
-    assert.equal(await store.putIfAbsent("learns", text("x")), true);
-    bucket.faults.push(LOST_ANSWER);
+    bucket.faults.push(undefined, LOST_ANSWER);
     assert.equal(await store.putIfAbsent("head", text("ours")), true);
     bucket.faults.push(refusal(500, "InternalError"));
     assert.equal(await store.putIfAbsent("head", text("others")), false);
@@ -112,8 +119,7 @@ describe("a bucket with faults", () => {
   });
 
   test("repeats a conditional write that another one was in the way of", async () => {
-    assert.equal(await store.putIfAbsent("learns", text("x")), true);
-    bucket.faults.push(refusal(409, "ConditionalRequestConflict"));
+    bucket.faults.push(undefined, refusal(409, "ConditionalRequestConflict"));
     assert.equal(await store.putIfAbsent("head", text("ours")), true);
   });
 
@@ -128,19 +134,81 @@ describe("a bucket with faults", () => {
       assert.equal(await store.putIfAbsent("head", text("second")), false);
       assert.equal(await store.putIfAbsent("other", text("third")), true);
       assert.equal(textOf(await store.get("head")), "first");
+      assert.equal(countOf("PUT"), fault === undefined ? 2 : 3, "no object is written twice");
     });
   }
+
+  test("takes a locked bucket's refusal of a repeated write for an existing key", async () => {
+    bucket.faults.push(undefined, LOST_ANSWER, refusal(403, "RetentionPolicyNotMet"));
+    assert.equal(await store.putIfAbsent("head", text("ours")), true);
+  });
+
+  test("after writing a head, lists only the later ones", async () => {
+    const heads = new Heads(store, "heads/");
+    for (let count = 0; count < 3; count += 1) assert.ok(await heads.commit({}));
+    assert.match(bucket.requests.at(-1) ?? "", /start-after=x%2Fheads%2F0{15}2/);
+  });
+
+  test("reports the storage classes that cannot be read directly", async () => {
+    const contents = ["STANDARD", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"].map(
+      (name, at) => `<Contents><Key>x/${at}</Key><StorageClass>${name}</StorageClass></Contents>`,
+    );
+    const page = `<ListBucketResult>${contents.join("")}<IsTruncated>false</IsTruncated></ListBucketResult>`;
+    bucket.faults.push(
+      (_, response) => void response.end(page),
+      refusal(403, "InvalidObjectState"),
+    );
+    const cold: string[] = [];
+    for await (const { key, hasColdClass } of store.list("")) if (hasColdClass) cold.push(key);
+    assert.deepEqual(cold, ["2", "3"]);
+    await fails(readObject(store, "2"), "ARCHIVE_REFUSED", /Retrieve it/);
+  });
+
+  /** Ignores `If-None-Match`, and refuses a mixture of Amazon's headers and its own. */
+  function actAsGoogle(onCondition: Fault): void {
+    bucket.knowsConditions = false;
+    bucket.always = (request, response, serve) => {
+      response.setHeader("x-guploader-uploadid", "1");
+      const { headers } = request;
+      if (headers["x-goog-if-generation-match"] !== "0") return serve();
+      const isValid =
+        headers.authorization?.startsWith("GOOG4-") &&
+        !Object.keys(headers).some((name) => name.startsWith("x-amz-"));
+      return (isValid ? onCondition : refusal(400, "ExcessHeaderValues"))(request, response, serve);
+    };
+  }
+
+  test("does not replace the head of a faster writer on Google Cloud Storage", async () => {
+    actAsGoogle(refusal(412, "PreconditionFailed"));
+    assert.equal(await store.putIfAbsent("head", text("ours")), false);
+    assert.equal(bucket.objects.size, 0);
+  });
+
+  test("continues without a condition if Google Cloud Storage refuses its signature", async () => {
+    actAsGoogle(refusal(403, "SignatureDoesNotMatch"));
+    assert.equal(await store.putIfAbsent("head", text("first")), true);
+    assert.equal(await store.putIfAbsent("head", text("second")), false);
+    assert.equal(countOf("PUT"), 2);
+  });
 
   test("uploads large objects in parts, each of which is repeated by itself", async () => {
     const piece = new Uint8Array(PART_BYTES + 5).fill(1);
     async function* pieces(): AsyncGenerator<Uint8Array> {
       yield piece;
     }
-    bucket.faults.push(undefined, undefined, refusal(500, "InternalError"), undefined, LOST_ANSWER);
-    await store.put("large", pieces());
+    bucket.faults.push(
+      undefined,
+      undefined,
+      undefined,
+      refusal(500, "InternalError"),
+      undefined,
+      LOST_ANSWER,
+    );
+    await store.putIfAbsent("large", pieces());
     assert.deepEqual(
       bucket.requests.map((request) => request.replace(/&?uploadId=[^&]+|&x-id=\w+/g, "")),
       [
+        "GET /backups/x/large?x-id=GetObject",
         "POST /backups/x/large?uploads=",
         "PUT /backups/x/large?partNumber=1",
         "PUT /backups/x/large?partNumber=2",
@@ -161,8 +229,12 @@ describe("a bucket with faults", () => {
     const wrongTag: Fault = (request, response) => {
       request.resume().on("end", () => response.writeHead(200, { etag: '"00"' }).end());
     };
-    bucket.faults.push(undefined, wrongTag);
-    await fails(store.put("large", pieces()), "ARCHIVE_REFUSED", /returned HTTP 400 InvalidPart/);
+    bucket.faults.push(undefined, undefined, wrongTag);
+    await fails(
+      store.putIfAbsent("large", pieces()),
+      "ARCHIVE_REFUSED",
+      /returned HTTP 400 InvalidPart/,
+    );
     assert.equal(bucket.uploads.size, 0);
     assert.equal(bucket.objects.size, 0);
   });
@@ -175,7 +247,7 @@ describe("a bucket with faults", () => {
       abort.abort(new Error("stopped"));
       yield new Uint8Array(PART_BYTES);
     }
-    await assert.rejects(store.put("large", pieces()), /stopped/);
+    await assert.rejects(store.putIfAbsent("large", pieces()), /stopped/);
     assert.equal(bucket.uploads.size, 0);
     await assert.rejects(store.get("large"), /stopped/);
   });
@@ -188,9 +260,9 @@ describe("a bucket with faults", () => {
       regions.push(region);
       await (region === "eu-south-9" ? serve() : wrong(request, response, serve));
     };
-    await store.put("a", text("x"));
+    await store.putIfAbsent("a", text("x"));
     assert.equal(textOf(await store.get("a")), "x");
-    assert.deepEqual(regions, ["us-east-1", "eu-south-9", "eu-south-9"]);
+    assert.deepEqual(regions, ["us-east-1", ...Array(4).fill("eu-south-9")]);
   });
 
   test("signs with the time of the service when the clock here is wrong", async () => {
@@ -205,9 +277,9 @@ describe("a bucket with faults", () => {
       const isWrong = Math.abs(Date.parse(signed) - serviceMs()) > 900_000;
       await (isWrong ? wrong(request, response, serve) : serve());
     };
-    await store.put("a", text("x"));
+    await store.putIfAbsent("a", text("x"));
     assert.equal(textOf(await store.get("a")), "x");
-    assert.equal(bucket.requests.length, 3);
+    assert.equal(bucket.requests.length, 5);
   });
 
   const explained: readonly (readonly [Fault, Reason, RegExp])[] = [
@@ -230,8 +302,9 @@ describe("a bucket with faults", () => {
   ];
   for (const [fault, reason, message] of explained) {
     test(`says what to do: ${message.source}`, async () => {
+      bucket.faults.push(undefined);
       bucket.always = fault;
-      await fails(store.put("a", text("x")), reason, message);
+      await fails(store.putIfAbsent("a", text("x")), reason, message);
     });
   }
 
@@ -246,7 +319,7 @@ describe("a bucket with faults", () => {
       const strange =
         /127\.0\.0\.1:\d+ did not return a valid S3 response\. Check AWS_ENDPOINT_URL_S3$/;
       for (const ask of [
-        () => store.put("a", text("x")),
+        () => store.putIfAbsent("a", text("x")),
         () => store.get("a"),
         () => keysOf(store),
       ]) {
@@ -260,7 +333,7 @@ describe("a bucket with faults", () => {
   test("says what to do when nothing listens, and when an address cannot be meant", async () => {
     const refused = async (address: string, reason: Reason, message: RegExp): Promise<void> => {
       setVariables({ AWS_MAX_ATTEMPTS: "1", AWS_ENDPOINT_URL_S3: address });
-      const writing = async () => (await openStore("s3://backups/x")).put("a", text("x"));
+      const writing = async () => (await openStore("s3://backups/x")).putIfAbsent("a", text("x"));
       await fails(writing(), reason, message);
     };
     await refused("http://127.0.0.1:1", "ARCHIVE_UNAVAILABLE", /127\.0\.0\.1:1 cannot be reached/);

@@ -38,7 +38,7 @@ describe("a real service", { skip }, () => {
       await openStore(`s3://${garage.bucket}/a`),
       await openStore(`s3://${garage.bucket}/a0`),
     ];
-    await one.put("x", text("one"));
+    await one.putIfAbsent("x", text("one"));
     assert.deepEqual(await keysOf(one), ["x"]);
     assert.equal(await other.get("x"), undefined);
     assert.deepEqual(await keysOf(other), []);
@@ -46,7 +46,7 @@ describe("a real service", { skip }, () => {
 
   test("a prefix may have any characters", async () => {
     const store = await openStore(`s3://${garage.bucket}/Zürich & Söhne/1+1=%32 <'"*~#🙂/`);
-    await store.put("a/x", text("one"));
+    await store.putIfAbsent("a/x", text("one"));
     assert.ok(await store.putIfAbsent("a/y", text("two")));
     assert.deepEqual(await keysOf(store), ["a/x", "a/y"]);
     assert.deepEqual(await keysOf(store, "", true), ["a/"]);
@@ -58,7 +58,7 @@ describe("a real service", { skip }, () => {
   test("objects of more than 64 MiB are uploaded in parts", FULL_RUN_OR_BUN, async () => {
     const store = await open();
     const body = new Uint8Array(65 * 2 ** 20).fill(7);
-    await store.put("large", body);
+    await store.putIfAbsent("large", body);
     assert.equal((await store.get("large"))?.length, body.length);
     await store.delete("large");
   });
@@ -66,10 +66,10 @@ describe("a real service", { skip }, () => {
   test("what is wrong with credentials and buckets is named, with what to do", async () => {
     const refusal = async (message: RegExp, bucket = garage.bucket): Promise<void> => {
       const store = await openStore(`s3://${bucket}/x`);
-      await assert.rejects(store.put("a", text("x")), (error: Error) => {
+      await assert.rejects(store.putIfAbsent("a", text("x")), (error: Error) => {
         assert.ok(hasReason(error, "ARCHIVE_REFUSED"), `${error}`);
         assert.match(error.message, message);
-        assert.match(error.message, /^Cannot write s3:\/\/[^ ]+\/x\/a: /);
+        assert.match(error.message, /^Cannot (read|write) s3:\/\/[^ ]+\/x\/a: /);
         return true;
       });
     };

@@ -142,7 +142,7 @@ test("a topic whose heads began again is not reported as lacking the last verifi
   for (const text of ["a", "b", "c"]) await append(text);
   await leap(DAY_MS + HOUR_MS);
   await leap(-HOUR_MS / 2);
-  for (const key of keys("/topics/").filter((one) => !one.endsWith("/verified")))
+  for (const key of keys("/topics/").filter((one) => !one.includes("/verified")))
     store.objects.delete(key);
   await rounds();
   const [clusterId = "", , topicId] = keys("/topics/")[0]?.split("/") ?? [];
@@ -156,7 +156,7 @@ test("a verification that fails is reported and becomes overdue, and uploads con
   await rounds();
   const { onWrite } = store;
   store.onWrite = (key) => {
-    if (key.endsWith("/verified")) throw new ProglogError("ARCHIVE_REFUSED", "Access denied");
+    if (key.includes("/verified")) throw new ProglogError("ARCHIVE_REFUSED", "Access denied");
     onWrite(key);
   };
   await leap(DAY_MS + HOUR_MS);

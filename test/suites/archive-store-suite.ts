@@ -15,7 +15,7 @@ export async function keysOf(
   isShallow = false,
 ): Promise<string[]> {
   const keys: string[] = [];
-  for await (const { key } of store.list(prefix, isShallow)) keys.push(key);
+  for await (const { key } of store.list(prefix, { isShallow })) keys.push(key);
   return keys.sort();
 }
 
@@ -43,7 +43,7 @@ export function archiveStoreSuite(
   inStore("gives back what was put, whole and in ranges", async (store) => {
     assert.equal(await store.get("a/b-1"), undefined);
     assert.equal(await store.get("a/b-1", { start: 0, end: 1 }), undefined);
-    await store.put("a/b-1", text("0123456789"));
+    await store.putIfAbsent("a/b-1", text("0123456789"));
     const range = async (start: number, end: number) =>
       textOf(await store.get("a/b-1", { start, end }));
     assert.equal(textOf(await store.get("a/b-1")), "0123456789");
@@ -53,9 +53,7 @@ export function archiveStoreSuite(
     assert.equal(await range(10, 20), "");
     assert.equal(await range(50, 60), "");
     assert.equal(await range(3, 3), "");
-    await store.put("a/b-1", text("new"));
-    assert.equal(textOf(await store.get("a/b-1")), "new");
-    await store.put("empty", new Uint8Array());
+    await store.putIfAbsent("empty", new Uint8Array());
     assert.deepEqual(await store.get("empty"), new Uint8Array());
     assert.deepEqual(await store.get("empty", { start: 0, end: 5 }), new Uint8Array());
   });
@@ -69,11 +67,12 @@ export function archiveStoreSuite(
         yield new Uint8Array();
         if (isCut) throw new Error("the source ended");
       }
-      await store.put("streamed", pieces(false));
+      await store.putIfAbsent("streamed", pieces(false));
       const bytes = await store.get("streamed");
       assert.equal(bytes?.length, 6 * piece.length);
       assert.ok(Buffer.from(bytes.subarray(5 * piece.length)).equals(piece));
-      await assert.rejects(store.put("cut", pieces(true)), /the source ended/);
+      assert.equal(await store.putIfAbsent("streamed", pieces(false)), false);
+      await assert.rejects(store.putIfAbsent("cut", pieces(true)), /the source ended/);
       assert.deepEqual(await keysOf(store), ["streamed"]);
     },
   );
@@ -91,7 +90,7 @@ export function archiveStoreSuite(
 
   inStore("lists keys and directories, with sizes and times", async (store) => {
     const keys = ["a-b", "a/1", "a/2", "a/b/c", "a0", "b/1", "b/2"];
-    for (const key of keys.toReversed()) await store.put(key, text(key));
+    for (const key of keys.toReversed()) await store.putIfAbsent(key, text(key));
     assert.deepEqual(await keysOf(store), keys);
     assert.deepEqual(await keysOf(store, "a/"), ["a/1", "a/2", "a/b/c"]);
     assert.deepEqual(await keysOf(store, "a"), ["a-b", "a/1", "a/2", "a/b/c", "a0"]);
@@ -99,6 +98,7 @@ export function archiveStoreSuite(
     assert.deepEqual(await keysOf(store, "", true), ["a-b", "a/", "a0", "b/"]);
     assert.deepEqual(await keysOf(store, "a/", true), ["a/1", "a/2", "a/b/"]);
     assert.deepEqual(await keysOf(store, "c/"), []);
+    assert.deepEqual(await keysOf(store, "a/1-"), []);
     const listed: [number, boolean][] = [];
     for await (const { bytes, modifiedMs } of store.list("a/b")) {
       listed.push([bytes, Math.abs(Date.now() - modifiedMs) < 60_000]);
@@ -107,7 +107,7 @@ export function archiveStoreSuite(
   });
 
   inStore("deletes, also what is not there", async (store) => {
-    await store.put("a/1", text("x"));
+    await store.putIfAbsent("a/1", text("x"));
     await store.delete("a/1");
     await store.delete("a/1");
     await store.delete("never/there");
@@ -130,7 +130,6 @@ export function archiveStoreSuite(
       "x".repeat(201),
     ]) {
       const isRefused = (error: unknown) => hasReason(error, "ARCHIVE_REFUSED");
-      await assert.rejects(store.put(key, text("x")), isRefused, key);
       await assert.rejects(store.putIfAbsent(key, text("x")), isRefused, key);
       await assert.rejects(store.get(key), isRefused, key);
       await assert.rejects(store.delete(key), isRefused, key);

@@ -217,6 +217,12 @@ async function saveTopic(
     );
     context.exitCode = EXIT.failed;
   }
+  if (done.cleanUpRefusal !== undefined) {
+    context.say(
+      `Topic ${name} was saved, but expired data was not removed from its archive. ${done.cleanUpRefusal.message}`,
+    );
+    if (context.exitCode === EXIT.fine) context.exitCode = endingOf(done.cleanUpRefusal).exitCode;
+  }
   const worst = done.damage.find(({ isCurrent }) => isCurrent) ?? done.damage[0];
   if (worst !== undefined) {
     const count = plural(done.damage.length, "object");

@@ -1,7 +1,7 @@
 import { messageOf, shortened } from "../../base/errors.ts";
 
-/** What the archiver does: identify the archive, save new data, delete expired objects, read a compacted topic again, or verify. */
-export type ArchiveTask = "identify" | "upload" | "tidy" | "renew" | "verify";
+/** What the archiver does: identify the archive, compare visits, save new data, delete expired objects, read a compacted topic again, or verify. */
+export type ArchiveTask = "identify" | "visit" | "upload" | "tidy" | "renew" | "verify";
 
 interface Failure {
   readonly task: ArchiveTask;
@@ -64,6 +64,9 @@ export class ArchiveFailures {
     }
     const cleanUp = this.#oldest("tidy") ?? this.#oldest("renew");
     if (cleanUp) return `cannot remove expired data from the archive: ${cleanUp.message}`;
+    const visit = this.#oldest("visit");
+    if (visit)
+      return `cannot check that all servers use the same copy of the archive: ${visit.message}`;
     const verification = this.#oldest("verify");
     return verification && `cannot verify the archive: ${verification.message}`;
   }

@@ -1,6 +1,6 @@
-import { identifyArchive, readVisit, writeVisit } from "../../archive/identity.ts";
+import { ArchiveIdentity, findVisit, writeVisit } from "../../archive/identity.ts";
 import { ARCHIVING_OFF, type ArchiveState } from "../../metadata/archive-state.ts";
-import { ARCHIVE_STATE_LEVEL } from "../../metadata/feature-levels.ts";
+import { ARCHIVE_STATE_LEVEL, NUMBERED_VISITS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 
 /** For so long the status reports that the archive had vanished, although the uploads have begun again. */
@@ -21,6 +21,7 @@ interface Uploads {
 export class ArchiveMembership {
   readonly #session: ArchiveSession;
   readonly #uploads: Uploads;
+  readonly #identity: ArchiveIdentity;
   /** See `ServerArchive`. Undefined until the archive has been read. */
   #archiveId: string | undefined;
   /** This server's visit to the archive with that ID; 0: not written yet. */
@@ -39,6 +40,7 @@ export class ArchiveMembership {
   constructor(session: ArchiveSession, isOff: boolean, uploads: Uploads) {
     this.#session = session;
     this.#uploads = uploads;
+    this.#identity = new ArchiveIdentity(session.node.random);
     if (!session.isConfigured) this.#archiveId = isOff ? ARCHIVING_OFF : "";
   }
 
@@ -163,10 +165,15 @@ export class ArchiveMembership {
   async #check(): Promise<void> {
     const { node, options } = this.#session;
     const { clusterId } = node.catalogue.state;
-    const archiveId = await identifyArchive(await this.#session.store(), clusterId, node.random);
     const announced = this.#cluster.of(node.server.nodeId);
-    const before =
-      this.#archiveId ?? (announced?.location === options.name ? announced.archiveId : archiveId);
+    const knownId =
+      this.#archiveId ?? (announced?.location === options.name ? announced.archiveId : undefined);
+    const archiveId = await this.#identity.identify(
+      await this.#session.store(),
+      clusterId,
+      knownId,
+    );
+    const before = knownId ?? archiveId;
     this.#archiveId = archiveId;
     if (archiveId !== before) {
       this.#visit = 0;
@@ -175,7 +182,9 @@ export class ArchiveMembership {
       if (before === (this.#cluster.archiveId || before)) this.#lost();
       else this.#uploads.distrust();
     }
-    if (node.hasLevel(ARCHIVE_STATE_LEVEL)) await this.#compareVisits();
+    // A failure of this step is reported, but does not stop the uploads.
+    if (node.hasLevel(ARCHIVE_STATE_LEVEL))
+      await this.#session.attempt("visit", undefined, () => this.#compareVisits());
     // A copy that was made after the last start has the same ID and visits.
     if (await this.#uploads.isLastUploadLost()) this.#lost();
   }
@@ -190,34 +199,31 @@ export class ArchiveMembership {
   }
 
   async #compareVisits(): Promise<void> {
-    const { catalogue, server } = this.#session.node;
+    const { catalogue, server, hasLevel } = this.#session.node;
     const { clusterId } = catalogue.state;
     const store = await this.#session.store();
     let unseenNodeId: string | undefined;
     for (const { nodeId, archiveId, visit } of this.#cluster.servers()) {
       if (nodeId === server.nodeId || archiveId !== this.#archiveId) continue;
       if ((this.#foundVisits.get(nodeId) ?? 0) >= visit) continue;
-      const found = await readVisit(store, clusterId, nodeId);
-      this.#foundVisits.set(nodeId, found);
-      if (found < visit) unseenNodeId = nodeId;
+      if ((await findVisit(store, clusterId, nodeId, visit)) === "missing") unseenNodeId = nodeId;
+      else this.#foundVisits.set(nodeId, visit);
     }
     this.#unseenNodeId = unseenNodeId;
     const announced = this.#cluster.of(server.nodeId)?.visit ?? 0;
-    if (this.#visit > 0 && this.#visit >= announced && !(await this.#isOwnVisitLost())) return;
-    const visit = Math.max(announced, this.#visit) + 1;
-    await writeVisit(store, clusterId, server.nodeId, visit);
+    const last = Math.max(announced, this.#visit);
+    if (this.#visit > 0 && this.#visit >= announced) {
+      const own = await findVisit(store, clusterId, server.nodeId, this.#visit);
+      if (own === "found") return;
+      // So that a loss is reported only once, also if the next visit cannot be written.
+      this.#visit = 0;
+      // The object was deleted, or the archive was replaced with an earlier copy of itself.
+      if (own === "missing") this.#lost();
+    }
+    // Older servers would look for a higher number in an object that this one does not overwrite.
+    const hasOldReaders = !hasLevel(NUMBERED_VISITS_LEVEL);
+    const visit = hasOldReaders ? Math.max(last, 1) : last + 1;
+    await writeVisit(store, clusterId, server.nodeId, visit, hasOldReaders);
     this.#visit = visit;
-  }
-
-  /** True if the object was deleted, or the archive was replaced with an earlier copy of itself. */
-  async #isOwnVisitLost(): Promise<boolean> {
-    const { catalogue, server } = this.#session.node;
-    const store = await this.#session.store();
-    const isLost = (await readVisit(store, catalogue.state.clusterId, server.nodeId)) < this.#visit;
-    if (!isLost) return false;
-    // Only once, also if the next visit cannot be written.
-    this.#visit = 0;
-    this.#lost();
-    return true;
   }
 }

@@ -100,6 +100,13 @@ export class ArchiveSession {
     this.failures.add(task, topic?.entry.id, error, clock.monotonicMs());
     if (task === "tidy" || task === "renew") {
       if (isFirst) logger.warn("Failed to remove expired data from the archive", fields, error);
+    } else if (task === "visit") {
+      if (isFirst)
+        logger.warn(
+          "Failed to check that all servers use the same copy of the archive; retrying",
+          fields,
+          error,
+        );
     } else if (task === "verify") {
       if (isFirst) logger.warn("Failed to verify the archive; retrying", fields, error);
     } else if (this.failingMs === undefined) {

@@ -152,7 +152,7 @@ async function hasRange(
   const { head, heads } = archive;
   const { sequence } = heads;
   if (head === undefined || archivedEndOf(archive) < endOffset) return false;
-  const isListed = ((await heads.sequences()).at(-1) ?? 0) >= sequence;
+  const isListed = (await heads.lastFrom(sequence)) >= sequence;
   const { parts } = head.renewal ?? head;
   try {
     // A listing may be older than the head.

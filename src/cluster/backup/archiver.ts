@@ -217,7 +217,7 @@ export class Archiver {
     }
     this.#session.failures.retain((task, topicId) => {
       if (topicId !== undefined) return this.#led.has(topicId);
-      return task === "identify" || this.#membership.isListWriter;
+      return task === "identify" || task === "visit" || this.#membership.isListWriter;
     });
     return [...this.#led.values()];
   }

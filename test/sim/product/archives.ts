@@ -59,6 +59,7 @@ export class Archives {
     const [source, copy] = [this.storeOf(from), new MemoryStore()];
     for (const [key, bytes] of source.objects) copy.objects.set(key, bytes);
     for (const [key, timeMs] of source.times) copy.times.set(key, timeMs);
+    for (const bytes of source.unreadable) copy.unreadable.add(bytes);
     this.#stores.set(to, copy);
   }
 
@@ -84,7 +85,6 @@ export class Archives {
     };
     return {
       name,
-      put: (key, body) => request("put", key, () => store.put(key, body)),
       putIfAbsent: (key, body) => request("put", key, () => store.putIfAbsent(key, body)),
       get: (key, range) => request("get", key, () => store.get(key, range)),
       async *list(...query) {

@@ -17,7 +17,7 @@ export type Undo = () => void;
 /** A server with this version runs the current code, but announces the feature level before Kafka's protocol. */
 export const OUTDATED_VERSION = "outdated";
 
-const STORE_METHODS = ["put", "putIfAbsent", "get", "list", "delete"] as const;
+const STORE_METHODS = ["putIfAbsent", "get", "list", "delete"] as const;
 
 class SimulatedTimer {
   readonly cancel: () => void;

@@ -9,20 +9,35 @@ export const DAMAGE_TARGETS: readonly DamageTarget[] = [
   ...(["topic", "archive"] as const),
 ];
 
-const HOWS = ["changed", "changed", "truncated", "emptied", "deleted"] as const;
+const HOWS = [
+  "changed",
+  "changed",
+  "truncated",
+  "emptied",
+  "deleted",
+  "unreadable",
+  "unreadable",
+] as const;
 
 /** Damages one object of a kind, or all objects of a topic or of the archive. */
-export function injectDamage(world: ActorContext, holdings: Holdings, target: DamageTarget): void {
+export function injectDamage(
+  world: ActorContext,
+  holdings: Holdings,
+  target: DamageTarget,
+  wanted?: Damage["how"],
+): void {
   const damaged = new Set(holdings.openDamage.map(({ key }) => key));
   const intact = holdings.objects.filter(({ key }) => !damaged.has(key));
   const chosen = choose(world, intact, target);
   if (chosen.length === 0) return;
-  const how = world.pick(chosen.length > 1 ? (["emptied", "deleted", "deleted"] as const) : HOWS);
-  const { objects } = world.cluster.archives.storeOf(holdings.dir);
+  const how =
+    wanted ?? world.pick(chosen.length > 1 ? (["emptied", "deleted", "deleted"] as const) : HOWS);
+  const { objects, unreadable } = world.cluster.archives.storeOf(holdings.dir);
   for (const object of chosen) {
     const left = spoil(world, object.bytes, how);
     if (left === undefined) objects.delete(object.key);
     else objects.set(object.key, left);
+    if (how === "unreadable") unreadable.add(left);
     holdings.damage.push({ ...object, how, left, timeUs: world.nowUs });
     world.trace(`${how} ${object.kind} ${holdings.dir}/${object.key}`);
   }
@@ -48,6 +63,7 @@ function choose(
 
 function spoil(world: ActorContext, bytes: Uint8Array, how: Damage["how"]): Uint8Array | undefined {
   if (how === "deleted") return undefined;
+  if (how === "unreadable") return bytes.slice();
   const at = world.integer(0, bytes.length - 1);
   if (how !== "changed") return bytes.slice(0, how === "emptied" ? 0 : at);
   return Uint8Array.from(bytes, (byte, index) => (index === at ? byte ^ (1 << (at % 8)) : byte));

@@ -14,7 +14,7 @@ export interface Assurance {
 
 /** An object as it was before the model damaged it. */
 export interface Damage extends ArchiveObject {
-  readonly how: "changed" | "truncated" | "emptied" | "deleted";
+  readonly how: "changed" | "truncated" | "emptied" | "deleted" | "unreadable";
   readonly timeUs: number;
   /** The object as it was left. */
   readonly left: Uint8Array | undefined;
@@ -44,10 +44,16 @@ export class Holdings {
     return copy;
   }
 
-  /** The damage that nothing has overwritten or cleaned up. */
+  /** The damage that nothing has replaced or cleaned up. */
   get openDamage(): Damage[] {
     const objects = this.#world.cluster.archives.objectsOf(this.dir);
     return this.damage.filter(({ key, left }) => objects.get(key) === left);
+  }
+
+  /** Whether a repair has stored a copy of the object. */
+  hasCopy({ key }: Damage): boolean {
+    const keys = this.#world.cluster.archives.objectsOf(this.dir).keys();
+    return [...keys].some((other) => other.startsWith(`${key}-`));
   }
 
   /** The objects that exist, with the bytes that they had before any damage. */

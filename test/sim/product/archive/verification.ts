@@ -31,10 +31,13 @@ export async function checkVerification(
   const verified = rows as readonly object[] as readonly Verified[];
   const found = verified.flatMap(({ damage }) => damage);
 
-  // Orphans are reported under the directory of the parts, and only a lost head leaves them.
+  // Orphans are reported under the directory of the parts, and only a lost head or an unreadable part leaves them.
   const causeOf = (key: string) => key.replace(/parts\/$/, "heads/");
   const invented = found.find(({ key }) =>
-    holdings.damage.every((one) => !one.key.startsWith(causeOf(key))),
+    holdings.damage.every(
+      (one) =>
+        !one.key.startsWith(causeOf(key)) && !(one.how === "unreadable" && one.key.startsWith(key)),
+    ),
   );
   if (invented !== undefined) report(`reports the intact object ${invented.key}`);
   const evident = evidentDamage(holdings, isFull);
@@ -68,7 +71,8 @@ function evidentDamage(holdings: Holdings, isFull: boolean): Damage[] {
     objects.findLast((one) => one.kind === kind && one.topicId === topicId)?.key === key;
   return openDamage.filter((one) => {
     if (one.kind === "head" || one.kind === "list of topics") return isNewest(one);
-    return isListed(one) && (isFull || one.how !== "changed");
+    const hasItsSize = one.how === "changed" || one.how === "unreadable";
+    return isListed(one) && !holdings.hasCopy(one) && (isFull || !hasItsSize);
   });
 }
 
