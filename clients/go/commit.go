@@ -25,6 +25,10 @@ func (b *backoff) afterConflict() time.Duration {
 // commit sends a transaction that has ended. settlement may be nil.
 func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) *Error {
 	appends := tx.appends()
+	// A single read is linearizable, and checking it would need more than the read permission.
+	if len(appends) == 0 && settlement == nil && tx.snapshotCount < 2 {
+		return nil
+	}
 	for {
 		err := tx.send(ctx, appends, settlement)
 		if err == nil || err.MayBeDone || err.Reason != ReasonTopicNotFound {
@@ -46,7 +50,7 @@ func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) 
 // checkReads checks the reads of a handler or function that has failed. It returns a conflict if they may have seen a
 // state that never existed, or a retryable error if a key is unavailable.
 func (tx *Tx) checkReads(ctx context.Context) *Error {
-	if tx.outage != nil {
+	if tx.outage != nil || tx.snapshotCount == 0 {
 		return tx.outage
 	}
 	if err := tx.send(ctx, nil, nil); err != nil && (isConflict(err) || err.Retryable || ctx.Err() != nil) {
@@ -89,10 +93,6 @@ func (tx *Tx) conditions() (items []*pb.KeyCondition) {
 // send repeats a request until its outcome is known. docs/internals/append-rules.md has the rules.
 func (tx *Tx) send(ctx context.Context, appends []*pb.TransactionAppend, settlement *pb.TransactionSettlement) *Error {
 	hasEffect := len(appends) > 0 || settlement != nil
-	// A single read is consistent in itself.
-	if !hasEffect && tx.snapshotCount < 2 {
-		return nil
-	}
 	// Shutdown waits for a commit, because canceling it would leave its outcome unknown.
 	if tx.client.addWorker() {
 		defer tx.client.workers.Done()

@@ -197,6 +197,7 @@ export async function* read(options: ReadOptions): AsyncGenerator<ReadMessage> {
     } catch (thrown) {
       signal.throwIfAborted();
       const failure = calls.failureOf(thrown);
+      mayRetry ||= failure.reason === "TRANSACTION_PENDING";
       tries += 1;
       const isOften = hasEnd && tries > (options.triesMax ?? 0);
       if (isOften || !mayRetry || !failure.isRetryable) throw thrown;

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { namePartitions, partitionName } from "../base/partitions.ts";
+import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
 import { askEach } from "./ask-each.ts";
 import { Dialog, Form, PartitionField } from "./parts.tsx";
 import { checkPlace, type Place, parsePlace, placeInPartition, startOf } from "./search.ts";
@@ -101,7 +102,11 @@ async function trimPartition(layout: Layout, partition: number, given: Place): P
   const { name, id: topicId, partitionCount } = layout;
   const topic = partitionCount === 1 ? name : partitionName(name, partition);
   const start = startOf(placeInPartition(given, partition));
+  // Otherwise the records behind an open transaction would silently remain.
+  const consistency = ReadConsistency.LINEARIZABLE;
   const beforeOffset =
-    start.case === "offset" ? start.value : (await topics.findOffset({ topic, start })).offset;
+    start.case === "offset"
+      ? start.value
+      : (await topics.findOffset({ topic, start, consistency })).offset;
   return (await topics.trimTopic({ topic, topicId, beforeOffset })).firstOffset;
 }

@@ -1,5 +1,4 @@
-import type { Abortable } from "../base/abortable.ts";
-import { ProglogError } from "../base/errors.ts";
+import { hasReason, ProglogError } from "../base/errors.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
 import { needLevel, SHARE_GROUPS_LEVEL } from "../metadata/feature-levels.ts";
 import { refusalError, refuse } from "../topics/errors.ts";
@@ -16,6 +15,7 @@ import type {
   TopicStatus,
 } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
+import type { RequestContext } from "./context.ts";
 import {
   CONSUME_WAIT_MS_MAX,
   RECEIVE_RECORDS_DEFAULT,
@@ -24,8 +24,9 @@ import {
   STREAM_RESERVE_BYTES,
   toCount,
 } from "./limits.ts";
+import { resolveFirstPosition, resolvePosition } from "./log/positions.ts";
 import type { StartRequest } from "./log/selection.ts";
-import { resolveStart } from "./log/selection.ts";
+import { preferCommitted } from "./log/stable-offset.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Operation, PageRequest, Rule, TopicRequest } from "./operation.ts";
 import { FROM_LEADER, operation, TO_ALL_LEADERS, TO_LEADER, withUse } from "./operation.ts";
@@ -66,22 +67,26 @@ const TO_CREATE: Rule<CreateRequest> = {
   }),
 };
 
-export const CREATE_GROUP = operation(
-  TO_CREATE,
-  async (node, request: CreateRequest, caller, need) => {
-    const topic = node.topicOf(request);
-    if (isWideGroupName(request.group)) {
-      const what = "create a consumer group whose name has capitals or more than 64 characters";
-      needLevel((level) => node.view.access.featureLevel >= level, SHARE_GROUPS_LEVEL, what);
-    }
-    const { partition } = topic;
-    if (partition !== undefined && request.settings.order === ORDER_TOTAL)
-      throw noTotalOrder(partition.topic);
-    const offset = await resolveStart(topic, request, caller, need);
-    const { groups } = unlessGrowing(topic, { partition });
-    return await groups.create(request.group, offset, request.settings);
-  },
-);
+export const CREATE_GROUP = operation(TO_CREATE, async (node, request: CreateRequest, caller) => {
+  const topic = node.topicOf(request);
+  if (isWideGroupName(request.group)) {
+    const what = "create a consumer group whose name has capitals or more than 64 characters";
+    needLevel((level) => node.view.access.featureLevel >= level, SHARE_GROUPS_LEVEL, what);
+  }
+  const { partition } = topic;
+  if (partition !== undefined && request.settings.order === ORDER_TOTAL)
+    throw noTotalOrder(partition.topic);
+  const offset = await resolveFirstPosition(topic, request.start, caller).catch(
+    (thrown: unknown) => {
+      const exists =
+        hasReason(thrown, "TRANSACTION_PENDING") &&
+        topic.groups.settingsOf(request.group) !== undefined;
+      throw exists ? groupRefusal("GROUP_EXISTS", topic.info.name, request.group) : thrown;
+    },
+  );
+  const { groups } = unlessGrowing(topic, { partition });
+  return await groups.create(request.group, offset, request.settings);
+});
 
 /** The error that a topic or a partition with that name has for such a consumer group. */
 export function groupRefusal(
@@ -244,9 +249,9 @@ export function usualBytes(
 
 export const MOVE_GROUP = operation(
   TO_LEADER,
-  async (node, request: GroupRequest & StartRequest, caller, need) => {
+  async (node, request: GroupRequest & StartRequest, caller) => {
     const topic = node.topicOf(request);
-    const offset = await resolveStart(topic, request, caller, need);
+    const offset = await resolvePosition(topic, request.start, caller);
     return { offset, ...(await topic.groups.move(request.group, offset)) };
   },
 );
@@ -255,10 +260,12 @@ export const MOVE_GROUP = operation(
 async function confirmedGroups(
   node: NodeSource,
   request: TopicRequest,
-  caller: Abortable,
+  caller: RequestContext,
 ): Promise<TopicGroups> {
   const topic = node.topicOf(request);
   await topic.confirm({ caller });
+  // The lag includes committed records behind a transaction, so only the open records of native ones are missing.
+  await preferCommitted(topic, { before: topic.outcomes.firstKafkaOffset }, caller);
   return topic.groups;
 }
 

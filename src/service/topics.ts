@@ -2,9 +2,10 @@ import { mayKnow } from "../access/caller.ts";
 import type { StoredSettingName, TopicSettings } from "../topics/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import { ANY_PART } from "./access/topic-use.ts";
+import { requirePosition } from "./log/positions.ts";
 import type { StartRequest } from "./log/selection.ts";
-import { resolveStart, toOffset } from "./log/selection.ts";
-import { preferCommitted } from "./log/stable-offset.ts";
+import { placeOf, toOffset } from "./log/selection.ts";
+import { preferCommitted, requireNative } from "./log/stable-offset.ts";
 import type { ConsistentRead, PageRequest, TopicRequest } from "./operation.ts";
 import {
   ANYWHERE,
@@ -30,7 +31,8 @@ export const GET_TOPIC = operation(OF_END, async (node, request: ConsistentRead,
   const topic = node.topicOf(request);
   if (need === "leader") {
     await topic.confirm({ caller });
-    await preferCommitted(topic, {}, caller);
+    // By default it must not fail, because it shows operators the transaction that is stuck.
+    await (request.consistency === "leader" ? requireNative : preferCommitted)(topic, {}, caller);
   }
   const { info, compaction, deduplication } = topic;
   return {
@@ -130,12 +132,19 @@ export const FIND_OFFSET = operation(
   withUse(OF_END, () => ANY_PART),
   async (node, request: StartRequest & ConsistentRead, caller, need) => {
     const topic = node.topicOf(request);
-    const offset = await resolveStart(topic, request, caller, need);
+    const { consistency, start } = request;
+    if (need === "leader") await topic.confirm({ caller });
+    const { logEndOffset } = topic.status();
+    if (consistency === "leader") await requirePosition(topic, start, caller);
+    else if (need === "leader") await preferCommitted(topic, {}, caller);
+    const offset = await topic.resolve(placeOf(topic, start), { caller });
     const status = topic.status();
     return {
       offset,
       status,
-      isHeldBack: topic.outcomes.countCommitted(status.nextOffset, status.logEndOffset) > 0,
+      isHeldBack:
+        status.nextOffset < logEndOffset &&
+        topic.outcomes.mayHaveCommitted(status.nextOffset, logEndOffset),
       topicId: topic.info.id,
       cleanOffset: topic.marks.cleanOffset,
     };

@@ -456,7 +456,10 @@ export interface Topic extends TopicView {
    */
   readonly uncommitted: TopicView;
   /** What is known about the records from the stable offset on. */
-  readonly outcomes: Pick<TransactionTable, "countCommitted" | "firstOpenOffset" | "firstOpenUs">;
+  readonly outcomes: Pick<
+    TransactionTable,
+    "countCommitted" | "mayHaveCommitted" | "firstKafkaOffset" | "firstOpenOffset" | "firstOpenUs"
+  >;
   /** As it is now: ask again after an update. */
   readonly info: TopicInfo;
   /** Undefined unless it is a partition of a partitioned topic. */

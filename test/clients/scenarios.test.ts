@@ -21,7 +21,22 @@ const scenarios = SCENARIOS.filter(({ name }) => pattern.test(name));
 
 type Run = readonly [Scenario, Language];
 
-const isOnCluster = (scenario: Scenario) => scenario.isClustered || sharesFault(scenario, "kill");
+interface Setup {
+  readonly size: 1 | 3;
+  readonly executable?: string;
+}
+
+const CLUSTER: Setup = { size: 3 };
+const SERVER: Setup = { size: 1 };
+const LATE_SERVER: Setup = {
+  size: 1,
+  executable: `${import.meta.dirname}/scenarios/late-outcomes.ts`,
+};
+
+function setupOf(scenario: Scenario): Setup {
+  if (scenario.hasLateOutcomes) return LATE_SERVER;
+  return scenario.isClustered || sharesFault(scenario, "kill") ? CLUSTER : SERVER;
+}
 
 /** Both of Python's APIs wrap the same implementation, so they take turns in `npm test`. */
 function runsIn(scenario: Scenario, language: Language): boolean {
@@ -92,10 +107,11 @@ test("the client libraries", { concurrency: true }, async (t) => {
   }
 
   // One after the other, so that elections do not compete with the other scenarios for the processor.
-  for (const size of [3, 1] as const) {
-    const some = scenarios.filter((scenario) => (isOnCluster(scenario) ? 3 : 1) === size);
+  for (const setup of [CLUSTER, SERVER, LATE_SERVER]) {
+    const some = scenarios.filter((scenario) => setupOf(scenario) === setup);
     if (some.length === 0) continue;
-    const servers = await Servers.start(size);
+    const { executable, size } = setup;
+    const servers = await Servers.start(size, executable);
     try {
       await (size === 1 ? runOnServer : runOnCluster)(servers, some);
     } finally {

@@ -87,6 +87,7 @@ export async function* read(options) {
         catch (thrown) {
             signal.throwIfAborted();
             const failure = calls.failureOf(thrown);
+            mayRetry ||= failure.reason === "TRANSACTION_PENDING";
             tries += 1;
             const isOften = hasEnd && tries > (options.triesMax ?? 0);
             if (isOften || !mayRetry || !failure.isRetryable)

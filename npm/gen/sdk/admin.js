@@ -287,7 +287,13 @@ async function resolve(calls, topic, position) {
     const start = startOf(position);
     if (start.offset !== undefined)
         return { offset: start.offset };
-    const found = await calls.repeatable("TopicService/FindOffset", { ...topicOf(topic), ...start });
+    // Without it, the end or a time would resolve to the first offset of an open transaction.
+    const consistency = position === "start" ? undefined : "READ_CONSISTENCY_LINEARIZABLE";
+    const found = await calls.repeatable("TopicService/FindOffset", {
+        ...topicOf(topic),
+        ...start,
+        consistency,
+    });
     return { offset: countOf(found["offset"]), topicId: found["topicId"] };
 }
 function startOf(position) {

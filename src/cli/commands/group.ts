@@ -18,7 +18,12 @@ import {
   readChanges,
   YES_FLAG,
 } from "../command.ts";
-import { findPlace, parseStartPlace, START_PLACES, type StartPlace } from "../consume/selection.ts";
+import {
+  findExactPlace,
+  parseStartPlace,
+  START_PLACES,
+  type StartPlace,
+} from "../consume/selection.ts";
 import { UsageError } from "../errors.ts";
 import { addressOf, layoutIn, readPartition } from "../partitions.ts";
 import { countRecords, plural, protoJson, protoLines } from "../results.ts";
@@ -418,7 +423,7 @@ async function getWithMembers(server: ServerConnection, input: CommandInput) {
 /** Turns a place into the fields of a request, and into text. The partitions of a topic each find their own offset. */
 async function resolvePlace(server: ServerConnection, topic: string, place: StartPlace) {
   try {
-    const { offset, topicId } = await findPlace(server, topic, place);
+    const { offset, topicId } = await findExactPlace(server, topic, place);
     const start = { case: "offset", value: BigInt(offset) } as const;
     return { request: { topic, topicId, start }, offset, text: `offset ${offset}` };
   } catch (thrown) {

@@ -1,7 +1,7 @@
 import { namePartitions, partitionName } from "../../base/partitions.ts";
 import { failureOf } from "../client/failure.ts";
 import { flag, YES_FLAG } from "../command.ts";
-import { findPlace, parseStartPlace, type StartPlace } from "../consume/selection.ts";
+import { findExactPlace, parseStartPlace, type StartPlace } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, exitCodeOf, UsageError, withFix } from "../errors.ts";
 import {
@@ -40,7 +40,7 @@ export const trimCommand = serverCommand({
     const named = readPartition(input, input.argument("NAME"));
     const place = readPlace(input.value("before"));
     const topic = await addressOf(server, named.topic, named.partition);
-    const found = await findPlace(server, topic, place).catch(layoutIn);
+    const found = await findExactPlace(server, topic, place).catch(layoutIn);
     const time = place.at === "time" ? `, appended before ${printTime(place.timeUs)}` : "";
     if ("partitionCount" in found) {
       return await trimPartitions(server, context, found, place, (removed) => {
@@ -96,7 +96,7 @@ async function trimPartitions(
   const offsets: number[] = [];
   let removed = 0;
   await forEachPartition(partitionCount, async (partition) => {
-    const { offset, firstOffset } = await findPlace(
+    const { offset, firstOffset } = await findExactPlace(
       server,
       partitionName(topic, partition),
       place,

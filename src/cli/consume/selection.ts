@@ -2,7 +2,7 @@ import { isUtf8 } from "node:buffer";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { isBase64 } from "../../base/text.ts";
 import { SELECTION_IGNORED, type Selection } from "../../client-core/reader.ts";
-import { ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
+import { ReadConsistency, ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
 import { type CommandInput, type FlagSpec, flag, readValue } from "../command.ts";
 import { UsageError } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
@@ -48,13 +48,24 @@ export function parseStartPlace(text: string, flag: string, nowMs = Date.now()):
   throw new UsageError(`Cannot read ${flag}: "${text}" is not a position, ${hint}`);
 }
 
+/** As {@link findPlace}, for a trim or a consumer group. It fails if the place lies behind an open transaction. */
+export function findExactPlace(server: ServerConnection, topic: string, place: StartPlace) {
+  const isRelative = place.at === "last" || place.at === "time";
+  return findPlace(server, topic, place, isRelative ? ReadConsistency.LINEARIZABLE : undefined);
+}
+
 /** Asks the server for the offset of a place, and for the topic's id and extent. */
-export async function findPlace({ topics }: ServerConnection, topic: string, place: StartPlace) {
+async function findPlace(
+  { topics }: ServerConnection,
+  topic: string,
+  place: StartPlace,
+  consistency: ReadConsistency = ReadConsistency.UNSPECIFIED,
+) {
   const start =
     place.at === "time"
       ? { case: "appendTimeUnixUs" as const, value: BigInt(place.timeUs) }
       : { case: "lastRecords" as const, value: BigInt(place.at === "last" ? place.count : 0) };
-  const found = await topics.findOffset({ topic, start });
+  const found = await topics.findOffset({ topic, start, consistency });
   const firstOffset = Number(found.firstOffset);
   const answered = place.at === "start" ? firstOffset : Number(found.offset);
   return {

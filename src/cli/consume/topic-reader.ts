@@ -9,6 +9,7 @@ import {
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import { read, type Selection } from "../../client-core/reader.ts";
 import { CONSUME_STREAM_REQUEST_CONSISTENCY_TAG } from "../../gen/fields.ts";
+import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { connectCalls, consumeCall } from "../client/connect-calls.ts";
 import { failureOf } from "../client/failure.ts";
@@ -28,6 +29,7 @@ const PAGE_MS_MAX = 10_000;
 const STREAMS_PER_CONNECTION = 900;
 
 const HELD_BACK = "The output omits the records that follow an open transaction";
+const HELD_UP = "An open transaction holds up earlier records; they will be shown when it ends";
 
 /** What `consume` is to read. */
 export interface WantedRecords {
@@ -152,7 +154,7 @@ async function openPartition(
   return {
     recordCount: hasKnownCount ? nextOffset - offset : undefined,
     async *messages() {
-      if (!isFollowing && found.isHeldBack) context.say(HELD_BACK);
+      if (found.isHeldBack) context.say(isFollowing ? HELD_UP : HELD_BACK);
       if (!isFollowing && offset === (isNewestFirst ? 0 : nextOffset)) return;
       const messages = read({
         ...commonOptions(server),
@@ -253,7 +255,10 @@ function mergePartitions(
 }
 
 /** Appended to a ConsumeRequest, it replaces the request's consistency. */
-const DEFAULT_CONSISTENCY = Uint8Array.of(CONSUME_STREAM_REQUEST_CONSISTENCY_TAG, 0);
+const AS_COMMITTED = Uint8Array.of(
+  CONSUME_STREAM_REQUEST_CONSISTENCY_TAG,
+  ReadConsistency.COMMITTED,
+);
 
 /** A long transaction makes linearizable reads fail. The command then reads up to that transaction, and says so. */
 function upToStableOffset(
@@ -269,7 +274,7 @@ function upToStableOffset(
       if (!isBlocked) context.say(HELD_BACK);
       isBlocked = true;
     }
-    return await consume(Buffer.concat([request, DEFAULT_CONSISTENCY]), signal);
+    return await consume(Buffer.concat([request, AS_COMMITTED]), signal);
   };
 }
 

@@ -144,7 +144,7 @@ async function alterConfigs(
         return {};
       }
       const environment = await call.run(PREPARE_TOPIC, { topic });
-      const { settings } = await getInfo({ topic, consistency: "leader" }, call, options);
+      const { settings } = await getInfo({ topic, consistency: undefined }, call, options);
       const request = { topic, ...changesOfTopic(configs, isComplete, settings, environment) };
       if (validateOnly) return {};
       await call.run(

@@ -8,6 +8,7 @@ import type {
 } from "../../service/kafka/groups/topic-groups.ts";
 import { callMethod } from "./call-method.ts";
 import type { ForwardingClient } from "./forwarding-client.ts";
+import { toConsistencyField } from "./grpc-remote-log.ts";
 
 const { method: METHODS } = GroupService;
 
@@ -36,8 +37,12 @@ export function grpcRemoteKafkaGroups(client: ForwardingClient): RemoteKafkaGrou
     async delete(attempt, name) {
       await callMethod(client, attempt, METHODS.deleteKafkaOffsets, fieldsOf(name));
     },
-    async findOffset(attempt, start) {
-      const fields = { topic: attempt.topic, start: toStartField(start) };
+    async findOffset(attempt, request) {
+      const fields = {
+        topic: attempt.topic,
+        start: toStartField(request.start),
+        consistency: toConsistencyField(request),
+      };
       return Number(
         (await callMethod(client, attempt, TopicService.method.findOffset, fields)).offset,
       );

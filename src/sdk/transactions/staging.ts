@@ -127,6 +127,8 @@ export class Staging implements Transaction {
   /** @throws {LogError} */
   async commit(signal: AbortSignal | undefined, settlement?: Settlement): Promise<void> {
     const outputs = this.#outputs;
+    // A single read is linearizable, and checking it would need more than the read permission.
+    if (outputs.length === 0 && settlement === undefined && this.#snapshotCount < 2) return;
     try {
       await this.#send(outputs, signal, settlement);
     } catch (thrown) {
@@ -146,7 +148,7 @@ export class Staging implements Transaction {
    * @returns a conflict if they may have seen a state that never existed, or a retryable error if a key is unavailable
    */
   async checkReads(signal: AbortSignal): Promise<LogError | undefined> {
-    if (this.#outage) return this.#outage;
+    if (this.#outage || this.#snapshotCount === 0) return this.#outage;
     return await this.#send([], signal).then(
       () => undefined,
       (error: LogError) =>
@@ -155,8 +157,6 @@ export class Staging implements Transaction {
   }
 
   async #send(outputs: readonly Output[], signal?: AbortSignal, settlement?: Settlement) {
-    // A single read is consistent in itself.
-    if (outputs.length === 0 && settlement === undefined && this.#snapshotCount < 2) return;
     const conditions = [...(this.#conditions?.values() ?? [])];
     await commit(this.#log as Session, { outputs, conditions, settlement }, signal);
   }

@@ -6,6 +6,7 @@ import { ClientTimeIndex, type TimedOffset } from "../../topics/client-times.ts"
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
 import type { StartPlace, Topic, TopicStatus, TopicView } from "../../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "../access/topic-use.ts";
+import { requireCommitted } from "../log/stable-offset.ts";
 import { AT_LEADER_ONLY, operation, type TopicRequest, withUse } from "../operation.ts";
 
 /** `{ timeMs }` selects the first record whose time, as consumers see it, is not lower. */
@@ -39,10 +40,13 @@ export const FIND_KAFKA_OFFSET = operation(
     const { query } = request;
     const topic = node.topicOf(request);
     const view = isolatedView(topic, request);
-    const { firstOffset, nextOffset } = await confirmedStatus(view, context);
+    const { firstOffset } = await confirmedStatus(view, context);
     if (query === "none") return undefined;
     if (query === "start") return { offset: firstOffset };
-    if (query === "end") return { offset: nextOffset };
+    // Kafka's clients expect the last stable offset at once if one of their own transactions is open.
+    if (view === topic)
+      await requireCommitted(topic, { before: topic.outcomes.firstKafkaOffset }, context);
+    if (query === "end") return { offset: view.status().nextOffset };
     if (showsAppendTime(topic.info.settings)) {
       const from =
         query === "highest time" ? await recordAt(view, { at: "last", count: 1 }) : query;

@@ -7,6 +7,7 @@ import { cleanupPolicyOf } from "../../topics/kafka-configs.ts";
 import { checkTopicName } from "../../topics/names.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
 import { topicResource } from "../access/rules.ts";
+import { resolvePosition } from "../log/positions.ts";
 import type { NodeSource } from "../node-source.ts";
 import {
   ANYWHERE,
@@ -90,12 +91,12 @@ export const DELETE_KAFKA_RECORDS = operation(
       const message = `Cannot delete records of topic "${request.topic}": its cleanup.policy is compact`;
       throw new KafkaError("POLICY_VIOLATION", "FIELD_INVALID", message);
     }
-    if (before === "end") await topic.confirm({ caller });
-    else if (before < 0) {
+    if (before !== "end" && before < 0) {
       const message = `Cannot delete the records before offset ${before}: it is negative`;
       throw new KafkaError("OFFSET_OUT_OF_RANGE", "FIELD_INVALID", message);
     }
-    const beforeOffset = before === "end" ? topic.status().nextOffset : before;
+    const beforeOffset =
+      before === "end" ? await resolvePosition(topic, { at: "last", count: 0 }, caller) : before;
     return await TRIM_TOPIC.serve(node, { ...request, beforeOffset }, caller, need);
   },
 );

@@ -95,10 +95,7 @@ export const READ_VALUE: Operation<ValueRequest, Uint8Array> = {
     const topic = node.topicOf(request);
     if (need === "leader") await topic.confirm({ caller: context });
     const offset = Number(request.offset);
-    if (
-      offset < topic.status().logEndOffset &&
-      topic.outcomes.countCommitted(offset, offset + 1) > 0
-    )
+    if (offset < topic.status().logEndOffset && topic.outcomes.mayHaveCommitted(offset, offset + 1))
       await requireCommitted(topic, { before: offset + 1 }, context);
     return await context.reserving(() => readValue(topic, request.offset));
   },

@@ -7,7 +7,12 @@ import type { ConsistentRead, Rule, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import type { ResponseSizes } from "./slices.ts";
-import { preferCommitted, requireCommitted, requireDecided } from "./stable-offset.ts";
+import {
+  preferCommitted,
+  requireCommitted,
+  requireDecided,
+  requireNative,
+} from "./stable-offset.ts";
 
 /** Where a read begins. An offset of 2^53 or more is a bigint, and is always out of range. */
 export type Start =
@@ -45,8 +50,8 @@ export function sourceOf(topic: Topic, { key }: Partial<Selection>): RecordSourc
 
 /**
  * Returns the offset at which a request begins to read.
- * @param need with "leader", the read sees everything that was acknowledged before. If a long transaction prevents that, a
- *   request that has asked for this consistency fails, and any other takes the stable offset as the end of the topic.
+ * @param need with "leader", the read sees everything that was acknowledged before. If a long Kafka transaction prevents
+ *   that, a request that has asked for this consistency fails, and any other takes the stable offset as the end of the topic.
  * @throws OFFSET_OUT_OF_RANGE, TRANSACTION_PENDING; what `Topic.confirm` throws
  */
 export async function resolveStart(
@@ -64,18 +69,24 @@ export async function resolveStart(
     const hasOffset = start?.at === "offset";
     if (consistency === "leader" && !(isNewestFirst && hasOffset))
       await requireCommitted(topic, wanted, context);
-    else if (start === undefined ? isNewestFirst : !hasOffset)
+    // A reader that only wants new records misses none if it begins too early.
+    else if (start?.at === "last" && start.count === 0 && !isNewestFirst)
       await preferCommitted(topic, wanted, context);
+    else if (start === undefined ? isNewestFirst : !hasOffset)
+      await requireNative(topic, wanted, context);
   }
-  const offset = await source.resolve(placeOf(source, start, isNewestFirst), { caller: context });
+  const place = placeOf(source, start, isNewestFirst);
+  // A tail from the stable offset would later return records from before the time.
+  const searched = place.at === "time" && !isNewestFirst ? topic.uncommitted : source;
+  const offset = await searched.resolve(place, { caller: context });
   if (isNewestFirst) await requireDecided(topic, { keys, before: offset }, context);
   return offset;
 }
 
-function placeOf(
+export function placeOf(
   source: RecordSource,
   start: Start | undefined,
-  isNewestFirst: boolean,
+  isNewestFirst = false,
 ): StartPlace {
   if (start === undefined) return isNewestFirst ? { at: "last", count: 0 } : { at: "first" };
   if (start.at !== "offset") return start;

@@ -1,6 +1,9 @@
 /*
  * The waits for open transactions. A record that was acknowledged, or whose transaction was committed, cannot be read while
  * an earlier transaction is open. A request that depends on such a record waits briefly for the stable offset to pass it.
+ *
+ * The open records of a native transaction count as committed here, because another partition may show it already. All of its
+ * records are appended before any becomes visible, so a caller that has seen one part always finds the others.
  */
 import { ProglogError } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
@@ -23,6 +26,8 @@ interface Wanted {
   readonly keys?: readonly Uint8Array[] | undefined;
   /** Only records below this offset are wanted. */
   readonly before?: number | undefined;
+  /** Precedes the topic in the message of a failure. Default: "read". */
+  readonly purpose?: string;
 }
 
 /** Waits until the wanted records that are committed by now can be read. @throws TRANSACTION_PENDING */
@@ -32,7 +37,27 @@ export async function requireCommitted(
   context: RequestContext,
 ): Promise<void> {
   if (!isBlocked(topic)) return;
-  await requireStable(topic, await committedEnd(topic, wanted, context), context);
+  await requireStable(topic, await committedEnd(topic, wanted, context), context, wanted.purpose);
+}
+
+/**
+ * As {@link requireCommitted} up to the first open transaction of a Kafka producer, and as {@link preferCommitted} from there on.
+ * @throws TRANSACTION_PENDING
+ */
+export async function requireNative(
+  topic: Topic,
+  wanted: Wanted,
+  context: RequestContext,
+): Promise<void> {
+  if (!isBlocked(topic)) return;
+  const { keys } = wanted;
+  const before = Math.min(wanted.before ?? Number.POSITIVE_INFINITY, topic.status().logEndOffset);
+  await requireCommitted(
+    topic,
+    { keys, before: Math.min(before, topic.outcomes.firstKafkaOffset) },
+    context,
+  );
+  await preferCommitted(topic, { keys, before }, context);
 }
 
 /** As {@link requireCommitted}, but it never fails, and does not wait for a transaction that has been open for long. */
@@ -92,8 +117,8 @@ function isBlocked(topic: Topic): boolean {
   return topic.outcomes.firstOpenOffset < Number.POSITIVE_INFINITY;
 }
 
-/** The offset after the last wanted record that is committed, or the stable offset if that is higher. */
-function committedEnd(
+/** The offset after the last wanted record that may be committed, or the stable offset if that is higher. */
+export function committedEnd(
   topic: Topic,
   { keys, before }: Wanted,
   context: RequestContext,
@@ -101,7 +126,7 @@ function committedEnd(
   const { nextOffset, logEndOffset } = topic.status();
   const limit = Math.min(before ?? logEndOffset, logEndOffset);
   const hasCommitted = (first: number, end = first + 1) =>
-    topic.outcomes.countCommitted(first, end) > 0;
+    topic.outcomes.mayHaveCommitted(first, end);
   const end = firstNotBefore(nextOffset, limit, (at) => hasCommitted(at, limit));
   return endOfKeys(topic, keys, end, (offset) => hasCommitted(offset), context);
 }
@@ -133,12 +158,17 @@ async function endOfKeys(
   return endOffset;
 }
 
-async function requireStable(topic: Topic, end: number, context: RequestContext): Promise<void> {
+async function requireStable(
+  topic: Topic,
+  end: number,
+  context: RequestContext,
+  purpose = "read",
+): Promise<void> {
   await waitForStable(topic, end, STABLE_WAIT_MS, context);
   const { nextOffset } = topic.status();
   if (nextOffset >= end) return;
   const { name } = topic.info;
-  throw context.reason ?? heldByTransaction(`read topic "${name}"`, name, nextOffset);
+  throw context.reason ?? heldByTransaction(`${purpose} topic "${name}"`, name, nextOffset);
 }
 
 /** Resolves when the stable offset reaches `end`, the time is over, the request is aborted, or the topic is closed. */

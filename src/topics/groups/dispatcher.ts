@@ -366,10 +366,14 @@ export class Dispatcher implements WaitingReader {
     return false;
   }
 
-  /** Whether committed records from `offset` on wait behind an open transaction. */
+  /** Whether committed records from `offset` on wait behind an open transaction, or a native one is about to end. */
   #isHeldBack(offset: number): boolean {
     const { state } = this.#groups.replica;
-    return state.stableOffset < state.nextOffset && state.countDeliverable(offset) > 0;
+    if (state.stableOffset === state.nextOffset) return false;
+    return (
+      state.countDeliverable(offset) > 0 ||
+      state.transactions.countOpenNative(offset, state.nextOffset) > 0
+    );
   }
 
   #newPicker(state: GroupState, nowMs: number): Picker<Poll> {

@@ -103,6 +103,13 @@ export class TransactionTable {
     return first?.beginUs ?? 0;
   }
 
+  /** As {@link firstOpenOffset}, for the transactions of Kafka's producers, which may stay open for long. */
+  get firstKafkaOffset(): number {
+    for (const { producer, records } of this.#writing)
+      if (producer !== undefined) return records.nextFrom(0);
+    return Number.POSITIVE_INFINITY;
+  }
+
   get openCount(): number {
     return this.#open.size;
   }
@@ -145,6 +152,19 @@ export class TransactionTable {
     let count = Math.max(0, end - first) - this.#aborted.countBetween(first, end);
     for (const { records } of this.#writing) count -= records.countBetween(first, end);
     return count;
+  }
+
+  /** The number of offsets in [first, end) that belong to open native transactions. */
+  countOpenNative(first: number, end: number): number {
+    let count = 0;
+    for (const { producer, records } of this.#writing)
+      if (producer === undefined) count += records.countBetween(first, end);
+    return count;
+  }
+
+  /** Whether a record in [first, end) is committed, or has a native transaction that other partitions may show already. */
+  mayHaveCommitted(first: number, end: number): boolean {
+    return this.countCommitted(first, end) > 0 || this.countOpenNative(first, end) > 0;
   }
 
   isOpen(key: TransactionKey): boolean {

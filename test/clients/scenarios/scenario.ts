@@ -33,6 +33,8 @@ export interface Scenario {
   readonly connect?: Fields;
   /** Runs on three servers instead of one, which takes several times as much CPU time. A scenario with `kill` always does. */
   readonly isClustered?: true;
+  /** Runs on the server of `late-outcomes.ts`, where the first topic of a transaction shows it long before the others. */
+  readonly hasLateOutcomes?: true;
   /** A token may be left out for this topic. */
   readonly isPublic?: true;
   /** Runs once, with clients in all languages, instead of once for each language. */

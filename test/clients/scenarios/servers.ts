@@ -46,7 +46,7 @@ export class Servers {
     this.admin = createAdmin(this.log);
   }
 
-  static async start(size: 1 | 3): Promise<Servers> {
+  static async start(size: 1 | 3, executable = EXECUTABLE): Promise<Servers> {
     const dir = makeFolder("scenarios");
     const secret = join(dir, "cluster-secret");
     writeFileSync(secret, randomBytes(32).toString("hex"), { mode: 0o600 });
@@ -54,7 +54,14 @@ export class Servers {
     const flags = ["--cluster-secret-file", secret, "--sync", "none"];
     flags.push("--batch-records-max", `${BATCH_RECORDS_MAX}`);
     const servers = new Servers(
-      await ClusterProcesses.start({ dir, size, flags, hasPings: false, isClosed: true }),
+      await ClusterProcesses.start({
+        dir,
+        size,
+        executable,
+        flags,
+        hasPings: false,
+        isClosed: true,
+      }),
     );
     try {
       // The first grant turns on access control. Only then do the servers exchange their administrator tokens.

@@ -13,6 +13,8 @@ import { startNodeApi } from "../../support/in-process/node-api.ts";
 
 export const OPENING = { owner: "", producer: undefined, seenEndedCount: 0 };
 
+const KAFKA_OPENING = { ...OPENING, producer: { name: "sink", producerId: 1, epoch: 0 } };
+
 /** One record for each letter, which is its key and its value. */
 export function lettered(letters: string) {
   return encodeRecords([...letters].map(encodeText).map((key) => ({ key, value: key })));
@@ -48,11 +50,18 @@ export async function serveTopics(
     return {
       topic,
       handle,
-      /** @param number of the transaction; 0 for none */
-      append: (records: string | ProduceBatch["records"], number = 0) =>
+      /** @param number of the transaction, which by default is that of a Kafka producer; 0 for none */
+      append: (
+        records: string | ProduceBatch["records"],
+        number = 0,
+        kind: "kafka" | "native" = "kafka",
+      ) =>
         handle.produce({
           records: typeof records === "string" ? lettered(records) : records,
-          transaction: number === 0 ? undefined : { key: keyOf(number), opening: OPENING },
+          transaction:
+            number === 0
+              ? undefined
+              : { key: keyOf(number), opening: kind === "native" ? OPENING : KAFKA_OPENING },
         }),
       commit: (number: number) => end(number, true),
       abort: (number: number) => end(number, false),

@@ -124,6 +124,9 @@ class Staging:
 
     async def commit(self, settlement: pb.TransactionSettlement | None = None) -> None:
         appends = self._appends()
+        # A single read is linearizable, and checking it would need more than the read permission.
+        if not appends and settlement is None and self._snapshot_count < 2:
+            return None
         while True:
             try:
                 return await self._send(pb.CommitRequest(appends=appends, settlement=settlement))
@@ -153,7 +156,7 @@ class Staging:
 
     async def check_reads(self) -> LogError | None:
         """Return a conflict among the reads, or a retryable error if a key is unavailable."""
-        if self._outage is not None:
+        if self._outage is not None or self._snapshot_count == 0:
             return self._outage
         try:
             await self._send(pb.CommitRequest())
@@ -184,9 +187,6 @@ class Staging:
     async def _send(self, request: pb.CommitRequest) -> None:
         assert self.transport is not None
         has_effect = bool(request.appends) or request.HasField("settlement")
-        # A single read is consistent in itself.
-        if not has_effect and self._snapshot_count <= 1:
-            return
         snapshots: dict[tuple[str, int, int], list[bytes]] = {}
         for (name, topic_id, key), since in self._reads.items():
             snapshots.setdefault((name, topic_id, since), []).append(key)

@@ -102,6 +102,9 @@ export class Staging {
     /** @throws {LogError} */
     async commit(signal, settlement) {
         const outputs = this.#outputs;
+        // A single read is linearizable, and checking it would need more than the read permission.
+        if (outputs.length === 0 && settlement === undefined && this.#snapshotCount < 2)
+            return;
         try {
             await this.#send(outputs, signal, settlement);
         }
@@ -124,14 +127,11 @@ export class Staging {
      * @returns a conflict if they may have seen a state that never existed, or a retryable error if a key is unavailable
      */
     async checkReads(signal) {
-        if (this.#outage)
+        if (this.#outage || this.#snapshotCount === 0)
             return this.#outage;
         return await this.#send([], signal).then(() => undefined, (error) => isConflict(error) || error.isRetryable || signal.aborted ? error : undefined);
     }
     async #send(outputs, signal, settlement) {
-        // A single read is consistent in itself.
-        if (outputs.length === 0 && settlement === undefined && this.#snapshotCount < 2)
-            return;
         const conditions = [...(this.#conditions?.values() ?? [])];
         await commit(this.#log, { outputs, conditions, settlement }, signal);
     }

@@ -277,9 +277,10 @@ export const DurabilitySchema: GenEnum<Durability> = /*@__PURE__*/
  * For readers, a partition ends at its stable offset: the first offset of its oldest open
  * transaction. Aborted records are gaps. An acknowledged record can lie above that offset.
  * GetLatest, and a read or FindOffset that specifies LINEARIZABLE, wait up to one second for
- * such a record of their keys, and then fail with TRANSACTION_PENDING. GetTopic, and other
- * requests that are linearizable only by default, wait until the transaction is one second
- * old, and then take the stable offset as the end.
+ * such a record of their keys, and for the records of open native transactions. They then
+ * fail with TRANSACTION_PENDING. A read that is linearizable only by default, and GetTopic
+ * with LINEARIZABLE, take the stable offset as the end once a Kafka transaction is one second
+ * old. By default, GetTopic and FindOffset do so for any transaction, and report it.
  *
  * @generated from enum proglog.v1.ReadConsistency
  */
@@ -316,9 +317,10 @@ export const ReadConsistency = {
  * For readers, a partition ends at its stable offset: the first offset of its oldest open
  * transaction. Aborted records are gaps. An acknowledged record can lie above that offset.
  * GetLatest, and a read or FindOffset that specifies LINEARIZABLE, wait up to one second for
- * such a record of their keys, and then fail with TRANSACTION_PENDING. GetTopic, and other
- * requests that are linearizable only by default, wait until the transaction is one second
- * old, and then take the stable offset as the end.
+ * such a record of their keys, and for the records of open native transactions. They then
+ * fail with TRANSACTION_PENDING. A read that is linearizable only by default, and GetTopic
+ * with LINEARIZABLE, take the stable offset as the end once a Kafka transaction is one second
+ * old. By default, GetTopic and FindOffset do so for any transaction, and report it.
  *
  * @generated from enum proglog.v1.ReadConsistency
  */

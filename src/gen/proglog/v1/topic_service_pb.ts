@@ -1054,7 +1054,8 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * How up to date the response must be. The default is LINEARIZABLE.
+   * How up to date the response must be. The default is LINEARIZABLE. Specify it to fail
+   * with TRANSACTION_PENDING if the position lies behind an open transaction.
    *
    * @generated from field: proglog.v1.ReadConsistency consistency = 5;
    */
@@ -1112,7 +1113,8 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
   cleanOffset: bigint;
 
   /**
-   * True if an open transaction holds back committed records after `next_offset`.
+   * True if an open transaction holds back records after `next_offset` that are committed, or
+   * belong to a native transaction.
    *
    * @generated from field: bool held_back = 6;
    */

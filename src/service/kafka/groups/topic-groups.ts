@@ -21,13 +21,14 @@ import { CLUSTER_TOPIC_NAME } from "../../../topics/names.ts";
 import { checkNotGrown, partitionRequired } from "../../../topics/partitioning.ts";
 import { topicResource } from "../../access/rules.ts";
 import type { RequestContext } from "../../context.ts";
-import { resolveStart, type Start } from "../../log/selection.ts";
+import type { Start } from "../../log/selection.ts";
 import type { NodeSource } from "../../node-source.ts";
-import { ANYWHERE, operation, type TopicRequest } from "../../operation.ts";
+import { ANYWHERE, type ConsistentRead, operation, type TopicRequest } from "../../operation.ts";
 import { fieldError } from "../../request-errors.ts";
 import { requireAll } from "../../routing/all-partitions.ts";
 import { LeaderSearch, sharedWaitEndMs } from "../../routing/leader-search.ts";
 import { type Attempt, type Forward, SPANNED_PARTITION_BYTES } from "../../service.ts";
+import { FIND_OFFSET } from "../../topics.ts";
 import { checkGroupId } from "./errors.ts";
 import { groupCall } from "./group-operation.ts";
 import { DELETE_OFFSETS, RESET_OFFSETS } from "./offsets.ts";
@@ -59,7 +60,10 @@ export interface RemoteKafkaGroups {
   membership(attempt: Attempt, name: GroupInTopic): Promise<TopicMembership>;
   commit(attempt: Attempt, name: GroupInTopic, offsets: readonly PartitionOffset[]): Promise<void>;
   delete(attempt: Attempt, name: GroupInTopic): Promise<void>;
-  findOffset(attempt: Attempt, start: RelativeStart): Promise<number>;
+  findOffset(
+    attempt: Attempt,
+    request: ConsistentRead & { readonly start: RelativeStart },
+  ): Promise<number>;
 }
 
 interface Request extends TopicRequest {
@@ -289,18 +293,19 @@ async function findOffsets(
 ): Promise<readonly PartitionOffset[]> {
   const { context, node, partitions, remote } = scope;
   const whole = node.view.partitioned(scope.topic.name);
-  const find = (partition: number, place: RelativeStart) => {
+  const find = (partition: number, place: RelativeStart, consistency?: "leader") => {
     const topic = whole === undefined ? scope.topic.name : partitionName(whole.name, partition);
+    const request = { topic, start: place, consistency };
     return atLeader(scope, topic, {
       isWrite: false,
-      here: () => resolveStart(node.topicOf({ topic }), { topic, start: place }, context, "leader"),
-      there: (attempt) => remote.findOffset(attempt, place),
+      here: async () => (await FIND_OFFSET.serve(node, request, context, "leader")).offset,
+      there: (attempt) => remote.findOffset(attempt, request),
     });
   };
   if (start?.at !== "offset") {
     const offsets = partitions.map((partition) => ({ partition, offset: 0 }));
     await forEachOf(offsets, SEARCHES_MAX, async (one) => {
-      one.offset = await find(one.partition, start);
+      one.offset = await find(one.partition, start, start && "leader");
     });
     return offsets;
   }

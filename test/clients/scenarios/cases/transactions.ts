@@ -34,7 +34,62 @@ const call = (name: string, event: object, reply: Fields = {}): Step[] => [
   { reply: name, with: reply },
 ];
 
+/** A worker gets the job `a1` before the record `x1` of the same transaction is readable. */
+const afterFirstPart = (what: string, steps: readonly Step[]): Scenario => ({
+  name: `transactions: after one part was delivered, ${what} finds the other`,
+  hasLateOutcomes: true,
+  output: {},
+  group: UNTIMED,
+  steps: [
+    { op: "work", start: "worker" },
+    { op: "transaction", start: "write" },
+    ...call("write", {}, { stage: [...stageIn("$topic", "a1").stage, ...stage("x1").stage] }),
+    { next: "worker", event: job("a1") },
+    ...steps,
+    { finish: "write" },
+  ],
+});
+
 export const TRANSACTIONS: readonly Scenario[] = [
+  afterFirstPart("a handler that fails", [
+    { reply: "worker", with: read("x") },
+    ...call("worker", found("x1"), { fail: "declined", isPermanent: true }),
+    groupHas({ deadLetters: 1 }),
+  ]),
+  afterFirstPart("a handler that only reads", [
+    { reply: "worker", with: read("x") },
+    ...call("worker", found("x1")),
+    FINISHED,
+  ]),
+  afterFirstPart("a function that only reads", [
+    { op: "transaction", start: "snapshot" },
+    ...call("snapshot", {}, read("x")),
+    ...call("snapshot", found("x1")),
+    { finish: "snapshot" },
+  ]),
+  afterFirstPart("a read outside a transaction", [
+    { op: "latest", topic: "$output", keys: ["x"], start: "latest" },
+    { op: "read", topic: "$output", key: "x", from: { last: 1 }, start: "last" },
+    { op: "read", topic: "$output", values: ["x1"] },
+    { finish: "latest", ok: found("x1") },
+    { finish: "last", values: ["x1"] },
+  ]),
+  {
+    name: "transactions: a failure after a single read is discarded if the key has changed",
+    output: {},
+    group: UNTIMED,
+    steps: [
+      { given: keyed("a1") },
+      { op: "work", start: "worker" },
+      ...call("worker", job("a1"), read("x")),
+      { next: "worker", event: found(null) },
+      change("x1"),
+      { reply: "worker", with: { fail: "insufficient funds", isPermanent: true } },
+      ...call("worker", job("a1"), read("x")),
+      ...call("worker", found("x1")),
+      FINISHED,
+    ],
+  },
   {
     name: "transactions: only a handler that succeeds appends, also behind plain acknowledgments of its key",
     output: {},

@@ -1,11 +1,12 @@
 import type { Feature } from "../actor-context.ts";
+import { WHOLE_READ } from "../transactions/observer.ts";
 import { FAIL_OVERS } from "../transactions/steps.ts";
 
 /** At any step of a transaction, fails a server, or delays or repeats a call between partitions. */
 export const TRANSACTION_FAULTS: Feature = {
-  counts: ["fail-over at a step", "call delayed", "outcome sent again"].map(
-    (one) => `transactions: ${one}`,
-  ),
+  counts: ["fail-over at a step", "call delayed", "outcome sent again"]
+    .map((one) => `transactions: ${one}`)
+    .concat(WHOLE_READ),
   create(world) {
     const { cluster } = world;
     let failing: Promise<void> | undefined;

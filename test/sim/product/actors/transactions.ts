@@ -5,6 +5,7 @@ import { TransactionalProducer } from "../kafka/transactional-producer.ts";
 import { KEYS, RECORD_TOPICS, STANDING_TOPICS, STREAM_TOPIC } from "../topics.ts";
 import { WRITE_CYCLE } from "../transactions/checker.ts";
 import { type Append, NativeClient } from "../transactions/native-client.ts";
+import { Observer } from "../transactions/observer.ts";
 import { TRANSACTION_STREAM } from "./streams.ts";
 
 const SHORT_TIMEOUT_MS = 3_000;
@@ -101,6 +102,7 @@ export const TRANSACTIONS: Feature = {
     return {
       async run() {
         const native = new NativeClient(world, host);
+        const observer = new Observer(world, host);
         const pauseMs = 1_000 * world.kafkaSlowness;
         await Promise.all([
           world.repeat(0, pauseMs, () => live("first")),
@@ -108,6 +110,7 @@ export const TRANSACTIONS: Feature = {
           world.repeat(0, 4 * pauseMs, () => live(world.pick(["first", "second"]))),
           world.repeat(0, 4 * pauseMs, checkpoint),
           world.repeat(0, pauseMs, () => commitNatively(native)),
+          world.repeat(10, 100, () => observer.check()),
         ]);
       },
       finish: () => world.transactions.verify(),

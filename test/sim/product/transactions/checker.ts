@@ -22,7 +22,7 @@ export interface Transaction {
   coordinator?: TopicHistory | undefined;
 }
 
-interface Written {
+export interface Written {
   readonly topic: TopicHistory;
   readonly entry: Entry;
 }
@@ -125,6 +125,20 @@ export class Transactions {
       }
     }
     return lagging;
+  }
+
+  /** The open records of native transactions that another partition has committed. */
+  findLagging(): Written[] {
+    const { ledger, witness } = this.#world;
+    const isShown = ({ content }: Entry) => {
+      const { coordinator, records = [] } = this.#byRecord.get(content) ?? {};
+      return coordinator !== undefined && records.some((sent) => ledger.isStored(sent));
+    };
+    return witness.usable.flatMap((topic) =>
+      [...topic.undecided.values()]
+        .filter((entry) => entry.offset >= topic.now.firstOffset && isShown(entry))
+        .map((entry) => ({ topic, entry })),
+    );
   }
 
   /** A committed transaction with records both before and after the offsets at which a restore has ended. */

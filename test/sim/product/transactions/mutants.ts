@@ -156,6 +156,11 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
     violation: /has the aborted record/,
     introduce: (mock) => wrap(mock, AbortedFilter.prototype, "apply", () => (run) => run),
   },
+  "linearizable reads ignore the open records of native transactions": {
+    race: "a reader arrives when only one partition has the outcome",
+    violation: /Half a transaction/,
+    introduce: (mock) => mock.method(TransactionTable.prototype, "countOpenNative", () => 0),
+  },
   "a native decision is valid in any term": {
     race: "a native coordinator loses and regains its leadership",
     violation: /Lost write/,

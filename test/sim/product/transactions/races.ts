@@ -15,9 +15,24 @@ export const RACES = {
     for (const isCommitted of [false, true, false, true, true, false, true]) {
       await stage.begin(producer, left);
       await native.commit({ appends: [stage.append(left)] });
-      void stage.at("request end", () => world.inspect(left));
+      // The readers retry for longer than the producer waits.
+      const inspected = stage.at("request end", () => world.inspect(left));
       await producer.end(isCommitted);
+      await inspected;
     }
+  },
+
+  async "a reader arrives when only one partition has the outcome"(stage) {
+    const { left, right, native, observer, world } = stage;
+    const held = stage.at("request end", async () => {
+      await world.sleep(200);
+      assert.equal(world.transactions.findLagging().length, 1);
+      const reading = observer.check();
+      await world.sleep(200);
+      return { reading };
+    });
+    await native.commit({ appends: [stage.append(left), stage.append(right)] });
+    await (await held).reading;
   },
 
   async "a participant is unreachable after the decision"(stage) {

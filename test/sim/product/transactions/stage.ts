@@ -13,6 +13,7 @@ import { Processor } from "../kafka/processor.ts";
 import { TransactionalProducer } from "../kafka/transactional-producer.ts";
 import { type ProductResult, runProduct } from "../run.ts";
 import { type Append, NativeClient } from "./native-client.ts";
+import { Observer } from "./observer.ts";
 import { Outputs } from "./outputs.ts";
 import type { Step } from "./steps.ts";
 
@@ -52,6 +53,7 @@ export class Stage {
   readonly left: TopicHistory;
   readonly right: TopicHistory;
   readonly native: NativeClient;
+  readonly observer: Observer;
   readonly outputs: Outputs;
   readonly #host: Host;
   readonly #group: Group;
@@ -63,6 +65,7 @@ export class Stage {
     this.left = named("left");
     this.right = named("right");
     this.native = new NativeClient(world, host);
+    this.observer = new Observer(world, host);
     this.outputs = new Outputs(world);
     this.#host = host;
     this.#group = { id: "pipeline", topics: ["source"], commits: new Commits(world, "pipeline") };
