@@ -537,10 +537,14 @@ async function findContent(
     const { reason, code } = failureOf(error);
     const isUnreadable =
       reason === "STORE_CORRUPT" || reason === "NO_QUORUM" || reason === "INTERNAL";
-    if (!isUnreadable && code !== Code.DeadlineExceeded) throw error;
+    const isRestoring = reason === "TOPIC_RESTORING";
+    if (!isUnreadable && !isRestoring && code !== Code.DeadlineExceeded) throw error;
     // The topic can be deleted all the same: the catalogue has its id.
     const known = (await server.listTopics(topic)).find(({ name }) => name === topic);
     if (known === undefined) throw error;
-    return { topicId: known.id, content: "whose records are currently unreadable" };
+    const content = isRestoring
+      ? "whose restore is unfinished"
+      : "whose records are currently unreadable";
+    return { topicId: known.id, content };
   }
 }
