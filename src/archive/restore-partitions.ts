@@ -28,6 +28,7 @@ import {
   underSameName,
 } from "./restore.ts";
 import { headDamageOf, type RestorePlan, RestorePlanner } from "./restore-plan.ts";
+import { partitionedSourceOf } from "./restore-source.ts";
 import { type AlignedState, SharedState, withPartitionCount } from "./shared-state.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
@@ -88,8 +89,7 @@ export async function restorePartitions(
     topic.name,
     (states.length > 0 ? states : [stateOf(store, topic)]).map(withCount),
   );
-  // Without the cluster's ID: the backups of several stopped servers may each have some of the partitions.
-  const source = `${topic.topicId}.${topic.createTimeUs}${untilUs === undefined ? "" : `@${untilUs}`}`;
+  const source = partitionedSourceOf(topic, untilUs);
   const stepsOf = await target.begin(name, shared.empty, source);
   const restored: RestoredPartition[] = [];
   const endings: (() => Promise<void>)[] = [];
@@ -182,20 +182,16 @@ function emptyPlan(state: ArchivedState): RestorePlan {
 
 function incomplete(
   store: ArchiveStore,
-  { name: topic, partitionCount, state }: WholeTopic,
+  { name: topic, partitionCount }: WholeTopic,
   missing: readonly number[],
 ): ProglogError {
   const why =
     partitionCount === undefined
       ? "the archive does not record its number of partitions"
       : `the archive has no complete backup of ${printPartitions(missing)} (the topic has ${partitionCount})`;
-  const other =
-    state === undefined || partitionCount === undefined
-      ? ""
-      : ". To restore the others and leave these empty, use --allow-missing";
   return new ProglogError(
     "ARCHIVE_INCOMPLETE",
-    `Cannot restore topic "${topic}" from ${store.name}: ${why}${other}`,
+    `Cannot restore topic "${topic}" from ${store.name}: ${why}`,
     {
       metadata: { topic, missingPartitions: missing.join(",") },
     },

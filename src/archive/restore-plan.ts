@@ -9,6 +9,7 @@ import {
   stateOf,
 } from "./heads.ts";
 import { RecordTimes } from "./record-times.ts";
+import { sourceOf } from "./restore-source.ts";
 import { emptyBlock, type PartReader, type Slice, within } from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 import { cutAt, cutBetween, describeHeld, type TransactionCut } from "./transaction-cuts.ts";
@@ -193,8 +194,9 @@ export class RestorePlanner {
 
   async #headRefusal(): Promise<ProglogError> {
     const { metadata = {} } = (await headDamageOf(this.#archive)) ?? {};
-    const offer = `The last intact backup of topic "${this.#head.name}" can be restored with --until ${printTime(this.newestUs)}, or with --inexact`;
-    return new ProglogError("ARCHIVE_DAMAGED", `${this.#archive.damage}. ${offer}`, { metadata });
+    const earlierTime = printTime(this.newestUs);
+    const message = `${this.#archive.damage}. The last intact backup of topic "${this.#head.name}" is from ${earlierTime}`;
+    return new ProglogError("ARCHIVE_DAMAGED", message, { metadata: { ...metadata, earlierTime } });
   }
 
   /**
@@ -239,7 +241,7 @@ export class RestorePlanner {
     const offer =
       times.length === 0
         ? "No backup in the archive can be restored exactly"
-        : `It can be restored exactly with --until ${times.join(" or --until ")}`;
+        : `It can be restored exactly as it was at ${times.join(" or ")}`;
     return new ProglogError(
       "ARCHIVE_INEXACT",
       `Cannot restore topic "${topic}" as it was at ${printTime(atUs)}: ${flaw}. ${offer}`,
@@ -640,21 +642,6 @@ function backupOf(head: StoredHead): Backup | undefined {
 
 function offsetsOf({ startOffset, endOffset }: RestorePlan): number {
   return endOffset - startOffset;
-}
-
-function sourceOf(
-  { clusterId, topicId }: ArchiveHead,
-  marksBefore: number,
-  life: number,
-  untilUs: number | undefined,
-  flaw: string | undefined,
-): string {
-  // Records that were archived before and after tombstones were removed do not fit together: deleted keys would return.
-  const marks = marksBefore > 0 ? `~${marksBefore}` : "";
-  // Nor do those from before and after the topic lost its end.
-  const lives = life > 0 ? `!${life}` : "";
-  const until = untilUs === undefined ? "" : `@${untilUs}`;
-  return `${clusterId}/${topicId}${marks}${lives}${until}${flaw === undefined ? "" : "?"}`;
 }
 
 function viewOf({ parts, compacted, marksBefore }: ArchivedRecords, endOffset: number): RecordView {

@@ -154,7 +154,7 @@ function decodeIfKnown({ bytes }: ArchivedState): TopicState | undefined {
 function incomplete({ name }: ArchiveStore, topic: string): ProglogError {
   return new ProglogError(
     "ARCHIVE_INCOMPLETE",
-    `Cannot restore topic "${topic}" from ${name}: its first backup is incomplete. Run the backup again; it resumes where it stopped`,
+    `Cannot restore topic "${topic}" from ${name}: its first backup is incomplete`,
     { metadata: { topic } },
   );
 }

@@ -5,7 +5,7 @@ import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
 import { clusterLists } from "./cluster-archive.ts";
 import { folderOf } from "./heads.ts";
-import { beforeGrowth, type WholeTopic } from "./partitioned-topics.ts";
+import { beforeGrowth, membersOf, type WholeTopic } from "./partitioned-topics.ts";
 import { type Creation, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
@@ -143,7 +143,7 @@ export class TopicChoice {
     mayBeInexact: boolean,
   ): Promise<ChosenTopic | undefined> {
     const untilUs = this.#untilUs;
-    const named = this.#topics.filter((topic) => topic.name === name);
+    const named = this.topicsNamed(name);
     const id = this.listedId(name);
     const listed = named.find(({ topicId }) => topicId === id);
     if (untilUs === undefined) return named.at(-1);
@@ -174,9 +174,38 @@ export class TopicChoice {
     throw new ProglogError("ARCHIVE_INEXACT", message, { metadata: { topic: name } });
   }
 
-  /** The other topics that have had the name of this one, by rising id. */
-  namesakesOf({ name, topicId }: WholeTopic): readonly WholeTopic[] {
-    return this.#topics.filter((other) => other.name === name && other.topicId !== topicId);
+  /** The topics that have had this name, by rising ID. */
+  topicsNamed(name: string): readonly WholeTopic[] {
+    return this.#topics.filter((topic) => topic.name === name);
+  }
+
+  /** The ID of the newest topic with this name that is listed or archived; 0 if there is none. */
+  lastId(name: string): number {
+    return Math.max(this.listedId(name) ?? 0, this.topicsNamed(name).at(-1)?.topicId ?? 0);
+  }
+
+  /** @param id any ID that the topic has had, or that of one of its partitions */
+  async topicWithId(id: number): Promise<WholeTopic | undefined> {
+    const topic = this.#topics.find(
+      (one) =>
+        topicIdsOf(one.topicId, one.generations).includes(id) ||
+        membersOf(one).some(({ topicId }) => topicId === id),
+    );
+    return topic && (await this.#withoutLaterPartitions(topic));
+  }
+
+  /** The choice as if the topic with this ID had never existed. */
+  without(id: number | undefined): TopicChoice {
+    if (id === undefined) return this;
+    const isOther = ({ topicId }: { readonly topicId: number }) => topicId !== id;
+    const listed = this.#cluster;
+    const cluster = listed && { ...listed, topics: listed.topics.filter(isOther) };
+    return new TopicChoice(this.#store, this.#topics.filter(isOther), cluster, this.#untilUs);
+  }
+
+  /** Whether the archive shows that the topic had been deleted by that time. */
+  async isDeleted(topic: WholeTopic): Promise<boolean> {
+    return this.listedId(topic.name) !== topic.topicId && (await this.#wasDeleted(topic));
   }
 
   /** True when the archive shows that the topic did not exist yet. @param untilUs that of the constructor */

@@ -148,7 +148,7 @@ const TABLE = {
     code: "data_loss",
     when: "An object in the archive is missing, truncated or corrupt. No partly restored topic is made available.",
     fix: "Copy the archive again, or use another archive. If the topic still exists, `proglog backup --verify` repairs its archive. Restoring to an earlier time with `--until` may avoid the object, and `--inexact` restores what is intact, without the damaged records.",
-    metadata: ["key"],
+    metadata: ["key", "earlierTime"],
   },
   ARCHIVE_INCOMPLETE: {
     code: "failed_precondition",

@@ -266,6 +266,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
 
   "proglog.v1.CaptureTopicRequest": { topic: TOPIC },
   "proglog.v1.ReadBlockRequest": { topic: TOPIC },
+  "proglog.v1.GetRestoreRequest": { topic: TOPIC },
   "proglog.v1.BeginRestoreRequest": { topic: TOPIC, state: ANY, source: { min: 0, max: 64 } },
   "proglog.v1.RestoreBlockRequest": { topic: TOPIC, source: RESTORE_SOURCE, block: ANY },
   "proglog.v1.RestoreStateRequest": {

@@ -62,6 +62,10 @@ export const FIND_DELETED_TOPICS = operation(
   },
 );
 
+export const GET_RESTORE = operation(FROM_LEADER, (node, { topic }: TopicRequest, caller) =>
+  node.present.backups.findRestore(topic, { caller }),
+);
+
 interface BeginRequest extends TopicRequest {
   readonly state: Uint8Array;
   readonly topicsMade: number;

@@ -336,6 +336,14 @@ export interface BegunRestore {
   readonly takesCompressed: boolean;
 }
 
+/** See GetRestoreResponse. */
+export interface RecordedRestore {
+  readonly clusterId: string;
+  readonly topicId: number;
+  readonly source: string;
+  readonly isRestoring: boolean;
+}
+
 /** What the program that makes a backup can read. By default, that is everything that this version writes. */
 export interface BackupReader {
   /** If false, it gets uncompressed blocks, and a state without the setting `compression`. */
@@ -375,6 +383,8 @@ export interface TopicBackups {
   ): Promise<ArchivedBlock>;
   /** Those of the topics that this cluster has created and deleted; none when it is not the cluster `clusterId`. */
   findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[];
+  /** To be called at the topic's leader. @throws as {@link RecordSource.confirm} */
+  findRestore(topic: string, waiting: Waiting): Promise<RecordedRestore>;
   /**
    * Makes the topic, unless there is one of that name. To be called at the leader of the catalogue.
    * @param state archived: the new topic gets its settings

@@ -294,9 +294,9 @@ for (const length of [0, 100]) {
     const { store, keysOf, restore, records, backups } = await threeBackups(t);
     const key = keysOf("heads").at(-1) ?? "";
     store.objects.set(key, store.objects.get(key)?.slice(0, length) ?? assert.fail());
-    const offer = new RegExp(`--until ${printTime(backups[1] ?? 0)}`);
+    const earlierTime = printTime(backups[1] ?? 0);
     for (const untilUs of [undefined, records[3], records[4], backups[2]]) {
-      await assert.rejects(restore({ untilUs }), { ...DAMAGED, message: offer, metadata: { key } });
+      await assert.rejects(restore({ untilUs }), { ...DAMAGED, metadata: { key, earlierTime } });
     }
     assert.equal((await restore({ untilUs: records[2] })).nextOffset, 3);
     assert.equal((await restore({ untilUs: backups[1] })).nextOffset, 4);

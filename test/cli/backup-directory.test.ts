@@ -90,7 +90,7 @@ test("the survivor of three killed servers is restored with offsets, settings, g
 
   const server = await LocalServer.start(join(dir, "new"), SMALL_JOURNAL);
   try {
-    await run(server, /To restore this backup: proglog (.*)/.exec(saved.stderr)?.[1] ?? "");
+    await run(server, /To restore this backup, run: proglog (.*)/.exec(saved.stderr)?.[1] ?? "");
     const asReader = (...args: string[]) => server.run(args, "", { PROGLOG_TOKEN: token });
     assert.equal((await asReader("consume", "orders", ...RECORDS)).stdout.toString(), expected);
     assert.match((await asReader("produce", "orders", "-m", "x")).stderr, /produce/);
@@ -138,7 +138,7 @@ test("an old copy changes nothing of a newer archive, and a damaged topic does n
 
   server = await LocalServer.start(join(dir, "restored"), SMALL_JOURNAL);
   try {
-    const line = /To restore this backup: proglog (.*)/.exec(stderr)?.[1] ?? "";
+    const line = /from this backup afterwards, run: proglog (.*) --except/.exec(stderr)?.[1] ?? "";
     const partial = await server.run(line.split(" "));
     assert.equal(partial.code, 4);
     assert.match(partial.stderr, /Topic broken failed/);

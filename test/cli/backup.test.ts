@@ -153,7 +153,8 @@ test("a restore says what it has left out", async () => {
   const early = ["restore", archive, "trimmed", "--as", "trimmed-3", "--until", until];
   const refused = await server.run(early);
   assert.equal(refused.code, 4);
-  const [, offered = ""] = /can be restored exactly with --until (\S+)/.exec(refused.stderr) ?? [];
+  const [, offered = ""] =
+    /exactly as it was at another time.* --until (\S+)/.exec(refused.stderr) ?? [];
   assert.doesNotMatch(await run(server, "topic", "list"), /trimmed-3/);
   await run(server, ...restore.slice(0, -1), "trimmed-4", "--until", offered);
   assert.equal(await run(server, "consume", "trimmed-4", "--offset", "start"), "a\nb\n");
@@ -240,7 +241,7 @@ test("restore names the other topics of a name, and says when a topic did not ex
     await run(server, "topic", "delete", "twice", "--yes");
   }
   const last = await other.run(["restore", archive, "twice"]);
-  assert.match(last.stderr, /other topics with this name: ID \d+ \(last saved at \d{4}-/);
+  assert.match(last.stderr, /other topics with this name:\n {2}ID \d+ was last saved at \d{4}-/);
   assert.doesNotMatch(last.stderr, /did not exist/);
   const tooEarly = await other.run(["restore", archive, "twice", "--as=early", "--until", early]);
   assert.match(tooEarly.stderr, /Topic twice did not exist at .*: it was created at \d{4}-/);

@@ -14,7 +14,7 @@ const ALL = Object.keys(ATTACKS);
 const FEW = ["damaged-copy", "damaged-archive", "wrong-clock", "cut-off-leader"];
 
 /** Runs with these attacks are added until every kind of damage and of restore has happened. */
-const VARIED = ["damaged-copy", "damaged-archive", "interrupted-restore"];
+const VARIED = ["damaged-copy", "damaged-archive", "interrupted-restore", "restore-in-place"];
 const SEED_MAX = 60;
 
 /** The others run on one server, which is faster. */

@@ -21,11 +21,14 @@ import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { type DataFolder, isInUse, openFolder } from "../offline/data-folder.ts";
 import { printSaved } from "./backup-output.ts";
+import { advise, RestoreLine } from "./remedies.ts";
 
 const RUNBOOK = "docs/operations/corruption.md";
 
 interface DirectoryBackup {
   readonly store: ArchiveStore;
+  /** The argument that names the store. */
+  readonly target: string;
   /** Empty: all topics, with their list and access. */
   readonly names: readonly string[];
   readonly retentionMs: number;
@@ -89,7 +92,7 @@ export async function backUpDirectory(
 
 async function backUpServer(
   server: StoppedServer,
-  { store, names, retentionMs, save }: DirectoryBackup,
+  { store, target, names, retentionMs, save }: DirectoryBackup,
   context: CommandContext,
 ): Promise<void> {
   const { archiveId: clusterId, access } = server;
@@ -123,15 +126,18 @@ async function backUpServer(
     });
   }
   for (const doubt of server.doubts) context.say(doubt);
-  for (const { name, nextOffset } of (await topicsAhead(store, server, saved)).filter(isWanted)) {
-    const cluster = `--cluster ${server.clusterId}`;
-    const words = name.startsWith("-") ? `${cluster} -- ${name}` : `${name} ${cluster}`;
+  const line = new RestoreLine(target, [], {});
+  const ahead = (await topicsAhead(store, server, saved)).filter(isWanted);
+  for (const { name, topicId, nextOffset } of ahead) {
+    const command = line.with({ cluster: server.clusterId, "topic-id": topicId }, [name]).print();
     context.say(
-      `The cluster's own archive has newer records of topic ${name}, up to offset ${nextOffset}. To restore them: proglog restore ${store.name} ${words}`,
+      `The cluster's own archive has newer records of topic ${name}, up to offset ${nextOffset}. ${advise("restoreNewer", command)}`,
     );
   }
   if (saved.size === 0) return;
-  context.say(`To restore this backup: proglog restore ${store.name} --cluster ${clusterId}`);
+  const except = ahead.map(({ name }) => name).join(",");
+  if (except === "") context.say(advise("restoreBackup", line.print({ cluster: clusterId })));
+  else context.say(advise("restoreRest", line.print({ cluster: clusterId, except })));
 }
 
 /** Saves one topic, and prints the result. @param partitions the topic itself, if it is not partitioned */
@@ -192,7 +198,9 @@ async function topicsAhead(
   store: ArchiveStore,
   server: StoppedServer,
   saved: ReadonlyMap<number, number>,
-): Promise<readonly { readonly name: string; readonly nextOffset: number }[]> {
+): Promise<
+  readonly { readonly name: string; readonly topicId: number; readonly nextOffset: number }[]
+> {
   const known = new Set(server.topics.map(({ topicId }) => topicId));
   const archived = await archivedTopics(store, server.clusterId).catch((error) => {
     // A restore from that archive reports its damage. This backup does not depend on it.
@@ -203,6 +211,6 @@ async function topicsAhead(
     const isDeleted = !known.has(topicId) && topicId < server.nextTopicId;
     if (isDeleted || state === undefined) return [];
     const { nextOffset } = state;
-    return nextOffset > (saved.get(topicId) ?? -1) ? [{ name, nextOffset }] : [];
+    return nextOffset > (saved.get(topicId) ?? -1) ? [{ name, topicId, nextOffset }] : [];
   });
 }

@@ -20,15 +20,12 @@ export function describeDifferences(
   doubt: string | undefined,
   untilUs: number | undefined,
 ): string[] {
-  const isUnchanged = restored.every(({ wasRestored }) => wasRestored);
   const flaws = restored.flatMap(({ name, flaw }) => {
     if (flaw === undefined) return [];
     return name === topic ? flaw : `in partition ${parsePartitionName(name)?.partition}, ${flaw}`;
   });
   if (doubt !== undefined) flaws.unshift(doubt);
   const lines = [
-    isUnchanged &&
-      `Topic ${topic} was already restored from this archive and was left unchanged. To restore it again under another name, use --as`,
     flaws.length > 0 && `Topic ${topic} may differ from the original: ${flaws.join("; ")}`,
     ...restored.flatMap(describeRecords),
     describeUnchecked(topic, restored),
@@ -111,21 +108,20 @@ export async function describeRetention(
   restored: readonly RestoredTopic[],
   { topics }: ServerConnection,
 ): Promise<string | undefined> {
-  const remedy = "To keep them, delete the topic and restore it with --keep-records";
   const found = await topics.getTopic({ topic, includePartitions: true }).catch(() => undefined);
   // With the defaults of the target, which may differ from those of the original.
   const settings = found?.topic?.effectiveSettings;
   if (settings === undefined)
-    return `Cannot read the retention of topic ${topic}, which may remove old records. ${remedy}`;
+    return `Cannot read the retention of topic ${topic}, which may remove old records`;
   const ageUs =
     Number(settings.retentionAge?.seconds ?? 0) * 1e6 + (settings.retentionAge?.nanos ?? 0) / 1e3;
   const extents = restored.flatMap(({ extent }) => extent ?? []);
   const isExpired = (timeUs: number) => ageUs > 0 && Date.now() * 1_000 - timeUs >= ageUs;
   if (extents.some(({ firstTimeUs }) => isExpired(firstTimeUs))) {
     const share = extents.every(({ lastTimeUs }) => isExpired(lastTimeUs)) ? "All" : "Some";
-    return `${share} records of topic ${topic} are older than its retention age and will be removed. ${remedy}`;
+    return `${share} records of topic ${topic} are older than its retention age and will be removed`;
   }
   const bytesMax = Number(settings.retentionBytes ?? 0);
   if (bytesMax === 0 || extents.every(({ bytes }) => bytes <= bytesMax)) return undefined;
-  return `Topic ${topic} exceeds its retention size of ${printSizeRoughly(bytesMax)}, so its oldest records may be removed. ${remedy}`;
+  return `Topic ${topic} exceeds its retention size of ${printSizeRoughly(bytesMax)}, so its oldest records may be removed`;
 }

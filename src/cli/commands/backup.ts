@@ -91,7 +91,7 @@ export const backupCommand: Command = {
     await withStore(target, context, (store) => {
       const save = (topic: string, source: TopicSource) =>
         saveTopic(store, topic, source, options, context);
-      return backUpDirectory(folder, { store, names: given, retentionMs, save }, context);
+      return backUpDirectory(folder, { store, target, names: given, retentionMs, save }, context);
     });
   },
 };

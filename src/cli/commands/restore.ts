@@ -8,16 +8,14 @@ import {
 } from "../../archive/partitioned-topics.ts";
 import {
   archivedClusters,
-  archivedTopicIds,
   archivedTopics,
   type RestoredTopic,
-  type RestoreOptions,
   restoreTopic,
 } from "../../archive/restore.ts";
 import { restorePartitions } from "../../archive/restore-partitions.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import type { ArchivedTopic } from "../../archive/topic-archive.ts";
-import { type ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";
+import { type ChosenTopic, type OmittedTopic, TopicChoice } from "../../archive/topic-choice.ts";
 import {
   findListedDamage,
   type UnreadableTopic,
@@ -25,8 +23,8 @@ import {
   unreadableTopics,
 } from "../../archive/unreadable-topics.ts";
 import { topicIdsOf } from "../../base/generations.ts";
-import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
-import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
+import { parsePartitionName, partitionName, topicOfName } from "../../base/partitions.ts";
+import { splitList } from "../../base/text.ts";
 import { ARCHIVE_HELP, each, withStore } from "../backup/archive-commands.ts";
 import { remotePartitions, remoteTarget } from "../backup/backup-client.ts";
 import {
@@ -35,9 +33,22 @@ import {
   printRestored,
   withProgress,
 } from "../backup/backup-output.ts";
+import { advise, flagsOf, RestoreLine } from "../backup/remedies.ts";
 import { restoreAccess } from "../backup/restore-access.ts";
+import {
+  type ClusterRequest,
+  chooseCluster,
+  chooseTopic,
+  describeChoice,
+  lineFor,
+  missingTopic,
+  notArchived,
+  type RestoreRequest,
+} from "../backup/restore-choice.ts";
+import { adviseKeeping, adviseRename, withRemedies } from "../backup/restore-remedies.ts";
 import { describeDifferences, describeRetention, describeSplit } from "../backup/restore-report.ts";
-import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
+import { TargetCluster } from "../backup/target-cluster.ts";
+import { COUNT, type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
@@ -75,6 +86,14 @@ export const restoreCommand: Command = {
       "Restore the topic under this name. Requires exactly one TOPIC, or partitions of one.",
     ),
     flag(
+      "--except TOPIC,...",
+      "Skip these topics or partitions, for example because they come from another archive.",
+    ),
+    flag(
+      "--topic-id ID",
+      "Restore the archived topic with this ID, if several have had the name. --list shows the IDs. Requires exactly one TOPIC, or partitions of one.",
+    ),
+    flag(
       "--cluster ID",
       "Cluster whose topics to restore. Required if the archive contains several clusters.",
     ),
@@ -95,80 +114,125 @@ export const restoreCommand: Command = {
     "Before a topic becomes available, the server reads its records back, and their offsets, count and checksum are compared with the archive. The command prints the result for each topic and partition, and fails if they differ.",
     "If the archive lacks records that a topic had at the --until time, the topic is not restored, and the error gives the nearest times that can be restored exactly.",
     "A partitioned topic is restored only if the archive has all of its partitions, and the topic must not exist yet. If you name single partitions, the others stay unavailable until you restore them too, for example from the backup of another stopped server.",
-    "A topic cannot be used until it is completely restored. To resume an interrupted restore, run the command again. To abandon it, run `proglog topic delete`.",
+    "A topic cannot be used until it is completely restored. To resume an interrupted restore, run the command again: it continues with the same archived topic. To abandon it, run `proglog topic delete`.",
   ],
   async run(input, context) {
     const name = input.value("as");
     const given = input.repeatedArgument("TOPIC");
-    if (name !== undefined && new Set(given.map(topicOfName)).size !== 1)
-      throw new UsageError("--as requires exactly one TOPIC");
+    const isOneTopic = new Set(given.map(topicOfName)).size === 1;
+    if (name !== undefined && !isOneTopic) throw new UsageError("--as requires exactly one TOPIC");
+    const topicId = input.read("topic-id", COUNT);
+    if (topicId !== undefined && !isOneTopic)
+      throw new UsageError("--topic-id requires exactly one TOPIC");
     const untilUs = input.read("until", time());
-    const keepsRecords = input.has("keep-records");
-    const mayBeInexact = input.has("inexact");
-    const allowsMissing = input.has("allow-missing");
-    await withStore(input.argument("SOURCE"), context, async (store) => {
+    const archive = input.argument("SOURCE");
+    // A time such as -1h would mean another time in the next run.
+    const until = untilUs === undefined ? undefined : printTime(untilUs);
+    const skipped = input.values("except").flatMap(splitList);
+    const except = skipped.join(",") || undefined;
+    const line = new RestoreLine(archive, given, { ...flagsOf(input), until, except });
+    const options = {
+      line,
+      given,
+      skipped,
+      name,
+      topicId,
+      untilUs,
+      keepsRecords: input.has("keep-records"),
+      mayBeInexact: input.has("inexact"),
+      allowsMissing: input.has("allow-missing"),
+      addsAccess: input.has("access"),
+    };
+    await withStore(archive, context, async (store) => {
       const wanted = input.value("cluster");
       if (input.has("list")) return await list(store, wanted, context);
-      const clusterId = await chosenCluster(store, wanted, () => {
-        return withServer(input, context, clusterIdOf);
-      });
-      const found = await findList(store, clusterId, untilUs);
-      const topics = wholeTopics(await archivedTopics(store, clusterId));
-      const unreadable = await unreadableTopics(store, clusterId, topics);
-      const choice = new TopicChoice(store, topics, found.cluster, untilUs);
-      const isAll = given.length === 0;
-      const names = isAll ? await choice.names() : given.map(topicOfName);
-      const unknown = unknownTopics(unreadable, found);
-      if (names.length === 0 && unknown.length === 0 && untilUs !== undefined)
-        throw noTopicYet(untilUs, store);
-      const acceptsLoss = isAll && (allowsMissing || mayBeInexact);
       await withServer(input, context, async (server) => {
-        if (found.damage !== undefined) {
-          context.say(
-            `A list of the cluster's topics is damaged, so the choice of topics may be out of date. ${found.damage.message}`,
-          );
-        }
-        for (const { topicId, damage } of unknown) {
-          context.say(
-            `The topic with ID ${topicId} cannot be restored, and its name is unknown. ${damage}`,
-          );
-          if (isAll && !acceptsLoss) context.exitCode = EXIT.failed;
-        }
-        for (const { name: left, topicId, why } of isAll ? await choice.omitted(names) : []) {
-          const reason =
-            why === "deleted" ? "it had been deleted" : "it was created after the requested time";
-          context.say(
-            `Topic ${left} with ID ${topicId} is left out, because ${reason}. To restore it, name it`,
-          );
-        }
-        const lostIds = lostPartitionIds(topics);
-        const options = { name, untilUs, mayBeInexact, allowsMissing, keepsRecords, lostIds };
-        const restored: RestoredTopic[] = [];
-        await each([...new Set(names)], context, async (named) => {
-          const topic = await choice.topicNamed(named, isAll, mayBeInexact);
-          if (topic === undefined) {
-            const error = notArchived(named, choice.listedId(named), unreadable, store);
-            if (acceptsLoss) return context.say(error.message);
-            throw error;
-          }
-          if (topic.state === undefined && acceptsLoss)
-            return context.say(`Topic ${named} is left out, because it has no complete backup`);
-          for (const line of await describeChoice(topic, choice, untilUs)) context.say(line);
-          const only = namedPartitions(topic, given);
-          restored.push(
-            ...(await restoreChosen(topic, { ...options, store, server, only }, context)),
-          );
-        });
-        const split = describeSplit(restored);
-        if (split !== undefined) context.say(split);
-        if (!isAll) return;
-        // Last, since the caller may not exist in the restored access.
-        const access = { isAdded: input.has("access"), mayBeInexact };
-        await restoreAccess(await findList(store, clusterId), server, access, context);
+        const request = { ...options, store, server, target: new TargetCluster(server) };
+        const cluster = await chooseCluster(wanted, request);
+        await restoreCluster(cluster, { ...request, line: line.with({ cluster }) }, context);
       });
     });
   },
 };
+
+interface Request extends RestoreRequest {
+  readonly server: ServerConnection;
+  readonly keepsRecords: boolean;
+  readonly addsAccess: boolean;
+}
+
+async function restoreCluster(
+  clusterId: string,
+  options: Request,
+  context: CommandContext,
+): Promise<void> {
+  const { store, server, given, skipped, untilUs, mayBeInexact, allowsMissing } = options;
+  const found = await findList(store, clusterId, untilUs);
+  const topics = wholeTopics(await archivedTopics(store, clusterId));
+  const unreadable = await unreadableTopics(store, clusterId, topics);
+  const choice = new TopicChoice(store, topics, found.cluster, untilUs);
+  const request = { ...options, clusterId, choice, unreadable, lostIds: lostPartitionIds(topics) };
+  const isAll = given.length === 0;
+  const wanted = isAll ? await choice.names() : [...new Set(given.map(topicOfName))];
+  const names = wanted.filter((name) => !skipped.includes(name));
+  const unknown = unknownTopics(unreadable, found);
+  const acceptsLoss = isAll && (allowsMissing || mayBeInexact);
+  if (found.damage !== undefined) {
+    context.say(
+      `A list of the cluster's topics is damaged, so the choice of topics may be out of date. ${found.damage.message}`,
+    );
+  }
+  for (const { topicId, damage } of unknown) {
+    context.say(
+      `The topic with ID ${topicId} cannot be restored, and its name is unknown. ${damage}`,
+    );
+    if (isAll && !acceptsLoss) context.exitCode = EXIT.failed;
+  }
+  for (const topic of isAll ? await choice.omitted(wanted) : [])
+    context.say(describeOmitted(topic, request));
+  if (wanted.length === 0 && unknown.length === 0 && untilUs !== undefined)
+    throw noTopicYet(untilUs, store);
+  const restored: RestoredTopic[] = [];
+  await each(names, context, async (named) => {
+    let topic: ChosenTopic | undefined;
+    try {
+      topic = await chooseTopic(named, request);
+      if (topic === undefined) {
+        const error = await missingTopic(named, request);
+        if (acceptsLoss) return context.say(error.message);
+        throw error;
+      }
+      if (topic.state === undefined && acceptsLoss)
+        return context.say(`Topic ${named} is left out, because it has no complete backup`);
+      for (const line of await describeChoice(topic, request)) context.say(line);
+      const only = wantedPartitions(topic, request);
+      if (only?.length === 0) return;
+      restored.push(...(await restoreChosen(topic, { ...request, only }, context)));
+    } catch (thrown) {
+      const { aborted } = context.interrupted;
+      if (topic !== undefined && (aborted || endingOf(thrown).exitCode === EXIT.unavailable)) {
+        const line = isAll || names.length > 1 ? request.line : lineFor(topic, request);
+        context.say(`Topic ${named} is unfinished. ${advise("resume", line.print())}`);
+      }
+      throw await withRemedies(thrown, topic ?? named, request);
+    }
+  });
+  const split = describeSplit(restored);
+  if (split !== undefined) context.say(split);
+  if (!isAll) return;
+  // Last, since the caller may not exist in the restored access.
+  const access = { isAdded: options.addsAccess, mayBeInexact };
+  await restoreAccess(await findList(store, clusterId), server, access, context);
+}
+
+function describeOmitted(topic: OmittedTopic, request: ClusterRequest): string {
+  const { name, topicId, why, state } = topic;
+  const reason =
+    why === "deleted" ? "it had been deleted" : "it was created after the requested time";
+  const omission = `Topic ${name} with ID ${topicId} is left out, because ${reason}`;
+  if (state === undefined) return omission;
+  return `${omission}. ${advise("selectTopic", lineFor(topic, request).print({ until: undefined }))}`;
+}
 
 /** The unreadable topics that are newer than the cluster's list. The others are in it, or had been deleted. */
 function unknownTopics(
@@ -179,15 +243,19 @@ function unknownTopics(
   return unreadable.filter(({ topicId }) => listed.every((topic) => topic.topicId < topicId));
 }
 
-interface Restore extends RestoreOptions {
-  readonly store: ArchiveStore;
-  readonly server: ServerConnection;
-  readonly keepsRecords: boolean;
-  readonly allowsMissing: boolean;
+interface Restore extends Request, ClusterRequest {
   /** See {@link lostPartitionIds}. */
   readonly lostIds: number;
-  /** See {@link namedPartitions}. */
+  /** See {@link wantedPartitions}. */
   readonly only: readonly number[] | undefined;
+}
+
+/** As {@link namedPartitions}, without those of `--except`. */
+function wantedPartitions(topic: WholeTopic, { given, skipped }: Request): number[] | undefined {
+  const named = namedPartitions(topic, given);
+  const all = named ?? [...(topic.partitions?.keys() ?? [])];
+  const wanted = all.filter((at) => !skipped.includes(partitionName(topic.name, at)));
+  return wanted.length === all.length ? named : wanted;
 }
 
 /** The partitions of a topic that the arguments name, rising. Undefined if they mean the whole topic. */
@@ -226,8 +294,13 @@ async function restoreChosen(
     );
   }
   const isNew = restored.some(({ wasRestored }) => !wasRestored);
+  if (!isNew) {
+    context.say(
+      `Topic ${name} was already restored from this archive and was left unchanged. ${await adviseRename(topic, restore)}`,
+    );
+  }
   const warning = isNew && !keepsRecords && (await describeRetention(name, restored, server));
-  if (warning) context.say(warning);
+  if (warning) context.say(`${warning}. ${await adviseKeeping(topic, restore)}`);
   printRestored(name, restored, topic.partitions && topic.partitionCount, context);
   return restored;
 }
@@ -271,98 +344,8 @@ async function restorePartitioned(
   return partitions;
 }
 
-/** @param targetId the id of the cluster that is restored to, if the caller may know it */
-async function chosenCluster(
-  store: ArchiveStore,
-  wanted: string | undefined,
-  targetId: () => Promise<string | undefined>,
-): Promise<string> {
-  let clusters = await archivedClusters(store);
-  if (wanted === undefined && clusters.length > 1) {
-    // A new cluster with --archive has already written its own, empty part of the archive.
-    const empty: string[] = [];
-    for (const id of clusters) if (await hasOnlyEmptyDefault(store, id)) empty.push(id);
-    const ownId = empty.length > 0 ? await targetId() : undefined;
-    clusters = clusters.filter((id) => id !== ownId || !empty.includes(id));
-  }
-  const [first, ...others] =
-    wanted === undefined ? clusters : clusters.filter((id) => id === wanted);
-  if (first === undefined) {
-    const of = wanted === undefined ? "" : ` of cluster ${wanted}`;
-    throw new CommandError(`There is no archive${of} in ${store.name}`, {
-      exitCode: EXIT.notFound,
-    });
-  }
-  if (others.length === 0) return first;
-  throw new UsageError(
-    `${store.name} contains archives of several clusters. Select one with --cluster: ${clusters.join(", ")}`,
-  );
-}
-
-async function hasOnlyEmptyDefault(store: ArchiveStore, clusterId: string): Promise<boolean> {
-  if ((await archivedTopicIds(store, clusterId)).length > 1) return false;
-  return (await archivedTopics(store, clusterId)).every(({ name, state }) => {
-    return name === DEFAULT_TOPIC_NAME && (state?.nextOffset ?? 0) === 0;
-  });
-}
-
-async function clusterIdOf({ cluster }: ServerConnection): Promise<string | undefined> {
-  try {
-    return (await cluster.getStatus({})).clusterId;
-  } catch (thrown) {
-    if (endingOf(thrown).exitCode !== EXIT.notAllowed) throw thrown;
-    return undefined;
-  }
-}
-
-/** Most topics of one name that a message lists. */
-const NAMESAKES_MAX = 10;
-
-/** Says which other topics have had the name, and when the chosen one did not exist yet. */
-async function describeChoice(
-  topic: WholeTopic,
-  choice: TopicChoice,
-  untilUs: number | undefined,
-): Promise<readonly string[]> {
-  const { name, topicId, createTimeUs } = topic;
-  const lines: string[] = [];
-  const others = choice.namesakesOf(topic);
-  if (others.length > 0) {
-    const listed = others.slice(-NAMESAKES_MAX).map(({ topicId: id, state }) => {
-      return `ID ${id} (${state === undefined ? "unfinished" : `last saved at ${printTime(state.timeUs)}`})`;
-    });
-    const more = others.length > NAMESAKES_MAX ? ", and older ones that --list shows" : "";
-    lines.push(
-      `Restoring topic ${name} with ID ${topicId}. The archive has other topics with this name: ${listed.join(", ")}${more}. To select one, pass its time to --until`,
-    );
-  }
-  if (untilUs !== undefined && (await choice.isCreatedAfter(topic, untilUs))) {
-    const created = createTimeUs === undefined ? "later" : `at ${printTime(createTimeUs)}`;
-    lines.push(`Topic ${name} did not exist at ${printTime(untilUs)}: it was created ${created}`);
-  }
-  return lines;
-}
-
-/** @param listedId its ID in the cluster's list, if it is there */
-function notArchived(
-  topic: string,
-  listedId: number | undefined,
-  unreadable: readonly UnreadableTopic[],
-  { name }: ArchiveStore,
-): CommandError {
-  const { damage } = unreadable.find(({ topicId }) => topicId === listedId) ?? {};
-  if (damage !== undefined)
-    return new CommandError(`Topic "${topic}" with ID ${listedId} has no intact backup. ${damage}`);
-  if (listedId !== undefined) {
-    const message = `The cluster had a topic "${topic}" with ID ${listedId}, but there is no backup of it in ${name}`;
-    return new CommandError(message, { exitCode: EXIT.notFound });
-  }
-  const message = `There is no topic "${topic}" in ${name}. Use --list to see the archived topics`;
-  return new CommandError(message, { exitCode: EXIT.notFound });
-}
-
 function noTopicYet(untilUs: number, { name }: ArchiveStore): CommandError {
-  const message = `No topic in ${name} had been created by ${printTime(untilUs)}. If a topic was itself restored from a backup, specify it by name to get its older records`;
+  const message = `No topic in ${name} had been created by ${printTime(untilUs)}. A topic that was itself restored counts from that restore, although its records are older`;
   return new CommandError(message, { exitCode: EXIT.notFound });
 }
 

@@ -7,7 +7,7 @@
  * | 2 | `archive/upload.ts` | `findFault` compares the archive with the topic, and has damage repaired (`archive/repair.ts`). |
  * | 3 | this file | The topic's state is captured, and its records are read as blocks (`storage/record-block.ts`). |
  * | 4 | `archive/upload.ts` | The blocks are written as parts. A head, written last, names the parts and contains the state, or names its objects if it is large. |
- * | 5 | `archive/topic-choice.ts` | The requested names and time select the archived topics. |
+ * | 5 | `cli/backup/restore-choice.ts` | An ID, the source that the target has recorded, or the name and time (`archive/topic-choice.ts`) select each archived topic. |
  * | 6 | `archive/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
  * | 7 | `archive/record-transfer.ts` | The blocks, and at the end the state, are sent to a topic that was created for the restore. |
  * | 8 | this file | The leader checks them (`topics/restore-limits.ts`), and proposes them as entries of the topic's partition. |
@@ -49,7 +49,12 @@ import type { ProposedCommand } from "../../topics/commands.ts";
 import { hasCancellation, hasDelayed } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
 import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
-import { type RestoredOutcome, STATE_BYTES_MAX, wholeState } from "../../topics/restore.ts";
+import {
+  partitionSourcePrefix,
+  type RestoredOutcome,
+  STATE_BYTES_MAX,
+  wholeState,
+} from "../../topics/restore.ts";
 import {
   checkRestoredBlock,
   checkRestoredState,
@@ -66,6 +71,7 @@ import type {
   BackupReader,
   BegunRestore,
   RangeVerdict,
+  RecordedRestore,
   RestoreEnd,
   RestoreProgress,
   StatePiece,
@@ -148,6 +154,20 @@ export class ClusterBackups implements TopicBackups {
     return clusterId === state.clusterId ? topicIds.filter((id) => state.wasDeleted(id)) : [];
   }
 
+  async findRestore(topic: string, { caller }: Waiting): Promise<RecordedRestore> {
+    const { entry, partition } = this.#node.replicas.find(topic);
+    await partition.raft.readIndex(caller);
+    const { restore, isRestoring } = partition.machine.state;
+    const { topic: whole = entry, index = 0 } = partitionOf(entry) ?? {};
+    const awaited = entry.restoreSource && partitionSourcePrefix(entry.restoreSource, index);
+    return {
+      clusterId: this.#node.catalogue.state.clusterId,
+      topicId: (entry.generations?.[0] ?? whole).id,
+      source: restore?.source || awaited || "",
+      isRestoring,
+    };
+  }
+
   async begin(
     topic: string,
     state: Uint8Array,
@@ -161,9 +181,10 @@ export class ClusterBackups implements TopicBackups {
       takesPieces: hasLevel(STATE_PIECES_LEVEL),
       takesCompressed: hasLevel(COMPRESSION_LEVEL),
     };
-    const { settings } = readState(state);
+    const archived = readState(state);
+    const { settings } = archived;
     checkTopicSource(topic, settings, source);
-    this.#needLevelOf(settings);
+    this.#needLevelOf(archived);
     const topicsBefore = Math.min(topicsMade + TOPICS_LOST_MAX, SKIPPED_TO_MAX);
     if (this.#node.catalogue.state.topicsMade < topicsBefore) {
       await this.#node.catalogue.propose({ kind: "skip", topicsBefore }, { topic, caller });
@@ -249,34 +270,7 @@ export class ClusterBackups implements TopicBackups {
     if (point?.isDone !== true) {
       const archived = readState(isInPieces ? wholeState(point) : end.state);
       checkSameLayout(open.entry, archived.settings);
-      if (archived.deduplicationAt(0) !== undefined) {
-        needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore records with IDs");
-      }
-      if (!archived.delays.isUnused) {
-        needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
-      }
-      if (archived.erasure.id > 0) {
-        needLevel(
-          this.#node.hasLevel,
-          ERASURE_LEVEL,
-          "restore a topic with erased delayed records",
-        );
-      }
-      if (archived.usesKafka) {
-        needLevel(
-          this.#node.hasLevel,
-          KAFKA_LEVEL,
-          "restore a topic that Kafka's clients have used",
-        );
-      }
-      this.#needLevelOf(archived.settings);
-      const { groups } = archived;
-      if ([...groups.all()].some(needsJobsLevel)) {
-        needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore the retries of a job queue");
-      }
-      if (groups.limits.isOversubscribed) {
-        needLevel(this.#node.hasLevel, MANY_GROUPS_LEVEL, "restore so many consumer groups");
-      }
+      this.#needLevelOf(archived);
     }
     const topicsBefore = this.#node.catalogue.state.topicsBefore(open.entry.id);
     const stateIndex = isInPieces ? point.partialState?.index : undefined;
@@ -304,8 +298,27 @@ export class ClusterBackups implements TopicBackups {
   }
 
   /** @throws FEATURE_LEVEL_LOW */
-  #needLevelOf(settings: TopicSettings): void {
-    needLevelOfSettings(this.#node.hasLevel, "restore the setting", settings);
+  #needLevelOf(archived: TopicState): void {
+    needLevelOfSettings(this.#node.hasLevel, "restore the setting", archived.settings);
+    if (archived.deduplicationAt(0) !== undefined) {
+      needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore records with IDs");
+    }
+    if (!archived.delays.isUnused) {
+      needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
+    }
+    if (archived.erasure.id > 0) {
+      needLevel(this.#node.hasLevel, ERASURE_LEVEL, "restore a topic with erased delayed records");
+    }
+    if (archived.usesKafka) {
+      needLevel(this.#node.hasLevel, KAFKA_LEVEL, "restore a topic that Kafka's clients have used");
+    }
+    const { groups } = archived;
+    if ([...groups.all()].some(needsJobsLevel)) {
+      needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore the retries of a job queue");
+    }
+    if (groups.limits.isOversubscribed) {
+      needLevel(this.#node.hasLevel, MANY_GROUPS_LEVEL, "restore so many consumer groups");
+    }
   }
 
   async #propose(

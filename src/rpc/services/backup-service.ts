@@ -10,6 +10,7 @@ import {
   CHECK_RESTORE,
   END_RESTORE,
   FIND_DELETED_TOPICS,
+  GET_RESTORE,
   READ_BLOCK,
   RESTORE_BLOCK,
   RESTORE_STATE,
@@ -105,6 +106,13 @@ export function backupService(): Readonly<Record<string, Method>> {
       FIND_DELETED_TOPICS,
       ({ clusterId, topicIds }) => ({ clusterId, topicIds: topicIds.map(Number) }),
       (deleted) => ({ topicIds: deleted.map(BigInt) }),
+    ),
+
+    getRestore: messages(
+      method.getRestore,
+      GET_RESTORE,
+      ({ topic }) => ({ topic }),
+      (found) => ({ ...found, topicId: BigInt(found.topicId) }),
     ),
 
     beginRestore: messages(

@@ -216,6 +216,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.BackupService/CaptureTopic": CONSUME,
   "proglog.v1.BackupService/ReadBlock": CONSUME,
   "proglog.v1.BackupService/FindDeletedTopics": ADMIN,
+  "proglog.v1.BackupService/GetRestore": RESTORE_STEP,
   "proglog.v1.BackupService/BeginRestore": MANAGE,
   "proglog.v1.BackupService/RestoreBlock": RESTORE_STEP,
   "proglog.v1.BackupService/RestoreState": RESTORE_STEP,

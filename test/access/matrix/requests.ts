@@ -257,6 +257,7 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     const { target, state } = await scene.restoring(true);
     return { ...target, stateId: "state", totalBytes: BigInt(state.length), piece: state };
   },
+  GetRestore: async (scene) => ({ topic: (await scene.restoring(true)).target.topic }),
   CheckRestore: async (scene) => {
     const { target, endOffset } = await scene.restoring(true);
     return { ...target, endOffset };

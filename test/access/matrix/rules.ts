@@ -27,6 +27,8 @@ const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
   [/\/(?:Consume|ConsumeStream|Follow|CreateTicket)$/, "consume"],
   [/\/(?:CreateGroup|Receive|Settle|MoveGroup|RetryAside|SkipAside|CancelDelayed)$/, "consume"],
   [/\/(?:Reset|Delete)KafkaOffsets$/, "consume"],
+  // It is a step of a restore, and returns no records.
+  [/\/GetRestore$/, "manage"],
   // It needs the secret id of a stream, and each subscription is authorized as in Follow.
   [/\/ChangeSubscriptions$/, "identity"],
   [/\/(?:GetTopic|ListTopics|GetGroup|ListGroups|ListTransactions)$/, "sight"],

@@ -560,6 +560,7 @@ const BACKUP_ROWS = [
     const totalBytes = BigInt(2 * piece.length);
     return { ...(await restoring(scene)), stateId: "state", totalBytes, piece };
   }),
+  rpc(backup.getRestore, restoring),
   rpc(backup.checkRestore, async (scene) => ({
     ...(await restoring(scene)),
     endOffset: 1n,

@@ -79,3 +79,16 @@ export async function proglog(
   if (exitCode === EXIT.bug) world.report(outcome);
   return { exitCode, rows, messages };
 }
+
+/** Runs `proglog restore`. If it refuses a name that several deleted topics have had, the newest one is selected. */
+export async function restoreNewest(
+  world: ActorContext,
+  host: Host,
+  words: readonly string[],
+  options?: CommandOptions,
+): Promise<CommandResult> {
+  const result = await proglog(world, host, words, options);
+  const [, id] = /deleted topics with this name.*\n +ID (\d+)/s.exec(result.messages) ?? [];
+  if (id === undefined) return result;
+  return await proglog(world, host, [...words, `--topic-id=${id}`], options);
+}

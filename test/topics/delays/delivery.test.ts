@@ -341,7 +341,8 @@ test("below feature level 9, the state of a topic that once had delays is not re
   await topic.trim(2);
   const { state } = await backups.capture("t", 0, {});
   t.mock.getter(CatalogueState.prototype, "featureLevel", () => RECORD_OPTIONS_LEVEL - 1);
-  await backups.begin("copy", state, 0, {});
+  await refused(backups.begin("copy", state, 0, {}), "FEATURE_LEVEL_LOW");
+  await node.topics.create("copy", {});
   await backups.restore("copy", 0, "source", (await backups.read(topic, 2, 3)).block, {});
   // Every replica decodes the state, and an older server would stop at its unknown section.
   const end = { endOffset: 3, keepsRecords: false, state };

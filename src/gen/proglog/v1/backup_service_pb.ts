@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/backup_service.proto.
  */
 export const file_proglog_v1_backup_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIosBChNDYXB0dXJlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhoKEmFjY2VwdF9jb21wcmVzc2lvbhgDIAEoCBIaChJhY2NlcHRfZ2VuZXJhdGlvbnMYBCABKAgSGwoTYWNjZXB0X3RyYW5zYWN0aW9ucxgFIAEoCCKIAwoUQ2FwdHVyZVRvcGljUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIcChRjYXB0dXJlX3RpbWVfdW5peF91cxgDIAEoAxIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEwoLbmV4dF9vZmZzZXQYBSABKAQSEwoLdG9waWNzX21hZGUYBiABKAQSDQoFc3RhdGUYByABKAwSEgoKZGlza19ieXRlcxgIIAEoBBISCgpwYXJ0X2xpc3RzGAkgASgIEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYCiABKAMSFwoPcGFydGl0aW9uX2NvdW50GAsgASgNEhUKDXN0YXRlX29iamVjdHMYDCABKAgSMAoLZ2VuZXJhdGlvbnMYDSADKAsyGy5wcm9nbG9nLnYxLlRvcGljR2VuZXJhdGlvbhI2Cgx0cmFuc2FjdGlvbnMYDiABKAsyIC5wcm9nbG9nLnYxLkNhcHR1cmVkVHJhbnNhY3Rpb25zIuoBChRDYXB0dXJlZFRyYW5zYWN0aW9ucxIdChVsYXN0X3VzZV90aW1lX3VuaXhfdXMYASABKAMSHwoSb3Blbl9zaW5jZV91bml4X3VzGAIgASgDSACIAQESFQoNaGFzX2NvbnN1bWVycxgDIAEoCBIWCg5sb2dfZW5kX29mZnNldBgEIAEoBBIUCgxoZWxkX3JlY29yZHMYBSABKAQSHwoSaGVsZF9zaW5jZV91bml4X3VzGAYgASgDSAGIAQFCFQoTX29wZW5fc2luY2VfdW5peF91c0IVChNfaGVsZF9zaW5jZV91bml4X3VzIlkKD1RvcGljR2VuZXJhdGlvbhIQCgh0b3BpY19pZBgBIAEoBBIXCg9wYXJ0aXRpb25fY291bnQYAiABKA0SGwoTY3JlYXRlX3RpbWVfdW5peF91cxgDIAEoAyJ5ChBSZWFkQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhoKEmFjY2VwdF9jb21wcmVzc2lvbhgFIAEoCCKRAQoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQESFwoPYWJvcnRlZF9yZWNvcmRzGAUgASgNQg8KDV9jbGVhbl9vZmZzZXQiQQoYRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJdG9waWNfaWRzGAIgAygEIi4KGUZpbmREZWxldGVkVG9waWNzUmVzcG9uc2USEQoJdG9waWNfaWRzGAEgAygEIlgKE0JlZ2luUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RhdGUYAiABKAwSEwoLdG9waWNzX21hZGUYAyABKAQSDgoGc291cmNlGAQgASgJIlkKFEJlZ2luUmVzdG9yZVJlc3BvbnNlEhAKCHRvcGljX2lkGAEgASgEEhQKDHN0YXRlX3BpZWNlcxgCIAEoCBIZChFjb21wcmVzc2VkX2Jsb2NrcxgDIAEoCCJVChNSZXN0b3JlQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRINCgVibG9jaxgEIAEoDCI8ChRSZXN0b3JlQmxvY2tSZXNwb25zZRITCgtuZXh0X29mZnNldBgBIAEoBBIPCgdpc19kb25lGAIgASgIIo4BChNSZXN0b3JlU3RhdGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIQCghzdGF0ZV9pZBgEIAEoCRITCgt0b3RhbF9ieXRlcxgFIAEoBBIQCghwb3NpdGlvbhgGIAEoBBINCgVwaWVjZRgHIAEoDCItChRSZXN0b3JlU3RhdGVSZXNwb25zZRIVCg1uZXh0X3Bvc2l0aW9uGAEgASgEIpMBChNDaGVja1Jlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEgoKZW5kX29mZnNldBgFIAEoBBIQCghjaGVja3N1bRgGIAEoBxIPCgdpZ25vcmVkGAcgASgMIngKFENoZWNrUmVzdG9yZVJlc3BvbnNlEg8KB2lzX2RvbmUYASABKAgSEAoIaXNfZXF1YWwYAiABKAgSFAoMcmVjb3JkX2NvdW50GAMgASgNEhQKDGZpcnN0X29mZnNldBgEIAEoBBIRCglleGFjdF9lbmQYBSABKAgikwEKEUVuZFJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRISCgplbmRfb2Zmc2V0GAQgASgEEg0KBXN0YXRlGAUgASgMEhQKDGtlZXBfcmVjb3JkcxgGIAEoCBIUCgxmaXJzdF9vZmZzZXQYByABKAQiFAoSRW5kUmVzdG9yZVJlc3BvbnNlMs8FCg1CYWNrdXBTZXJ2aWNlElYKDENhcHR1cmVUb3BpYxIfLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVxdWVzdBogLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVzcG9uc2UiA5ACARJNCglSZWFkQmxvY2sSHC5wcm9nbG9nLnYxLlJlYWRCbG9ja1JlcXVlc3QaHS5wcm9nbG9nLnYxLlJlYWRCbG9ja1Jlc3BvbnNlIgOQAgESZQoRRmluZERlbGV0ZWRUb3BpY3MSJC5wcm9nbG9nLnYxLkZpbmREZWxldGVkVG9waWNzUmVxdWVzdBolLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZSIDkAIBElYKDEJlZ2luUmVzdG9yZRIfLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlQmxvY2sSHy5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1JlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1Jlc3BvbnNlIgOQAgISVgoMUmVzdG9yZVN0YXRlEh8ucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXNwb25zZSIDkAICElYKDENoZWNrUmVzdG9yZRIfLnByb2dsb2cudjEuQ2hlY2tSZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQ2hlY2tSZXN0b3JlUmVzcG9uc2UiA5ACAhJQCgpFbmRSZXN0b3JlEh0ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVxdWVzdBoeLnByb2dsb2cudjEuRW5kUmVzdG9yZVJlc3BvbnNlIgOQAgJCAlABYgZwcm90bzM");
+  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIosBChNDYXB0dXJlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhoKEmFjY2VwdF9jb21wcmVzc2lvbhgDIAEoCBIaChJhY2NlcHRfZ2VuZXJhdGlvbnMYBCABKAgSGwoTYWNjZXB0X3RyYW5zYWN0aW9ucxgFIAEoCCKIAwoUQ2FwdHVyZVRvcGljUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIcChRjYXB0dXJlX3RpbWVfdW5peF91cxgDIAEoAxIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEwoLbmV4dF9vZmZzZXQYBSABKAQSEwoLdG9waWNzX21hZGUYBiABKAQSDQoFc3RhdGUYByABKAwSEgoKZGlza19ieXRlcxgIIAEoBBISCgpwYXJ0X2xpc3RzGAkgASgIEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYCiABKAMSFwoPcGFydGl0aW9uX2NvdW50GAsgASgNEhUKDXN0YXRlX29iamVjdHMYDCABKAgSMAoLZ2VuZXJhdGlvbnMYDSADKAsyGy5wcm9nbG9nLnYxLlRvcGljR2VuZXJhdGlvbhI2Cgx0cmFuc2FjdGlvbnMYDiABKAsyIC5wcm9nbG9nLnYxLkNhcHR1cmVkVHJhbnNhY3Rpb25zIuoBChRDYXB0dXJlZFRyYW5zYWN0aW9ucxIdChVsYXN0X3VzZV90aW1lX3VuaXhfdXMYASABKAMSHwoSb3Blbl9zaW5jZV91bml4X3VzGAIgASgDSACIAQESFQoNaGFzX2NvbnN1bWVycxgDIAEoCBIWCg5sb2dfZW5kX29mZnNldBgEIAEoBBIUCgxoZWxkX3JlY29yZHMYBSABKAQSHwoSaGVsZF9zaW5jZV91bml4X3VzGAYgASgDSAGIAQFCFQoTX29wZW5fc2luY2VfdW5peF91c0IVChNfaGVsZF9zaW5jZV91bml4X3VzIlkKD1RvcGljR2VuZXJhdGlvbhIQCgh0b3BpY19pZBgBIAEoBBIXCg9wYXJ0aXRpb25fY291bnQYAiABKA0SGwoTY3JlYXRlX3RpbWVfdW5peF91cxgDIAEoAyJ5ChBSZWFkQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhoKEmFjY2VwdF9jb21wcmVzc2lvbhgFIAEoCCKRAQoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQESFwoPYWJvcnRlZF9yZWNvcmRzGAUgASgNQg8KDV9jbGVhbl9vZmZzZXQiQQoYRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJdG9waWNfaWRzGAIgAygEIi4KGUZpbmREZWxldGVkVG9waWNzUmVzcG9uc2USEQoJdG9waWNfaWRzGAEgAygEIiIKEUdldFJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJImAKEkdldFJlc3RvcmVSZXNwb25zZRISCgpjbHVzdGVyX2lkGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIUCgxpc19yZXN0b3JpbmcYBCABKAgiWAoTQmVnaW5SZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVzdGF0ZRgCIAEoDBITCgt0b3BpY3NfbWFkZRgDIAEoBBIOCgZzb3VyY2UYBCABKAkiWQoUQmVnaW5SZXN0b3JlUmVzcG9uc2USEAoIdG9waWNfaWQYASABKAQSFAoMc3RhdGVfcGllY2VzGAIgASgIEhkKEWNvbXByZXNzZWRfYmxvY2tzGAMgASgIIlUKE1Jlc3RvcmVCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEg0KBWJsb2NrGAQgASgMIjwKFFJlc3RvcmVCbG9ja1Jlc3BvbnNlEhMKC25leHRfb2Zmc2V0GAEgASgEEg8KB2lzX2RvbmUYAiABKAgijgEKE1Jlc3RvcmVTdGF0ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhAKCHN0YXRlX2lkGAQgASgJEhMKC3RvdGFsX2J5dGVzGAUgASgEEhAKCHBvc2l0aW9uGAYgASgEEg0KBXBpZWNlGAcgASgMIi0KFFJlc3RvcmVTdGF0ZVJlc3BvbnNlEhUKDW5leHRfcG9zaXRpb24YASABKAQikwEKE0NoZWNrUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhQKDGZpcnN0X29mZnNldBgEIAEoBBISCgplbmRfb2Zmc2V0GAUgASgEEhAKCGNoZWNrc3VtGAYgASgHEg8KB2lnbm9yZWQYByABKAwieAoUQ2hlY2tSZXN0b3JlUmVzcG9uc2USDwoHaXNfZG9uZRgBIAEoCBIQCghpc19lcXVhbBgCIAEoCBIUCgxyZWNvcmRfY291bnQYAyABKA0SFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhEKCWV4YWN0X2VuZBgFIAEoCCKTAQoRRW5kUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhIKCmVuZF9vZmZzZXQYBCABKAQSDQoFc3RhdGUYBSABKAwSFAoMa2VlcF9yZWNvcmRzGAYgASgIEhQKDGZpcnN0X29mZnNldBgHIAEoBCIUChJFbmRSZXN0b3JlUmVzcG9uc2UyoQYKDUJhY2t1cFNlcnZpY2USVgoMQ2FwdHVyZVRvcGljEh8ucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXF1ZXN0GiAucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXNwb25zZSIDkAIBEk0KCVJlYWRCbG9jaxIcLnByb2dsb2cudjEuUmVhZEJsb2NrUmVxdWVzdBodLnByb2dsb2cudjEuUmVhZEJsb2NrUmVzcG9uc2UiA5ACARJlChFGaW5kRGVsZXRlZFRvcGljcxIkLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0GiUucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlIgOQAgESUAoKR2V0UmVzdG9yZRIdLnByb2dsb2cudjEuR2V0UmVzdG9yZVJlcXVlc3QaHi5wcm9nbG9nLnYxLkdldFJlc3RvcmVSZXNwb25zZSIDkAIBElYKDEJlZ2luUmVzdG9yZRIfLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlQmxvY2sSHy5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1JlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1Jlc3BvbnNlIgOQAgISVgoMUmVzdG9yZVN0YXRlEh8ucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXNwb25zZSIDkAICElYKDENoZWNrUmVzdG9yZRIfLnByb2dsb2cudjEuQ2hlY2tSZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQ2hlY2tSZXN0b3JlUmVzcG9uc2UiA5ACAhJQCgpFbmRSZXN0b3JlEh0ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVxdWVzdBoeLnByb2dsb2cudjEuRW5kUmVzdG9yZVJlc3BvbnNlIgOQAgJCAlABYgZwcm90bzM");
 
 /**
  * Request message for BackupService.CaptureTopic.
@@ -422,6 +422,70 @@ export const FindDeletedTopicsResponseSchema: GenMessage<FindDeletedTopicsRespon
   messageDesc(file_proglog_v1_backup_service, 7);
 
 /**
+ * Request message for BackupService.GetRestore.
+ *
+ * @generated from message proglog.v1.GetRestoreRequest
+ */
+export type GetRestoreRequest = Message<"proglog.v1.GetRestoreRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+};
+
+/**
+ * Describes the message proglog.v1.GetRestoreRequest.
+ * Use `create(GetRestoreRequestSchema)` to create a new message.
+ */
+export const GetRestoreRequestSchema: GenMessage<GetRestoreRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 8);
+
+/**
+ * Response message for BackupService.GetRestore.
+ *
+ * @generated from message proglog.v1.GetRestoreResponse
+ */
+export type GetRestoreResponse = Message<"proglog.v1.GetRestoreResponse"> & {
+  /**
+   * ID of this cluster.
+   *
+   * @generated from field: string cluster_id = 1;
+   */
+  clusterId: string;
+
+  /**
+   * ID with which the whole topic was created.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * RestoreBlockRequest.source of the first block, or empty if there was none. A partition
+   * that awaits its first block has BeginRestoreRequest.source, followed by `#N/`.
+   *
+   * @generated from field: string source = 3;
+   */
+  source: string;
+
+  /**
+   * True if the restore has not finished.
+   *
+   * @generated from field: bool is_restoring = 4;
+   */
+  isRestoring: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.GetRestoreResponse.
+ * Use `create(GetRestoreResponseSchema)` to create a new message.
+ */
+export const GetRestoreResponseSchema: GenMessage<GetRestoreResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 9);
+
+/**
  * Request message for BackupService.BeginRestore.
  *
  * @generated from message proglog.v1.BeginRestoreRequest
@@ -465,7 +529,7 @@ export type BeginRestoreRequest = Message<"proglog.v1.BeginRestoreRequest"> & {
  * Use `create(BeginRestoreRequestSchema)` to create a new message.
  */
 export const BeginRestoreRequestSchema: GenMessage<BeginRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 8);
+  messageDesc(file_proglog_v1_backup_service, 10);
 
 /**
  * Response message for BackupService.BeginRestore.
@@ -500,7 +564,7 @@ export type BeginRestoreResponse = Message<"proglog.v1.BeginRestoreResponse"> & 
  * Use `create(BeginRestoreResponseSchema)` to create a new message.
  */
 export const BeginRestoreResponseSchema: GenMessage<BeginRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 9);
+  messageDesc(file_proglog_v1_backup_service, 11);
 
 /**
  * Request message for BackupService.RestoreBlock.
@@ -546,7 +610,7 @@ export type RestoreBlockRequest = Message<"proglog.v1.RestoreBlockRequest"> & {
  * Use `create(RestoreBlockRequestSchema)` to create a new message.
  */
 export const RestoreBlockRequestSchema: GenMessage<RestoreBlockRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 10);
+  messageDesc(file_proglog_v1_backup_service, 12);
 
 /**
  * Response message for BackupService.RestoreBlock.
@@ -574,7 +638,7 @@ export type RestoreBlockResponse = Message<"proglog.v1.RestoreBlockResponse"> & 
  * Use `create(RestoreBlockResponseSchema)` to create a new message.
  */
 export const RestoreBlockResponseSchema: GenMessage<RestoreBlockResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 11);
+  messageDesc(file_proglog_v1_backup_service, 13);
 
 /**
  * Request message for BackupService.RestoreState.
@@ -638,7 +702,7 @@ export type RestoreStateRequest = Message<"proglog.v1.RestoreStateRequest"> & {
  * Use `create(RestoreStateRequestSchema)` to create a new message.
  */
 export const RestoreStateRequestSchema: GenMessage<RestoreStateRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 12);
+  messageDesc(file_proglog_v1_backup_service, 14);
 
 /**
  * Response message for BackupService.RestoreState.
@@ -659,7 +723,7 @@ export type RestoreStateResponse = Message<"proglog.v1.RestoreStateResponse"> & 
  * Use `create(RestoreStateResponseSchema)` to create a new message.
  */
 export const RestoreStateResponseSchema: GenMessage<RestoreStateResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 13);
+  messageDesc(file_proglog_v1_backup_service, 15);
 
 /**
  * Request message for BackupService.CheckRestore.
@@ -723,7 +787,7 @@ export type CheckRestoreRequest = Message<"proglog.v1.CheckRestoreRequest"> & {
  * Use `create(CheckRestoreRequestSchema)` to create a new message.
  */
 export const CheckRestoreRequestSchema: GenMessage<CheckRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 14);
+  messageDesc(file_proglog_v1_backup_service, 16);
 
 /**
  * Response message for BackupService.CheckRestore.
@@ -773,7 +837,7 @@ export type CheckRestoreResponse = Message<"proglog.v1.CheckRestoreResponse"> & 
  * Use `create(CheckRestoreResponseSchema)` to create a new message.
  */
 export const CheckRestoreResponseSchema: GenMessage<CheckRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 15);
+  messageDesc(file_proglog_v1_backup_service, 17);
 
 /**
  * Request message for BackupService.EndRestore.
@@ -838,7 +902,7 @@ export type EndRestoreRequest = Message<"proglog.v1.EndRestoreRequest"> & {
  * Use `create(EndRestoreRequestSchema)` to create a new message.
  */
 export const EndRestoreRequestSchema: GenMessage<EndRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 16);
+  messageDesc(file_proglog_v1_backup_service, 18);
 
 /**
  * Response message for BackupService.EndRestore.
@@ -853,7 +917,7 @@ export type EndRestoreResponse = Message<"proglog.v1.EndRestoreResponse"> & {
  * Use `create(EndRestoreResponseSchema)` to create a new message.
  */
 export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 17);
+  messageDesc(file_proglog_v1_backup_service, 19);
 
 /**
  * BackupService is the API behind `proglog backup` and `proglog restore`. Applications that
@@ -910,8 +974,20 @@ export const BackupService: GenService<{
     output: typeof FindDeletedTopicsResponseSchema;
   },
   /**
+   * GetRestore returns the source from which a topic or a partition is, or was, restored. An
+   * interrupted restore is resumed from that source. Servers before version 0.12.0 return
+   * UNIMPLEMENTED.
+   *
+   * @generated from rpc proglog.v1.BackupService.GetRestore
+   */
+  getRestore: {
+    methodKind: "unary";
+    input: typeof GetRestoreRequestSchema;
+    output: typeof GetRestoreResponseSchema;
+  },
+  /**
    * BeginRestore creates the topic to restore into, or returns it if it already exists. It
-   * is safe to retry. All five restore methods require the MANAGE permission on the topic.
+   * is safe to retry. All six restore methods require the MANAGE permission on the topic.
    *
    * It creates all partitions of a partitioned topic at once. Each of them is unavailable
    * until its EndRestore.

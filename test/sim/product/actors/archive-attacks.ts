@@ -24,6 +24,7 @@ export function archiveAttacks(names: readonly string[]): Feature {
     counts: [
       ...["of everything", "of everything --until", "by name", "by name --until"],
       ...["that accepts losses", "refused", "resumed", "after a repair", "beside damage"],
+      "resumed in place",
       "to a time that verify offers",
     ]
       .map((what) => `restore ${what}`)

@@ -3,7 +3,7 @@ import { EXIT } from "../../../../src/cli/errors.ts";
 import { printTime } from "../../../../src/cli/time.ts";
 import type { Feature, Saved } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
-import { type CommandResult, proglog } from "../command-line.ts";
+import { type CommandResult, restoreNewest } from "../command-line.ts";
 import type { Layout, TopicHistory } from "../history.ts";
 import { judgeRestore, type RestoreRequest, type RestoreVerdict } from "../restore-check.ts";
 import { deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
@@ -144,7 +144,7 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
       const isInterrupted = () =>
         results.at(-1)?.exitCode === EXIT.unavailable ||
         world.witness.topics.some(({ isRestoring, isDeleted }) => isRestoring && !isDeleted);
-      do results.push(await proglog(world, host, words));
+      do results.push(await restoreNewest(world, host, words));
       while (results.length < ATTEMPTS_MAX && isInterrupted());
 
       const messages = results.map((result) => result.messages).join("");

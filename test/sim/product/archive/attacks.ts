@@ -12,6 +12,7 @@ import { Audit } from "./audit.ts";
 import { DAMAGE_TARGETS, type DamageTarget, injectDamage } from "./damage.ts";
 import { drill, LATEST } from "./drill.ts";
 import { Holdings } from "./holdings.ts";
+import { restoreInPlace } from "./restore-in-place.ts";
 import { LAG_MS, type Site } from "./site.ts";
 
 export interface Attack {
@@ -33,6 +34,7 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
   "wrong-clock": { run: setClockWrong },
   "cut-off-leader": { run: cutOffLeader },
   "interrupted-restore": { run: interruptRestore },
+  "restore-in-place": { run: restoreInPlace, isSolo: true },
   "other-settings": { run: changeServerSettings, isSolo: true },
   "slow-upload": { run: slowDownUpload, isSolo: true },
   "copied-archive": { run: resetObjectTimes, isSolo: true },

@@ -1,7 +1,7 @@
 import { partitionName } from "../../../../src/base/partitions.ts";
 import { printTime } from "../../../../src/cli/time.ts";
 import { RETENTION_INTERVAL_MS } from "../cluster.ts";
-import { type CommandResult, proglog } from "../command-line.ts";
+import { type CommandResult, restoreNewest } from "../command-line.ts";
 import type { TopicHistory } from "../history.ts";
 import type { Holdings } from "./holdings.ts";
 import { Expectation, findForeignRecord } from "./rule.ts";
@@ -56,7 +56,7 @@ export async function drill(
   await spare.start();
   let messages = "";
   const run = async (interrupted: AbortSignal) => {
-    const result = await proglog(world, spare.host, words, { interrupted });
+    const result = await restoreNewest(world, spare.host, words, { interrupted });
     messages += result.messages;
     return result;
   };

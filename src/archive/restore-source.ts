@@ -1,0 +1,57 @@
+/*
+ * The text by which the target of a restore records where its records come from:
+ *
+ *     a topic:      CLUSTER/TOPIC-ID[~MARKS-BEFORE][!LIFE][@UNTIL][?][=]
+ *     a partition:  TOPIC-ID.CREATE-TIME[@UNTIL]#PARTITION/ and, from its first block on, the above
+ *
+ * `?` marks an inexact restore. For `=`, see `SAME_NAME_SUFFIX`.
+ */
+
+import type { ArchivedTopic } from "./topic-archive.ts";
+
+export interface RestoreSource {
+  /** Undefined for a partition that has received nothing from an archive. */
+  readonly clusterId: string | undefined;
+  /** The first ID of the whole archived topic. */
+  readonly topicId: number;
+  readonly untilUs: number | undefined;
+  readonly isInexact: boolean;
+}
+
+export function sourceOf(
+  { clusterId, topicId }: Pick<ArchivedTopic, "clusterId" | "topicId">,
+  marksBefore: number,
+  life: number,
+  untilUs: number | undefined,
+  flaw: string | undefined,
+): string {
+  // Records that were archived before and after tombstones were removed do not fit together: deleted keys would return.
+  const marks = marksBefore > 0 ? `~${marksBefore}` : "";
+  // Nor do those from before and after the topic lost its end.
+  const lives = life > 0 ? `!${life}` : "";
+  return `${clusterId}/${topicId}${marks}${lives}${printUntil(untilUs)}${flaw === undefined ? "" : "?"}`;
+}
+
+/** It omits the cluster's ID, because the backups of several stopped servers may each have some of the partitions. */
+export function partitionedSourceOf(
+  { topicId, createTimeUs }: ArchivedTopic,
+  untilUs: number | undefined,
+): string {
+  return `${topicId}.${createTimeUs}${printUntil(untilUs)}`;
+}
+
+function printUntil(untilUs: number | undefined): string {
+  return untilUs === undefined ? "" : `@${untilUs}`;
+}
+
+/** @returns undefined for a text that `proglog restore` has not written */
+export function parseSource(text: string): RestoreSource | undefined {
+  const [, wholeId, wholeUntil, own = text] =
+    /^(\d{1,16})\.\w+(?:@(\d{1,16}))?#\d+\/(.*)$/.exec(text) ?? [];
+  const [, clusterId, ownId, ownUntil, flaw] =
+    /^([^/]+)\/(\d{1,16})(?:~\d+)?(?:!\d+)?(?:@(\d{1,16}))?(\?)?=?$/.exec(own) ?? [];
+  const [id, until] = wholeId === undefined ? [ownId, ownUntil] : [wholeId, wholeUntil];
+  if (id === undefined) return undefined;
+  const untilUs = until === undefined ? undefined : Number(until);
+  return { clusterId, topicId: Number(id), untilUs, isInexact: flaw !== undefined };
+}
