@@ -5,6 +5,7 @@ import { readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { extract } from "tar";
+import * as AT_3AEF8F58 from "../released/3aef8f58/checks.ts";
 import * as AT_4B74C3E2 from "../released/4b74c3e2/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
@@ -32,6 +33,7 @@ const RELEASES = [
   { version: "0.8.0", revision: "579f2a18", ...AT_579F2A18 },
   { version: "0.9.0", revision: "4b74c3e2", ...AT_4B74C3E2 },
   { version: "0.10.0", revision: "926748b2", ...AT_926748B2 },
+  { version: "0.11.0", revision: "3aef8f58", ...AT_3AEF8F58 },
 ];
 
 /** Returns the lines of each check, by its title. */
@@ -47,7 +49,8 @@ function readExpected(fixtures: string) {
   );
 }
 
-for (const { version, revision, COMMON_CHECKS, OPENED_CHECKS, RESTORED_CHECKS } of RELEASES) {
+for (const release of RELEASES) {
+  const { version, revision, COMMON_CHECKS, OPENED_CHECKS, RESTORED_CHECKS } = release;
   const fixtures = join(import.meta.dirname, "../released", revision);
   const expected = readExpected(fixtures);
 
@@ -73,7 +76,9 @@ for (const { version, revision, COMMON_CHECKS, OPENED_CHECKS, RESTORED_CHECKS } 
         const saved = await runCommand(["backup", "archive", "--from-dir", "old"], { cwd: dir });
         assert.equal(saved.code, 0, saved.stderr);
       }
-      const server = await ServerProcess.start(join(dir, "data"));
+      const flags =
+        checks === OPENED_CHECKS && "OPENED_FLAGS" in release ? release.OPENED_FLAGS : [];
+      const server = await ServerProcess.start(join(dir, "data"), { flags });
       t.after(() => server.kill());
       const session = new Session(dir, server.address);
       if (checks === RESTORED_CHECKS) await session.cli("restore", "archive");
