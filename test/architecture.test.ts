@@ -305,6 +305,7 @@ const UNFILTERED_READERS = {
   "topics/delays/releaser.ts": "A delayed record can become due behind an open transaction.",
   "topics/reader.ts": "It is the filter.",
   "topics/replica.ts": "The key index and the conflict window cover all records.",
+  "topics/size-meter.ts": "It adds up the sizes of frames.",
   "topics/topic.ts": "It provides the view, and compares retries with their first attempts.",
   "topics/topics.ts": "It declares the view.",
   "topics/transactions/eraser.ts": "It finds the aborted records that the files still have.",

@@ -67,6 +67,8 @@ export interface ArchivedState {
   readonly large?: LargeState | undefined;
   /** Absent if no transaction had used the topic, or if a version before 0.11.0 wrote the head. */
   readonly transactions?: CapturedTransactions | undefined;
+  /** `CapturedTopic.sizes` in base64. Absent if a version before 0.12.0 captured the topic or wrote the head. */
+  readonly sizes?: string;
 }
 
 /** A state whose bytes are mostly in objects that several heads share. */

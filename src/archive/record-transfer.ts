@@ -16,7 +16,14 @@ import {
   rangeMismatch,
 } from "./restore-check.ts";
 import type { RestorePlan } from "./restore-plan.ts";
-import { emptyBlock, gapEndOf, type LostRange, readSlices, type SlicedBlock } from "./slices.ts";
+import {
+  emptyBlock,
+  gapEndOf,
+  joinEmpty,
+  type LostRange,
+  readSlices,
+  type SlicedBlock,
+} from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 import type { TopicSource } from "./topic-source.ts";
 
@@ -26,8 +33,16 @@ export interface RestoreSteps {
   restore(source: string, block: Uint8Array): Promise<RestoreProgress>;
   /** See `TopicBackups.check`. @returns undefined if the server is too old for it */
   check?(source: string, range: SummedRange): Promise<RangeVerdict | undefined>;
-  /** @param startOffset see `RestoreEnd` */
-  end(source: string, endOffset: number, state: ArchivedState, startOffset?: number): Promise<void>;
+  /**
+   * @param startOffset see `RestoreEnd`
+   * @returns see `EndedRestore.countedBytes`
+   */
+  end(
+    source: string,
+    endOffset: number,
+    state: ArchivedState,
+    startOffset?: number,
+  ): Promise<number | undefined>;
   /** The topic when it is available. @returns undefined if the caller may not read it */
   open?(): Promise<TopicSource | undefined>;
 }
@@ -76,12 +91,12 @@ export interface RestoredTopic
 interface RecordExtent {
   readonly firstTimeUs: number;
   readonly lastTimeUs: number;
-  /** About what they take on disk. */
+  /** As retention counts them, or an estimate if the server does not say. */
   readonly bytes: number;
 }
 
-/** About what a stored record takes besides its own bytes. */
-const OVERHEAD_BYTES = 32;
+/** About what an offset takes besides the bytes of its record. Below feature level 16, one without a record does too. */
+const OVERHEAD_BYTES = 42;
 
 /** Most calls in flight. */
 const SENT_MAX = 4;
@@ -108,6 +123,7 @@ export class RecordTransfer {
   #check: RecordCheck | undefined;
   #extent: RecordExtent | undefined;
   #measuredEnd = 0;
+  #countedBytes: number | undefined;
 
   constructor(planned: PlannedRestore, target: RestoreSteps, options: TransferOptions) {
     this.#planned = planned;
@@ -139,8 +155,8 @@ export class RecordTransfer {
       expected.add(sliced);
       await this.#compareAll(expected);
     }
-    const hasExactEnd = begun?.hasExactEnd === true;
-    await this.#sendRest(expected, hasExactEnd);
+    const { hasExactEnd = false, takesWideBlocks = false } = begun ?? {};
+    await this.#sendRest(expected, hasExactEnd, takesWideBlocks);
     if (this.#nextOffset < endOffset) throw this.#wrongEnd();
     expected.close();
     await this.#compareAll(expected);
@@ -151,7 +167,8 @@ export class RecordTransfer {
   /** Makes the topic available. */
   async end(state: ArchivedState): Promise<void> {
     const { source, startOffset, endOffset } = this.#planned.plan;
-    if (!this.#wasRestored) await this.#target.end(source, endOffset, state, startOffset);
+    if (!this.#wasRestored)
+      this.#countedBytes = await this.#target.end(source, endOffset, state, startOffset);
   }
 
   /** Compares the available topic if {@link send} could not. @throws as {@link send} */
@@ -183,7 +200,12 @@ export class RecordTransfer {
       restoredRecords: this.#restoredRecords,
       restoredBytes: this.#restoredBytes,
       check: this.#check,
-      extent: this.#extent,
+      extent: this.#extent && {
+        ...this.#extent,
+        bytes:
+          this.#countedBytes ??
+          this.#extent.bytes + (plan.endOffset - startOffset) * OVERHEAD_BYTES,
+      },
       lost: [...this.#lost.values()].sort((left, right) => left.first - right.first),
       notes: this.#notes,
       cut: isWhole ? plan.cut : { ...plan.cut, completeUs: 0 },
@@ -213,7 +235,7 @@ export class RecordTransfer {
     const { firstTimeUs = elementAt(appendTimesUs, low), bytes = 0 } = this.#extent ?? {};
     const ratio = block.isCompressed ? Math.min(1, encoded.length / block.bytes.length) : 1;
     const bodyBytes = elementAt(ends, high) - elementAt(starts, low);
-    const added = Math.ceil(ratio * bodyBytes) + (high - low + 1) * OVERHEAD_BYTES;
+    const added = Math.ceil(ratio * bodyBytes);
     this.#extent = {
       firstTimeUs,
       lastTimeUs: elementAt(appendTimesUs, high),
@@ -221,7 +243,11 @@ export class RecordTransfer {
     };
   }
 
-  async #sendRest(expected: ExpectedRecords, hasExactEnd: boolean): Promise<void> {
+  async #sendRest(
+    expected: ExpectedRecords,
+    hasExactEnd: boolean,
+    takesWideBlocks: boolean,
+  ): Promise<void> {
     const { source, endOffset, state } = this.#planned.plan;
     const { compactedTo } = orderOf(state.bytes, state.nextOffset);
     const sent: { readonly block: SentBlock; readonly taken: Promise<RestoreProgress> }[] = [];
@@ -238,7 +264,8 @@ export class RecordTransfer {
       return true;
     };
     const sendFrom = async (from: number): Promise<void> => {
-      for await (const sliced of this.#read(from, endOffset)) {
+      const blocks = this.#read(from, endOffset);
+      for await (const sliced of takesWideBlocks ? joinEmpty(blocks) : blocks) {
         expected.add(sliced);
         // Below feature level 12 a topic is compacted up to the end of the last block that has a gap.
         const gapEnd = hasExactEnd || sliced.end <= compactedTo ? 0 : gapEndOf(sliced);

@@ -6,6 +6,7 @@ import {
   BLOCK_OFFSETS_MAX,
   blockHeader,
   decodeBlock,
+  EMPTY_BLOCK_OFFSETS_MAX,
   encodeBlock,
   type RecordBlock,
 } from "../storage/record-block.ts";
@@ -77,7 +78,31 @@ export async function* readSlices(
   }
 }
 
-function* emptyBlocks({ first, end }: Slice): Generator<Uint8Array, void, void> {
+/** Joins consecutive blocks without records, so that a restore sends a removed range with few calls. */
+export async function* joinEmpty(
+  blocks: AsyncIterable<SlicedBlock>,
+): AsyncGenerator<SlicedBlock, void, void> {
+  let [first, end] = [0, 0];
+  const joined = () => {
+    const bytes = emptyBlock(first, end);
+    return { bytes, block: decodeBlock(bytes), first, end };
+  };
+  for await (const sliced of blocks) {
+    const isEmpty = sliced.block.count === 0;
+    if (!isEmpty || sliced.first !== end || sliced.end - first > EMPTY_BLOCK_OFFSETS_MAX) {
+      if (first < end) yield joined();
+      first = isEmpty ? sliced.first : sliced.end;
+    }
+    end = sliced.end;
+    if (!isEmpty) yield sliced;
+  }
+  if (first < end) yield joined();
+}
+
+export function* emptyBlocks({
+  first,
+  end,
+}: Omit<Slice, "part">): Generator<Uint8Array, void, void> {
   for (let offset = first; offset < end; offset += BLOCK_OFFSETS_MAX) {
     yield emptyBlock(offset, Math.min(end, offset + BLOCK_OFFSETS_MAX));
   }

@@ -3,6 +3,7 @@ import { hasReason, messageOf, ProglogError } from "../base/errors.ts";
 import { DAY_MS } from "../base/units.ts";
 import {
   BLOCK_BYTES_MAX,
+  blockHeader,
   type CapturedTopic,
   decodeBlock,
   hasRemovedRecords,
@@ -23,6 +24,7 @@ import { readBackTopic } from "./read-back.ts";
 import { noRecords, type RepairLimits, repairParts } from "./repair.ts";
 import { findReplaced, isSameRecord } from "./replaced-records.ts";
 import { salvage } from "./salvage.ts";
+import { emptyBlocks } from "./slices.ts";
 import { type ArchiveStore, isStoreFailure, unlessRefused } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
 import type { TopicSource } from "./topic-source.ts";
@@ -272,7 +274,7 @@ export class Upload {
     if (isCompactedPast(records, nextOffset)) return false;
     if (this.#isSaved(records)) return true;
     const { parts, damaged } = await mergedParts(this.#archive, records.parts, this.#source);
-    const { timeUs, topicsMade, transactions, state: bytes } = this.#captured;
+    const { timeUs, topicsMade, transactions, sizes, state: bytes } = this.#captured;
     const whole = {
       timeUs,
       startOffset,
@@ -280,6 +282,7 @@ export class Upload {
       topicsMade,
       bytes,
       ...(transactions && { transactions }),
+      ...(sizes && { sizes: Buffer.from(sizes).toString("base64") }),
     };
     const { states } = this.#archive;
     const state = this.#captured.hasStateObjects ? await states.save(whole, head.state) : whole;
@@ -353,9 +356,15 @@ export class Upload {
       blocks.push(next.block);
       if (hasRemovedRecords(next)) sparse ??= next.block;
       bytes += next.block.length;
-      this.#doneOffsets += next.endOffset - end;
       end = next.endOffset;
+      for (const empty of emptyBlocks({ first: end, end: next.removedEnd ?? end })) {
+        if (bytes > PART_BYTES - BLOCK_BYTES_MAX) break;
+        blocks.push(empty);
+        bytes += empty.length;
+        end = blockHeader(empty).endOffset;
+      }
     }
+    this.#doneOffsets += end - first;
     if (sparse !== undefined) {
       // After the blocks were read: compaction may have advanced since this upload began.
       const now = await this.#source.capture();
@@ -433,7 +442,7 @@ async function mergedParts(
     const part = parts[after];
     if (part === undefined) break;
     try {
-      blocks.push(...(await archive.readPart(part)));
+      for (const block of await archive.readPart(part)) blocks.push(block);
     } catch (error) {
       // The new records are saved without the merge.
       if (isStoreFailure(error)) return { parts };

@@ -246,6 +246,7 @@ export interface Problem {
     | "groupStopped"
     | "archiveDamaged"
     | "transactionOpen"
+    | "retentionDiffers"
     | "archiveFailing";
   /** Empty: it is not one server's. */
   readonly nodeId: string;

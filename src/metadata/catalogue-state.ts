@@ -5,7 +5,16 @@ import {
   AccessState,
 } from "../access/access-state.ts";
 import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
-import { type Codec, FLAG, INTEGER, kindOfTag, type OfKind, struct, TEXT } from "../base/codec.ts";
+import {
+  type Codec,
+  FLAG,
+  INTEGER,
+  kindOfTag,
+  listOf,
+  type OfKind,
+  struct,
+  TEXT,
+} from "../base/codec.ts";
 import { assertShared, never } from "../base/errors.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
@@ -20,6 +29,7 @@ import {
   ARCHIVE_STATE_LEVEL,
   FIRST_GUARDED_LEVEL,
   KAFKA_LEVEL,
+  RETENTION_LEVEL,
   SKIPPED_IDS_LEVEL,
   TICKETS_LEVEL,
 } from "./feature-levels.ts";
@@ -48,6 +58,13 @@ import {
   withoutNode,
   withoutReplica,
 } from "./members.ts";
+import {
+  isSameRetention,
+  NO_RETENTION,
+  type RetentionLimits,
+  SERVER_RETENTION,
+  type ServerRetention,
+} from "./retention-defaults.ts";
 import { readSkipped, type SkippedIds, withSkipped, writeSkipped } from "./skipped-ids.ts";
 import {
   createPartitioned,
@@ -110,6 +127,8 @@ const COMMANDS = {
   accessInDoubt: [24, struct({ earliestUs: INTEGER, change: ACCESS_COMMAND })],
   /** Says which continuous archive a member has. Of level 12. */
   archive: [17, SERVER_ARCHIVE],
+  /** Says which default retention a member has. Of level 16. */
+  retention: [25, SERVER_RETENTION],
 } as const;
 
 /** A command before it has its entry, and with that the leader's clock. */
@@ -132,6 +151,7 @@ export type CatalogueOutcome =
   | { readonly kind: "skipped" }
   | { readonly kind: "kafkaChanged" }
   | { readonly kind: "archiveAnnounced" }
+  | { readonly kind: "retentionAnnounced" }
   | AccessOutcome
   | Refusal;
 
@@ -202,7 +222,9 @@ const SNAPSHOT_VERSION_BEFORE_TICKETS = 4;
 const SNAPSHOT_VERSION_BEFORE_KAFKA = 5;
 const SNAPSHOT_VERSION_BEFORE_ARCHIVE = 6;
 const SNAPSHOT_VERSION_BEFORE_GROWTH = 7;
-const SNAPSHOT_VERSION = 8;
+const SNAPSHOT_VERSION_BEFORE_RETENTION = 8;
+const SNAPSHOT_VERSION = 9;
+const RETENTIONS = listOf(SERVER_RETENTION);
 const FIRST_REPLICA_ID = CATALOGUE_REPLICA_ID + 1;
 /** The highest replication factor that a topic can have. */
 const REPLICA_COUNT_MAX = TOPIC_SETTINGS.replicationFactor.max;
@@ -237,6 +259,8 @@ export class CatalogueState {
   readonly access = new AccessState();
   #kafka = new KafkaState();
   #archive = new ArchiveState();
+  /** By node ID, of the members that have a default limit. */
+  #retentions = new Map<string, ServerRetention>();
   #nextTopicId: number;
   #skippedIds: SkippedIds = [];
   #nextReplicaId = FIRST_REPLICA_ID;
@@ -277,6 +301,11 @@ export class CatalogueState {
 
   get archive(): ArchiveState {
     return this.#archive;
+  }
+
+  /** A member's default retention. It has no limits until the member has announced them. */
+  retentionOf(nodeId: string): RetentionLimits {
+    return this.#retentions.get(nodeId) ?? NO_RETENTION;
   }
 
   /** In id order. */
@@ -465,6 +494,8 @@ export class CatalogueState {
         return this.#changeKafkaGroup(command);
       case "archive":
         return this.#announceArchive(command);
+      case "retention":
+        return this.#announceRetention(command);
       default:
         return never(command);
     }
@@ -549,6 +580,7 @@ export class CatalogueState {
     this.#cluster = rest;
     this.#members.delete(nodeId);
     this.access.forgetServer(nodeId);
+    this.#retentions.delete(nodeId);
     this.#kafka.setAddress(nodeId, "");
     this.#archive.forgetServer(nodeId, this.#members.size);
     this.#membersInOrder = undefined;
@@ -668,6 +700,21 @@ export class CatalogueState {
     return { kind: "archiveAnnounced" };
   }
 
+  #announceRetention({
+    nodeId,
+    retentionAgeMs,
+    retentionBytes,
+  }: ServerRetention): CatalogueOutcome {
+    const { featureLevel } = this;
+    if (featureLevel < RETENTION_LEVEL)
+      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: RETENTION_LEVEL });
+    if (!this.#members.has(nodeId)) return refuse("SERVER_NOT_FOUND", { serverId: nodeId });
+    const announced = { nodeId, retentionAgeMs, retentionBytes };
+    if (isSameRetention(announced, NO_RETENTION)) this.#retentions.delete(nodeId);
+    else this.#retentions.set(nodeId, announced);
+    return { kind: "retentionAnnounced" };
+  }
+
   /** True when a topic can be at these places; `_cluster` is on every member. */
   #canHold(places: readonly WantedPlace[], partitionId?: number): boolean {
     const isCluster = partitionId === CATALOGUE_PARTITION_ID;
@@ -707,6 +754,7 @@ export class CatalogueState {
     this.access.become(other.access);
     this.#kafka = other.#kafka;
     this.#archive = other.#archive;
+    this.#retentions = other.#retentions;
     this.#nextTopicId = other.#nextTopicId;
     this.#skippedIds = other.#skippedIds;
     this.#nextReplicaId = other.#nextReplicaId;
@@ -716,7 +764,7 @@ export class CatalogueState {
   /**
    * The state as a checkpoint holds it:
    *
-   *     [version u8 = 8][feature level varint][next topic id varint][next replica id varint]
+   *     [version u8 = 9][feature level varint][next topic id varint][next replica id varint]
    *     [last time varint]
    *     [cluster id: length varint, UTF-8][placement of _cluster: see PARTITION]
    *     [member count varint] and per member, by id: [server: see SERVER][state u8]
@@ -725,11 +773,12 @@ export class CatalogueState {
    *     [keys for tickets: see AccessState.writeTicketKeys]
    *     [Kafka's state: see KafkaState.write]
    *     [the continuous archive: see ArchiveState.write]
+   *     [count varint] and the default retention of members: see SERVER_RETENTION
    *     [the topics that have grown: see TopicTable.writeGenerations]
    *     [topic count varint] and the topics by name: see TOPIC_ENTRY
    *     [skipped topic ids, from feature level 8 on: see writeSkipped]
    *
-   * Without a topic that has grown, the version is 7.
+   * If no member has a default retention, that list is left out and the version is 8, or 7 if no topic has grown either.
    * At feature levels 10 and 11 the version is 6, and the archive is left out.
    * At level 9 the version is 5, and Kafka's state is left out too. At levels 3 to 8 the version is 4, and the keys
    * for tickets are left out too. At level 2 the version is 3, and access is left out too.
@@ -749,7 +798,11 @@ export class CatalogueState {
 
   #writeHead(writer: ByteWriter): ByteWriter {
     const { featureLevel } = this;
-    writer.u8(this.#topics.hasGenerations ? SNAPSHOT_VERSION : versionOf(featureLevel));
+    const olderVersion = this.#topics.hasGenerations
+      ? SNAPSHOT_VERSION_BEFORE_RETENTION
+      : versionOf(featureLevel);
+    const version = this.#retentions.size > 0 ? SNAPSHOT_VERSION : olderVersion;
+    writer.u8(version);
     if (featureLevel >= FIRST_GUARDED_LEVEL) writer.varint(featureLevel);
     writer.varint(this.#nextTopicId).varint(this.#nextReplicaId).varint(this.#lastTimeUs);
     PARTITION.write(writer.text(this.#clusterId), this.#cluster);
@@ -764,7 +817,10 @@ export class CatalogueState {
     if (featureLevel >= TICKETS_LEVEL) this.access.writeTicketKeys(writer);
     if (featureLevel >= KAFKA_LEVEL) this.#kafka.write(writer);
     if (featureLevel >= ARCHIVE_STATE_LEVEL) this.#archive.write(writer);
-    return this.#topics.writeGenerations(writer).varint(this.#topics.size);
+    if (version > SNAPSHOT_VERSION_BEFORE_RETENTION)
+      RETENTIONS.write(writer, [...this.#retentions.values()]);
+    if (version > SNAPSHOT_VERSION_BEFORE_GROWTH) this.#topics.writeGenerations(writer);
+    return writer.varint(this.#topics.size);
   }
 
   /** Reads what {@link encode} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version */
@@ -784,6 +840,8 @@ export class CatalogueState {
     if (version > SNAPSHOT_VERSION_BEFORE_TICKETS) state.access.readTicketKeys(reader);
     if (version > SNAPSHOT_VERSION_BEFORE_KAFKA) state.#kafka = KafkaState.read(reader);
     if (version > SNAPSHOT_VERSION_BEFORE_ARCHIVE) state.#archive = ArchiveState.read(reader);
+    if (version > SNAPSHOT_VERSION_BEFORE_RETENTION)
+      state.#retentions = new Map(RETENTIONS.read(reader).map((one) => [one.nodeId, one]));
     state.#topics.read(reader, version > SNAPSHOT_VERSION_BEFORE_GROWTH);
     if (state.featureLevel >= SKIPPED_IDS_LEVEL) state.#skippedIds = readSkipped(reader);
     if (reader.remaining > 0) {

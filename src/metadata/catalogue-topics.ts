@@ -184,9 +184,9 @@ export class TopicTable {
     return this.#generations.size > 0;
   }
 
-  /** Writes `[count varint]`, and `[name: text][see GENERATIONS]` for each topic that has grown; nothing if none has. */
+  /** Writes `[count varint]`, and `[name: text][see GENERATIONS]` for each topic that has grown. */
   writeGenerations(writer: ByteWriter): ByteWriter {
-    if (this.hasGenerations) writer.varint(this.#generations.size);
+    writer.varint(this.#generations.size);
     for (const [topic, generations] of this.#generations)
       GENERATIONS.write(writer.text(topic), generations);
     return writer;

@@ -37,7 +37,8 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *              the catalogue: Kafka's share groups and their configs
  *              the catalogue: command `grow`, state version 8. Archives: heads of format 6. Topics: `grownFromOne`
  *     level 15 topics: the commands, sections and setting of transactions
- *     level 16 topics: the sizes that retention uses
+ *     level 16 topics: the commands `sizes` and `restore-sparse`, and the section of sizes
+ *              the catalogue: command `retention`, state version 9. Servers: copies with runs of removed records
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -110,6 +111,10 @@ export const GROWTH_LEVEL = 14;
 export const TRANSACTIONS_LEVEL = 15;
 /** Every server finds the visits to an archive that have their numbers in their names. */
 export const NUMBERED_VISITS_LEVEL = 16;
+/** The sizes and the default limits that retention uses are replicated. */
+export const RETENTION_LEVEL = 16;
+/** Copies and restores store consecutive removed records as one frame. */
+export const SPARSE_COPY_LEVEL = 16;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

@@ -276,7 +276,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
     piece: ANY,
   },
   "proglog.v1.CheckRestoreRequest": { topic: TOPIC, source: RESTORE_SOURCE, ignored: ANY },
-  "proglog.v1.EndRestoreRequest": { topic: TOPIC, source: RESTORE_SOURCE, state: ANY },
+  "proglog.v1.EndRestoreRequest": { topic: TOPIC, source: RESTORE_SOURCE, state: ANY, sizes: ANY },
 
   "log.v1.ProduceRequest": { record: ANY },
   "log.v1.ConsumeRequest": { offset: ANY },

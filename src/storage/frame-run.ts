@@ -186,7 +186,7 @@ function arraysFor({ bytes, framesMax = Number.POSITIVE_INFINITY }: FramesToDeco
 /** Most bytes of frames that are taken together. */
 const BATCH_BYTES_MAX = 2 ** 31;
 
-/** Frames of a log as peers send them to each other: either one for each offset, or only batch frames. */
+/** Frames of a log as peers send them to each other: see `peer-frames.ts`. */
 export interface StoredFrames {
   readonly firstOffset: number;
   /** Envelope and record, without the length before them. Views, not to be written to. */
@@ -200,13 +200,23 @@ export interface StoredFrames {
  * @param wantedFirst offset that they must begin at; default: any
  * @throws MESSAGE_INVALID (metadata `offset`) when they do not, or one is not sound, or of a newer format
  */
-export function copiedBatch(
-  { firstOffset, frames }: StoredFrames,
-  wantedFirst = firstOffset,
-): FrameBatch {
+export function copiedBatch(piece: StoredFrames, wantedFirst = piece.firstOffset): FrameBatch {
+  const { firstOffset, frames } = piece;
   if (firstOffset !== wantedFirst) {
     throw notSound(firstOffset, `expected offset ${wantedFirst}`);
   }
+  const { bytes, ends } = withHeaders(piece);
+  const first = toOffset(firstOffset);
+  const soundEnd = soundUpTo({ bytes, first, count: frames.length });
+  if (soundEnd < first + frames.length) throw notSound(soundEnd, "checksum mismatch");
+  return { bytes, ends, count: frames.length, firstOffset: first };
+}
+
+/** Joins the frames of a peer, without checking their checksums. @throws MESSAGE_INVALID */
+export function withHeaders({
+  firstOffset,
+  frames,
+}: StoredFrames): Pick<FrameBatch, "bytes" | "ends"> {
   if (!Number.isSafeInteger(firstOffset + frames.length) || firstOffset < 0) {
     throw notSound(firstOffset, "the offset is out of range");
   }
@@ -227,10 +237,7 @@ export function copiedBatch(
     end += HEADER_BYTES + frame.length;
     ends[at] = end;
   }
-  const first = toOffset(firstOffset);
-  const soundEnd = soundUpTo({ bytes, first, count: frames.length });
-  if (soundEnd < first + frames.length) throw notSound(soundEnd, "checksum mismatch");
-  return { bytes, ends, count: frames.length, firstOffset: first };
+  return { bytes, ends };
 }
 
 /** Offset after the last of `count` frames, or of the first that is not sound. */

@@ -220,8 +220,10 @@ export interface FrameBatch {
   readonly bytes: Uint8Array;
   /** Where each frame ends in `bytes`; as many as there are frames. */
   readonly ends: Uint32Array | readonly number[];
-  /** The offsets that they cover. Each frame has one, unless there is only one frame. */
+  /** The offsets that they cover. Each frame has one, unless there is only one frame or {@link offsets} is set. */
   readonly count: number;
+  /** Set if some frames are runs: the first offset of each frame, followed by the offset after the last. */
+  readonly offsets?: readonly number[] | undefined;
   /** It is exactly one batch frame. */
   readonly isBatch?: boolean | undefined;
   /** Offset of the first frame, which the CRCs cover: the batch fits nowhere else. */
@@ -233,8 +235,16 @@ export interface FrameBatch {
 /** @param bytes one sound frame of any kind */
 export function singleFrame(bytes: Uint8Array, firstOffset: number): FrameBatch {
   readHead(bytes, HEADER_BYTES, bytes.length, envelope);
-  const { count, isBatch } = envelope;
-  return { bytes, ends: [bytes.length], count, isBatch, firstOffset: firstOffset as Offset };
+  const { count, isBatch, isRun } = envelope;
+  const offsets = isRun ? [firstOffset, firstOffset + count] : undefined;
+  return {
+    bytes,
+    ends: [bytes.length],
+    count,
+    offsets,
+    isBatch,
+    firstOffset: firstOffset as Offset,
+  };
 }
 
 /** Frames of one entry. */
@@ -362,6 +372,11 @@ export function encodeRemoved(
 /** True when the frame with this data has a record; false when the record was removed. */
 export function hasRecord(data: Uint8Array): boolean {
   return data[KIND_AT] === KIND_RECORD;
+}
+
+/** True when the frame with this data claims to be a run of removed records. */
+export function hasRun(data: Uint8Array): boolean {
+  return data[KIND_AT] === KIND_RUN;
 }
 
 /** So many bytes of a frame's data show its kind. */

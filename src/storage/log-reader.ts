@@ -7,16 +7,17 @@ import { framesOfBatch, ordinaryFramesFrom, runOfBatches } from "./batches/batch
 import { DECLARED_BYTES_MAX } from "./batches/stored-batch.ts";
 import { damagedRecord, ifSound, offsetOutOfRange } from "./errors.ts";
 import type { FrameBatch } from "./frame.ts";
-import { type FrameRun, type StoredFrames, soundUpTo } from "./frame-run.ts";
+import { decodeFrames, type FrameRun, type StoredFrames } from "./frame-run.ts";
 import type { LogFiles } from "./log-files.ts";
 import type { LogOptions, LogRecord } from "./log-types.ts";
-import { toPeerFrames } from "./peer-frames.ts";
+import { joinRemoved, toPeerFrames } from "./peer-frames.ts";
 import type { PendingQueue } from "./pending-queue.ts";
-import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
+import type { BatchLimits, FrameLimits, FrameRange, OffsetRange } from "./read-types.ts";
 import { HEADER_BYTES } from "./scan.ts";
-import type { Segment } from "./segment.ts";
+import { leased, type Segment } from "./segment.ts";
 import type { SegmentList } from "./segment-list.ts";
 import { type BatchFrames, NO_BATCH_FRAMES } from "./sparse-reader.ts";
+import { framesFrom, runsOf } from "./stored-runs.ts";
 
 /** What {@link LogReader.scan} reads at once. */
 const SCAN_BYTES = 1024 * 1024;
@@ -53,9 +54,12 @@ export class LogReader {
     const end = Math.min(limits.end ?? nextOffset, nextOffset);
     if (from >= end) return { bytes: EMPTY_BYTES, first: from, ends: [] };
     const recordsMax = Math.min(limits.recordsMax, end - from);
-    const bounded = { bytesMax: limits.bytesMax, recordsMax };
+    const bounded = { bytesMax: limits.bytesMax, recordsMax, keepsRuns: limits.keepsRuns };
     if (this.#isWritten(from))
       return await this.#inSegment(from, (segment) => segment.read(from, bounded));
+    const [pending] = this.#pending.from(from);
+    const runs = pending && runsOf(pending.batch);
+    if (runs !== undefined) return framesFrom(runs, from, bounded);
     const batch = this.#decodePending(from);
     return batch === undefined
       ? this.#pending.read(from, bounded)
@@ -113,6 +117,32 @@ export class LogReader {
     return await this.#inSegment(offset, (segment) => segment.frameAt(offset));
   }
 
+  async diskBytesOf(ranges: readonly OffsetRange[]): Promise<number[]> {
+    // The sizes are those at the call, whatever is appended or replaced meanwhile.
+    const parts = this.#segments.all().map((segment) => {
+      return { segment, end: segment.nextOffset, bytes: segment.diskBytes };
+    });
+    let [at, passedBytes] = [0, 0];
+    const bytesBefore = async (offset: number) => {
+      for (; at < parts.length && elementAt(parts, at).end <= offset; at += 1)
+        passedBytes += elementAt(parts, at).bytes;
+      const segment = parts[at]?.segment;
+      if (segment === undefined || offset <= segment.base) return passedBytes;
+      const bytes = await segment.diskBytesBefore(offset);
+      if (segment.isOpen) this.#files.touch(segment);
+      return passedBytes + bytes;
+    };
+    const segments = parts.map(({ segment }) => segment);
+    return await leased(segments, async () => {
+      const sizes: number[] = [];
+      for (const { first, end } of ranges) {
+        const start = await bytesBefore(first);
+        sizes.push(Math.max(0, (await bytesBefore(end)) - start));
+      }
+      return sizes;
+    });
+  }
+
   #isWritten(offset: Offset): boolean {
     return offset < (this.#pending.firstOffset ?? this.#segments.nextOffset);
   }
@@ -126,7 +156,7 @@ export class LogReader {
     return frame && segment.batchCache.decode(segment, frame);
   }
 
-  /** The next piece of a copy for a peer: whole batch frames, or one frame for each offset. @throws STORE_CORRUPT */
+  /** The next piece of a copy for a peer: see `peer-frames.ts`. @throws STORE_CORRUPT */
   async readForPeer(from: Offset, { bytesMax, end }: BatchLimits): Promise<StoredFrames> {
     let found = await this.readBatches(from, { bytesMax, end });
     if (found.isTooLarge && found.retryOffset !== undefined)
@@ -143,11 +173,12 @@ export class LogReader {
       bytesMax,
       recordsMax: Number.MAX_SAFE_INTEGER,
       end,
+      keepsRuns: true,
     });
     const { bytes, ends, file, position } = range;
-    const count = soundUpTo({ bytes, first: from, count: ends.length }) - from;
+    const count = ends.lastIndexOf(decodeFrames({ bytes, first: from }).endAt) + 1;
     if (count === 0) throw damagedRecord({ offset: from, file, position }, "a valid checksum");
-    return toPeerFrames(range, count);
+    return joinRemoved(toPeerFrames(range, count));
   }
 
   /** While `read` runs, the segment's files stay. */
@@ -216,7 +247,7 @@ export async function readWritten(
   return { ranges, nextOffset };
 }
 
-/** One batch of ordinary frames: what was read, and what is pending after it. Undefined if that exceeds `bytesMax`. */
+/** One batch of ordinary frames: what was read, and what is pending after it. Undefined if that exceeds `bytesMax`, or has runs. */
 export function withPending(
   { ranges, nextOffset }: FrameRanges,
   pending: PendingQueue,
@@ -231,6 +262,7 @@ export function withPending(
   };
   for (const range of ranges) add(range);
   for (const { batch } of nextOffset < end ? pending.from(nextOffset) : []) {
+    if (batch.offsets !== undefined) return undefined;
     add(ordinaryFramesFrom(batch, toOffset(Math.max(nextOffset, batch.firstOffset))));
     if (elementAt(ends, ends.length - 1) > bytesMax) return undefined;
   }

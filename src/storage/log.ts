@@ -4,7 +4,7 @@ import { MIB, type Offset, toOffset } from "../base/units.ts";
 import { BatchCache } from "./batches/batch-cache.ts";
 import { ordinaryFramesFrom } from "./batches/batch-reads.ts";
 import { namingPlatformErrors, offsetOutOfRange } from "./errors.ts";
-import type { FrameBatch } from "./frame.ts";
+import { type FrameBatch, singleFrame } from "./frame.ts";
 import { copiedBatch, type FrameRun, type StoredFrames } from "./frame-run.ts";
 import { LogFiles } from "./log-files.ts";
 import { LogQuarantine } from "./log-quarantine.ts";
@@ -21,7 +21,7 @@ import type {
 } from "./log-types.ts";
 import { LogWriter } from "./log-writer.ts";
 import { copiedBatches, endOfFrames } from "./peer-frames.ts";
-import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
+import type { BatchLimits, FrameLimits, FrameRange, OffsetRange } from "./read-types.ts";
 import {
   type LoadedLog,
   loadExtent,
@@ -40,6 +40,7 @@ import {
 } from "./segment-rewrite.ts";
 import type { BatchFrames } from "./sparse-reader.ts";
 import { measureStored } from "./sparse-walk.ts";
+import { batchOfRuns, framePerOffset, framesBetween, runsOf } from "./stored-runs.ts";
 
 /**
  * A totally ordered sequence of opaque records in a folder, in the format of proglog-rs:
@@ -146,6 +147,12 @@ export class Log {
     return this.#segments.bytesFrom(offset);
   }
 
+  /** The bytes of stores and indexes that each range takes. @param ranges rising, without overlaps @throws DRAINING */
+  async diskBytesOf(ranges: readonly OffsetRange[]): Promise<number[]> {
+    this.#refuseClosed();
+    return await this.#reader.diskBytesOf(ranges);
+  }
+
   segments(): readonly SegmentInfo[] {
     return this.#segments.infos();
   }
@@ -186,7 +193,7 @@ export class Log {
   }
 
   /**
-   * Appends frames, all to one segment. They are readable on return, and written soon.
+   * Appends frames. They are readable on return, and written soon.
    *
    * @param batch at least one frame, made for `nextOffset`; not to be changed afterwards
    * @returns the offset of its first record
@@ -199,8 +206,15 @@ export class Log {
     const offset = this.nextOffset;
     assert(batch.firstOffset === offset, "Cannot append %s at %s", batch.firstOffset, offset);
     if (this.#segments.isFull) this.roll();
-    const fits = batch.isBatch !== true || this.#allowBatches();
-    this.#push(fits ? batch : ordinaryFramesFrom(batch, offset));
+    const runs = runsOf(batch);
+    if ((batch.isBatch !== true && runs === undefined) || this.#allowBatches()) this.#push(batch);
+    else if (runs === undefined) this.#push(ordinaryFramesFrom(batch, offset));
+    else {
+      // With one frame, the segment can be closed.
+      const { bytes } = framePerOffset(runs, offset, { bytesMax: 1, recordsMax: 1 });
+      this.#push(singleFrame(bytes, offset));
+      this.appendMissing(batch);
+    }
     return offset;
   }
 
@@ -208,11 +222,14 @@ export class Log {
   appendMissing(batch: FrameBatch): void {
     const { nextOffset } = this;
     if (nextOffset >= batch.firstOffset + batch.count) return;
-    this.append(nextOffset > batch.firstOffset ? ordinaryFramesFrom(batch, nextOffset) : batch);
+    const runs = runsOf(batch);
+    if (nextOffset <= batch.firstOffset) this.append(batch);
+    else if (runs === undefined) this.append(ordinaryFramesFrom(batch, nextOffset));
+    else this.append(batchOfRuns(framesBetween(runs, nextOffset)));
   }
 
   /**
-   * Makes the newest segment one that takes batch frames. Files in the format of proglog-rs never get one.
+   * Makes the newest segment one that takes batch frames and runs. Files in the format of proglog-rs never get one.
    * @returns false if the newest segment is empty but may have files. It can be closed when it has a record
    */
   #allowBatches(): boolean {

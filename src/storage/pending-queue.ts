@@ -104,15 +104,15 @@ export class PendingQueue {
   }
 
   /**
-   * Reads frames from `from` on, which must be at or after {@link firstOffset}, up to the first batch frame. Copies only
-   * across batches.
+   * Reads frames from `from` on, which must be at or after {@link firstOffset}, up to the first batch frame or
+   * batch with runs. Copies only across batches.
    */
   read(from: Offset, limits: FrameLimits): FrameRange {
     const parts: Uint8Array[] = [];
     const ends: number[] = [];
     let size = 0;
     for (const { batch } of this.from(from)) {
-      if (batch.isBatch) break;
+      if (batch.isBatch || batch.offsets !== undefined) break;
       const skip = Math.max(0, from - batch.firstOffset);
       const part = takeFrames(batch, skip, { limits, ends, size });
       if (part.length === 0) break;

@@ -9,6 +9,8 @@ export interface FrameLimits {
   readonly end?: Offset | undefined;
   /** The reader calls the run's `giveBack` when it has done with it. Not for `readFrames`. */
   readonly givesBack?: boolean | undefined;
+  /** `readFrames` may return one frame for a run of removed records, instead of one for each offset. */
+  readonly keepsRuns?: boolean | undefined;
 }
 
 /** How many batch frames one read may return. */
@@ -34,4 +36,10 @@ export interface FrameRange {
   /** Store and byte in it where the first frame begins; undefined when it is not written yet. */
   readonly file?: string | undefined;
   readonly position?: Position | undefined;
+}
+
+/** The offsets [first, end). */
+export interface OffsetRange {
+  readonly first: number;
+  readonly end: number;
 }

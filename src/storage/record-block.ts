@@ -16,7 +16,7 @@ import { KIB, MIB, type Offset } from "../base/units.ts";
 import { decompressStandard } from "../platform/codecs/decompress.ts";
 import { compressZstd } from "../platform/codecs/zstd.ts";
 import { crc32 } from "../platform/crc32.ts";
-import { encodeBatch, encodeRemoved, type FrameBatch } from "./frame.ts";
+import { encodeBatch, encodeRemoved, encodeRun, type FrameBatch } from "./frame.ts";
 
 /** All of a topic but its records, at one moment: what a backup begins with. */
 export interface CapturedTopic {
@@ -39,6 +39,8 @@ export interface CapturedTopic {
   readonly topicsMade: number;
   /** As `TopicState.encode` gives it. */
   readonly state: Uint8Array;
+  /** The sizes that retention uses (`topics/record-sizes.ts`). A server before version 0.12.0 reports none. */
+  readonly sizes?: Uint8Array;
   /** All servers of the cluster can read archives with lists of parts. */
   readonly hasPartLists: boolean;
   /** All servers of the cluster can read archives with state objects. */
@@ -69,6 +71,8 @@ export interface ArchivedBlock {
   readonly cleanOffset?: number | undefined;
   /** The offsets without a record that are known to be those of aborted transactions. */
   readonly abortedCount?: number;
+  /** Set if there is no record from the start of the block up to this offset, which lies beyond the block. */
+  readonly removedEnd?: number | undefined;
 }
 
 /**
@@ -92,6 +96,9 @@ const CRC_BYTES = 4;
 /** What a block may hold; a single record may be larger. Small enough that appends do not wait long for one. */
 export const BLOCK_BYTES_MAX = 256 * KIB;
 export const BLOCK_OFFSETS_MAX = 8_192;
+
+/** From feature level 16 on, a restore may send a block without records that has this many offsets. Archives have none. */
+export const EMPTY_BLOCK_OFFSETS_MAX = 2 ** 24;
 
 /** A larger content stays uncompressed. This bounds what a small request or entry can make a server allocate. */
 export const COMPRESSED_CONTENT_BYTES_MAX = 2 * MIB;
@@ -352,22 +359,31 @@ export function hasRemovedRecords({
   return count + abortedCount < endOffset - firstOffset;
 }
 
-/** The frames of a block that a topic's log takes as one batch: of removed records too. */
-export function framesOfBlock(block: RecordBlock, raftIndex: number): FrameBatch {
+/**
+ * The frames of a block, which a topic's log takes as one batch.
+ * @param usesRuns consecutive offsets without a record share one frame
+ */
+export function framesOfBlock(block: RecordBlock, raftIndex: number, usesRuns = false): FrameBatch {
   const { offsets, appendTimesUs, count, firstOffset, endOffset } = block;
   const parts: Uint8Array[] = [];
-  const ends = new Uint32Array(endOffset - firstOffset);
+  const [frameOffsets, ends]: [number[], number[]] = [[firstOffset], []];
   let end = 0;
   let next = firstOffset;
   const removeTo = (offset: number, appendTimeUs: number) => {
-    for (; next < offset; next += 1) {
-      const lastOfEntry = next === endOffset - 1;
-      const removed = { offset: next as Offset, raftIndex, appendTimeUs, lastOfEntry };
-      const frame = encodeRemoved(removed);
-      if (frame === undefined) continue;
+    while (next < offset) {
+      const after = usesRuns ? offset : next + 1;
+      const mark = {
+        offset: next as Offset,
+        raftIndex,
+        appendTimeUs,
+        lastOfEntry: after === endOffset,
+      };
+      const frame = usesRuns ? encodeRun({ ...mark, count: after - next }) : encodeRemoved(mark)!;
       parts.push(frame);
       end += frame.length;
-      ends[next - firstOffset] = end;
+      next = after;
+      ends.push(end);
+      frameOffsets.push(next);
     }
   };
   for (let at = 0; at < count; ) {
@@ -396,14 +412,21 @@ export function framesOfBlock(block: RecordBlock, raftIndex: number): FrameBatch
     });
     parts.push(batch.bytes);
     for (const frameEnd of batch.ends) {
-      ends[next - firstOffset] = end + frameEnd;
       next += 1;
+      ends.push(end + frameEnd);
+      frameOffsets.push(next);
     }
     end += batch.bytes.length;
     at = after;
   }
   removeTo(endOffset, appendTimesUs[count - 1] ?? 0);
-  return { bytes: concat(parts), ends, count: ends.length, firstOffset: firstOffset as Offset };
+  const frames = {
+    bytes: concat(parts),
+    ends,
+    count: endOffset - firstOffset,
+    firstOffset: firstOffset as Offset,
+  };
+  return usesRuns && count < frames.count ? { ...frames, offsets: frameOffsets } : frames;
 }
 
 /** Encodes the records of a block from `firstOffset` to before `endOffset`, compressed if it was, and counts them. */

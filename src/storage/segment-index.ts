@@ -240,12 +240,12 @@ export class SegmentIndex extends SegmentFile {
 
 /** The entries of a batch whose first frame begins at `position`. */
 export function encodeEntries(batch: FrameBatch, position: number): Uint8Array {
-  const { firstOffset, ends } = batch;
+  const { firstOffset, ends, offsets } = batch;
   const count = ends.length;
   const bytes = new Uint8Array(count * ENTRY_BYTES);
   let start = position;
   for (let at = 0; at < count; at += 1) {
-    writeEntry(bytes, at, firstOffset + at, start);
+    writeEntry(bytes, at, offsets?.[at] ?? firstOffset + at, start);
     start = position + ends[at]!;
   }
   return bytes;

@@ -3,6 +3,7 @@ import { firstNotBefore } from "../base/search.ts";
 import type { Offset } from "../base/units.ts";
 import type { LogExtent, SegmentInfo, SegmentLimits } from "./log-types.ts";
 import type { Segment } from "./segment.ts";
+import { hasBatchFrames } from "./segment-size.ts";
 
 /** The segments of a log, oldest first, without gaps. There is always one; the newest takes the appends. */
 export class SegmentList {
@@ -44,7 +45,11 @@ export class SegmentList {
 
   /** The newest segment has reached a limit. */
   get isFull(): boolean {
-    const { bytes, records } = this.newest.appended;
+    const { appended } = this.newest;
+    const { batches, bytes } = appended;
+    // A run of removed records counts as one record.
+    const records =
+      batches === undefined || hasBatchFrames(appended) ? appended.records : batches.frames;
     const { segmentBytesMax, segmentRecordsMax } = this.limits;
     return bytes >= segmentBytesMax || records >= segmentRecordsMax;
   }

@@ -10,6 +10,7 @@ import { Segment, type SegmentHome } from "./segment.ts";
 import { removeSegments } from "./segment-index.ts";
 import type { SegmentList } from "./segment-list.ts";
 import { damagedAt } from "./segment-repair.ts";
+import { hasBatchFrames } from "./segment-size.ts";
 import { SparseWriter } from "./sparse-writer.ts";
 import { splitFrames } from "./stored-runs.ts";
 
@@ -20,7 +21,7 @@ const PIECE_BYTES = 256 * KIB;
 export interface Rewriting {
   /** Whether compaction removes the record at that offset. Asked with rising offsets. */
   readonly isRemoved: (offset: number) => boolean;
-  /** The new files are compressed. They are in any case if the old ones may have batch frames. */
+  /** The new files are compressed. They are in any case if the old ones have batch frames. */
   readonly compresses?: boolean;
   /** Called after each piece, with the bytes that were read and written: the caller limits the load. Rejects to stop. */
   readonly pace: (bytes: number) => Promise<void>;
@@ -173,7 +174,7 @@ export class SegmentReplacer {
     const generation = 1 + Math.max(...old.map((segment) => segment.generation));
     const { fs, dir } = this.#home;
     const { base } = old[0] ?? newest;
-    const hasBatches = compresses || old.some(({ appended }) => appended.batches !== undefined);
+    const hasBatches = compresses || old.some(({ appended }) => hasBatchFrames(appended));
     const made = hasBatches
       ? Segment.withBatches(this.#home, base, generation)
       : new Segment(this.#home, base, generation);

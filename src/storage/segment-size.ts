@@ -7,7 +7,7 @@ import type { StoreSize } from "./segment-index.ts";
 
 export const EMPTY: StoreSize = { records: 0, bytes: 0 };
 
-/** The size of a new segment that may get batch frames. */
+/** The size of a new segment that may get batch frames and runs. */
 export const EMPTY_WITH_BATCHES: StoreSize = {
   ...EMPTY,
   batches: { frames: 0, decodedBytes: 0, uncompressedBytes: 0 },
@@ -15,6 +15,11 @@ export const EMPTY_WITH_BATCHES: StoreSize = {
 
 export function sizeOfExtent({ batches, records, storeBytes }: SegmentExtent): StoreSize {
   return { records, bytes: storeBytes, ...(batches && { batches }) };
+}
+
+/** Whether the segment has batch frames, and not only the ability to take them, which a copy with runs has too. */
+export function hasBatchFrames({ batches, bytes }: StoreSize): boolean {
+  return batches !== undefined && batches.decodedBytes !== bytes;
 }
 
 /** @param isFinal compression has considered these frames, so they do not count as uncompressed */

@@ -4,6 +4,7 @@ import { KIB, type Offset, toOffset, toPosition } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import { BatchCache } from "./batches/batch-cache.ts";
 import { Dirty } from "./dirty.ts";
+import { ifSound } from "./errors.ts";
 import type { FrameBatch } from "./frame.ts";
 import { decodeFrames, type FrameRun } from "./frame-run.ts";
 import { indexName, joinPath, storeName } from "./layout.ts";
@@ -62,6 +63,8 @@ export class Segment {
   /** The size of the index of a sparse segment without batch totals. */
   #sparseIndexBytes = 0;
   readonly #positions = new PositionCache();
+  /** Results of {@link diskBytesBefore}. Retention asks for the same offsets in each round. */
+  #measured: Map<number, number> | undefined;
   readonly #dirty = new Dirty();
   /** Orders the writes of the files: those of appends, and of an index that is rebuilt. */
   readonly #writes = new Serial();
@@ -90,7 +93,7 @@ export class Segment {
     this.#sparse = generation > 0 ? new SparseReader(this, batchCache, writeIndex) : undefined;
   }
 
-  /** A new segment that may get batch frames. */
+  /** A new segment that may get batch frames and runs. */
   static withBatches(home: SegmentHome, base: Offset, generation = 1): Segment {
     const segment = new Segment(home, base, generation);
     segment.appended = EMPTY_WITH_BATCHES;
@@ -215,6 +218,7 @@ export class Segment {
     const isEmptied = records === 0 && this.appended.batches !== undefined;
     this.appended = isEmptied ? EMPTY_WITH_BATCHES : sizeOfExtent(end);
     this.#sparse?.reset();
+    this.#measured = undefined;
     if (this.written.records > records) {
       this.written = this.appended;
       this.#isCut = false;
@@ -319,6 +323,28 @@ export class Segment {
     // A reader that continues begins there.
     this.#positions.put(run.resumeOffset - this.base, start + run.endAt);
     return buffer === undefined ? run : { ...run, giveBack: () => giveBackReadBuffer(buffer) };
+  }
+
+  /** The bytes of store and index before an offset within the segment. It is an estimate if the index lacks the offset. */
+  async diskBytesBefore(offset: number): Promise<number> {
+    const record = offset - this.base;
+    const estimate = Math.round((this.diskBytes * record) / this.appended.records);
+    if (record === this.written.records)
+      return this.written.bytes + frameCountOf(this.written) * ENTRY_BYTES;
+    if (record > this.written.records) return estimate;
+    const bytes = this.#measured?.get(offset) ?? (await ifSound(this.#readBytesBefore(offset)));
+    if (bytes === undefined || bytes > this.diskBytes) return estimate;
+    if (this.#measured === undefined || this.#measured.size >= PLACES_MAX)
+      this.#measured = new Map();
+    this.#measured.set(offset, bytes);
+    return bytes;
+  }
+
+  async #readBytesBefore(offset: number): Promise<number | undefined> {
+    if (this.#sparse !== undefined) return await this.#sparse.diskBytesBefore(offset);
+    const record = offset - this.base;
+    const position = await this.index.position(record);
+    return position === undefined ? undefined : position + record * ENTRY_BYTES;
   }
 
   /** See `Log.readBatches`. The offset `from` must be written. */

@@ -6,6 +6,11 @@ import type { Place } from "./stored-runs.ts";
 /** Entries that are read at once. */
 const BLOCK_ENTRIES = 256;
 
+interface IndexedPlace extends Place {
+  /** The number of frames before it. */
+  readonly frameIndex: number;
+}
+
 /** Finds frames through the index of a sparse segment, which has one entry for each frame. The results may be wrong. */
 export class SparseIndex {
   readonly #base: number;
@@ -36,7 +41,7 @@ export class SparseIndex {
    * The place of the frame that covers `offset`, and those of up to `countMax` later frames. The end of the segment counts
    * as a place. With fewer than two places, the index is wrong.
    */
-  async placesFrom(offset: number, size: StoreSize, countMax = 1): Promise<Place[]> {
+  async placesFrom(offset: number, size: StoreSize, countMax = 1): Promise<IndexedPlace[]> {
     const entryCount = size.batches?.frames ?? (await this.#countEntries());
     const number = await this.#findBlock(offset, entryCount);
     const left = entryCount - number * BLOCK_ENTRIES;
@@ -44,7 +49,7 @@ export class SparseIndex {
     const count = Math.min(left, Math.floor(view.byteLength / ENTRY_BYTES));
     const first = firstNotBefore(0, count, (at) => readU64(view, at * ENTRY_BYTES) <= offset) - 1;
     const end = { offset: this.#base + size.records, position: size.bytes };
-    const places: Place[] = [];
+    const places: IndexedPlace[] = [];
     for (
       let at = first;
       at >= 0 && places.length <= countMax && (at < count || at === left);
@@ -54,7 +59,8 @@ export class SparseIndex {
       const previous = places.at(-1) ?? { offset: this.#base - 1, position: -1 };
       const isRising = place.offset > previous.offset && place.position > previous.position;
       if (!isRising || place.position > end.position || !Number.isSafeInteger(place.offset)) break;
-      places.push(place);
+      const frameIndex = number * BLOCK_ENTRIES + at;
+      places.push({ offset: place.offset, position: place.position, frameIndex });
     }
     return places;
   }

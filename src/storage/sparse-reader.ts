@@ -18,7 +18,7 @@ import type { WriteIndex } from "./segment-reader.ts";
 import type { SegmentParts } from "./segment-repair.ts";
 import { SparseIndex } from "./sparse-index.ts";
 import { indexOfStore } from "./sparse-walk.ts";
-import { framePerOffset, type Place, type PlacedRuns, splitFrames } from "./stored-runs.ts";
+import { framesFrom, type Place, type PlacedRuns, splitFrames } from "./stored-runs.ts";
 
 /** The result of `Log.readBatches`. */
 export interface BatchFrames {
@@ -145,6 +145,15 @@ export class SparseReader {
     return { first: place.offset, end: Math.min(next.offset, this.#endOffset) };
   }
 
+  /** See `Segment.diskBytesBefore`. A frame that also covers `offset` counts in proportion. */
+  async diskBytesBefore(offset: number): Promise<number | undefined> {
+    const [place, next] = await this.#index.placesFrom(offset, this.#segment.written);
+    if (place === undefined || next === undefined || next.offset <= offset) return undefined;
+    const share = (offset - place.offset) / (next.offset - place.offset);
+    const storeBytes = place.position + Math.round(share * (next.position - place.position));
+    return storeBytes + place.frameIndex * ENTRY_BYTES;
+  }
+
   /** See `SegmentReader.read`. It always reads the file, so that it finds damage. */
   async read(from: Offset, wanted: FrameLimits): Promise<FrameRange> {
     const limits = this.#withinSegment(wanted);
@@ -152,7 +161,7 @@ export class SparseReader {
     const [frame] = leadingBatchFrames(stored);
     const range =
       frame === undefined
-        ? framePerOffset(stored, from, limits)
+        ? framesFrom(stored, from, limits)
         : framesOfBatch(this.#decode(frame), from, limits);
     const usedBytes = frame === undefined ? range.bytes.length : 0;
     this.#windowBytes = WINDOW_BYTES_MIN + WINDOW_GROWTH * usedBytes;

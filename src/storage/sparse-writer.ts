@@ -84,7 +84,7 @@ export class SparseWriter {
     for (let offset = this.nextOffset; offset < end; offset += 1)
       if (selection.isRemoved(offset)) removed.add(offset);
     const isWhole = firstOffset === this.nextOffset && endOffset === end && removed.size === 0;
-    if (isWhole && batch.codec !== UNCOMPRESSED) {
+    if (isWhole && batch.codec !== UNCOMPRESSED && this.#builder !== undefined) {
       this.#stepBytes += bytes.length;
       return this.#keep(singleFrame(bytes, firstOffset));
     }

@@ -3,6 +3,7 @@ import { concat, readU64, viewOf } from "../base/bytes.ts";
 import { type Offset, toOffset } from "../base/units.ts";
 import {
   encodeRemoved,
+  encodeRun,
   type FrameBatch,
   newEnvelope,
   readEnvelope,
@@ -18,7 +19,7 @@ export interface StoredRuns {
   /** Of each frame: the first offset that it stands for. One more at the end: the offset after the last. */
   readonly offsets: readonly number[];
   /** Where each frame ends in `bytes`. */
-  readonly ends: readonly number[];
+  readonly ends: FrameBatch["ends"];
 }
 
 /** The same with the byte in the store where the first one begins. */
@@ -83,8 +84,52 @@ export function framePerOffset(stored: StoredRuns, from: Offset, limits: FrameLi
   return { bytes: concat(parts), first: from, ends };
 }
 
+/** The frames of the offsets [from, end), up to the first batch frame. A run that crosses either bound is shortened. */
+export function framesBetween(
+  stored: StoredRuns,
+  from: number,
+  end = Number.POSITIVE_INFINITY,
+): StoredRuns & FrameRange {
+  const parts: Uint8Array[] = [];
+  const [offsets, ends]: [number[], number[]] = [[from], []];
+  for (let at = 0; at < stored.ends.length && stored.offsets[at]! < end; at += 1) {
+    const offset = toOffset(Math.max(from, stored.offsets[at]!));
+    const count = Math.min(end, stored.offsets[at + 1]!) - offset;
+    if (count <= 0) continue;
+    const bytes = stored.bytes.subarray(at === 0 ? 0 : stored.ends[at - 1]!, stored.ends[at]);
+    readHead(bytes, HEADER_BYTES, bytes.length, envelope);
+    if (envelope.isBatch) break;
+    const part =
+      count === envelope.count
+        ? bytes
+        : encodeRun({ ...envelope, lastOfEntry: envelope.isLastOfEntry, offset, count });
+    parts.push(part);
+    offsets.push(offset + count);
+    ends.push((ends.at(-1) ?? 0) + part.length);
+  }
+  return { bytes: concat(parts), first: toOffset(from), offsets, ends };
+}
+
+/** The frames of `stored` from `from` on, as `Log.readFrames` returns them. */
+export function framesFrom(stored: StoredRuns, from: Offset, limits: FrameLimits): FrameRange {
+  if (limits.keepsRuns !== true) return framePerOffset(stored, from, limits);
+  const end = Math.min(from + limits.recordsMax, limits.end ?? Number.POSITIVE_INFINITY);
+  return framesBetween(stored, from, end);
+}
+
+/** @param stored has no batch frame */
+export function batchOfRuns({ bytes, ends, offsets }: StoredRuns): FrameBatch {
+  const firstOffset = toOffset(offsets[0]!);
+  return { bytes, ends, offsets, firstOffset, count: offsets.at(-1)! - firstOffset };
+}
+
+/** The frames of a batch that has runs; undefined for any other batch. */
+export function runsOf({ bytes, ends, offsets }: FrameBatch): StoredRuns | undefined {
+  return offsets && { bytes, ends, offsets };
+}
+
 export function eachFrame({ bytes, ends, offsets }: StoredRuns): FrameBatch[] {
-  return ends.map((end, at) =>
+  return Array.from(ends, (end, at) =>
     singleFrame(bytes.subarray(at === 0 ? 0 : ends[at - 1]!, end), offsets[at]!),
   );
 }

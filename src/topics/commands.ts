@@ -38,6 +38,7 @@ import {
 import { ERASURE_RANGE } from "./delays/erasure.ts";
 import { type GroupCommand, readGroupCommand, writeGroupCommand } from "./groups/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
+import { RECORD_SIZES } from "./record-sizes.ts";
 import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
 import { TRANSACTION_COMMAND, type TransactionCommand } from "./transactions/commands.ts";
 
@@ -197,6 +198,10 @@ const SINGLE_COMMANDS = {
   archived: [22, struct({ generation: INTEGER, endOffset: INTEGER })],
   /** Erases copies of delayed records (`delays/erasure.ts`). Of feature level 12. */
   "erase-copies": [26, ERASURE_RANGE],
+  /** Replaces the sizes that retention uses. Of feature level 16. */
+  sizes: [29, struct({ sizes: RECORD_SIZES })],
+  /** As `restore`. Consecutive offsets without a record share one frame. Of feature level 16. */
+  "restore-sparse": [30, struct({ source: TEXT, block: REST })],
 } as const;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;
@@ -205,6 +210,8 @@ interface RestoreCommand {
   readonly kind: "restore";
   readonly source: string;
   readonly block: RecordBlock;
+  /** Its entry is of the kind `restore-sparse`. */
+  readonly usesRuns?: true;
 }
 
 /** A change of the topic's consumer groups. It needs feature level 4. */
@@ -236,7 +243,7 @@ export type TopicCommand =
   | AppendCommand
   /** `atMs`: the leader's monotonic clock. */
   | ((GroupsCommand | TransactionChange) & EntryClocks & { readonly atMs: number })
-  | ((Exclude<SingleCommand, { readonly kind: "restore" }> | RestoreCommand) & EntryClocks);
+  | ((Exclude<SingleCommand, { readonly block: Uint8Array }> | RestoreCommand) & EntryClocks);
 
 export type CommandOf<K extends TopicCommand["kind"]> = Extract<TopicCommand, { readonly kind: K }>;
 
@@ -468,10 +475,14 @@ function decodeOther(payload: Uint8Array): DecodedEntry {
   const kind = kindOfTag(SINGLE_COMMANDS, tag, "A topic command");
   const fields = SINGLE_COMMANDS[kind][1].read(reader);
   refuseRest(reader.remaining);
-  const single = { kind, ...fields } as SingleCommand;
-  const command =
-    single.kind === "restore" ? { ...single, block: decodeBlock(single.block) } : single;
+  const command = withDecodedBlock({ kind, ...fields } as SingleCommand);
   return { commands: [{ ...command, clockUs }], records: NO_RECORDS };
+}
+
+function withDecodedBlock(command: SingleCommand) {
+  if (command.kind !== "restore" && command.kind !== "restore-sparse") return command;
+  const decoded = { ...command, kind: "restore", block: decodeBlock(command.block) } as const;
+  return command.kind === "restore" ? decoded : ({ ...decoded, usesRuns: true } as const);
 }
 
 function refuseRest(bytes: number): void {

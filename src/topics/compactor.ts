@@ -15,15 +15,13 @@ import { OrphanFinder } from "./delays/erasure.ts";
 import { dirtyRatioOf, hasKafkaSchedule, segmentMsOf } from "./kafka-configs.ts";
 import { findKey, type RecordKey } from "./keys/hash.ts";
 import type { StoredTopic, TopicReader } from "./reader.ts";
+import { estimateBytes } from "./record-sizes.ts";
 import type { RetainedSegment } from "./retention.ts";
 import type { EffectiveSettings } from "./settings.ts";
 import type { TopicState } from "./topic-state.ts";
 
 /** What is read at once: others wait while it is looked through. */
 const PIECE_BYTES = 256 * KIB;
-
-/** A segment with fewer bytes for each offset consists mostly of removed records. */
-const HOLE_BYTES = 32;
 
 /** Provides the resources, limits the load, and saves what was done. Rejects to stop: what was saved stays done. */
 export interface CompactionHost {
@@ -56,17 +54,20 @@ interface Removal extends Tally {
 
 /** What a scan counts beside the keys. */
 interface Tally {
-  /** Records that the replica that sent these segments had already removed. */
+  /** Records that this replica, or the one that sent these segments, had already removed. */
   readonly goneBefore: number;
+  /** Some of those have a frame each, as in a copy that was made below feature level 16. */
+  readonly isExpanded: boolean;
   /** The aborted records, which are all removed. */
   readonly abortedCount: number;
 }
 
-const NO_TALLY: Tally = { goneBefore: 0, abortedCount: 0 };
+const NO_TALLY: Tally = { goneBefore: 0, isExpanded: false, abortedCount: 0 };
 
 function sumOf(left: Tally, right = NO_TALLY): Tally {
   return {
     goneBefore: left.goneBefore + right.goneBefore,
+    isExpanded: left.isExpanded || right.isExpanded,
     abortedCount: left.abortedCount + right.abortedCount,
   };
 }
@@ -260,11 +261,14 @@ export class Compactor {
       return groupsOf(left, end, host.segmentBytesMax);
     };
     let groups = groupsFrom(0);
+    let goneCount = 0;
     for (let group = groups.shift(); group !== undefined; group = groups.shift()) {
       const removal = await find(group);
-      if (removal.offsets.length + removal.abortedCount === 0 && !group.isWorthWhile) continue;
+      const { offsets, abortedCount, goneBefore, isExpanded } = removal;
       try {
-        await host.withRoom(() => this.#rewrite(group, end, removal, host));
+        if (offsets.length + abortedCount > 0 || isExpanded || group.isWorthWhile)
+          await host.withRoom(() => this.#rewrite(group, end, removal, host));
+        goneCount += goneBefore + offsets.length + abortedCount;
       } catch (error) {
         // Retention has deleted a segment of the group. A step that started over could lose that race every time.
         const isTrimmed = hasReason(error, "DRAINING") && group.base < this.#log.firstOffset;
@@ -272,6 +276,9 @@ export class Compactor {
         groups = groupsFrom(group.base);
       }
     }
+    // A copy also reports the records that its sender had removed.
+    if (goneCount > this.done.removedRecords)
+      this.#log.compacted = { ...this.done, removedRecords: goneCount };
   }
 
   async #rewrite(
@@ -280,7 +287,7 @@ export class Compactor {
     removal: Removal,
     host: CompactionHost,
   ): Promise<void> {
-    const { offsets, goneBefore, abortedCount } = removal;
+    const { offsets, abortedCount } = removal;
     const { aborted } = this.#topic.state.transactions;
     const freedBytes = await repairing(this.#topic, () => {
       let at = 0;
@@ -297,7 +304,7 @@ export class Compactor {
     const { done } = this;
     this.#log.compacted = {
       ...done,
-      removedRecords: done.removedRecords + offsets.length + goneBefore + abortedCount,
+      removedRecords: done.removedRecords + offsets.length + abortedCount,
       freedBytes: done.freedBytes + freedBytes,
     };
     await host.save();
@@ -313,7 +320,8 @@ export class Compactor {
       abortedCount += read.abortedCount;
       next = read.next;
     }
-    return { goneBefore: isCopy(segment) ? goneCount : 0, abortedCount };
+    const isExpanded = goneCount > 0 && segment.generation === undefined;
+    return { goneBefore: goneCount, isExpanded, abortedCount };
   }
 
   /** Reads some records from `from` on, and calls `visit` for each committed one that has a key. */
@@ -415,13 +423,12 @@ function groupsOf(
     const last = groups.at(-1);
     bytes += storeBytes;
     count += 1;
-    const hasHoles = isCopy(segment) && storeBytes < HOLE_BYTES * (nextOffset - base);
     if (last !== undefined && bytes <= segmentBytesMax) {
-      const isWorthWhile = last.isWorthWhile || hasHoles || count >= JOINED_MIN;
+      const isWorthWhile = count >= JOINED_MIN;
       last.segments.push(segment);
       groups[groups.length - 1] = { ...last, end: nextOffset, isWorthWhile };
     } else {
-      groups.push({ segments: [segment], base, end: nextOffset, isWorthWhile: hasHoles });
+      groups.push({ segments: [segment], base, end: nextOffset, isWorthWhile: false });
       bytes = storeBytes;
       count = 1;
     }
@@ -432,11 +439,6 @@ function groupsOf(
 /** True when the oldest segment was left empty: there are no records up to the next one. */
 function hasGap([oldest]: readonly SegmentInfo[]): boolean {
   return oldest !== undefined && !oldest.isOpen && oldest.nextOffset === oldest.base;
-}
-
-/** True for files with one frame for each offset, also for the records that the sender of a copy had removed. */
-function isCopy({ generation = 0 }: SegmentInfo): boolean {
-  return generation === 0;
 }
 
 /** Shared by all calls, which are synchronous. */
@@ -518,7 +520,7 @@ export async function nextEnd(
   }
   const hasWaited = async (ms: number) =>
     nowUs - (await reader.appendTimeAt(toOffset(from))) >= ms * 1_000;
-  const oldBytes = bytesBetween(replica, state.startOffset, from);
+  const oldBytes = countedBytesBefore(replica, from);
   if (isScheduled) {
     // Kafka compacts the segments that it has closed, by size or by age, once they are a large enough share.
     const dirtyBytes = bytesBetween(replica, from, end);
@@ -544,12 +546,18 @@ export function newBytesOf(replica: CompactedReplica): number {
   return bytesBetween(replica, Math.max(cleanOffset, startOffset), nextOffset);
 }
 
-/** About: as if all records of a segment had the same size. */
+/** Larger files must not postpone a compaction until retention removes records, so recorded sizes count if they are lower. */
+function countedBytesBefore(replica: CompactedReplica, end: number): number {
+  const { sizes, startOffset } = replica.state;
+  const recordedEnd = Math.max(startOffset, sizes.at(-1)?.end ?? 0);
+  const counted = estimateBytes(sizes, startOffset, end) + bytesBetween(replica, recordedEnd, end);
+  return Math.min(counted, bytesBetween(replica, startOffset, end));
+}
+
+/** An estimate from the sizes of the segments. */
 function bytesBetween(replica: CompactedReplica, from: number, end: number): number {
-  let bytes = 0;
-  for (const { base, nextOffset, diskBytes } of replica.segments()) {
-    const count = Math.min(end, nextOffset) - Math.max(from, base);
-    if (count > 0) bytes += (diskBytes * count) / (nextOffset - base);
-  }
-  return Math.round(bytes);
+  const sizes = replica
+    .segments()
+    .map(({ base, nextOffset, diskBytes }) => ({ first: base, end: nextOffset, bytes: diskBytes }));
+  return estimateBytes(sizes, from, end);
 }

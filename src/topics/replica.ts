@@ -37,6 +37,7 @@ import type { RecentRecords } from "./recent-records.ts";
 import { restoredMarksBefore } from "./restore.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.ts";
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
+import { SizeMeter } from "./size-meter.ts";
 import { type TopicOutcome, TopicState } from "./topic-state.ts";
 import type { CompactionProgress, DeletionMarks, TopicStatus } from "./topics.ts";
 import { AbortedEraser } from "./transactions/eraser.ts";
@@ -106,6 +107,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   readonly compactor: Compactor;
   readonly compressor: Compressor;
   readonly eraser: AbortedEraser;
+  readonly sizes: SizeMeter;
   readonly #options: ReplicaOptions;
   /** Invariant: after each entry, the log has every record below `state.nextOffset`. Only a copy takes it further. */
   readonly #log: Log;
@@ -138,6 +140,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.compactor = new Compactor(options, mayReplace);
     this.compressor = new Compressor(options, mayReplace);
     this.eraser = new AbortedEraser(options, mayReplace);
+    this.sizes = new SizeMeter(options);
     this.#savedCompacted = log.compacted;
     this.effectiveSettings = this.#configure();
   }
@@ -205,7 +208,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
       const outcome = this.state.apply(command, index, term, conflicts);
       outcomes.push(outcome);
       if (command.kind === "append") accepted.judged(command, outcome);
-      else if (outcome.kind === "restored") this.#restored(outcome.block, index);
+      else if (outcome.kind === "restored")
+        this.#restored(outcome.block, index, command.kind === "restore" && command.usesRuns);
       else if (outcome.kind !== "due") this.#carryOut(outcome);
       else if (outcome.copies.length > 0)
         this.#append([{ ...outcome, ...spansOf(outcome.copies) }], index);
@@ -264,12 +268,12 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   /** Nobody reads the topic until the restore is done. */
-  #restored(block: RecordBlock | undefined, raftIndex: number): void {
+  #restored(block: RecordBlock | undefined, raftIndex: number, usesRuns = false): void {
     const log = this.#log;
     const firstOffset = block?.firstOffset ?? this.state.startOffset;
     if (log.nextOffset < firstOffset) log.beginAt(toOffset(firstOffset));
     if (block !== undefined) {
-      const frames = framesOfBlock(block, raftIndex);
+      const frames = framesOfBlock(block, raftIndex, usesRuns);
       // The restored topic must not need several times the space of its original until it is compressed.
       for (const part of block.isCompressed ? compressFrames(frames) : [frames])
         log.appendMissing(part);
@@ -489,6 +493,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.state.become(TopicState.decode(state));
     this.effectiveSettings = this.#configure();
     this.#times.clear();
+    this.sizes.reset();
     this.#recent.clear();
     this.keys.reset();
     this.conflicts.evict();

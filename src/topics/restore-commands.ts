@@ -148,6 +148,7 @@ function merged(end: RestoreEnd): TopicData {
     kafkaProducers: archived.kafkaProducers.restored(nextOffset),
     kafkaOffsets: archived.kafkaOffsets.restored(nextOffset, clockUs),
     archived: own.archived,
+    sizes: own.sizes,
     transactions: own.transactions,
     decisions: own.decisions,
     transactionalIds: own.transactionalIds,

@@ -1,6 +1,10 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { OLD_ATTEMPTS_MAX } from "../base/retries.ts";
-import { BLOCK_OFFSETS_MAX, type RecordBlock } from "../storage/record-block.ts";
+import {
+  BLOCK_OFFSETS_MAX,
+  EMPTY_BLOCK_OFFSETS_MAX,
+  type RecordBlock,
+} from "../storage/record-block.ts";
 import { KEPT_COPIES_MAX } from "./delays/erasure.ts";
 import { IN_FLIGHT, type OpenRecord, WAITING } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
@@ -28,10 +32,14 @@ function checkRange(what: string, value: number, max = COUNTER_MAX): void {
   throw new MalformedBytesError(`Its ${what} must be between 0 and ${max}, got ${value}`);
 }
 
-/** @throws MalformedBytesError */
-export function checkRestoredBlock({ firstOffset, endOffset, appendTimesUs }: RecordBlock): void {
-  // Each offset gets a frame, also one without a record.
-  checkRange("number of offsets", endOffset - firstOffset, BLOCK_OFFSETS_MAX);
+/**
+ * @param usesRuns false if each offset gets a frame, even one without a record
+ * @throws MalformedBytesError
+ */
+export function checkRestoredBlock(block: RecordBlock, usesRuns = false): void {
+  const { firstOffset, endOffset, appendTimesUs, count } = block;
+  const offsetsMax = usesRuns && count === 0 ? EMPTY_BLOCK_OFFSETS_MAX : BLOCK_OFFSETS_MAX;
+  checkRange("number of offsets", endOffset - firstOffset, offsetsMax);
   checkRange("end offset", endOffset);
   for (const timeUs of appendTimesUs) checkRange("append time", timeUs, TIME_US_MAX);
 }

@@ -1,5 +1,6 @@
 import { MIB } from "../base/units.ts";
 import { TrustedTimes } from "./append-times.ts";
+import type { RecordSizes } from "./record-sizes.ts";
 import type { EffectiveSettings } from "./settings.ts";
 
 /** A segment as retention sees it. */
@@ -22,8 +23,6 @@ interface RetentionInput {
   readonly nowUs: number;
   /** 0: never by age. */
   readonly retentionAgeMs: number;
-  /** 0: never by size. */
-  readonly retentionBytes: number;
 }
 
 /** A topic with retention has at least so many segments, so that little more than what is asked for is kept. */
@@ -61,18 +60,19 @@ export function isSegmentOld(
 }
 
 /**
- * The offset that the topic may be trimmed to because it is too large: its oldest segments go as
- * long as the rest is still at least `retentionBytes`. `startOffset` when nothing may go.
+ * The offset that the topic may be trimmed to because it is too large; 0 if there is none. Its oldest ranges are removed as
+ * long as the rest still has at least `retentionBytes`.
+ *
+ * @param retentionBytes above 0
+ * @param countedFrom ranges that begin earlier do not count towards the limit
  */
-export function trimBySize({ segments, startOffset, retentionBytes }: RetentionInput): number {
-  if (retentionBytes === 0) return startOffset;
+export function trimBySize(sizes: RecordSizes, retentionBytes: number, countedFrom = 0): number {
   let keptBytes = 0;
-  for (const segment of segments.toReversed()) {
-    if (!isKept(segment, startOffset)) break;
-    if (keptBytes >= retentionBytes) return segment.nextOffset;
-    keptBytes += segment.diskBytes;
+  for (const { first, end, bytes } of sizes.toReversed()) {
+    if (keptBytes >= retentionBytes) return end;
+    if (first >= countedFrom) keptBytes += bytes;
   }
-  return startOffset;
+  return 0;
 }
 
 /**

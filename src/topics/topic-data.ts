@@ -22,6 +22,7 @@ import { KafkaOffsetTable } from "./kafka-offsets.ts";
 import { KafkaProducerTable } from "./kafka-producers.ts";
 import { ProducerTable } from "./producers.ts";
 import { RecordIdTable } from "./record-ids.ts";
+import { RECORD_SIZES, type RecordSizes } from "./record-sizes.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore.ts";
 import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
 import { DecisionTable } from "./transactions/decisions.ts";
@@ -98,6 +99,8 @@ interface SectionData {
   decisions: DecisionTable;
   /** Only the coordinator of Kafka's transactions has any. */
   transactionalIds: TransactionalIdTable;
+  /** As the leader has last recorded them. A trim does not change them. */
+  sizes: RecordSizes;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -131,6 +134,7 @@ export function newTopicData(extent: TopicExtent): TopicData {
     transactions: new TransactionTable(),
     decisions: new DecisionTable(),
     transactionalIds: new TransactionalIdTable(),
+    sizes: [],
   };
 }
 
@@ -157,7 +161,7 @@ interface Section<T> {
   readonly isUsed: (value: NonNullable<T>) => boolean;
   /** The section grows with the use of the topic. */
   readonly isLarge?: true;
-  /** A backup omits the section, because it is not true of a restored copy. */
+  /** A backup omits the section, and a restored topic has its own. */
   readonly isOmittedFromBackups?: true;
   /** Replaces the codec's `write` in a backup. */
   readonly writeBackup?: Codec<NonNullable<T>>["write"];
@@ -218,6 +222,13 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   transactions: { tag: 12, codec: codecOf(TransactionTable), ...OF_TRANSACTIONS },
   decisions: { tag: 13, codec: codecOf(DecisionTable), ...OF_TRANSACTIONS },
   transactionalIds: { tag: 14, codec: codecOf(TransactionalIdTable), ...OF_TRANSACTIONS },
+  // Since feature level 16. A backup has the sizes beside the state, where older versions ignore them.
+  sizes: {
+    tag: 15,
+    codec: RECORD_SIZES,
+    isUsed: ({ length }) => length > 0,
+    isOmittedFromBackups: true,
+  },
 };
 
 /** By rising tag. */

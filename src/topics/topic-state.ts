@@ -15,6 +15,7 @@ import type { KeyHash } from "./keys/hash.ts";
 import { forEachAppended } from "./marks.ts";
 import { clientIdOf } from "./producer-owners.ts";
 import { type AppendedBatch, ProducerTable } from "./producers.ts";
+import type { RecordSizes } from "./record-sizes.ts";
 import type { RestoredOutcome, RestorePoint } from "./restore.ts";
 import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
 import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
@@ -54,6 +55,7 @@ export type TopicOutcome =
   | { readonly kind: "compacted" }
   | { readonly kind: "forgotten" }
   | { readonly kind: "archived" }
+  | { readonly kind: "sizes" }
   | TransactionOutcome
   | RestoredOutcome
   | Refusal;
@@ -232,6 +234,11 @@ export class TopicState {
     return this.#data.restore === undefined ? 0 : this.#data.conflictFloor;
   }
 
+  /** The recorded sizes. `SizeMeter` brings them up to date. */
+  get sizes(): RecordSizes {
+    return this.#data.sizes;
+  }
+
   get erasure(): Erasure {
     return this.#data.erasure;
   }
@@ -340,6 +347,9 @@ export class TopicState {
       case "end-restore-above":
       case "end-restore-exact":
         return endRestore(data, command);
+      case "sizes":
+        data.sizes = command.sizes;
+        return { kind: "sizes" };
       case "transaction":
         return applyTransactionCommand(data, command.command, command.clockUs, term);
     }

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import { type RecordSpans, spansOf } from "../base/bytes.ts";
-import type { Clock } from "../base/environment.ts";
+import type { Clock, Logger } from "../base/environment.ts";
 import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import type { Generations } from "../base/generations.ts";
 import { MIB } from "../base/units.ts";
@@ -76,6 +76,16 @@ const RECORD_OVERHEAD_BYTES = 64;
 
 type Entry = Omit<TopicInfo, "effectiveSettings"> & { readonly generations?: Generations };
 
+/** Why a topic is trimmed, for the server's log. */
+export type TrimCause =
+  | { readonly reason: "request" }
+  | { readonly reason: "retention-age"; readonly retentionAgeMs: number }
+  | {
+      readonly reason: "retention-bytes";
+      readonly retentionBytes: number;
+      readonly sizeBytes: number;
+    };
+
 interface TopicHandleOptions {
   readonly entry: Entry;
   readonly replica: TopicReplica;
@@ -85,6 +95,7 @@ interface TopicHandleOptions {
   /** The usage of all topics together. */
   readonly usage: TopicUsage;
   readonly clock: Clock;
+  readonly logger: Logger;
   readonly levels: TopicLevels;
   /** The number of topics that the cluster created before this one. */
   readonly topicsBefore: number;
@@ -105,6 +116,7 @@ export class TopicHandle implements Topic {
   readonly #raft: Replica<TopicOutcome, ProposedCommand>;
   readonly #isSynced: boolean;
   readonly #clock: Clock;
+  readonly #logger: Logger;
   readonly #levels: TopicLevels;
   readonly #delayHost: DelayHost;
   readonly #dueTimes: DueTimes;
@@ -125,6 +137,7 @@ export class TopicHandle implements Topic {
     replica.onDelayed = () => this.delays.update();
     this.#levels = levels;
     this.#clock = clock;
+    this.#logger = options.logger;
     this.usage = new TopicUsage(usage);
     this.#entry = entry;
     this.partition = partitionOf(entry);
@@ -411,10 +424,22 @@ export class TopicHandle implements Topic {
     await this.#raft.readIndex(caller);
   }
 
-  async trim(beforeOffset: number, { caller }: Waiting = {}) {
+  async trim(
+    beforeOffset: number,
+    { caller }: Waiting = {},
+    cause: TrimCause = { reason: "request" },
+  ) {
+    const fromOffset = this.#replica.state.startOffset;
     const options = { caller, makesRoom: true };
     const command = { kind: "trim", beforeOffset } as const;
     const { firstOffset, delayedCount = 0 } = await this.#propose(command, "trimmed", options);
+    if (beforeOffset > fromOffset)
+      this.#logger.info("Trimmed a topic", {
+        topic: this.#entry.name,
+        fromOffset,
+        beforeOffset,
+        ...cause,
+      });
     if (delayedCount > 0) this.#delayHost.removed(delayedCount, "trimmed");
     return { firstOffset };
   }
@@ -432,6 +457,11 @@ export class TopicHandle implements Topic {
   /** Raises the point up to which all replicas compact their files. Needs feature level 4. */
   async compact(point: Omit<CommandOf<"compact">, "kind" | "clockUs">): Promise<void> {
     await this.#propose({ kind: "compact", ...point }, "compacted");
+  }
+
+  /** Replaces the sizes that retention uses. Needs feature level 16. */
+  async recordSizes(sizes: CommandOf<"sizes">["sizes"], { caller }: Waiting = {}): Promise<void> {
+    await this.#propose({ kind: "sizes", sizes }, "sizes", { caller });
   }
 
   /** Makes all replicas erase copies of delayed records. Needs feature level 12. */

@@ -312,6 +312,13 @@ export interface RestoreEnd {
   readonly keepsRecords: boolean;
   /** Empty: it has come in pieces. */
   readonly state: Uint8Array;
+  /** See `CapturedTopic`. */
+  readonly sizes?: Uint8Array | undefined;
+}
+
+export interface EndedRestore extends RestoreProgress {
+  /** The size of the topic as retention counts it. It is absent below feature level 16. */
+  readonly countedBytes?: number;
 }
 
 /** See {@link TopicBackups.check}. */
@@ -325,6 +332,8 @@ export interface RangeVerdict {
   readonly startOffset: number;
   /** The cluster has the feature level at which the topic gets the first offset and compaction point of its original. */
   readonly hasExactEnd: boolean;
+  /** A block without records may have `EMPTY_BLOCK_OFFSETS_MAX` offsets. */
+  readonly takesWideBlocks: boolean;
 }
 
 /** A topic that takes a restore. */
@@ -444,7 +453,7 @@ export interface TopicBackups {
     source: string,
     end: RestoreEnd,
     waiting: Waiting,
-  ): Promise<RestoreProgress>;
+  ): Promise<EndedRestore>;
 }
 
 /** Which topics to list. */

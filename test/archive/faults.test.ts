@@ -134,7 +134,7 @@ class KeptRestore implements RestoreTarget {
     return { nextOffset: this.#nextOffset, isDone: false };
   }
 
-  async end(_source: string, endOffset: number): Promise<void> {
+  async end(_source: string, endOffset: number): Promise<undefined> {
     assert.equal(endOffset, this.#nextOffset);
     this.isDone = true;
   }

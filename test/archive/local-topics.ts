@@ -32,9 +32,15 @@ export function targetOf(node: Node, keepsRecords = false): Required<RestoreTarg
     },
     restore: (source, block) => topics.backups.restore(topic, id, source, block, {}),
     check: (source, range) => topics.backups.check(topic, id, source, range, {}),
-    async end(source, endOffset, { bytes: state }, startOffset) {
-      const end = { startOffset, endOffset, keepsRecords, state };
-      await topics.backups.end(topic, id, source, end, {});
+    async end(source, endOffset, { bytes: state, sizes = "" }, startOffset) {
+      const end = {
+        startOffset,
+        endOffset,
+        keepsRecords,
+        state,
+        sizes: Buffer.from(sizes, "base64"),
+      };
+      return (await topics.backups.end(topic, id, source, end, {})).countedBytes;
     },
     open: async () => sourceOf(node, topic),
   };

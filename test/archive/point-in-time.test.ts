@@ -51,7 +51,11 @@ class RecordingTarget implements RestoreTarget {
     return { nextOffset: endOffset, isDone: false };
   }
 
-  async end(_source: string, endOffset: number, { bytes }: { bytes: Uint8Array }): Promise<void> {
+  async end(
+    _source: string,
+    endOffset: number,
+    { bytes }: { bytes: Uint8Array },
+  ): Promise<undefined> {
     assert.equal(endOffset, this.#nextOffset);
     this.state = TopicState.decode(bytes);
   }

@@ -63,17 +63,6 @@ async function problemsOf(cluster: Several): Promise<string[]> {
   return problems.filter(({ kind }) => kind === "archiveFailing").map(({ message }) => message);
 }
 
-async function lead(cluster: Several, topic: string, name: string): Promise<void> {
-  const { node } = await cluster.leads(topic);
-  const partitionId = topic === "_cluster" ? 0 : cluster.topicId(topic);
-  const target = cluster.node(name).work.replicas.replica(partitionId)?.replicaId;
-  if (node === cluster.node(name)) return;
-  await cluster.run(
-    node.work.replicas.replica(partitionId)?.raft.transferLeadership(target) ?? assert.fail(),
-  );
-  await cluster.until(() => cluster.leader(topic)?.name === name);
-}
-
 function hasLogged(cluster: Several, name: string, pattern: RegExp): boolean {
   return cluster.server(name).lines.some((line) => pattern.test(line));
 }
@@ -92,7 +81,7 @@ test("a leader without the archive removes only archived records, is reported, a
   await cluster.until(() => stateOf(cluster, "t").archived.endOffset === 10);
   await restart(cluster, "c", FORGOTTEN);
   await cluster.until(() => cluster.isReplicated("t") && cluster.isReplicated("_cluster"));
-  for (const topic of ["t", "_cluster"]) await lead(cluster, topic, "c");
+  for (const topic of ["t", "_cluster"]) await cluster.lead(topic, "c");
   await fill(cluster, "t");
   await cluster.run(cluster.node("c").topics.update("t", SHORT, []));
   await cluster.create("later");
@@ -310,7 +299,7 @@ test("a former leader does not save its old list of topics", async () => {
   const cluster = await Several.three(1, using(store));
   await restart(cluster, "a", using(slow));
   await cluster.until(() => cluster.isReplicated("_cluster"));
-  await lead(cluster, "_cluster", "a");
+  await cluster.lead("_cluster", "a");
   await cluster.clock.advance(2 * INTERVAL_MS);
   const held = deferred<void>();
   slow.list = async function* (prefix) {

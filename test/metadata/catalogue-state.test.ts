@@ -260,10 +260,36 @@ test("a snapshot that is cut, longer, or of an unknown version is malformed", ()
     assert.throws(() => CatalogueState.decode(bytes.subarray(0, cut)), MalformedBytesError);
   }
   assert.throws(() => CatalogueState.decode(Uint8Array.of(...bytes, 0)), /trailing bytes/);
-  for (const version of [1, 9]) {
+  for (const version of [1, 10]) {
     const other = Uint8Array.of(version, ...bytes.subarray(1));
     assert.throws(() => CatalogueState.decode(other), new RegExp(`version ${version}`));
   }
+});
+
+test("a member's default retention is in the snapshot until it has none or is removed", () => {
+  const state = new CatalogueState();
+  state.apply(found);
+  const { nodeId } = found.server;
+  for (const id of [nodeId, "n2"])
+    state.apply({ kind: "addServer", clockUs: 0, server: { ...serverOf(id), featureLevel: 16 } });
+  state.apply({ kind: "raise", clockUs: 0, featureLevel: 16 });
+  const announce = (id: string, retentionBytes: number) =>
+    state.apply({ kind: "retention", clockUs: 0, nodeId: id, retentionAgeMs: 0, retentionBytes })
+      .kind;
+  assert.deepEqual(
+    [announce(nodeId, 5), announce("n2", 7), announce("n3", 9)],
+    ["retentionAnnounced", "retentionAnnounced", "refused"],
+  );
+  const copy = new CatalogueState();
+  copy.become(CatalogueState.decode(state.encode()));
+  assert.deepEqual(
+    [nodeId, "n2", "n3"].map((id) => copy.retentionOf(id).retentionBytes),
+    [5, 7, 0],
+  );
+  announce(nodeId, 0);
+  assert.equal(state.encode()[0], 9);
+  state.apply({ kind: "removeServer", clockUs: 0, nodeId: "n2", force: false });
+  assert.equal(state.encode()[0], 7);
 });
 
 test("outcomes and state are those of the golden file", async () => {

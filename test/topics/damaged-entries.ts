@@ -62,6 +62,11 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   },
   compact: { kind: "compact", endOffset: 2, cleanOffset: 0, marksBefore: 0 },
   restore: { kind: "restore", source: "c/1", block: BLOCK },
+  "restore-sparse": { kind: "restore-sparse", source: "c/1", block: BLOCK },
+  sizes: {
+    kind: "sizes",
+    sizes: [{ first: 0, end: 3, bytes: 200 }],
+  },
   "restore-state": {
     kind: "restore-state",
     source: "c/1",
@@ -173,6 +178,7 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
     parts: [{ key: "member", value: Uint8Array.of(1, 2) }],
   },
   archive: { kind: "archive", clockUs: 1, nodeId: "a", archiveId: "b", location: "/c", visit: 1 },
+  retention: { kind: "retention", clockUs: 1, nodeId: "a", retentionAgeMs: 2, retentionBytes: 3 },
   kafkaAddress: { kind: "kafkaAddress", clockUs: 1, nodeId: "a", address: "localhost:9092" },
   grow: {
     kind: "grow",

@@ -10,7 +10,12 @@ import { AbortSource } from "../../src/base/abortable.ts";
 import { ByteWriter } from "../../src/base/bytes.ts";
 import { hasReason } from "../../src/base/errors.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
-import { BLOCK_OFFSETS_MAX, decodeBlock, encodeBlock } from "../../src/storage/record-block.ts";
+import {
+  BLOCK_OFFSETS_MAX,
+  decodeBlock,
+  EMPTY_BLOCK_OFFSETS_MAX,
+  encodeBlock,
+} from "../../src/storage/record-block.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../src/topics/groups/commands.ts";
 import { WAITING } from "../../src/topics/groups/open-record.ts";
 import type { SavedState } from "../../src/topics/groups/state-format.ts";
@@ -105,7 +110,14 @@ test("a block with too many offsets, or with numbers that could overflow, is ref
     offsets: Float64Array.of(0, 1),
     appendTimesUs: Float64Array.of(2 ** 51, 2 ** 52),
   });
-  for (const block of [gap(BLOCK_OFFSETS_MAX + 1), gap(2 ** 40), emptyBlock(MAX), late]) {
+  const wide = encodeBlock({ ...decodeBlock(late), count: 1, endOffset: BLOCK_OFFSETS_MAX + 1 });
+  for (const block of [
+    wide,
+    gap(EMPTY_BLOCK_OFFSETS_MAX + 1),
+    gap(2 ** 40),
+    emptyBlock(MAX),
+    late,
+  ]) {
     await assert.rejects(restore(block), { reason: "FIELD_INVALID" });
   }
   assert.equal((await restore(gap(BLOCK_OFFSETS_MAX))).nextOffset, BLOCK_OFFSETS_MAX);

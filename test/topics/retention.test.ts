@@ -30,7 +30,7 @@ const someTopic: fc.Arbitrary<Case> = fc
   .record({
     parts: fc.array(part, { minLength: 1, maxLength: 8 }),
     start: fc.nat({ max: 40 }),
-    retentionBytes: fc.nat({ max: 300 }),
+    retentionBytes: fc.integer({ min: 1, max: 300 }),
     retentionAgeMs: fc.nat({ max: 12 }),
     afterUs: fc.nat({ max: 10_000 }),
   })
@@ -62,20 +62,23 @@ test("by size, segments go from the front as long as the rest is not below the l
   let trims = 0;
   fc.assert(
     fc.property(someTopic, (topic) => {
-      const trim = trimBySize(inputOf(topic));
+      const sizes = topic.segments.map((one) => ({
+        first: one.base,
+        end: one.nextOffset,
+        bytes: one.diskBytes,
+      }));
+      const trim = Math.max(topic.startOffset, trimBySize(sizes, topic.retentionBytes));
       const sizeFrom = (offset: number) =>
         topic.segments
           .filter((segment) => segment.nextOffset > offset)
           .reduce((sum, segment) => sum + segment.diskBytes, 0);
-      assert.ok(trim >= topic.startOffset);
-      if (topic.retentionBytes === 0) assert.equal(trim, topic.startOffset);
       if (trim > topic.startOffset) {
         trims += 1;
         assert.ok(topic.segments.some(({ nextOffset, isOpen }) => nextOffset === trim && !isOpen));
         assert.ok(sizeFrom(trim) >= topic.retentionBytes, "less is kept than asked for");
       }
       const oldest = topic.segments.find((segment) => segment.nextOffset > trim);
-      if (topic.retentionBytes > 0 && oldest !== undefined && !oldest.isOpen) {
+      if (oldest !== undefined && !oldest.isOpen) {
         assert.ok(sizeFrom(oldest.nextOffset) < topic.retentionBytes, "a segment too many stayed");
       }
     }),
@@ -135,7 +138,6 @@ test("by age, no more times are read than up to the first segment that stays", a
       lastAppendTimeUs: 10_000,
       nowUs: 10_000,
       retentionAgeMs: 5,
-      retentionBytes: 0,
     },
     async ({ base }) => {
       asked.push(base);
@@ -177,8 +179,7 @@ test("an empty topic is left alone", async () => {
     lastAppendTimeUs: undefined,
     nowUs: 1e9,
     retentionAgeMs: 1,
-    retentionBytes: 1,
   };
-  assert.equal(trimBySize(input), 3);
+  assert.equal(trimBySize([], 1), 0);
   assert.equal(await trimByAge(input, timeOf), 3);
 });

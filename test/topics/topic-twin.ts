@@ -53,6 +53,7 @@ export class TopicTwin {
         this.clocks.push({ batch: this.batches.length, clockUs: command.clockUs });
         return { kind: "clock" };
       case "archived":
+      case "sizes":
       case "compact":
       case "restore":
       case "restore-state":

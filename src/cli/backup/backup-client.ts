@@ -86,6 +86,7 @@ export function remoteTopic(
       marksBefore: Number(marksBefore),
       cleanOffset,
       abortedCount,
+      removedEnd: Number(read.removedEnd) || undefined,
     };
   };
   return {
@@ -118,6 +119,7 @@ export function remoteTopic(
         diskBytes: Number(captured.diskBytes),
         topicsMade: Number(captured.topicsMade),
         state: captured.state,
+        ...(captured.sizes.length > 0 && { sizes: captured.sizes }),
         hasPartLists: captured.partLists,
         hasStateObjects: captured.stateObjects,
         transactions: transactions && {
@@ -135,10 +137,11 @@ export function remoteTopic(
       const asked = isNext ? ahead?.block : undefined;
       ahead = undefined;
       const read = await (asked ?? ask(firstOffset, endOffset));
-      if (read.endOffset < endOffset) {
-        const block = ask(read.endOffset, endOffset);
+      const next = read.removedEnd ?? read.endOffset;
+      if (next < endOffset) {
+        const block = ask(next, endOffset);
         block.catch(() => {}); // whoever asks for it gets the error
-        ahead = { from: read.endOffset, to: endOffset, block };
+        ahead = { from: next, to: endOffset, block };
       }
       return read;
     },
@@ -274,6 +277,7 @@ function remoteSteps(
           isEqual,
           recordCount,
           hasExactEnd,
+          takesWideBlocks: answer.wideBlocks,
           startOffset: Number(answer.firstOffset),
         };
       } catch (thrown) {
@@ -291,13 +295,20 @@ function remoteSteps(
         return undefined;
       }
     },
-    async end(source, endOffset, { bytes }, startOffset = 0) {
+    async end(source, endOffset, { bytes, sizes = "" }, startOffset = 0) {
       const isInPieces = statePieces && bytes.length > PIECE_BYTES;
       if (isInPieces) await sendState(source, bytes);
       const state = isInPieces ? EMPTY_BYTES : bytes;
       const range = { firstOffset: BigInt(startOffset), endOffset: BigInt(endOffset) };
-      const request = { ...topic, source, ...range, state, keepRecords };
-      await repeat((client) => client.endRestore(request));
+      const request = {
+        ...topic,
+        source,
+        ...range,
+        state,
+        keepRecords,
+        sizes: Buffer.from(sizes, "base64"),
+      };
+      return optionalNumber((await repeat((client) => client.endRestore(request))).countedBytes);
     },
   };
 }

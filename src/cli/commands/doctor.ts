@@ -316,6 +316,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "transactions",
     "Run proglog transaction list, and restart the producer. Before you abort the transaction, see docs/operations/transactions.md.",
   ],
+  [ProblemKind.RETENTION_DIFFERS]: [
+    "retention",
+    "Give all servers the same --topic-retention-age and --topic-retention-bytes, or set the limits on each topic.",
+  ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",
     "List the dead letters with proglog group dead-letters, then run proglog group retry or proglog group skip. If an internal check failed, report the bug with the error in the leader's log instead.",

@@ -17,8 +17,9 @@
  * Each partition of a partitioned topic passes through these steps. `archive/restore-partitions.ts` combines them.
  */
 
-import { MalformedBytesError } from "../../base/bytes.ts";
+import { EMPTY_BYTES, MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
 import {
   COMPRESSION_LEVEL,
   ERASURE_LEVEL,
@@ -32,6 +33,8 @@ import {
   PART_LISTS_LEVEL,
   RECORD_OPTIONS_LEVEL,
   RESTORE_LEVEL,
+  RETENTION_LEVEL,
+  SPARSE_COPY_LEVEL,
   STATE_OBJECTS_LEVEL,
   STATE_PIECES_LEVEL,
 } from "../../metadata/feature-levels.ts";
@@ -49,6 +52,7 @@ import type { ProposedCommand } from "../../topics/commands.ts";
 import { hasCancellation, hasDelayed } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
 import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
+import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/record-sizes.ts";
 import {
   partitionSourcePrefix,
   type RestoredOutcome,
@@ -70,6 +74,7 @@ import { TopicState } from "../../topics/topic-state.ts";
 import type {
   BackupReader,
   BegunRestore,
+  EndedRestore,
   RangeVerdict,
   RecordedRestore,
   RestoreEnd,
@@ -210,7 +215,8 @@ export class ClusterBackups implements TopicBackups {
     const decoded = reading("block", () => decodeBlock(block));
     if (decoded.isCompressed)
       needLevel(this.#node.hasLevel, COMPRESSION_LEVEL, "restore a compressed block");
-    reading("block", () => checkRestoredBlock(decoded));
+    const usesRuns = this.#node.hasLevel(SPARSE_COPY_LEVEL);
+    reading("block", () => checkRestoredBlock(decoded, usesRuns));
     const partition = partitionOf(this.#node.replicas.find(topic, topicId).entry);
     if (partition !== undefined) checkRecordsBelong(partition, decoded);
     if (!this.#node.hasLevel(RECORD_OPTIONS_LEVEL) && hasDelayed(decoded)) {
@@ -222,7 +228,7 @@ export class ClusterBackups implements TopicBackups {
     if (!this.#node.hasLevel(JOBS_LEVEL) && hasCancellation(decoded)) {
       needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore canceled records");
     }
-    const command = { kind: "restore", source, block } as const;
+    const command = { kind: usesRuns ? "restore-sparse" : "restore", source, block } as const;
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     return { nextOffset, isDone };
   }
@@ -254,7 +260,12 @@ export class ClusterBackups implements TopicBackups {
   ): Promise<RangeVerdict> {
     const open = this.#node.replicas.find(topic, topicId);
     const verdict = await compareRestored(open, source, range, waiting);
-    return { ...verdict, hasExactEnd: this.#node.hasLevel(EXACT_RESTORE_LEVEL) };
+    const { hasLevel } = this.#node;
+    return {
+      ...verdict,
+      hasExactEnd: hasLevel(EXACT_RESTORE_LEVEL),
+      takesWideBlocks: hasLevel(SPARSE_COPY_LEVEL),
+    };
   }
 
   async end(
@@ -263,8 +274,10 @@ export class ClusterBackups implements TopicBackups {
     source: string,
     end: RestoreEnd,
     waiting: Waiting,
-  ): Promise<RestoreProgress> {
+  ): Promise<EndedRestore> {
     const open = this.#node.replicas.find(topic, topicId);
+    const hasSizes = this.#node.hasLevel(RETENTION_LEVEL);
+    if (hasSizes) await recordRestoredSizes(open, source, end, waiting);
     const { restore: point } = open.partition.machine.state;
     const isInPieces = end.state.length === 0 && point?.isDone === false;
     if (point?.isDone !== true) {
@@ -294,7 +307,8 @@ export class ClusterBackups implements TopicBackups {
         replicationFactor,
       });
     }
-    return { nextOffset, isDone };
+    const countedBytes = totalBytesOf(open.partition.machine.state.sizes);
+    return { nextOffset, isDone, ...(hasSizes && { countedBytes }) };
   }
 
   /** @throws FEATURE_LEVEL_LOW */
@@ -347,8 +361,25 @@ export class ClusterBackups implements TopicBackups {
 type RestoringCommand = Extract<ProposedCommand, { readonly source: string }>;
 
 function bytesOf(command: RestoringCommand): number {
-  if (command.kind === "restore") return command.block.length;
+  if ("block" in command) return command.block.length;
   return command.kind === "restore-state" ? command.piece.length : command.state.length;
+}
+
+/** Retention must have the archived sizes before the topic becomes available. An end that will be refused changes nothing. */
+async function recordRestoredSizes(
+  { handle, partition }: OpenTopic,
+  source: string,
+  { endOffset, sizes = EMPTY_BYTES }: RestoreEnd,
+  waiting: Waiting,
+): Promise<void> {
+  const archived = reading("sizes", () => decodeSizes(sizes));
+  // A new leader may not have applied the last blocks yet.
+  await partition.raft.readIndex(waiting.caller);
+  const { state, sizes: meter, effectiveSettings } = partition.machine;
+  if (!state.isRestoring || state.restore?.source !== source || state.nextOffset !== endOffset)
+    return;
+  const restored = await meter.measureRestored(archived, effectiveSettings.retentionBytes);
+  if (restored.length > 0) await handle.recordSizes(restored, waiting);
 }
 
 /** See `TopicBackups.read`. @param state undefined if the replica has been closed */
@@ -377,7 +408,20 @@ export async function readBlock(
   const compresses = acceptsCompression && topic.info.effectiveSettings.compression === 1;
   const block = compresses ? compressBlock(plain) : plain;
   const abortedCount = state?.transactions.aborted.countBetween(firstOffset, endOffset) ?? 0;
-  return { block, endOffset, marksBefore: topic.marks.marksBefore, cleanOffset, abortedCount };
+  const isRemoved = run.count === 0 && abortedCount === 0 && endOffset < before;
+  const removedEnd = isRemoved ? await findRemovedEnd(topic, endOffset, before) : undefined;
+  const { marksBefore } = topic.marks;
+  return { block, endOffset, marksBefore, cleanOffset, abortedCount, removedEnd };
+}
+
+/** An offset after `first` up to which there is no record; undefined if there is one at `first`. */
+async function findRemovedEnd(
+  topic: BlockSource,
+  first: number,
+  endOffset: number,
+): Promise<number | undefined> {
+  const run = await topic.readStored(first, { recordsMax: 1, bytesMax: KIB, endOffset });
+  return run.count === 0 ? run.resumeOffset : undefined;
 }
 
 function cleanOffsetOf({ compaction, marks }: BlockSource): number {
@@ -425,6 +469,7 @@ export async function captureTopic(
     hasPartLists: hasLevel(PART_LISTS_LEVEL),
     hasStateObjects: hasLevel(STATE_OBJECTS_LEVEL),
     ...(await captureStable(partition.machine, TOPIC_SETTING_TABLE.change(settings, {}, omitted))),
+    sizes: encodeSizes(await partition.machine.sizes.measure()),
   };
 }
 

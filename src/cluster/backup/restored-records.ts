@@ -1,7 +1,11 @@
 /* Reads the records of an unfinished restore back from this server's log (ADR 63). */
 
 import { elementAt, ProglogError } from "../../base/errors.ts";
-import { BLOCK_BYTES_MAX, BLOCK_OFFSETS_MAX } from "../../storage/record-block.ts";
+import {
+  BLOCK_BYTES_MAX,
+  BLOCK_OFFSETS_MAX,
+  EMPTY_BLOCK_OFFSETS_MAX,
+} from "../../storage/record-block.ts";
 import {
   checksumOfRecord,
   isIgnored,
@@ -22,10 +26,12 @@ export async function compareRestored(
   source: string,
   range: SummedRange,
   { caller }: Waiting,
-): Promise<Omit<RangeVerdict, "hasExactEnd">> {
+): Promise<Omit<RangeVerdict, "hasExactEnd" | "takesWideBlocks">> {
   const { firstOffset, endOffset } = range;
-  if (endOffset < firstOffset || endOffset - firstOffset > SUMMED_OFFSETS_MAX) {
-    const problem = `expected 0 to ${SUMMED_OFFSETS_MAX} more than first_offset ${firstOffset}, got ${endOffset}`;
+  const isEmpty = range.checksum === 0 && range.ignored.length === 0;
+  const offsetsMax = isEmpty ? EMPTY_BLOCK_OFFSETS_MAX : SUMMED_OFFSETS_MAX;
+  if (endOffset < firstOffset || endOffset - firstOffset > offsetsMax) {
+    const problem = `expected 0 to ${offsetsMax} more than first_offset ${firstOffset}, got ${endOffset}`;
     throw new ProglogError("FIELD_INVALID", `Cannot use end_offset: ${problem}`, {
       metadata: { field: "end_offset" },
     });
@@ -47,6 +53,8 @@ export async function compareRestored(
     }
     next = run.resumeOffset;
     run.giveBack?.();
+    // Only a range that should be empty can have more. The rest of it need not be read.
+    if (sum.count > SUMMED_OFFSETS_MAX) break;
   }
   // From the end of the restore on, compaction and retention may remove records.
   if (!state.isRestoring) return { isDone: true, isEqual: false, recordCount: 0, startOffset: 0 };

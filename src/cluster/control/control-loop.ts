@@ -32,10 +32,15 @@ import { SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
-import { FIRST_GUARDED_LEVEL, KAFKA_LEVEL } from "../../metadata/feature-levels.ts";
+import {
+  FIRST_GUARDED_LEVEL,
+  KAFKA_LEVEL,
+  RETENTION_LEVEL,
+} from "../../metadata/feature-levels.ts";
 import { type PlaceProposal, planChange, planTopic } from "../../metadata/placement.ts";
 import { PlacementModel } from "../../metadata/placement-model.ts";
 import { planLeaders } from "../../metadata/rebalance.ts";
+import { isSameRetention } from "../../metadata/retention-defaults.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
@@ -167,6 +172,7 @@ export class ControlLoop {
       },
       { name: "announce the address", run: () => this.#announce(signal) },
       { name: "announce the Kafka address", run: () => this.#announceKafkaAddress() },
+      { name: "announce the default retention", run: () => this.#announceRetention() },
     ];
     for (const step of this.#steps) step.begunMs = nowMs;
   }
@@ -520,6 +526,16 @@ export class ControlLoop {
     if (!hasLevel(KAFKA_LEVEL) || catalogue.state.kafka.addressOf(nodeId) === address) return;
     if (catalogue.replica.raft.leaderReplicaId === undefined) return;
     await catalogue.submit({ kind: "kafkaAddress", nodeId, address });
+  }
+
+  async #announceRetention(): Promise<void> {
+    const { catalogue, hasLevel, server, settings } = this.#node;
+    const { retentionAgeMs, retentionBytes } = settings.topicDefaults;
+    const own = { nodeId: server.nodeId, retentionAgeMs, retentionBytes };
+    if (!hasLevel(RETENTION_LEVEL) || isSameRetention(catalogue.state.retentionOf(own.nodeId), own))
+      return;
+    if (catalogue.replica.raft.leaderReplicaId === undefined) return;
+    await catalogue.submit({ kind: "retention", ...own });
   }
 
   /** True when the leader of the catalogue has been silent for long: this server may have been removed. */

@@ -4,11 +4,20 @@ import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 
 const ANSWER_MS = 2_000;
 
-/** How far replicas have durably removed records. It serves one round, in which each server is asked at most once. */
+interface Report {
+  /** By replica ID. */
+  readonly compacted: ReadonlyMap<number, CompactedTopic>;
+  readonly isDiskFull: boolean;
+}
+
+/** Nothing is known of the replicas of a server that is down. */
+const NO_REPORT: Report = { compacted: new Map(), isDiskFull: false };
+
+/** What a leader needs to know about other replicas before records are removed. It serves one round, in which each server is asked at most once. */
 export class ReplicaReports {
   readonly #node: LocalNode;
   readonly #signal: AbortSignal;
-  readonly #byNode = new Map<string, ReadonlyMap<number, CompactedTopic>>();
+  readonly #byNode = new Map<string, Report>();
 
   constructor(node: LocalNode, signal: AbortSignal) {
     this.#node = node;
@@ -27,21 +36,49 @@ export class ReplicaReports {
     const { conf, term } = raft;
     for (const replicaId of membersOf(conf)) {
       if (replicaId === partition.replicaId) continue;
-      const nodeId = this.#node.raft.nodeOf(entry.id, replicaId);
-      if (nodeId === undefined) return false;
-      const reports = this.#byNode.get(nodeId) ?? (await this.#ask(nodeId));
-      this.#byNode.set(nodeId, reports);
-      if ((reports.get(replicaId)?.[progress] ?? 0) < offset) return false;
+      const { compacted } = await this.#reportOf(entry.id, replicaId);
+      if ((compacted.get(replicaId)?.[progress] ?? 0) < offset) return false;
     }
     // A replica that was added meanwhile has copied this one's files, unless there was another leader.
     return raft.term === term;
   }
 
-  #ask(nodeId: string): Promise<ReadonlyMap<number, CompactedTopic>> {
+  /**
+   * Whether full disks leave a topic that this node leads without a majority that can write. Only then may records be
+   * removed that a consumer group or the archive still needs. Otherwise another replica takes over.
+   */
+  async isOutOfSpace(topic: OpenTopic): Promise<boolean> {
+    if (!isDiskFull(this.#node, topic)) return false;
+    const { entry, partition } = topic;
+    const { voters } = partition.raft.conf;
+    let writableCount = 0;
+    for (const replicaId of voters) {
+      if (replicaId === partition.replicaId) continue;
+      if (!(await this.#reportOf(entry.id, replicaId)).isDiskFull) writableCount += 1;
+    }
+    return writableCount <= voters.length / 2;
+  }
+
+  async #reportOf(partitionId: number, replicaId: number): Promise<Report> {
+    const nodeId = this.#node.raft.nodeOf(partitionId, replicaId);
+    if (nodeId === undefined) return NO_REPORT;
+    const report = this.#byNode.get(nodeId) ?? (await this.#ask(nodeId));
+    this.#byNode.set(nodeId, report);
+    return report;
+  }
+
+  #ask(nodeId: string): Promise<Report> {
     return this.#node.peers.report(nodeId, { timeoutMs: ANSWER_MS, signal: this.#signal }).then(
-      ({ compacted = [] }) => new Map(compacted.map((one) => [one.replicaId, one])),
-      // Nothing is known of the replicas of a server that is down.
-      () => new Map(),
+      ({ compacted = [], disk }) => ({
+        compacted: new Map(compacted.map((one) => [one.replicaId, one])),
+        isDiskFull: disk?.isFull === true,
+      }),
+      () => NO_REPORT,
     );
   }
+}
+
+/** Whether this node's replica of the topic lacks the space to write. */
+export function isDiskFull({ journal }: LocalNode, { partition }: OpenTopic): boolean {
+  return partition.machine.isDiskFull || journal.isDiskFull;
 }

@@ -25,7 +25,7 @@ import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/append-times.ts";
 import { type CompactionHost, nextEnd } from "../../topics/compactor.ts";
 import { nextErasure } from "../../topics/delays/erasure.ts";
-import { segmentBytesOf, trimByAge, trimBySize } from "../../topics/retention.ts";
+import { segmentBytesOf } from "../../topics/retention.ts";
 import { nextErasedEnd } from "../../topics/transactions/eraser.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import { isClockFar } from "../clock-watch.ts";
@@ -33,6 +33,7 @@ import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { propose } from "../transactions/propose.ts";
 import { repeat } from "../waiting.ts";
 import { ReplicaReports } from "./replica-reports.ts";
+import { Trimmer } from "./trimmer.ts";
 
 /** What compaction and compression read and write, of all topics together. */
 const BYTES_PER_SECOND_MAX = 32 * MIB;
@@ -58,6 +59,7 @@ export class Retention {
   freedBytes = 0;
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
+  readonly #trimmer: Trimmer;
   readonly #random: Random;
   readonly #abort = new AbortController();
   /** Topics whose append times are ahead of the clock, and were reported. */
@@ -81,6 +83,7 @@ export class Retention {
   constructor(node: LocalNode, archiver: Archiver, random: Random) {
     this.#node = node;
     this.#archiver = archiver;
+    this.#trimmer = new Trimmer(node, archiver);
     this.#random = random;
   }
 
@@ -111,53 +114,28 @@ export class Retention {
 
   async #trimAll(): Promise<void> {
     const topics = this.#node.replicas.topics();
+    const reports = new ReplicaReports(this.#node, this.#abort.signal);
     if (this.#node.clockWatch.isTrusted) void this.#node.kafkaMemory.forgetIdleProducers();
     for (const topic of topics) {
       if (this.#abort.signal.aborted) return;
       if (topic.partition.machine.state.isRestoring) continue;
       this.#reportEvictedIds(topic);
-      try {
-        await this.#keepTime(topic);
-        await this.#trim(topic);
-      } catch (error) {
-        if (this.#abort.signal.aborted) return;
-        if (error instanceof InvariantError) this.#node.listener.failed(error, topic.entry.id);
-        // Damaged, deleted meanwhile, or the disk is full: the next look may do better.
-        const fields = { topic: topic.entry.name };
-        this.#node.logger.warn("Failed to apply retention to a topic", fields, error);
-      }
+      await this.#trim(topic, reports);
     }
   }
 
-  async #trim(topic: OpenTopic): Promise<void> {
-    const { entry, partition, handle } = topic;
-    const { machine: replica } = partition;
-    const nowUs = this.#node.clock.wallUs();
-    await replica.closeOldSegment(nowUs);
-    if (!partition.raft.isLeaderReady) return;
-    const { retentionAgeMs, retentionBytes } = replica.effectiveSettings;
-    if (retentionAgeMs === 0 && retentionBytes === 0) return;
-    const { startOffset, lastAppendTimeUs } = replica.state;
-    const input = {
-      segments: replica.segments(),
-      startOffset,
-      lastAppendTimeUs,
-      nowUs,
-      retentionAgeMs,
-      retentionBytes,
-    };
-    const byAge = this.#node.clockWatch.isTrusted
-      ? await trimByAge(input, ({ nextOffset }) => replica.timeAt(nextOffset - 1))
-      : startOffset;
-    const expired = Math.min(byAge, replica.state.delays.waiting.oldestOffset);
-    const wanted = Math.max(expired, trimBySize(input));
-    const beforeOffset = Math.min(wanted, this.#heldFrom(topic), replica.state.stableOffset);
-    if (beforeOffset <= startOffset) return;
-    if (!(await this.#mayRemove(topic, startOffset, beforeOffset))) return;
-    await handle.trim(beforeOffset);
-    this.#archiver.removed(topic, startOffset, beforeOffset);
-    const fields = { topic: entry.name, beforeOffset };
-    this.#node.logger.debug("Applied retention to a topic", fields);
+  async #trim(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+    try {
+      await this.#keepTime(topic);
+      await topic.partition.machine.closeOldSegment(this.#node.clock.wallUs());
+      await this.#trimmer.trim(topic, reports);
+    } catch (error) {
+      if (this.#abort.signal.aborted) return;
+      if (error instanceof InvariantError) this.#node.listener.failed(error, topic.entry.id);
+      // The topic is damaged or was deleted, or the disk is full. The next round tries again.
+      const fields = { topic: topic.entry.name };
+      this.#node.logger.warn("Failed to apply retention to a topic", fields, error);
+    }
   }
 
   /** Logs when a topic that this server leads begins to forget record IDs early. */
@@ -175,29 +153,6 @@ export class Retention {
       configuredMs: partition.machine.effectiveSettings.deduplicationWindowMs,
       idsMax: status.idsMax,
     });
-  }
-
-  /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. Not on a full disk. */
-  #heldFrom(topic: OpenTopic): number {
-    const { state } = topic.partition.machine;
-    if (this.#isDiskFull(topic)) return Number.POSITIVE_INFINITY;
-    const { retainedFrom } = state.groups;
-    // No consumer group has finished the records that are not due.
-    const byGroups =
-      retainedFrom === undefined
-        ? Number.POSITIVE_INFINITY
-        : Math.min(retainedFrom, state.delays.waiting.oldestOffset);
-    return Math.min(byGroups, this.#archiver.offsets.of(topic));
-  }
-
-  /** False if the archive should have these records, but has lost them or does not respond. A full disk overrides that. */
-  async #mayRemove(topic: OpenTopic, firstOffset: number, endOffset: number): Promise<boolean> {
-    if (this.#isDiskFull(topic)) return true;
-    return await this.#archiver.offsets.confirm(topic, firstOffset, endOffset);
-  }
-
-  #isDiskFull({ partition }: OpenTopic): boolean {
-    return partition.machine.isDiskFull || this.#node.journal.isDiskFull;
   }
 
   // --- The clock ---
@@ -251,19 +206,26 @@ export class Retention {
     const nowUs = this.#node.clock.wallUs();
     const mayErase = this.#node.hasLevel(ERASURE_LEVEL);
     const dueOffset = await nextEnd(replica, nowUs, this.#node.clockWatch.isTrusted, mayErase);
+    const { offsets: archived } = this.#archiver;
+    const isOutOfSpace = await reports.isOutOfSpace(topic);
     // If a record is removed before it is archived, the times at which it was the latest one cannot be restored.
-    const heldFrom = this.#isDiskFull(topic) ? dueOffset : this.#archiver.offsets.of(topic);
+    const heldFrom = isOutOfSpace ? dueOffset : archived.of(topic);
     const { oldestOffset: waitingFrom } = replica.state.delays.waiting;
     const wanted = Math.min(dueOffset, heldFrom, waitingFrom);
     const mayAdvance =
-      wanted > point.endOffset && (await this.#mayRemove(topic, replica.state.startOffset, wanted));
+      wanted > point.endOffset &&
+      (isOutOfSpace || (await archived.confirm(topic, replica.state.startOffset, wanted)));
     const endOffset = mayAdvance ? wanted : point.endOffset;
     const marks = await this.#nextMarks(topic, reports, nowUs);
     const isRaised =
       endOffset > point.endOffset ||
       marks.cleanOffset > point.cleanOffset ||
       marks.marksBefore > point.marksBefore;
-    if (isRaised) await topic.handle.compact({ endOffset, ...marks });
+    if (isRaised) {
+      // Records do not count while their compaction is pending, so retention must get a turn between two compactions.
+      await this.#trim(topic, reports);
+      await topic.handle.compact({ endOffset, ...marks });
+    }
     const { compactionMaxLagMs } = replica.effectiveSettings;
     const erasure = mayErase ? nextErasure(replica.state, nowUs, compactionMaxLagMs) : undefined;
     if (erasure !== undefined) await topic.handle.eraseCopies(erasure);
@@ -435,13 +397,16 @@ export class Retention {
   }
 
   async #save(topic: OpenTopic): Promise<void> {
-    const isSaved = await topic.partition.checkpoint();
+    const { partition } = topic;
+    const isSaved = await partition.checkpoint();
     // A stopped replica skips its checkpoint.
-    if (topic.partition.isStopped) this.#refuseBusy(topic);
+    if (partition.isStopped) this.#refuseBusy(topic);
     if (isSaved) return;
+    if (partition.isInstalling || !partition.machine.canCapture)
+      throw new ProglogError("DRAINING", "Compaction stopped: the replica is receiving a snapshot");
     throw new ProglogError(
       "DISK_FULL",
-      "Compaction or compression is postponed: there is no disk space for a checkpoint",
+      "Compaction or compression is postponed: a checkpoint could not be written",
     );
   }
 

@@ -6,8 +6,10 @@ import {
   decodeCatalogueCommand,
   type ProposedCatalogueCommand,
 } from "../../metadata/catalogue-state.ts";
+import { SPARSE_COPY_LEVEL } from "../../metadata/feature-levels.ts";
 import type { Member } from "../../metadata/members.ts";
 import type { RaftEnvelope } from "../../raft/state-machine.ts";
+import { expandRuns } from "../../storage/peer-frames.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { History, Rates, ServerReport } from "../cluster-view.ts";
 import { serveCall } from "../kafka/peer-calls.ts";
@@ -171,8 +173,11 @@ export class PeerRequestHandler implements PeerHost {
     // The other replica lacks something: a quiesced partition would not notice that too few of its replicas are left.
     partition.raft.wake();
     let isWhole = false;
+    const stored = partition.machine.stored({ firstOffset, endOffset });
     try {
-      for await (const piece of partition.machine.stored({ firstOffset, endOffset })) {
+      for await (const piece of this.#node.hasLevel(SPARSE_COPY_LEVEL)
+        ? stored
+        : expandRuns(stored)) {
         partition.raft.sentSnapshots.progressed(fromReplica);
         yield piece;
       }

@@ -547,6 +547,7 @@ export class Reconciler {
       isSynced,
       usage,
       clock,
+      logger: this.#context.logger,
       levels,
       topicsBefore: before,
       onGroupBug,

@@ -1,12 +1,18 @@
 import { parsePartitionName } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { DAY_MS } from "../../base/units.ts";
+import type { CatalogueState } from "../../metadata/catalogue-state.ts";
+import { longestRetention } from "../../metadata/retention-defaults.ts";
 import type { Behind, ClusterStatus, MemberInfo, Problem, ServerReport } from "../cluster-view.ts";
 import type { Quarantine } from "./quarantines.ts";
 
 export const EXPIRES_SOON_MS = 14 * DAY_MS;
 const PROBLEMS_MAX = 100;
 const TOPICS_NAMED_MAX = 5;
+const RETENTION_FLAGS = [
+  ["retentionAgeMs", "--topic-retention-age"],
+  ["retentionBytes", "--topic-retention-bytes"],
+] as const;
 
 /** The report of a member, if there is one. "unable": its version has no such call. */
 export type Answer = ServerReport | "silent" | "unable";
@@ -149,6 +155,23 @@ export function problemsOf(
       add("transactionOpen", message, nodeId, false);
   }
   return problems.slice(0, PROBLEMS_MAX);
+}
+
+/** Names a server whose default retention keeps records that the default of another one would remove. */
+export function retentionProblemsOf(
+  members: readonly MemberInfo[],
+  catalogue: Pick<CatalogueState, "retentionOf">,
+): Problem[] {
+  const limitsOf = ({ nodeId }: MemberInfo) => catalogue.retentionOf(nodeId);
+  const longest = longestRetention(members.map(limitsOf));
+  return RETENTION_FLAGS.flatMap(([name, flag]) => {
+    const generous = members.find((member) => limitsOf(member)[name] === longest[name]);
+    const strict = members.find((member) => limitsOf(member)[name] !== longest[name]);
+    if (generous === undefined || strict === undefined) return [];
+    const what = longest[name] === 0 ? "no limit" : "a higher limit";
+    const message = `The ${flag} of ${nameOf(strict)} does not apply, because ${nameOf(generous)} has ${what}: give all servers the same value`;
+    return { kind: "retentionDiffers", nodeId: generous.nodeId, message, blocksRestart: false };
+  });
 }
 
 function describeQuarantines(server: string, quarantines: readonly Quarantine[]): string {

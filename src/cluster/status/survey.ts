@@ -22,7 +22,7 @@ import { reportOldTransactions } from "../transactions/descriptions.ts";
 import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
 import { LoadHistory } from "./load-history.ts";
-import { type Answer, problemsOf } from "./problems.ts";
+import { type Answer, problemsOf, retentionProblemsOf } from "./problems.ts";
 import { type Quarantine, quarantinesOf } from "./quarantines.ts";
 
 const ANSWER_MS = 1_000;
@@ -209,7 +209,10 @@ export class Survey {
     const underReplicated = this.#underReplicated(answers, quarantines);
     const unexplained = statusOf(leaderless, underReplicated);
     const names = { leaderless: leaderless.names, underReplicated: underReplicated.names };
-    const problems = problemsOf(unexplained, members, answers, nowMs, quarantines, names);
+    const problems = [
+      ...problemsOf(unexplained, members, answers, nowMs, quarantines, names),
+      ...retentionProblemsOf(members, this.#node.catalogue.state),
+    ];
     return { status, problems, reports };
   }
 

@@ -69,6 +69,7 @@ export function backupService(): Readonly<Record<string, Method>> {
       diskBytes: BigInt(captured.diskBytes),
       topicsMade: BigInt(captured.topicsMade),
       state: captured.state,
+      ...(captured.sizes && { sizes: captured.sizes }),
       ...(captured.transactions && { transactions: fromTransactions(captured.transactions) }),
       partLists: captured.hasPartLists,
       stateObjects: captured.hasStateObjects === true,
@@ -90,9 +91,10 @@ export function backupService(): Readonly<Record<string, Method>> {
           firstOffset: Number(message.firstOffset),
           endOffset: Number(message.endOffset),
         }),
-        ({ block, endOffset, marksBefore, cleanOffset, abortedCount = 0 }) => ({
+        ({ block, endOffset, marksBefore, cleanOffset, abortedCount = 0, removedEnd = 0 }) => ({
           block,
           abortedRecords: abortedCount,
+          removedEnd: BigInt(removedEnd),
           endOffset: BigInt(endOffset),
           marksBefore: BigInt(marksBefore),
           ...(cleanOffset !== undefined && { cleanOffset: BigInt(cleanOffset) }),
@@ -169,12 +171,13 @@ export function backupService(): Readonly<Record<string, Method>> {
           part: { firstOffset, endOffset, checksum, ignored },
         };
       },
-      ({ isDone, isEqual, recordCount, startOffset, hasExactEnd }) => ({
+      ({ isDone, isEqual, recordCount, startOffset, hasExactEnd, takesWideBlocks }) => ({
         isDone,
         isEqual,
         recordCount,
         firstOffset: BigInt(startOffset),
         exactEnd: hasExactEnd,
+        wideBlocks: takesWideBlocks,
       }),
     ),
 
@@ -182,7 +185,7 @@ export function backupService(): Readonly<Record<string, Method>> {
       method.endRestore,
       END_RESTORE,
       (message) => {
-        const { source, state, keepRecords: keepsRecords } = message;
+        const { source, state, sizes, keepRecords: keepsRecords } = message;
         return {
           ...toTopicRequest(message),
           source,
@@ -191,10 +194,12 @@ export function backupService(): Readonly<Record<string, Method>> {
             startOffset: Number(message.firstOffset),
             keepsRecords,
             state,
+            sizes,
           },
         };
       },
-      () => ({}),
+      ({ countedBytes }) =>
+        countedBytes === undefined ? {} : { countedBytes: BigInt(countedBytes) },
     ),
   };
 }

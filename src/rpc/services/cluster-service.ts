@@ -214,6 +214,7 @@ const PROBLEMS = {
   groupStopped: ProblemKind.GROUP_STOPPED,
   archiveDamaged: ProblemKind.ARCHIVE_DAMAGED,
   transactionOpen: ProblemKind.TRANSACTION_OPEN,
+  retentionDiffers: ProblemKind.RETENTION_DIFFERS,
   archiveFailing: ProblemKind.ARCHIVE_FAILING,
   recordsLost: ProblemKind.RECORDS_LOST,
   replicasQuarantined: ProblemKind.REPLICAS_QUARANTINED,

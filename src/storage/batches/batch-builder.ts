@@ -145,13 +145,16 @@ function gather(frames: readonly FrameBatch[], target: Uint8Array) {
   return { records: { ...arrays, bytes: target.subarray(0, size), count }, spans };
 }
 
-/** The same offsets as `frames`, which has an ordinary frame for each, with the records compressed. */
-export function compressFrames({ bytes, count, ends, firstOffset }: FrameBatch): FrameBatch[] {
+/** The same offsets as `frames`, which has no batch frame, with the records compressed. */
+export function compressFrames({ bytes, ends, firstOffset, offsets }: FrameBatch): FrameBatch[] {
   const result: FrameBatch[] = [];
   const builder = new BatchBuilder((frame) => result.push(frame));
-  for (let at = 0; at < count; at += 1)
+  for (let at = 0; at < ends.length; at += 1)
     builder.add(
-      singleFrame(bytes.subarray(at === 0 ? 0 : ends[at - 1]!, ends[at]), firstOffset + at),
+      singleFrame(
+        bytes.subarray(at === 0 ? 0 : ends[at - 1]!, ends[at]),
+        offsets?.[at] ?? firstOffset + at,
+      ),
     );
   builder.flush();
   return result;

@@ -11,7 +11,7 @@ import { giveBackReadBuffer, takeReadBuffer } from "../read-buffers.ts";
 import type { FrameLimits, FrameRange } from "../read-types.ts";
 import { HEADER_BYTES } from "../scan.ts";
 import type { StoredRuns } from "../stored-runs.ts";
-import { framePerOffset } from "../stored-runs.ts";
+import { framesFrom } from "../stored-runs.ts";
 import type { RecordRange } from "./batch-frame.ts";
 import {
   type BatchFrame,
@@ -24,10 +24,10 @@ import {
 } from "./batch-frame.ts";
 import { decodedBytesOf } from "./stored-batch.ts";
 
-/** One frame for each offset of `batch` from `from` on, as far as `limits` allow; at least one. */
+/** The ordinary frames of `batch` from `from` on, as far as `limits` allow; at least one. */
 export function framesOfBatch(batch: DecodedBatch, from: Offset, limits: FrameLimits): FrameRange {
   const { resumeOffset } = partOfBatch(batch, from, limits);
-  return framePerOffset(expandBatch(batch, from, resumeOffset), from, limits);
+  return framesFrom(expandBatch(batch, from, resumeOffset), from, limits);
 }
 
 /** One batch frame, or the ordinary frames between two of them. */
@@ -146,7 +146,7 @@ function copyPart(
   return at;
 }
 
-/** The frames of `batch` from the offset `from` on, one for each offset. The offset must be within it. */
+/** The frames of `batch` from the offset `from` on, one for each offset. The offset must be within it, and it has no runs. */
 export function ordinaryFramesFrom(batch: FrameBatch, from: Offset): FrameBatch {
   const { buffer, bytes, ends, firstOffset, isBatch } = batch;
   const count = firstOffset + batch.count - from;

@@ -31,7 +31,8 @@ interface Habits {
   readonly newProducers: boolean;
 }
 
-const seeds = seedsFromEnv(20);
+// Fewer seeds do not reliably reach both outcomes.
+const seeds = seedsFromEnv(Array.from({ length: 20 }, (_, at) => at + 1));
 const counts = { refused: 0, opened: 0 };
 
 // Goal: a lost checkpoint never silently costs an acknowledged record, brings back a refused one, or moves one.

@@ -66,7 +66,7 @@ class Twin {
       const way = this.#random();
       if (way < 0.15) await this.#rewrite();
       else if (way < 0.2) await this.#restart();
-      else if (way < 0.23) await this.#copy();
+      else if (way < 0.27) await this.#copy();
       for (let left = 3; left > 0; left -= 1)
         await this.#read(this.#integer(0, this.#frames.length - 1));
     }
@@ -157,8 +157,11 @@ class Twin {
       for await (const piece of this.#log.stored(range)) copy.appendCopied(piece);
       assert.equal(copy.nextOffset, endOffset);
     }
-    await this.#log.close();
+    const original = this.#log;
     this.#log = copy;
+    // This read begins before the last frames are written.
+    await this.#read(this.#integer(0, this.#frames.length - 1));
+    await original.close();
   }
 
   async #read(offset: number): Promise<void> {

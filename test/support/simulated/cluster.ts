@@ -270,6 +270,18 @@ export class Several {
     return found;
   }
 
+  /** Transfers the leadership of a topic to that server. */
+  async lead(topic: string, name: string): Promise<void> {
+    const leader = await this.leads(topic);
+    if (leader.name === name) return;
+    const partitionId = topic === "_cluster" ? 0 : this.topicId(topic);
+    const replicaOn = ({ work }: Node) => work.replicas.replica(partitionId) ?? assert.fail(topic);
+    await this.run(
+      replicaOn(leader.node).raft.transferLeadership(replicaOn(this.node(name)).replicaId),
+    );
+    await this.until(() => this.leader(topic)?.name === name);
+  }
+
   /** What the leader says of the topic's replicas, as `a leader, b voter`, sorted. */
   replicas(topic: string): string[] {
     const leader = this.leader(topic);

@@ -61,7 +61,7 @@ test("a compaction that makes the files of a copy larger frees nothing, and is s
   await copy.open();
   source.apply(history);
   await source.compact();
-  await copy.copyFrom(source);
+  await copy.copyFrom(source, { expandsRuns: true });
   const { diskBytes } = copy.log;
 
   // Its segments are joined, and the one removed record becomes a run, which also stores its length.

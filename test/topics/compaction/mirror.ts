@@ -10,7 +10,7 @@ import { diskFull } from "../../../src/storage/errors.ts";
 import { joinPath, SPILL_NAME } from "../../../src/storage/layout.ts";
 import { Log } from "../../../src/storage/log.ts";
 import type { SegmentLimits } from "../../../src/storage/log-types.ts";
-import { expandFrames } from "../../../src/storage/peer-frames.ts";
+import { expandFrames, expandRuns } from "../../../src/storage/peer-frames.ts";
 import { HEADER_BYTES } from "../../../src/storage/scan.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
@@ -218,12 +218,15 @@ export class Mirror {
   }
 
   /** Takes the state of `source`, and the records that are missing here. */
-  async copyFrom(source: Mirror): Promise<void> {
+  async copyFrom(source: Mirror, { expandsRuns = false } = {}): Promise<void> {
     const state = source.replica.state.encode();
     const { appliedIndex } = source;
     const captured = await this.replica.prepare(state, {
       signal: new AbortController().signal,
-      copy: (firstOffset, endOffset) => source.replica.stored({ firstOffset, endOffset }),
+      copy(firstOffset, endOffset) {
+        const pieces = source.replica.stored({ firstOffset, endOffset });
+        return expandsRuns ? expandRuns(pieces) : pieces;
+      },
       isSaveDue: () => false,
       save: () => Promise.resolve(),
     });

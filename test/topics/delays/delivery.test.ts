@@ -323,9 +323,15 @@ test("a restored topic releases its records although the caller of the restore h
   await backups.restore("copy", 0, "source", (await backups.read(topic, 0, 1)).block, {});
   const caller = new AbortSource();
   const end = { endOffset: 1, keepsRecords: false, state };
-  const ending = backups.end("copy", 0, "source", end, { caller });
-  caller.abort(new ProglogError("CANCELED", "The caller has left"));
-  await refused(ending, "CANCELED");
+  const { raft } = node.work.replicas.find("copy").partition;
+  const propose = raft.propose.bind(raft);
+  raft.propose = (command, options) => {
+    const proposing = propose(command, options);
+    if (command.kind === "end-restore-exact")
+      caller.abort(new ProglogError("CANCELED", "The caller has left"));
+    return proposing;
+  };
+  await refused(backups.end("copy", 0, "source", end, { caller }), "CANCELED");
   await clock.advance(2_000);
   assert.deepEqual(await drain(node.topics.topic("copy"), "g"), ["job"]);
   await stop(life);

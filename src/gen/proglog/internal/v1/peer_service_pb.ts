@@ -429,7 +429,8 @@ export type CopyRangeResponse = Message<"proglog.internal.v1.CopyRangeResponse">
 
   /**
    * Frames without their length: envelope and record, as docs/reference/formats.md has
-   * them, one each offset. The receiver verifies every checksum.
+   * them. Batches are sent whole, and from feature level 16 on so are runs of removed records.
+   * The receiver verifies every checksum.
    *
    * @generated from field: repeated bytes frames = 2;
    */

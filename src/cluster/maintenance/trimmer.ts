@@ -1,0 +1,125 @@
+/* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
+import { RETENTION_LEVEL } from "../../metadata/feature-levels.ts";
+import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
+import { differsMuch, sizesWithin, totalBytesOf } from "../../topics/record-sizes.ts";
+import { trimByAge, trimBySize } from "../../topics/retention.ts";
+import type { TrimCause } from "../../topics/topic.ts";
+import type { Archiver } from "../backup/archiver.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { isDiskFull, type ReplicaReports } from "./replica-reports.ts";
+
+export class Trimmer {
+  readonly #node: LocalNode;
+  readonly #archiver: Archiver;
+  /** The calls of {@link trim} that are in progress, by topic ID. */
+  readonly #running = new Map<number, Promise<void>>();
+
+  constructor(node: LocalNode, archiver: Archiver) {
+    this.#node = node;
+    this.#archiver = archiver;
+  }
+
+  /** Applies retention to a topic, if this node leads it. */
+  async trim(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+    const { entry, partition } = topic;
+    if (!partition.raft.isLeaderReady) return;
+    const running =
+      this.#running.get(entry.id) ??
+      this.#trimByAge(topic, reports)
+        .then(() => this.#trimBySize(topic, reports))
+        .finally(() => this.#running.delete(entry.id));
+    this.#running.set(entry.id, running);
+    await running;
+  }
+
+  async #trimByAge(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+    const { machine: replica } = topic.partition;
+    const retentionAgeMs = this.#limitOf(topic, "retentionAgeMs");
+    if (retentionAgeMs === 0 || !this.#node.clockWatch.isTrusted) return;
+    const { startOffset, lastAppendTimeUs } = replica.state;
+    const nowUs = this.#node.clock.wallUs();
+    const input = {
+      segments: replica.segments(),
+      startOffset,
+      lastAppendTimeUs,
+      nowUs,
+      retentionAgeMs,
+    };
+    const expired = await trimByAge(input, ({ nextOffset }) => replica.timeAt(nextOffset - 1));
+    const wanted = Math.min(expired, replica.state.delays.waiting.oldestOffset);
+    await this.#remove(topic, reports, wanted, { reason: "retention-age", retentionAgeMs });
+  }
+
+  async #trimBySize(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+    const { compactor, sizes: meter, state } = topic.partition.machine;
+    if (this.#limitOf(topic, "retentionBytes") === 0) return;
+    await meter.initialize();
+    // Another replica may already have carried out a compaction, so the size of its range is unknown until this one has.
+    const countedFrom = compactor.isDue ? state.compaction.endOffset : 0;
+    const recorded = state.sizes;
+    const sizes = await meter.measure();
+    const retentionBytes = this.#limitOf(topic, "retentionBytes");
+    if (retentionBytes === 0 || state.sizes !== recorded) return;
+    const cause = {
+      reason: "retention-bytes",
+      retentionBytes,
+      sizeBytes: totalBytesOf(sizes),
+    } as const;
+    await this.#remove(topic, reports, trimBySize(sizes, retentionBytes, countedFrom), cause);
+    const kept = sizesWithin(sizes, state.startOffset, state.nextOffset);
+    const mayRecord = this.#node.hasLevel(RETENTION_LEVEL) && !isDiskFull(this.#node, topic);
+    if (
+      mayRecord &&
+      topic.partition.raft.isLeaderReady &&
+      differsMuch(recorded, kept, retentionBytes)
+    )
+      await topic.handle.recordSizes(kept);
+  }
+
+  /** The topic's own limit, or else the most generous default of all members. */
+  #limitOf({ partition }: OpenTopic, name: keyof RetentionLimits): number {
+    const { catalogue, hasLevel, settings } = this.#node;
+    const { effectiveSettings, state } = partition.machine;
+    const limit = effectiveSettings[name];
+    if (limit === 0 || state.settings[name] !== undefined) return limit;
+    // A server that has just joined does not know the members, or the feature level.
+    const members = catalogue.state.members();
+    if (members.length === 0) return 0;
+    if (!hasLevel(RETENTION_LEVEL)) return limit;
+    const others = members.filter(({ nodeId }) => nodeId !== this.#node.server.nodeId);
+    const defaults = others.map(({ nodeId }) => catalogue.state.retentionOf(nodeId));
+    return longestRetention([settings.topicDefaults, ...defaults])[name];
+  }
+
+  /** Trims the topic up to `wanted`, except for records that are still needed. */
+  async #remove(
+    topic: OpenTopic,
+    reports: ReplicaReports,
+    wanted: number,
+    cause: TrimCause,
+  ): Promise<void> {
+    const { state } = topic.partition.machine;
+    const { startOffset } = state;
+    if (wanted <= startOffset) return;
+    const isOutOfSpace = await reports.isOutOfSpace(topic);
+    const heldFrom = isOutOfSpace ? wanted : this.#heldFrom(topic);
+    const beforeOffset = Math.min(wanted, heldFrom, state.stableOffset);
+    if (beforeOffset <= startOffset) return;
+    if (!isOutOfSpace && !(await this.#archiver.offsets.confirm(topic, startOffset, beforeOffset)))
+      return;
+    await topic.handle.trim(beforeOffset, {}, cause);
+    this.#archiver.removed(topic, startOffset, beforeOffset);
+  }
+
+  /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. */
+  #heldFrom(topic: OpenTopic): number {
+    const { state } = topic.partition.machine;
+    const { retainedFrom } = state.groups;
+    // No consumer group has finished the records that are not due.
+    const byGroups =
+      retainedFrom === undefined
+        ? Number.POSITIVE_INFINITY
+        : Math.min(retainedFrom, state.delays.waiting.oldestOffset);
+    return Math.min(byGroups, this.#archiver.offsets.of(topic));
+  }
+}
