@@ -2,7 +2,9 @@ import { hasReason, ProglogError } from "../base/errors.ts";
 import type { Generations } from "../base/generations.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { topicIdOf } from "../topics/partitioning.ts";
+import { damagedObject } from "./damaged-objects.ts";
 import { folderOf, Heads } from "./heads.ts";
+import { lastReceipt, putReceipt, shouldHaveList } from "./list-receipts.ts";
 import { type ArchiveStore, unlessRefused } from "./store.ts";
 
 interface ListedTopic {
@@ -74,13 +76,15 @@ export async function backUpCluster(
   capture: (newest: ArchivedCluster | undefined) => Promise<ArchivedCluster>,
 ): Promise<number> {
   const heads = clusterHeadsOf(store, clusterId);
-  const damage = await heads.refreshWhole();
+  const damage = await heads.refreshWhole(await lastReceipt(store, clusterId));
   for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt += 1) {
     const { newest } = heads;
     const cluster = await capture(newest);
     const isSaved = newest !== undefined && isSame(newest, cluster);
-    if (isSaved && (damage === undefined || attempt > 1)) return heads.sequence;
-    if (!(await heads.commit(cluster))) continue;
+    const isNeeded = !isSaved || (damage !== undefined && attempt === 1);
+    if (isNeeded && !(await heads.commit(cluster))) continue;
+    await putReceipt(store, clusterId, heads.sequence, cluster.access !== undefined);
+    if (!isNeeded) return heads.sequence;
     await unlessRefused(() => heads.thin(cluster.timeUs / 1_000, keepMs, ({ timeUs }) => timeUs));
     return heads.sequence;
   }
@@ -98,17 +102,20 @@ export async function lastClusterSequence(store: ArchiveStore, clusterId: string
 export interface FoundList {
   /** The last intact list up to the requested time, if there is one. */
   readonly cluster: ArchivedCluster | undefined;
-  /** Set if a damaged list may have been the one to use. */
+  /** Set if a damaged or missing list may have been the one to use. */
   readonly damage: ProglogError | undefined;
 }
 
-/** The cluster's lists from the newest to the oldest, with an error in place of each damaged one. */
+/** The cluster's lists from the newest to the oldest, with an error in place of each damaged one, and of a missing newest one. */
 export async function* clusterLists(
   store: ArchiveStore,
   clusterId: string,
 ): AsyncGenerator<ArchivedCluster | ProglogError, void, void> {
   const heads = clusterHeadsOf(store, clusterId);
-  for (const [age, sequence] of (await heads.sequences()).toReversed().entries()) {
+  const sequences = await heads.sequences(await lastReceipt(store, clusterId));
+  if (sequences.length === 0 && (await shouldHaveList(store, clusterId)))
+    yield damagedObject(store, `${folderOf(clusterId, undefined)}heads/`);
+  for (const [age, sequence] of sequences.toReversed().entries()) {
     // A backup may delete old heads meanwhile, but never the newest one.
     const found = await (age === 0 ? heads.at(sequence) : heads.find(sequence)).catch((error) => {
       if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;

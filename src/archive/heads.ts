@@ -61,6 +61,8 @@ export interface ArchivedState {
   /** The records before it belong to this state. */
   readonly nextOffset: number;
   readonly topicsMade: number;
+  /** Whether the cluster had ever had a token or a grant. Absent if a version before 0.12.0 took part. */
+  readonly guarded?: boolean | undefined;
   /** As `TopicState.encode` gives it. With {@link large} it is only `TopicState.outline`. */
   readonly bytes: Uint8Array;
   /** Where the complete state is. `StateObjects.load` reads it. */
@@ -273,10 +275,11 @@ export class Heads<T extends object> {
 
   /**
    * Reads the newest undamaged one; {@link commit} then writes a newer one than those that are damaged.
+   * @param known see {@link sequences}
    * @returns what is damaged, if anything is
    */
-  async refreshWhole(): Promise<string | undefined> {
-    const sequences = await this.sequences();
+  async refreshWhole(known = 0): Promise<string | undefined> {
+    const sequences = await this.sequences(known);
     this.#sequence = sequences.at(-1) ?? 0;
     let damage: string | undefined;
     for (const sequence of sequences.toReversed()) {
@@ -308,9 +311,13 @@ export class Heads<T extends object> {
     return last === undefined ? 0 : sequenceOf(last);
   }
 
-  /** Sequences of all heads in the archive, rising. */
-  async sequences(): Promise<readonly number[]> {
-    return (await this.#objects()).map(sequenceOf);
+  /**
+   * Sequences of all heads in the archive, rising.
+   * @param known that of a head that was written. It is included if no later one is listed, even if the head is missing
+   */
+  async sequences(known = 0): Promise<readonly number[]> {
+    const listed = (await this.#objects()).map(sequenceOf);
+    return known > (listed.at(-1) ?? 0) ? [...listed, known] : listed;
   }
 
   /** By rising sequence, whatever the order of the store's listing. */

@@ -277,6 +277,7 @@ export class Upload {
     const { timeUs, topicsMade, transactions, sizes, state: bytes } = this.#captured;
     const whole = {
       timeUs,
+      guarded: this.#captured.isGuarded,
       startOffset,
       nextOffset,
       topicsMade,

@@ -2,6 +2,7 @@
 
 import { ownIdOf, topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
+import { findAccess } from "./archived-access.ts";
 import { clusterHeadsOf, topicOf } from "./cluster-archive.ts";
 import { folderOf, padded } from "./heads.ts";
 import { loadVerification, type Verification } from "./read-back.ts";
@@ -41,6 +42,8 @@ export interface VerifyOptions {
 
 export interface VerifiedLists {
   readonly count: number;
+  /** See `ArchivedAccess`. */
+  readonly lack: string | undefined;
   readonly damage: readonly Damage[];
   readonly verifiedUs: number | undefined;
 }
@@ -49,7 +52,13 @@ export interface VerifiedLists {
 export async function verifyLists(store: ArchiveStore, clusterId: string): Promise<VerifiedLists> {
   const damage = await checkClusterLists(store, clusterId, { concurrency: READS_MAX });
   const { verifiedUs } = (await loadVerification(store, folderOf(clusterId, undefined))) ?? {};
-  return { count: (await clusterHeadsOf(store, clusterId).sequences()).length, damage, verifiedUs };
+  const { lack } = await findAccess(store, clusterId);
+  return {
+    lack,
+    count: (await clusterHeadsOf(store, clusterId).sequences()).length,
+    damage,
+    verifiedUs,
+  };
 }
 
 /**

@@ -5,6 +5,7 @@ import { bytesEqual, concat, EMPTY_BYTES, MalformedBytesError, readVarint } from
 import { hasReason } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { decodeBlock, decompressedBytesOf } from "../storage/record-block.ts";
+import { findList } from "./cluster-archive.ts";
 import { damagedObject, isUnreadable, readObject } from "./damaged-objects.ts";
 import { fromAnyCopy, originalOf, READ_BYTES, readRanges, WRONG_SIZE } from "./hashed-objects.ts";
 import { hashInSteps } from "./hashing.ts";
@@ -377,8 +378,13 @@ export async function checkClusterLists(
 ): Promise<readonly Damage[]> {
   const folder = `${folderOf(clusterId, undefined)}heads/`;
   const suspects = new Set((await checkHeads(store, folder, options)).map(({ key }) => key));
-  if (suspects.size === 0) return [];
-  return await checkHeads(store, folder, options, (key) => suspects.has(key));
+  const found =
+    suspects.size === 0 ? [] : await checkHeads(store, folder, options, (key) => suspects.has(key));
+  // The listing does not show a newest list that is missing.
+  const { damage } = await findList(store, clusterId);
+  const key = `${damage?.metadata["key"]}`;
+  if (damage === undefined || found.some((one) => one.key === key)) return found;
+  return [...found, { kind: "head", key, why: whyOf(damage), isCurrent: true }];
 }
 
 /** The end of the message of `damagedObject`. */

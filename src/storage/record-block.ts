@@ -45,6 +45,8 @@ export interface CapturedTopic {
   readonly hasPartLists: boolean;
   /** All servers of the cluster can read archives with state objects. */
   readonly hasStateObjects?: boolean;
+  /** The cluster has ever had a token or a grant. A server before version 0.12.0 does not report it. */
+  readonly isGuarded?: boolean | undefined;
   /** Absent if no transaction has used the topic. */
   readonly transactions?: CapturedTransactions | undefined;
 }

@@ -60,6 +60,31 @@ describe("an archive in a bucket", { skip: Garage.whyNot() ?? false }, () => {
     return server;
   }
 
+  test("whose service has a corrupt file is reported, restored with --inexact, and repaired", async (t) => {
+    setAwsVariables({ ...garage.variables, AWS_MAX_ATTEMPTS: "1" });
+    t.after(() => setAwsVariables(garage.variables));
+    const { archive } = await bucketFor(t, "rotten");
+    const server = await serve(t, "rotten");
+    await printed(server, ["topic", "create", "orders"]);
+    for (const word of ["intact", "rotten"]) {
+      await printed(server, ["produce", "orders"], `${word.repeat(2_000)}\n`);
+      await printed(server, ["backup", archive, "orders"]);
+    }
+    assert.equal(garage.corrupt("rottenrotten"), 1);
+
+    const { code, stderr } = await server.run(["archive", "verify", archive, "--full"]);
+    assert.match(stderr, /offsets 1 to 1 is damaged: it cannot be read/);
+    assert.equal(code, 1);
+    await printed(server, ["restore", archive, "orders", "--as", "rest", "--inexact"]);
+    assert.match(await contentOf(server, "rest"), /^0 \S+ (intact)+\n$/);
+
+    await printed(server, ["produce", "orders"], "new\n");
+    await printed(server, ["backup", archive, "orders", "--verify"]);
+    await printed(server, ["archive", "verify", archive, "--full"]);
+    await printed(server, ["restore", archive, "orders", "--as", "whole"]);
+    assert.equal(await contentOf(server, "whole"), await contentOf(server, "orders"));
+  });
+
   test("is verified with a read-only key, repaired by a backup, and restored from a copy", async (t) => {
     const { archive, store } = await bucketFor(t, "nightly");
     const server = await serve(t, "nightly");

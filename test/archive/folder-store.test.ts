@@ -10,10 +10,14 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { FolderStore } from "../../src/archive/folder-store.ts";
+import { putHashed, readHashed } from "../../src/archive/hashed-objects.ts";
+import { hashOf } from "../../src/archive/heads.ts";
 import { openStore } from "../../src/archive/target.ts";
 import { hasReason } from "../../src/base/errors.ts";
 import type { Reason } from "../../src/base/reasons.ts";
+import { NodeFileSystem } from "../../src/platform/node-file-system.ts";
 import { archiveStoreSuite, keysOf, text, textOf } from "../suites/archive-store-suite.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const root = mkdtempSync(join(tmpdir(), "proglog-archive-"));
 const newFolder = (): string => join(root, randomUUID());
@@ -146,4 +150,30 @@ test("a full disk and a read-only one are named, and lose nothing", {
   execFileSync("mount", ["-o", "remount,ro", dir]);
   const isReadOnly = /^Cannot write .*\/b: the file system is read-only$/;
   await assert.rejects(store.putIfAbsent("b", text("x")), refusedAs("ARCHIVE_REFUSED", isReadOnly));
+});
+
+test("a file whose contents or inode cannot be read is damage, and is repaired with a copy", async (t) => {
+  const dir = makeFolder();
+  const { open } = NodeFileSystem.prototype;
+  t.after(() => {
+    NodeFileSystem.prototype.open = open;
+    removeFolder(dir);
+  });
+  const store = new FolderStore(dir);
+  const body = text("x");
+  const keyIn = (directory: string) => `c/${directory}/${hashOf([body])}`;
+  for (const directory of ["intact", "sector", "inode"])
+    await putHashed(store, keyIn(directory), [body]);
+  NodeFileSystem.prototype.open = function (path, options) {
+    if (path !== keyIn("sector")) return open.call(this, path, options);
+    return Promise.reject(Object.assign(new Error("i/o error"), { code: "EIO", syscall: "read" }));
+  };
+  // A link to itself is in its directory, but every call on it fails.
+  await store.delete(keyIn("inode"));
+  await symlink(hashOf([body]), join(dir, keyIn("inode")));
+  for (const key of [keyIn("sector"), keyIn("inode")]) {
+    await assert.rejects(readHashed(store, key, 1), refusedAs("ARCHIVE_DAMAGED", /cannot be read/));
+    await putHashed(store, key, [body]);
+    assert.equal(textOf(await readHashed(store, key, 1)), "x");
+  }
 });

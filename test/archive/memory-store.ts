@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import type {
   ArchiveStore,
   ByteRange,
@@ -20,6 +21,11 @@ export class MemoryStore implements ArchiveStore {
   readonly unreadable = new Set<Uint8Array | undefined>();
   /** Refuses deletions, as a locked bucket does. */
   isLocked = false;
+
+  failReads(...keys: readonly (string | undefined)[]): void {
+    for (const key of keys)
+      this.unreadable.add(this.objects.get(key ?? "") ?? assert.fail(`${key} is missing`));
+  }
 
   /** Also replaces an object, which only tests can do. */
   async put(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<void> {

@@ -186,3 +186,23 @@ for (const seed of seedsFromEnv(IS_SHORT_RUN ? 1 : 2)) {
     assert.ok(writtenBytes < 4 * editedBytes, `${writtenBytes} for ${editedBytes}`);
   });
 }
+
+test("an unreadable state object is damage that the next backup repairs", async () => {
+  const { node, clock, store, backUp, restore, stateKeys } = await backedUp();
+  store.failReads(...stateKeys());
+  await assert.rejects(restore("refused"), { reason: "ARCHIVE_INEXACT" });
+  await clock.advance(1_000);
+  await backUp();
+  await restore("copy");
+  assert.equal(node.topics.topic("copy").groups.list(undefined, 10).length, 1);
+  await node.close();
+});
+
+test("state objects are kept while a head that may name them is unreadable", async () => {
+  const { node, store, archived, stateKeys } = await backedUp();
+  const { states, heads } = await TopicArchive.open(store, archived.clusterId, archived.topicId);
+  store.failReads(...[...store.objects.keys()].filter((key) => key.includes("/heads/")));
+  await states.tidy(heads, DAY_MS);
+  assert.equal(stateKeys().length, 1);
+  await node.close();
+});

@@ -215,3 +215,60 @@ test("a partitioned topic is as verified as its worst partition", () => {
     "1 object (offsets 4 to 7 of partition 1), so some earlier times cannot be restored",
   );
 });
+
+test("a server archives to a locked store across restarts", async (t) => {
+  const { store, append, restart, leap, keys, problems, assertRestorable } = await start(t);
+  store.isLocked = true;
+  await append("a");
+  await restart();
+  await append("b");
+  await leap();
+  assert.deepEqual([await problems(), keys("/visit-").length], [[], 2]);
+  await assertRestorable();
+});
+
+test("a visit that cannot be written is reported, and uploads continue", async (t) => {
+  const { store, append, restart, problems, assertRestorable } = await start(t);
+  store.onWrite = (key) => {
+    if (key.includes("/visit-")) throw new ProglogError("ARCHIVE_REFUSED", "Access denied");
+  };
+  await restart();
+  await append("a");
+  assert.match((await problems())[0]?.message ?? "", /same copy of the archive: Access denied/);
+  await assertRestorable();
+});
+
+test("no unreadable object stops the uploads, or passes for a replaced archive", async (t) => {
+  for (const kind of ["/identity", "/visit-", "/verified", "/listed", "/heads/", "/parts/"]) {
+    const { store, append, restart, leap, keys, problems, assertRestorable } = await start(t);
+    await append("a");
+    await leap();
+    store.failReads(...keys(kind));
+    assert.notEqual(store.unreadable.size, 0, kind);
+    await append("b");
+    await restart();
+    await append("c");
+    await leap();
+    const expected = kind === "/heads/" ? ["archiveDamaged"] : [];
+    assert.deepEqual(
+      (await problems()).map((one) => one.kind),
+      expected,
+      kind,
+    );
+    await assertRestorable();
+  }
+});
+
+test("an unreadable head of another writer does not stop the uploads", async (t) => {
+  const { store, id, append, rounds, keys, assertRestorable } = await start(t, 0);
+  await append("a");
+  const next =
+    keys(`/${id}/heads/`)
+      .at(-1)
+      ?.replace(/\d$/, (last) => `${Number(last) + 1}`) ?? "";
+  await store.put(next, Uint8Array.of(0));
+  store.failReads(next);
+  await append("b");
+  await rounds();
+  await assertRestorable();
+});

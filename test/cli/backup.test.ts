@@ -283,6 +283,7 @@ test("a restore of everything names what is damaged or missing, and revives no t
     truncateSync(newestIn(join(directoryOf("cut"), "heads")), 0);
     truncateSync(newestIn(join(cluster, "cluster/heads")), 100);
 
+    await run(target, "token", "create", "own", "--may", "admin");
     const listed = await target.run(["restore", archive, "--list"]);
     assert.match(listed.stdout.toString(), /^cut .* yes\n.*\nwhole .* no\n/m);
     assert.match(listed.stderr, /newest list .* is damaged.*\n.*"gone" .* there is no backup/);

@@ -1,6 +1,6 @@
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
@@ -52,6 +52,7 @@ export class Garage {
         `data_dir = "${dir}/data"`,
         'db_engine = "sqlite"',
         "replication_factor = 1",
+        'compression_level = "none"',
         `rpc_bind_addr = "127.0.0.1:${rpcPort}"`,
         `rpc_public_addr = "127.0.0.1:${rpcPort}"`,
         `rpc_secret = "${randomBytes(32).toString("hex")}"`,
@@ -97,6 +98,28 @@ export class Garage {
       AWS_ACCESS_KEY_ID: this.key.id,
       AWS_SECRET_ACCESS_KEY: this.key.secret,
     };
+  }
+
+  /**
+   * Changes a bit in each of Garage's own data files that contains `text`. Objects below 3 KiB have no such file.
+   * @returns their number
+   */
+  corrupt(text: string): number {
+    let count = 0;
+    for (const entry of readdirSync(join(this.#dir, "data"), {
+      recursive: true,
+      withFileTypes: true,
+    })) {
+      if (!/^[0-9a-f]{64}$/.test(entry.name)) continue;
+      const path = join(entry.parentPath, entry.name);
+      const bytes = readFileSync(path);
+      const at = bytes.indexOf(text);
+      if (at < 0) continue;
+      bytes.writeUInt8(bytes.readUInt8(at) ^ 1, at);
+      writeFileSync(path, bytes);
+      count += 1;
+    }
+    return count;
   }
 
   /** A key that may only read the bucket. */

@@ -121,6 +121,7 @@ export function remoteTopic(
         state: captured.state,
         ...(captured.sizes.length > 0 && { sizes: captured.sizes }),
         hasPartLists: captured.partLists,
+        isGuarded: captured.guarded,
         hasStateObjects: captured.stateObjects,
         transactions: transactions && {
           lastUseUs: Number(transactions.lastUseTimeUnixUs),

@@ -1,7 +1,7 @@
-/* The last step of a restore of everything: tokens and grants. */
+/* Tokens and grants in a restore of everything: a check before the first topic, and the last step. */
 
 import { AccessState } from "../../access/access-state.ts";
-import type { FoundList } from "../../archive/cluster-archive.ts";
+import type { ArchivedAccess } from "../../archive/archived-access.ts";
 import { ByteReader, MalformedBytesError } from "../../base/bytes.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError } from "../errors.ts";
@@ -16,13 +16,33 @@ interface AccessOptions {
   readonly mayBeInexact: boolean;
 }
 
+/** Refuses a restore of everything that would leave protected records in a cluster without access control. */
+export async function refuseOpenRestore(
+  { cluster, damage, lack }: ArchivedAccess,
+  { access }: ServerConnection,
+  { isAdded, mayBeInexact }: AccessOptions,
+): Promise<void> {
+  const hasOlder = cluster?.access !== undefined;
+  if (lack === undefined || (hasOlder && isAdded && mayBeInexact)) return;
+  if (!(await access.whoAmI({})).unguarded) return;
+  const lines = [
+    `Nothing was restored, because anyone could read the records: this cluster has no access control, and ${lack}`,
+    damage?.message,
+    `To protect this cluster, run \`proglog token create admin --may admin\`, and repeat the restore with that token${damage === undefined ? "" : " and --inexact"}`,
+    hasOlder &&
+      `The list of ${printTime(cluster.timeUs)} may contain tokens and grants that were revoked later. To restore them, use --inexact --access`,
+    "To restore topics without access control, name them",
+  ];
+  throw new CommandError(lines.filter(Boolean).join("\n"));
+}
+
 /**
  * Tokens and grants are only restored to a cluster without any. With --access the missing ones are added, also after a
  * restore that was interrupted.
  * @param newest the newest list of the cluster, whatever --until says: what was revoked since stays revoked
  */
 export async function restoreAccess(
-  { cluster, damage }: FoundList,
+  { cluster, damage, lack }: ArchivedAccess,
   { access }: ServerConnection,
   { isAdded, mayBeInexact }: AccessOptions,
   context: CommandContext,
@@ -39,7 +59,8 @@ export async function restoreAccess(
     if (!mayBeInexact) throw new CommandError(`${message}. ${older}`);
     context.say(isAccepted || archived === undefined ? message : `${message}. ${older}`);
     if (!isAccepted) return;
-  }
+  } else if (lack !== undefined)
+    context.say(`Tokens and grants were not restored, because ${lack}`);
   if (archived === undefined) return;
   const { unguarded } = await access.whoAmI({});
   if (!unguarded && !isAdded) {

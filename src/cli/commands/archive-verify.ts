@@ -108,12 +108,19 @@ async function verifyCluster(
   }
   let lists = "";
   if (options.names.length === 0) {
-    const { count, damage, verifiedUs } = await verifyLists(store, clusterId);
-    const status = damage.length > 0 ? "damaged" : "ok";
+    const { count, damage, lack, verifiedUs } = await verifyLists(store, clusterId);
+    // A backup of named topics has no list by design.
+    const isOutdated = lack !== undefined && count > 0;
+    const status = damage.length > 0 ? "damaged" : isOutdated ? "incomplete" : "ok";
+    if (lack !== undefined && !damage.some(({ isCurrent }) => isCurrent)) {
+      (isOutdated ? problems : notes).push(
+        `Cluster ${clusterId}: ${lack}. To save them, back up all topics with the admin permission`,
+      );
+    }
     const fields = { lists: count, status, verifiedTimeUs: verifiedUs?.toString() };
     const line = { kind: "cluster", clusterId, mode, ...fields, damage: damage.map(damageJson) };
     if (context.isJson) context.print(JSON.stringify(line), "");
-    lists = `Lists of topics: ${count === 0 ? "none" : `${count}, ${status}`}\n`;
+    lists = `Lists of topics: ${count === 0 && status === "ok" ? "none" : `${count}, ${status}`}\n`;
     problems.push(...describeAll(`Cluster ${clusterId}`, damage));
   }
   if (!context.isJson && (rows.length > 0 || lists !== "")) {

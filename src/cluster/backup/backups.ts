@@ -467,6 +467,7 @@ export async function captureTopic(
         : status.decodedBytes,
     topicsMade: catalogue.topicsMade,
     hasPartLists: hasLevel(PART_LISTS_LEVEL),
+    isGuarded: catalogue.access.isGuarded,
     hasStateObjects: hasLevel(STATE_OBJECTS_LEVEL),
     ...(await captureStable(partition.machine, TOPIC_SETTING_TABLE.change(settings, {}, omitted))),
     sizes: encodeSizes(await partition.machine.sizes.measure()),

@@ -3,7 +3,7 @@ import type { TopicArchive } from "../../archive/topic-archive.ts";
 import type { TopicSource } from "../../archive/topic-source.ts";
 import { beginRenewal, findFault, type Renewal, Upload } from "../../archive/upload.ts";
 import type { Damage } from "../../archive/verify.ts";
-import { elementAt } from "../../base/errors.ts";
+import { elementAt, hasReason } from "../../base/errors.ts";
 import type { CapturedTopic } from "../../storage/record-block.ts";
 import type { OpenTopic } from "../replicas/reconciler.ts";
 import type { ArchiveSession } from "./archive-session.ts";
@@ -134,7 +134,14 @@ export class LedArchive {
   save(): Promise<boolean> {
     if (this.#saving !== undefined) return this.#saving;
     this.#activeMs = this.#session.node.clock.monotonicMs();
-    const upload = () => this.#turns.run((nextTurn) => this.#upload(nextTurn));
+    const upload = () =>
+      this.#turns
+        .run((nextTurn) => this.#upload(nextTurn))
+        .catch((error) => {
+          // Only the comparison with the topic gets past a damaged head of another writer.
+          if (hasReason(error, "ARCHIVE_DAMAGED")) this.reopen();
+          throw error;
+        });
     this.#saving = this.#session.attempt("upload", this.open, upload).finally(() => {
       this.#saving = undefined;
     });

@@ -72,6 +72,7 @@ export function backupService(): Readonly<Record<string, Method>> {
       ...(captured.sizes && { sizes: captured.sizes }),
       ...(captured.transactions && { transactions: fromTransactions(captured.transactions) }),
       partLists: captured.hasPartLists,
+      guarded: captured.isGuarded,
       stateObjects: captured.hasStateObjects === true,
       createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
       partitionCount: captured.partitionCount ?? 0,

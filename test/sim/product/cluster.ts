@@ -193,14 +193,14 @@ export class Cluster {
   }
 
   /** The access control of a server that accepts the administrator's token. */
-  accessOf({ clock, port, random }: ServerParts, node: () => Node | undefined) {
+  accessOf({ clock, port, random }: ServerParts, node: () => Node | undefined, isClosed = true) {
     const signer = new TicketSigner(`the secret of ${port.address}`);
     const control = new AccessControl({
       clock,
       cluster: () => node()?.cluster.access,
       administrator: () => this.#administrator.hash,
       ticketSigner: () => signer,
-      isClosed: () => true,
+      isClosed: () => isClosed,
     });
     return { control, trust: this.#trust, random };
   }

@@ -1,4 +1,5 @@
 /** What the model does to a cluster and its archives. Each attack repairs its faults before it ends, except damage. */
+
 import { ProglogError } from "../../../../src/base/errors.ts";
 import { DAY_MS, HOUR_MS, KIB } from "../../../../src/base/units.ts";
 import { InterruptedError } from "../../../../src/cli/errors.ts";
@@ -6,11 +7,12 @@ import { isRunning, type Machine } from "../../../../src/testing/sim-machine.ts"
 import { OTHER_FAULTS, SERVER_FAULTS } from "../actors/faults.ts";
 import type { ArchiveRequest } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS } from "../cluster.ts";
+import { proglog } from "../command-line.ts";
 import type { TopicHistory } from "../history.ts";
 import { createTopic, deleteTopic, STANDING_TOPICS } from "../topics.ts";
 import { Audit } from "./audit.ts";
 import { DAMAGE_TARGETS, type DamageTarget, injectDamage } from "./damage.ts";
-import { drill, LATEST } from "./drill.ts";
+import { drill, drillOpenCluster, LATEST } from "./drill.ts";
 import { Holdings } from "./holdings.ts";
 import { restoreInPlace } from "./restore-in-place.ts";
 import { LAG_MS, type Site } from "./site.ts";
@@ -31,6 +33,9 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
   "slow-commits": { run: slowDownCommits },
   "damaged-copy": { run: damageCopies },
   "damaged-archive": { run: damageArchive },
+  "lost-list": { run: loseLists, isSolo: true },
+  "failing-reads": { run: failReads, isSolo: true },
+  "locked-bucket": { run: lockBucket, isSolo: true },
   "wrong-clock": { run: setClockWrong },
   "cut-off-leader": { run: cutOffLeader },
   "interrupted-restore": { run: interruptRestore },
@@ -171,6 +176,61 @@ async function damageArchive(site: Site): Promise<void> {
   } while (world.chance(0.4));
   await world.sleep(0, 2 * ARCHIVE_INTERVAL_MS);
   await new Audit(site, site.snapshot(holdings)).run();
+}
+
+/** After a revocation, a copy of an archive loses its newest list of tokens, or all of them. */
+async function loseLists(site: Site): Promise<void> {
+  const { world } = site;
+  const holdings = world.pick([site.continuous, site.manual]);
+  await site.tokens.revoke();
+  await site.insistOnBackup(holdings);
+  await world.sleep(LAG_MS);
+  const copy = site.snapshot(holdings);
+  const lists = copy.objects.filter(({ kind }) => kind === "list of topics");
+  const { objects } = world.cluster.archives.storeOf(copy.dir);
+  // The ledger does not learn of it, so a restore that succeeds must still have the right tokens.
+  for (const { key } of lists.slice(world.pick([0, -1]))) objects.delete(key);
+  const { exitCode } = await proglog(world, site.host, ["archive", "verify", copy.dir]);
+  if (exitCode === 0) world.report(`${copy.dir} is verified without its newest list of tokens`);
+  await drill(site, copy, { untilUs: LATEST });
+  await drillOpenCluster(site, copy);
+}
+
+/** Some objects of an archive in use cannot be read. They may become readable again after their repair. */
+async function failReads(site: Site): Promise<void> {
+  const { world } = site;
+  const holdings = world.pick([site.continuous, site.manual]);
+  const { objects, unreadable } = world.cluster.archives.storeOf(holdings.dir);
+  const before = new Set(unreadable);
+  for (const target of ["head", "part", "list of topics"] as const)
+    injectDamage(world, holdings, target, "unreadable");
+  const statuses = [...objects].filter(([key]) => /\/(identity|visit|verified|listed)/.test(key));
+  for (const [, bytes] of statuses) if (world.chance(0.3)) unreadable.add(bytes);
+  await new Audit(site, site.snapshot(holdings)).run();
+  await site.insistOnBackup(holdings);
+  if (world.chance(0.5)) return;
+  for (const [key, bytes] of objects) {
+    if (unreadable.has(bytes) && !before.has(bytes)) objects.set(key, bytes.slice());
+  }
+}
+
+/** While no object can be deleted, the servers restart, and a part needs a repair. No store can overwrite one. */
+async function lockBucket(site: Site): Promise<void> {
+  const { world, continuous } = site;
+  const store = world.cluster.archives.storeOf(continuous.dir);
+  store.isLocked = true;
+  injectDamage(world, continuous, "part", "changed");
+  for (const machine of world.cluster.machines) await restart(site, machine);
+  const topic = await site.addTopic();
+  await world.sleep(2 * LAG_MS);
+  const end = continuous.writtenEnds().get(topic.id);
+  if (end !== topic.now.nextOffset)
+    world.report(
+      `In a locked bucket, the archive of ${topic} stays at offset ${end} of ${topic.now.nextOffset}`,
+    );
+  await site.backUp(continuous);
+  await new Audit(site, site.snapshot(continuous)).run();
+  store.isLocked = false;
 }
 
 /** One server has a wrong clock while it leads topics. A record that was sent before is then sent again with its ID. */

@@ -103,6 +103,20 @@ export async function drill(
   return exitCode === 0;
 }
 
+/** Restores everything into a cluster without access control. The source has tokens, so no record may end up unprotected. */
+export async function drillOpenCluster(site: Site, { dir }: Holdings): Promise<void> {
+  const { world } = site;
+  const words = ["restore", dir, ...world.pick([[], ["--inexact"], ["--inexact", "--access"]])];
+  const spare = new Spare(world, site.newName("spare"), true);
+  await spare.start();
+  const { exitCode, rows } = await proglog(world, spare.host, words);
+  if (rows.length > 0 && (await spare.isOpen()))
+    world.report(
+      `proglog ${words.join(" ")} exits with ${exitCode}, and anyone can read the records`,
+    );
+  spare.close();
+}
+
 export function mentions(text: string, topic: string): boolean {
   return new RegExp(`(^|[\\s"])${topic}(~\\d+)?($|[\\s":,.])`).test(text);
 }

@@ -25,7 +25,8 @@ export class Spare {
   readonly #world: ActorContext;
   readonly #admin: ServerConnection;
 
-  constructor(world: ActorContext, name: string) {
+  /** @param isOpen it has no access control until it gets a token */
+  constructor(world: ActorContext, name: string, isOpen = false) {
     const { clock, network, core } = world.cluster;
     this.#world = world;
     this.machine = new Machine({
@@ -39,7 +40,9 @@ export class Spare {
       trace: () => {},
       makeCore: () => new PassingCore(core),
       openServer: (parts) =>
-        openSimulatedServer(parts, { access: (node) => world.cluster.accessOf(parts, node) }),
+        openSimulatedServer(parts, {
+          access: (node) => world.cluster.accessOf(parts, node, !isOpen),
+        }),
       networkOf: (port) => port,
       settings: { retentionIntervalMs: RETENTION_INTERVAL_MS },
     });
@@ -56,6 +59,10 @@ export class Spare {
   close(): void {
     this.machine.kill();
     this.#world.cluster.network.disconnect(this.host.port);
+  }
+
+  async isOpen(): Promise<boolean> {
+    return (await this.#admin.access.whoAmI({})).unguarded;
   }
 
   async tokenNames(): Promise<string[]> {

@@ -1,0 +1,50 @@
+/*
+ * Evidence that a cluster has saved a list of topics and tokens. Without it, an archive that has lost its newest list would
+ * look like an older one, with revoked tokens or with none (ADR 78).
+ */
+
+import { bytesEqual, encodeText } from "../base/bytes.ts";
+import { readObject, unlessDamaged } from "./damaged-objects.ts";
+import { folderOf, padded } from "./heads.ts";
+import { putVersion, versionsOf } from "./status-objects.ts";
+import { type ArchiveStore, hasObject } from "./store.ts";
+
+const [GUARDED, OPEN] = [encodeText("guarded\n"), encodeText("open\n")];
+
+/** Outside the directory of the lists, so that it survives the loss of that directory. */
+function receiptKey(clusterId: string): string {
+  return `${clusterId}/listed`;
+}
+
+/** To be called after the list with this sequence has been written. */
+export async function putReceipt(
+  store: ArchiveStore,
+  clusterId: string,
+  sequence: number,
+  hasAccess: boolean,
+): Promise<void> {
+  await putVersion(store, receiptKey(clusterId), hasAccess ? GUARDED : OPEN, sequence);
+}
+
+/** The highest sequence of a list that has a receipt; 0 if there is none. */
+export async function lastReceipt(store: ArchiveStore, clusterId: string): Promise<number> {
+  return (await versionsOf(store, receiptKey(clusterId))).at(-1)?.number ?? 0;
+}
+
+/** True if an intact receipt says that this list had neither tokens nor grants. */
+export async function wasListOpen(
+  store: ArchiveStore,
+  clusterId: string,
+  sequence: number,
+): Promise<boolean> {
+  const bytes = await unlessDamaged(
+    readObject(store, `${receiptKey(clusterId)}-${padded(sequence)}`),
+  );
+  return bytes !== undefined && bytesEqual(bytes, OPEN);
+}
+
+/** For an archive without lists or receipts: whether lists were verified, or a server archived here, which always saves one. */
+export async function shouldHaveList(store: ArchiveStore, clusterId: string): Promise<boolean> {
+  for await (const _ of store.list(folderOf(clusterId, undefined))) return true;
+  return await hasObject(store, `${clusterId}/identity`);
+}
