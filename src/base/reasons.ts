@@ -146,7 +146,7 @@ const TABLE = {
   },
   ARCHIVE_DAMAGED: {
     code: "data_loss",
-    when: "An object in the archive is missing, truncated or corrupt. No partly restored topic is made available.",
+    when: "An object in the archive is missing, truncated or corrupt, or cannot be read although other objects can. No partly restored topic is made available.",
     fix: "Copy the archive again, or use another archive. If the topic still exists, `proglog backup --verify` repairs its archive. Restoring to an earlier time with `--until` may avoid the object, and `--inexact` restores what is intact, without the damaged records.",
     metadata: ["key", "earlierTime"],
   },

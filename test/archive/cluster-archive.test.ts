@@ -63,7 +63,7 @@ test("a damaged list of topics is replaced by the next backup", async () => {
     backUpCluster(store, "c", 0, async () => clusterOf(timeUs, timeUs === 2 ? "b" : "a"));
   await save(1);
   await save(2);
-  const [newest = ""] = [...store.objects.keys()].toSorted().reverse();
+  const newest = [...store.objects.keys()].findLast((key) => key.includes("/heads/")) ?? "";
   store.objects.set(newest, new Uint8Array(3));
   await assert.rejects(archivedCluster(store, "c"), { reason: "ARCHIVE_DAMAGED" });
   await save(3);

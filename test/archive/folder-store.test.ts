@@ -17,7 +17,6 @@ import { hasReason } from "../../src/base/errors.ts";
 import type { Reason } from "../../src/base/reasons.ts";
 import { NodeFileSystem } from "../../src/platform/node-file-system.ts";
 import { archiveStoreSuite, keysOf, text, textOf } from "../suites/archive-store-suite.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const root = mkdtempSync(join(tmpdir(), "proglog-archive-"));
 const newFolder = (): string => join(root, randomUUID());
@@ -153,11 +152,10 @@ test("a full disk and a read-only one are named, and lose nothing", {
 });
 
 test("a file whose contents or inode cannot be read is damage, and is repaired with a copy", async (t) => {
-  const dir = makeFolder();
+  const dir = newFolder();
   const { open } = NodeFileSystem.prototype;
   t.after(() => {
     NodeFileSystem.prototype.open = open;
-    removeFolder(dir);
   });
   const store = new FolderStore(dir);
   const body = text("x");

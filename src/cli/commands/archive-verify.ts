@@ -114,7 +114,7 @@ async function verifyCluster(
     const status = damage.length > 0 ? "damaged" : isOutdated ? "incomplete" : "ok";
     if (lack !== undefined && !damage.some(({ isCurrent }) => isCurrent)) {
       (isOutdated ? problems : notes).push(
-        `Cluster ${clusterId}: ${lack}. To save them, back up all topics with the admin permission`,
+        `Cluster ${clusterId}: ${lack}. Only a backup of all topics with the admin permission saves them`,
       );
     }
     const fields = { lists: count, status, verifiedTimeUs: verifiedUs?.toString() };
