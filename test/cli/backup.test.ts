@@ -255,7 +255,7 @@ test("restore ignores the empty archive of the cluster that it restores to, and 
     await run(server, "backup", archive, "shared");
     await run(fresh, "backup", archive);
     assert.match((await other.run(["restore", archive])).stderr, /several clusters/);
-    assert.match(await run(fresh, "restore", archive), /^shared /);
+    assert.match(await run(fresh, "restore", archive, "shared"), /^shared /);
   } finally {
     await fresh.stop();
   }

@@ -1,3 +1,4 @@
+import { findAccess } from "../../archive/archived-access.ts";
 import { type FoundList, findList } from "../../archive/cluster-archive.ts";
 import {
   lostPartitionIds,
@@ -34,7 +35,7 @@ import {
   withProgress,
 } from "../backup/backup-output.ts";
 import { advise, flagsOf, RestoreLine } from "../backup/remedies.ts";
-import { restoreAccess } from "../backup/restore-access.ts";
+import { refuseOpenRestore, restoreAccess } from "../backup/restore-access.ts";
 import {
   type ClusterRequest,
   chooseCluster,
@@ -177,6 +178,8 @@ async function restoreCluster(
   const names = wanted.filter((name) => !skipped.includes(name));
   const unknown = unknownTopics(unreadable, found);
   const acceptsLoss = isAll && (allowsMissing || mayBeInexact);
+  const access = { isAdded: options.addsAccess, mayBeInexact };
+  if (isAll) await refuseOpenRestore(await findAccess(store, clusterId), server, access);
   if (found.damage !== undefined) {
     context.say(
       `A list of the cluster's topics is damaged, so the choice of topics may be out of date. ${found.damage.message}`,
@@ -221,8 +224,7 @@ async function restoreCluster(
   if (split !== undefined) context.say(split);
   if (!isAll) return;
   // Last, since the caller may not exist in the restored access.
-  const access = { isAdded: options.addsAccess, mayBeInexact };
-  await restoreAccess(await findList(store, clusterId), server, access, context);
+  await restoreAccess(await findAccess(store, clusterId), server, access, context);
 }
 
 function describeOmitted(topic: OmittedTopic, request: ClusterRequest): string {

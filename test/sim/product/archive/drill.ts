@@ -1,7 +1,7 @@
 import { partitionName } from "../../../../src/base/partitions.ts";
 import { printTime } from "../../../../src/cli/time.ts";
 import { RETENTION_INTERVAL_MS } from "../cluster.ts";
-import { type CommandResult, restoreNewest } from "../command-line.ts";
+import { type CommandResult, proglog, restoreNewest } from "../command-line.ts";
 import type { TopicHistory } from "../history.ts";
 import type { Holdings } from "./holdings.ts";
 import { Expectation, findForeignRecord } from "./rule.ts";

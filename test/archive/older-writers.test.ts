@@ -1,0 +1,34 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { findAccess } from "../../src/archive/archived-access.ts";
+import { findVisit, writeVisit } from "../../src/archive/identity.ts";
+import { backUpTopic } from "../../src/archive/upload.ts";
+import { verifyLists } from "../../src/archive/verify-archive.ts";
+import { start, WEEK_MS } from "./backed-up-topic.ts";
+import { MemoryStore } from "./memory-store.ts";
+
+// Goal: archives work without the receipts and numbered objects that versions before 0.12.0 do not know.
+
+test("a visit is written and found under the name that older servers use", async () => {
+  const store = new MemoryStore();
+  await writeVisit(store, "c", "a", 2, true);
+  for (const key of store.objects.keys()) if (/-\d{16}$/.test(key)) store.objects.delete(key);
+  const found = await Promise.all([1, 2, 3].map((visit) => findVisit(store, "c", "a", visit)));
+  assert.deepEqual(found, ["found", "found", "missing"]);
+});
+
+test("an older archive without lists is not taken for that of an open cluster", async (t) => {
+  const { store, source, clusterId, backUp } = await start(t);
+  const capture = async () => ({ ...(await source.capture()), isGuarded: undefined });
+  await backUpTopic(store, { ...source, capture }, WEEK_MS);
+  assert.match((await findAccess(store, clusterId)).lack ?? "", /does not show/);
+  for (const evidence of ["cluster/verified", "identity"]) {
+    await store.put(`${clusterId}/${evidence}`, Uint8Array.of(0));
+    assert.equal((await verifyLists(store, clusterId)).damage.length, 1);
+    await store.delete(`${clusterId}/${evidence}`);
+  }
+  await backUp();
+  assert.equal((await findAccess(store, clusterId)).lack, undefined);
+});
