@@ -221,7 +221,10 @@ test("--until does not bring back a token that was revoked since", async () => {
     // As after a restore that was cut off.
     await run(fourth, "token", "revoke", "kept");
     const left = await fourth.run(["restore", archive, "--until", until]);
-    assert.match(left.stderr, /this cluster has its own\. To add the missing ones, use --access/);
+    assert.match(
+      left.stderr,
+      /this cluster has its own\. To add the missing ones, run: .* --access/,
+    );
     assert.doesNotMatch(await run(fourth, "token", "list"), /^kept /m);
     const added = await fourth.run(["restore", archive, "--until", until, "--access"]);
     assert.match(added.stderr, /Restoring tokens "kept"\n.*valid again/);

@@ -1,7 +1,7 @@
 // @runtimes bun
 
 import assert from "node:assert/strict";
-import { cpSync, readdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { REMEDIES, type Remedy } from "../../src/cli/backup/remedies.ts";
@@ -256,6 +256,43 @@ testRemedies("records that the caller may not compare", [], async (site) => {
   assert.match(`${(await restoreWith("b", "--may manage --may consume")).stdout}`, /1 verified/);
 });
 
+/** Stops a server that has archived a topic, a list with the token `older`, and then one that also has `newer`. */
+async function loseProtected(site: ArchivedServer, t: TestContext): Promise<ArchivedServer> {
+  const lost = await ArchivedServer.start(t, site.archive);
+  await lost.create("orders", "one");
+  await lost.run("token create older --may admin");
+  await lost.run("backup @");
+  await lost.run("token create newer --may admin");
+  await lost.stop();
+  return lost;
+}
+
+testRemedies("a cluster that has its own tokens", ["addAccess", "review"], async (site, t) => {
+  await loseProtected(site, t);
+  await site.run("token create own --may admin");
+  const message = await site.run("restore @");
+  await site.untilArchived("orders");
+  assert.match(await site.follow(await site.follow(message, "addAccess"), "review"), /^newer /m);
+});
+
+testRemedies("a damaged list of tokens", ["unprotected", "olderAccess"], async (site, t) => {
+  corrupt((await loseProtected(site, t)).objects("cluster/heads").at(-1));
+  const message = await site.run("restore @", 1);
+  await site.follow(message, "unprotected");
+  await site.expect("orders", "one");
+  await site.follow(message, "olderAccess");
+  assert.match(await site.run("token list"), /^older /m);
+});
+
+testRemedies("no list of tokens", ["protect", "withToken", "inexact"], async (site, t) => {
+  for (const path of (await loseProtected(site, t)).objects("cluster/heads")) rmSync(path);
+  const message = await site.run("restore @", 1);
+  site.env["PROGLOG_TOKEN"] = (await site.follow(message, "protect")).split("\n")[0] ?? "";
+  await site.follow(message, "withToken");
+  await site.expect("orders", "one");
+  await site.follow(await site.run("restore @", 1), "inexact");
+});
+
 test("every remedy has a test", () => {
   assert.deepEqual([...tested].sort(), Object.keys(REMEDIES).sort());
 });
@@ -291,7 +328,7 @@ test("no message gives advice that is missing from the table of remedies", () =>
   const files = [
     // The stores advise on their settings, which their own tests cover.
     ...filesIn("archive").filter((file) => !/\/(?:s3-.*|folder-store|target)\.ts$/.test(file)),
-    ...filesIn("cli/backup").filter((file) => !/(?:remedies|restore-access)\.ts$/.test(file)),
+    ...filesIn("cli/backup").filter((file) => !file.endsWith("/remedies.ts")),
     ...["backup", "restore", "archive-verify"].map((name) => `cli/commands/${name}.ts`),
     ...["backups", "restored-partitions"].map((name) => `cluster/backup/${name}.ts`),
   ];

@@ -57,7 +57,9 @@ test("an archive without its newest list of tokens fails verification, and is no
   assert.doesNotMatch(await run(target, "topic", "list"), /salaries/);
   const copy = without(newest);
   const [, remedy = ""] =
-    /`proglog (.*?)`/.exec((await target.run(["restore", copy])).stderr) ?? [];
+    /To protect this cluster, run: proglog (.*)/.exec(
+      (await target.run(["restore", copy])).stderr,
+    ) ?? [];
   await run(target, ...remedy.split(" "));
   assert.match(await run(target, "restore", copy, "--inexact"), /salaries/);
 });

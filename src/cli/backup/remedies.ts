@@ -17,6 +17,12 @@ export const REMEDIES = {
   allowMissing: "To restore the other partitions and leave these empty",
   backUp: "To copy the missing data from the original topic and try again",
   keepRecords: "To delete the topic and restore it with all records",
+  addAccess: "To add the missing ones",
+  olderAccess: "To restore that list",
+  review: "To review them as an administrator",
+  protect: "To protect this cluster",
+  withToken: "Then, with that token in PROGLOG_TOKEN",
+  unprotected: "To restore the topics without access control",
   restoreNewer: "To restore them",
   restoreRest: "To restore the rest from this backup afterwards",
   restoreBackup: "To restore this backup",
@@ -66,6 +72,16 @@ export class RestoreLine {
   printBackup(topic: string): string {
     const flags = { verify: true, retention: "36500d", ...this.#serverFlags() };
     return printCommand("backup", [this.#archive, topic], flags);
+  }
+
+  printTokenCreation(): string {
+    return printCommand("token create", ["admin"], { may: "admin", ...this.#serverFlags() });
+  }
+
+  printAccessLists(): string[] {
+    return ["token list", "access list"].map((words) =>
+      printCommand(words, [], this.#serverFlags()),
+    );
   }
 
   #serverFlags(): Flags {

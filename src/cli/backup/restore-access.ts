@@ -8,19 +8,22 @@ import { CommandError } from "../errors.ts";
 import { plural } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printTime } from "../time.ts";
+import { advise, type RestoreLine } from "./remedies.ts";
 
 interface AccessOptions {
   /** `--access` */
   readonly isAdded: boolean;
   /** `--inexact` */
   readonly mayBeInexact: boolean;
+  readonly line: RestoreLine;
 }
 
 /** Refuses a restore of everything that would leave protected records in a cluster without access control. */
 export async function refuseOpenRestore(
   { cluster, damage, lack }: ArchivedAccess,
   { access }: ServerConnection,
-  { isAdded, mayBeInexact }: AccessOptions,
+  { isAdded, mayBeInexact, line }: AccessOptions,
+  names: readonly string[],
 ): Promise<void> {
   const hasOlder = cluster?.access !== undefined;
   if (lack === undefined || (hasOlder && isAdded && mayBeInexact)) return;
@@ -28,10 +31,10 @@ export async function refuseOpenRestore(
   const lines = [
     `Nothing was restored, because anyone could read the records: this cluster has no access control, and ${lack}`,
     damage?.message,
-    `To protect this cluster, run \`proglog token create admin --may admin\`, and repeat the restore with that token${damage === undefined ? "" : " and --inexact"}`,
-    hasOlder &&
-      `The list of ${printTime(cluster.timeUs)} may contain tokens and grants that were revoked later. To restore them, use --inexact --access`,
-    "To restore topics without access control, name them",
+    advise("protect", line.printTokenCreation()),
+    advise("withToken", line.print({ inexact: mayBeInexact || damage !== undefined })),
+    hasOlder && offerOlderList(cluster.timeUs, line),
+    names.length > 0 && advise("unprotected", line.with({ access: false }, names).print()),
   ];
   throw new CommandError(lines.filter(Boolean).join("\n"));
 }
@@ -44,15 +47,15 @@ export async function refuseOpenRestore(
 export async function restoreAccess(
   { cluster, damage, lack }: ArchivedAccess,
   { access }: ServerConnection,
-  { isAdded, mayBeInexact }: AccessOptions,
+  { isAdded, mayBeInexact, line }: AccessOptions,
   context: CommandContext,
 ): Promise<void> {
   const archived = cluster?.access;
   if (damage !== undefined) {
     const older =
       cluster === undefined || archived === undefined
-        ? "The archive has no older tokens and grants. To accept this, use --inexact"
-        : `The list of ${printTime(cluster.timeUs)} may contain tokens and grants that were revoked later. To restore them, use --inexact --access`;
+        ? `The archive has no older tokens and grants. ${advise("inexact", line.print({ inexact: true }))}`
+        : offerOlderList(cluster.timeUs, line);
     const isAccepted = mayBeInexact && isAdded && archived !== undefined;
     const outcome = isAccepted ? "come from an older list" : "were not restored";
     const message = `Tokens and grants ${outcome}, because the cluster's newest list is damaged. ${damage.message}`;
@@ -65,22 +68,30 @@ export async function restoreAccess(
   const { unguarded } = await access.whoAmI({});
   if (!unguarded && !isAdded) {
     context.say(
-      "Tokens and grants were not restored, because this cluster has its own. To add the missing ones, use --access",
+      `Tokens and grants were not restored, because this cluster has its own. ${advise("addAccess", line.print({ access: true }))}`,
     );
     return;
   }
   const state = new Uint8Array(Buffer.from(archived, "base64"));
   // Before the call: one that is interrupted has restored some of them, and the next one does not name these.
   const present = await access.captureAccess({});
-  for (const line of describeRestored(state, present.state)) context.say(line);
+  for (const text of describeRestored(state, present.state, line)) context.say(text);
   const { tokens, names } = await access.restoreAccess({ state });
   context.say(`Restored access: ${plural(tokens, "token")}, ${plural(names, "name")} with grants`);
 }
 
+function offerOlderList(timeUs: number, line: RestoreLine): string {
+  const command = line.print({ inexact: true, access: true });
+  return `The list of ${printTime(timeUs)} may contain tokens and grants that were revoked later. ${advise("olderAccess", command)}`;
+}
+
 /** Names the tokens and the grants' subjects that `archived` adds to `present`. Both are as CaptureAccess returns them. */
-function describeRestored(archived: Uint8Array, present: Uint8Array): readonly string[] {
-  const warning =
-    "Tokens and grants that were revoked after the backup are valid again. Review proglog token list and proglog access list";
+function describeRestored(
+  archived: Uint8Array,
+  present: Uint8Array,
+  line: RestoreLine,
+): readonly string[] {
+  const warning = `Tokens and grants that were revoked after the backup are valid again. ${advise("review", ...line.printAccessLists())}`;
   const [before, added] = [readAccess(present), readAccess(archived)];
   if (before === undefined || added === undefined) return [warning];
   const restored = {

@@ -178,8 +178,8 @@ async function restoreCluster(
   const names = wanted.filter((name) => !skipped.includes(name));
   const unknown = unknownTopics(unreadable, found);
   const acceptsLoss = isAll && (allowsMissing || mayBeInexact);
-  const access = { isAdded: options.addsAccess, mayBeInexact };
-  if (isAll) await refuseOpenRestore(await findAccess(store, clusterId), server, access);
+  const access = { isAdded: options.addsAccess, mayBeInexact, line: options.line };
+  if (isAll) await refuseOpenRestore(await findAccess(store, clusterId), server, access, names);
   if (found.damage !== undefined) {
     context.say(
       `A list of the cluster's topics is damaged, so the choice of topics may be out of date. ${found.damage.message}`,
