@@ -313,10 +313,15 @@ export function withProducer(state: StreamState, append: ProducerPlace): StreamS
   return { ...state, producers, keepsAll: keepsAll === true || becomesFull, unfinished };
 }
 
-/** The state after a batch that does not complete the append of a producer. */
+/** The state after a batch that does not complete the append of a producer. @throws BATCH_TOO_LARGE */
 export function withUnfinished(state: StreamState, append: UnfinishedAppend): StreamState {
   const others = state.unfinished?.filter(({ id }) => id !== append.id) ?? [];
-  return { ...state, unfinished: [...others, append].slice(-PRODUCERS_MAX) };
+  if (others.length < PRODUCERS_MAX) return { ...state, unfinished: [...others, append] };
+  // The retry of an evicted append would repeat its first messages.
+  throw new ProglogError(
+    "BATCH_TOO_LARGE",
+    `Cannot append these messages in several batches: ${PRODUCERS_MAX} other producers of the stream have not finished such an append. Send fewer messages in each request`,
+  );
 }
 
 /** True when a producer is not in the state, but may have been. */

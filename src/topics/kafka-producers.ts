@@ -4,7 +4,7 @@ import { assert } from "../base/errors.ts";
 import { TRANSACTIONAL_SUFFIX } from "../storage/batches/kafka-format.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { clientIdOf, ownerOf } from "./producer-owners.ts";
-import { ProducerSlots } from "./producer-slots.ts";
+import { PRODUCERS_MAX, ProducerSlots } from "./producer-slots.ts";
 import type { AppendedBatch, Verdict } from "./producers.ts";
 import type { KafkaProducerBatch } from "./topics.ts";
 import type { TransactionTable } from "./transactions/table.ts";
@@ -14,6 +14,11 @@ const BATCHES_KEPT = 5;
 
 /** The memory of a producer with all its batches. `test/kafka/groups/memory.test.ts` measures it. */
 export const KAFKA_PRODUCER_BYTES = 1_088;
+
+/** By default, librdkafka retries a batch for this long, and the Java client for two minutes. */
+export const RETRY_MS = 5 * 60_000;
+/** An owner gets new producers until it has this multiple of the free slots. */
+const OWNER_WEIGHT = 7;
 
 /** Sequence numbers wrap around to 0 here. */
 const SEQUENCE_END = 2 ** 31;
@@ -63,6 +68,41 @@ export class KafkaProducerTable {
 
   get count(): number {
     return this.#slots.all.size;
+  }
+
+  /** Producers with an owner are not evicted, so the idle ones must be forgotten in time. */
+  get isCrowded(): boolean {
+    return this.#slots.owned.total > PRODUCERS_MAX / 2;
+  }
+
+  /**
+   * Whether a new producer can be added without evicting one that may still retry, which would append its batch again.
+   * @param pendingCount the batches that may be applied first. Each may add a producer, or save one from eviction
+   */
+  hasRoomFor(
+    id: string,
+    pendingCount: number,
+    nowUs: number,
+    transactions: TransactionTable,
+  ): boolean {
+    const { all, owned } = this.#slots;
+    const owner = ownerOf(id);
+    if (owner !== undefined)
+      return (
+        owned.countOf(owner) + pendingCount <
+        OWNER_WEIGHT * (PRODUCERS_MAX - owned.total - pendingCount)
+      );
+    const isPinned = pinnedBy(transactions);
+    let missing = all.size - owned.total + pendingCount + 1 - PRODUCERS_MAX;
+    for (const [other, producer] of all) {
+      if (missing <= 0) break;
+      if (ownerOf(other) !== undefined || isPinned?.(other, producer)) continue;
+      // A time in the far future comes from a wrong clock, and must not lock out new producers until then.
+      const ageUs = Math.abs(nowUs - (producer.batches.at(-1)?.appendTimeUs ?? 0));
+      if (!isTransactional(other) && ageUs < RETRY_MS * 1_000) return false;
+      missing -= 1;
+    }
+    return missing <= 0;
   }
 
   /** Whether {@link forgetIdle} would remove a producer. */

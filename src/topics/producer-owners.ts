@@ -39,6 +39,10 @@ export class OwnerCounts {
   /** The producers of all owners. */
   total = 0;
 
+  countOf(owner: string): number {
+    return this.#counts.get(owner) ?? 0;
+  }
+
   change(storedId: string, by: 1 | -1): void {
     const owner = ownerOf(storedId);
     if (owner === undefined) return;

@@ -18,6 +18,10 @@ export class ProducerSlots<Producer> {
     return this.#producers;
   }
 
+  get owned(): Readonly<Pick<OwnerCounts, "countOf" | "total">> {
+    return this.#owned;
+  }
+
   /**
    * Adds or replaces a producer, as the one that was used last.
    * @param isPinned selects producers without an owner that must stay. They must be fewer than {@link PRODUCERS_MAX}

@@ -5,7 +5,11 @@ import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
 import { KIB } from "../../src/base/units.ts";
 import { PRODUCER_IDLE_MS } from "../../src/cluster/kafka/state-memory.ts";
-import { KAFKA_PRODUCER_BYTES } from "../../src/topics/kafka-producers.ts";
+import type { Node } from "../../src/cluster/node.ts";
+import { TRANSACTIONAL_SUFFIX } from "../../src/storage/batches/kafka-format.ts";
+import { KAFKA_PRODUCER_BYTES, RETRY_MS } from "../../src/topics/kafka-producers.ts";
+import { ownedId, ownerFor } from "../../src/topics/producer-owners.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { commit } from "./support/offsets.ts";
 
@@ -33,16 +37,46 @@ test("a topic's offsets cannot take the memory of other topics, and existing gro
   assert.deepEqual(await commit(node, "new", "other", [1], { metadata }), ["ok"]);
 });
 
+function appenderOf(node: Node) {
+  return (id: string, sequence = 0, name = "busy") => {
+    const topic = node.topics.topic(name);
+    const kafkaProducer = { id, epoch: 0, sequence, mayResume: false };
+    return node.cluster.kafka.admitProducer(topic.info.id, id, () =>
+      topic.produce({ records: texts("x"), kafkaProducer }),
+    );
+  };
+}
+
+for (const owner of [undefined, ownerFor("device")]) {
+  test(`a flood of producers ${owner ? "with" : "without"} an owner evicts none that may retry`, async () => {
+    const { clock, node } = await startNode({ settings: { retentionIntervalMs: 60_000 } });
+    await node.topics.create("busy", {});
+    const append = (id: string, of = owner) => appenderOf(node)(ownedId(of, id));
+    await append("a");
+    await Promise.allSettled(Array.from({ length: PRODUCERS_MAX }, (_, at) => append(`${at}`)));
+    assert.equal((await append("a")).duplicate, true);
+    await assert.rejects(append("b"), /too many idempotent producers/);
+    await append("b", ownerFor("another device"));
+    await clock.advance((owner ? PRODUCER_IDLE_MS : RETRY_MS) + 120_000);
+    await append("b");
+  });
+}
+
+test("producers whose transactions have ended make room at once", async () => {
+  const { node } = await startNode();
+  await node.topics.create("busy", {});
+  const append = appenderOf(node);
+  await Promise.all(
+    Array.from({ length: PRODUCERS_MAX }, (_, at) => append(at + TRANSACTIONAL_SUFFIX)),
+  );
+  assert.equal((await append("a")).firstOffset, PRODUCERS_MAX);
+});
+
 test("new producers wait while memory is used up, until idle ones are forgotten", async () => {
   const { clock, node } = await startNode({ settings });
   await node.topics.create("busy", {});
   await node.topics.create("other", {});
-  const append = async (id: string, sequence = 0, name = "busy") => {
-    const topic = node.topics.topic(name);
-    node.cluster.kafka.admitProducer(topic.info.id, id);
-    const kafkaProducer = { id, epoch: 0, sequence, mayResume: false };
-    return await topic.produce({ records: texts("x"), kafkaProducer });
-  };
+  const append = appenderOf(node);
   const countMax = Math.floor(settings.kafkaStateBytesMax / 2 / KAFKA_PRODUCER_BYTES);
   for (let at = 0; at < countMax; at += 1) await append(`p${at}`);
   await assert.rejects(

@@ -2,7 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { looksLikeJson, messagesOfJson, messagesOfLines } from "../../src/streams/requests.ts";
 import type { StreamState } from "../../src/streams/state.ts";
-import { decodeState, encodeState, evictionOf, withProducer } from "../../src/streams/state.ts";
+import {
+  decodeState,
+  encodeState,
+  evictionOf,
+  withProducer,
+  withUnfinished,
+} from "../../src/streams/state.ts";
 import { EventText } from "../../src/streams/text.ts";
 import fc from "../support/fast-check.ts";
 import { text } from "../support/in-process/api.ts";
@@ -109,4 +115,13 @@ test("the text of events does not depend on where it is cut, or on reconnects", 
       assert.equal(read, lines(pieces.join("")));
     }),
   );
+});
+
+test("a state refuses one unfinished append too many, and forgets none", () => {
+  const append = (id: number) => ({ id: `${id}`, epoch: 1, seq: 0, count: 5 });
+  let state: StreamState = { type: "a/b", start: 0 };
+  for (let id = 0; id < 64; id += 1) state = withUnfinished(state, append(id));
+  assert.throws(() => withUnfinished(state, append(64)), { reason: "BATCH_TOO_LARGE" });
+  assert.equal(withUnfinished(state, append(0)).unfinished?.length, 64);
+  assert.equal(withUnfinished(withProducer(state, append(0)), append(64)).unfinished?.length, 64);
 });

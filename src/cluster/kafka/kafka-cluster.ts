@@ -104,8 +104,8 @@ export interface KafkaCluster {
   readonly storesConfigs: boolean;
   /** The feature level allows the topic setting `compression`. */
   readonly hasCompression: boolean;
-  /** Counts the memory of a producer that is new to a partition here. @throws RATE_LIMITED if there is no room */
-  admitProducer(partitionId: number, storedId: string): void;
+  /** Calls `append` in the same turn. @throws RATE_LIMITED if the producer is new to the partition, which has no room */
+  admitProducer<T>(partitionId: number, storedId: string, append: () => Promise<T>): Promise<T>;
   /** The producers and transactions of the replica on this server. They may be outdated. */
   producerState(
     partitionId: number,

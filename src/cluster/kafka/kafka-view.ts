@@ -159,9 +159,11 @@ export class KafkaView implements KafkaCluster {
     return this.#node.settings.kafkaGroupBytesMax;
   }
 
-  admitProducer(partitionId: number, storedId: string): void {
+  admitProducer<T>(partitionId: number, storedId: string, append: () => Promise<T>): Promise<T> {
     const replica = this.#node.replicas.topic(partitionId);
-    if (replica !== undefined) this.#node.kafkaMemory.admitProducer(replica, storedId);
+    return replica === undefined
+      ? append()
+      : this.#node.kafkaMemory.admitProducer(replica, storedId, append);
   }
 
   producerState(partitionId: number): ReturnType<KafkaCluster["producerState"]> {

@@ -87,9 +87,15 @@ class StateBudget {
 
   /** Logs that {@link take} has failed. @returns why */
   refuse(replica: LocalReplica, what: string, remedy: string): string {
-    const { bytesMax, clock, logger } = this.#options;
-    const topic = topicOf(replica).name;
+    const { bytesMax } = this.#options;
     const why = `the topic has used its share of the ${printSize(bytesMax)} of memory for ${what}; ${remedy}, or raise --memory-limit`;
+    return this.report(replica, why);
+  }
+
+  /** Logs a refusal. @returns `why` */
+  report(replica: LocalReplica, why: string): string {
+    const { clock, logger } = this.#options;
+    const topic = topicOf(replica).name;
     if (clock.monotonicMs() - this.#loggedMs >= LOG_MS) {
       this.#loggedMs = clock.monotonicMs();
       logger.warn("Refused more state of Kafka's clients", { topic, why });
@@ -126,6 +132,8 @@ export class KafkaStateMemory {
   readonly #producers: StateBudget;
   readonly #transactions: StateBudget;
   readonly #commitIds: StateBudget;
+  /** The batches of idempotent producers that were admitted, and have no result yet. */
+  readonly #pendingBatches = new WeakMap<TopicPartition, { count: number }>();
   #isForgetting = false;
 
   constructor(options: Options) {
@@ -200,30 +208,54 @@ export class KafkaStateMemory {
     return this.#offsets.refuse(replica, "the offsets of Kafka's groups", "delete unused groups");
   }
 
-  /** A producer that the partition knows is always admitted. @throws RATE_LIMITED */
-  admitProducer(replica: LocalReplica, id: string): void {
-    const { kafkaProducers, restore } = replica.partition.machine.state;
+  /** Calls `append` for a batch of the producer. One that the partition knows is always admitted. @throws RATE_LIMITED */
+  async admitProducer<T>(replica: LocalReplica, id: string, append: () => Promise<T>): Promise<T> {
+    const pending = this.#pendingBatches.get(replica.partition) ?? { count: 0 };
+    this.#pendingBatches.set(replica.partition, pending);
+    this.#reserveProducer(replica, id, pending.count);
+    pending.count += 1;
+    try {
+      return await append();
+    } finally {
+      pending.count -= 1;
+    }
+  }
+
+  #reserveProducer(replica: LocalReplica, id: string, pendingCount: number): void {
+    const { kafkaProducers, restore, transactions } = replica.partition.machine.state;
     const storedId =
       restore === undefined ? id : kafkaProducers.idAfterRestore(id, restore.epochFloor);
     // Where idle producers cannot be forgotten, a refusal would last for ever.
     if (kafkaProducers.has(storedId) || !this.#options.hasLevel(KAFKA_IDLE_PRODUCERS_LEVEL)) return;
-    if (this.#producers.take(replica, KAFKA_PRODUCER_BYTES)) return;
-    const why = this.#producers.refuse(replica, "Kafka's idempotent producers", "reuse producers");
+    const hasRoom = kafkaProducers.hasRoomFor(
+      storedId,
+      pendingCount,
+      this.#options.clock.wallUs(),
+      transactions,
+    );
+    if (hasRoom && this.#producers.take(replica, KAFKA_PRODUCER_BYTES)) return;
+    const why = hasRoom
+      ? this.#producers.refuse(replica, "Kafka's idempotent producers", "reuse producers")
+      : this.#producers.report(
+          replica,
+          "too many idempotent producers have used the partition recently; reuse producers",
+        );
     const topic = replica.entry.name;
     const message = `Cannot append to topic "${topic}" with a new producer: ${why}`;
     throw new ProglogError("RATE_LIMITED", message, { metadata: { topic, outcome: "none" } });
   }
 
-  /** If memory is short, makes the partitions that this node leads forget their idle producers. The clock must be right. */
+  /** If room is short, makes the partitions that this node leads forget their idle producers. The clock must be right. */
   async forgetIdleProducers(): Promise<void> {
     const { bytesMax, clock, hasLevel, replicas } = this.#options;
     if (this.#isForgetting || !hasLevel(KAFKA_IDLE_PRODUCERS_LEVEL)) return;
-    if (this.#producers.bytes <= SHORT_PART * bytesMax) return;
+    const isShort = this.#producers.bytes > SHORT_PART * bytesMax;
     const beforeUs = Math.max(0, clock.wallUs() - PRODUCER_IDLE_MS * 1_000);
     const command = { kind: "forget-kafka-producers", beforeUs } as const;
     const led = replicas().filter(
       ({ partition: { machine, raft } }) =>
         raft.isLeaderReady &&
+        (isShort || machine.state.kafkaProducers.isCrowded) &&
         machine.state.kafkaProducers.hasIdle(beforeUs, machine.state.transactions),
     );
     this.#isForgetting = true;

@@ -14,7 +14,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import { KEPT_FENCES_LEVEL, needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { planTopic } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
@@ -236,8 +236,12 @@ export class KafkaCoordinator implements KafkaTransactions {
 
   /** What a command needs from its leader. */
   #supplies() {
-    const { kafkaMemory, random } = this.#node;
-    return { spareProducerId: random.safeInteger(), bytesMax: kafkaMemory.transactionalIdBytesMax };
+    const { hasLevel, kafkaMemory, random } = this.#node;
+    return {
+      spareProducerId: random.safeInteger(),
+      bytesMax: kafkaMemory.transactionalIdBytesMax,
+      keepsFences: hasLevel(KEPT_FENCES_LEVEL),
+    };
   }
 
   /** The broker ID of the coordinator's leader. */

@@ -19,6 +19,7 @@ const DELETED_GRACE_MS = 10_000;
 const TIMEOUT_GRACE_MS = 10_000;
 /** IDs outlive their lifetime by up to this part of it, so that one command expires many. */
 const EXPIRY_SLACK = 1.1;
+const EVICTION_LOG_MS = 600_000;
 
 interface Parts {
   readonly calls: PartitionCalls;
@@ -39,6 +40,7 @@ export class Sweeper {
   readonly #inquiries = new WeakMap<OpenTransaction, Inquiry>();
   /** When Kafka's open transactions time out, by number. A step of the wall clock must not abort them. */
   #deadlinesMs = new Map<number, number>();
+  #reported = { evictedUs: 0, atMs: Number.NEGATIVE_INFINITY };
 
   constructor(node: LocalNode, parts: Parts) {
     this.#node = node;
@@ -60,7 +62,10 @@ export class Sweeper {
         if (workCount > 0 && raft.leaderReplicaId === undefined) raft.wake();
         continue;
       }
-      if (topic.entry.name === TRANSACTIONS_TOPIC_NAME) this.#parts.kafka.noteLeading();
+      if (topic.entry.name === TRANSACTIONS_TOPIC_NAME) {
+        this.#parts.kafka.noteLeading();
+        this.#reportEvictions(transactionalIds.evictedUs);
+      }
       if (transactions.openCount > 0)
         for (const open of transactions.open()) this.#watch(topic, open);
       if (decisions.isUnused && transactionalIds.isUnused) continue;
@@ -69,6 +74,17 @@ export class Sweeper {
       this.#abortTimedOut(topic, deadlinesMs);
       this.#expireIds(topic);
     }
+  }
+
+  #reportEvictions(evictedUs: number): void {
+    const { clock, logger } = this.#node;
+    const atMs = clock.monotonicMs();
+    if (evictedUs <= this.#reported.evictedUs || atMs - this.#reported.atMs < EVICTION_LOG_MS)
+      return;
+    this.#reported = { evictedUs, atMs };
+    logger.warn("Evicted idle transactional IDs; their producers must restart", {
+      idleMs: Math.floor((clock.wallUs() - evictedUs) / 1_000),
+    });
   }
 
   #watch(topic: OpenTopic, open: OpenTransaction): void {

@@ -65,15 +65,21 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
     const { firstOffset: logStartOffset } = topic.status();
     const { span } = context;
     const owner = context.access.producerOwner;
-    if (request.kafkaProducer !== undefined)
-      node.view.kafka.admitProducer(topic.info.id, ownedId(owner, request.kafkaProducer.id));
     const options = { caller: context, span, sender: context, owner };
-    const { appendTimeUs, firstOffset } = await (claim === undefined
-      ? topic.produce(request, options)
-      : node.view.transactions.enlist(
+    const append = () =>
+      claim === undefined
+        ? topic.produce(request, options)
+        : node.view.transactions.enlist(
+            topic.info.id,
+            { ...claim, owner: ownerOf(context) },
+            (transaction) => topic.produce({ ...request, transaction }, options),
+          );
+    const { appendTimeUs, firstOffset } = await (request.kafkaProducer === undefined
+      ? append()
+      : node.view.kafka.admitProducer(
           topic.info.id,
-          { ...claim, owner: ownerOf(context) },
-          (transaction) => topic.produce({ ...request, transaction }, options),
+          ownedId(owner, request.kafkaProducer.id),
+          append,
         ));
     const appendTimeMs = showsAppendTime(topic.info.settings)
       ? Math.floor(appendTimeUs / 1_000)

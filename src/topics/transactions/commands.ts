@@ -145,16 +145,24 @@ const COMMANDS = {
 export type TransactionCommand<Kind extends keyof typeof COMMANDS = keyof typeof COMMANDS> = OfKind<
   typeof COMMANDS,
   Kind
->;
+> & {
+  /** Transactional IDs are evicted by the rules of ADR 77. It needs feature level 16. */
+  readonly keepsFences?: boolean;
+};
+
+/** It is added to the tag of a command with `keepsFences`. */
+const KEEPS_FENCES = 128;
 
 /** `[tag u8]` and the fields that {@link COMMANDS} lists. */
 export const TRANSACTION_COMMAND: Codec<TransactionCommand> = {
   write(writer, command) {
     const [tag, fields]: readonly [number, Codec<object>] = COMMANDS[command.kind];
-    fields.write(writer.u8(tag), command);
+    fields.write(writer.u8(command.keepsFences ? tag | KEEPS_FENCES : tag), command);
   },
   read(reader) {
-    const kind = kindOfTag(COMMANDS, reader.u8(), "A transaction command");
-    return { kind, ...COMMANDS[kind][1].read(reader) } as TransactionCommand;
+    const tag = reader.u8();
+    const kind = kindOfTag(COMMANDS, tag & ~KEEPS_FENCES, "A transaction command");
+    const command = { kind, ...COMMANDS[kind][1].read(reader) } as TransactionCommand;
+    return tag & KEEPS_FENCES ? { ...command, keepsFences: true } : command;
   },
 };

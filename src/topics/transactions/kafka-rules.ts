@@ -12,7 +12,7 @@ import type {
 } from "./commands.ts";
 import type { DecisionTable } from "./decisions.ts";
 import { pending } from "./errors.ts";
-import type { TransactionalId, TransactionalIdTable } from "./transactional-ids.ts";
+import type { IdLimits, TransactionalId, TransactionalIdTable } from "./transactional-ids.ts";
 
 /** An epoch has 16 bits with a sign, and clients reserve the highest. After this one, the producer gets a new ID. */
 const EPOCH_MAX = 32_766;
@@ -41,13 +41,17 @@ export function initProducer(
   command: TransactionCommand<"init-producer">,
   clockUs: number,
 ): IdOutcome {
-  const { name, owner, scope, timeoutMs, claimed, spareProducerId, bytesMax } = command;
+  const { name, owner, scope, timeoutMs, claimed, spareProducerId } = command;
   const known = state.transactionalIds.all.get(name);
   if (command.revision !== (known?.revision ?? 0)) return CHANGED;
   const given = { name, owner, scope, timeoutMs, usedUs: clockUs, revision: command.revision + 1 };
   if (known === undefined) {
+    if (claimed !== undefined && state.transactionalIds.evictedUs > 0) {
+      const why = "its ID may have been evicted, so the producer must restart";
+      return refuse("TRANSACTION_FENCED", { transactionalId: name, why });
+    }
     const unused = { topics: [], previous: undefined, open: undefined, last: undefined };
-    return admit(state, { ...given, ...unused, producerId: spareProducerId, epoch: 0 }, bytesMax);
+    return admit(state, { ...given, ...unused, producerId: spareProducerId, epoch: 0 }, command);
   }
   if (claimed !== undefined && !isSame(claimed, known)) {
     if (!isSame(claimed, known.previous)) return fenced(known, claimed);
@@ -87,7 +91,7 @@ export function addPartitions(
   const forgetsTopics = id.open === undefined && id.topics.length > REMEMBERED_TOPICS_MAX;
   const topics = withTopics(forgetsTopics ? [] : id.topics, command.topics);
   const revision = id.revision + Number(topics !== id.topics);
-  return admit(state, { ...id, open, topics, revision, usedUs: clockUs }, command.bytesMax);
+  return admit(state, { ...id, open, topics, revision, usedUs: clockUs }, command);
 }
 
 /** Commits or aborts. A repeated request is recognized by its epoch and its outcome, in either version of the protocol. */
@@ -187,9 +191,9 @@ function isSame(left: ProducerEpoch, right: ProducerEpoch | undefined): boolean 
   return left.producerId === right?.producerId && left.epoch === right.epoch;
 }
 
-function admit(state: CoordinatorState, id: TransactionalId, bytesMax: number): IdOutcome {
+function admit(state: CoordinatorState, id: TransactionalId, limits: IdLimits): IdOutcome {
   const mayEvict = (other: TransactionalId) => isComplete(state, other);
-  return state.transactionalIds.admit(id, bytesMax, mayEvict) ?? accepted(id);
+  return state.transactionalIds.admit(id, limits, mayEvict) ?? accepted(id);
 }
 
 function store(state: CoordinatorState, id: TransactionalId): IdOutcome {

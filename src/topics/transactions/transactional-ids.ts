@@ -16,6 +16,10 @@ import { exceeded } from "./errors.ts";
 
 export const TRANSACTIONAL_IDS_MAX = 100_000;
 export const TRANSACTIONAL_ID_LIFETIME_MS = 7 * DAY_MS;
+/** An ID is not evicted sooner after its last use, so that its producer can learn the outcome of its commit. */
+export const EVICTION_IDLE_MS = 15 * 60_000;
+/** A caller gets new IDs until it uses this multiple of what is free. The rest is for transactions and other callers. */
+const OWNER_WEIGHT = 7;
 /** In UTF-16 code units. */
 export const TRANSACTIONAL_ID_LENGTH_MAX = 512;
 export const TRANSACTION_TIMEOUT_MS_MAX = 3_600_000;
@@ -55,6 +59,12 @@ export type TransactionalId = Decoded<typeof TRANSACTIONAL_ID>;
 
 const TABLE = struct({ lastNumber: INTEGER, ids: listOf(TRANSACTIONAL_ID) });
 
+export interface IdLimits {
+  readonly bytesMax: number;
+  /** Without it, any idle ID is evicted without a trace, as at feature level 15. */
+  readonly keepsFences?: boolean;
+}
+
 interface OwnerUse {
   /** The IDs without an open transaction, least recently used first. */
   readonly idle: Set<TransactionalId>;
@@ -70,9 +80,15 @@ export class TransactionalIdTable {
   readonly #owners = new Map<string, OwnerUse>();
   #bytes = 0;
   #lastNumber = 0;
+  #evictedUs = 0;
 
   get isUnused(): boolean {
-    return this.#all.size === 0 && this.#lastNumber === 0;
+    return this.#all.size === 0 && this.#lastNumber === 0 && this.#evictedUs === 0;
+  }
+
+  /** The latest use of an ID that was evicted and would not have expired yet; 0 if there is none. */
+  get evictedUs(): number {
+    return this.#evictedUs;
   }
 
   get all(): ReadonlyMap<string, TransactionalId> {
@@ -88,10 +104,12 @@ export class TransactionalIdTable {
     return this.#bytes;
   }
 
-  /** Infinity if every ID has an open transaction. */
+  /** Infinity if every ID has an open transaction, and none was evicted. */
   get oldestIdUs(): number {
-    for (const { open, usedUs } of this.#all.values()) if (open === undefined) return usedUs;
-    return Number.POSITIVE_INFINITY;
+    const evictedUs = this.#evictedUs || Number.POSITIVE_INFINITY;
+    for (const { open, usedUs } of this.#all.values())
+      if (open === undefined) return Math.min(usedUs, evictedUs);
+    return evictedUs;
   }
 
   /** Numbers follow the clock, so that even a coordinator that has lost its last entries repeats none. */
@@ -103,7 +121,7 @@ export class TransactionalIdTable {
   /** As {@link set}, for an ID that may have grown. It evicts other IDs if necessary, but only those that `mayEvict`. */
   admit(
     id: TransactionalId,
-    bytesMax: number,
+    { bytesMax, keepsFences }: IdLimits,
     mayEvict: (id: TransactionalId) => boolean,
   ): Refusal | undefined {
     const before = this.#all.get(id.name);
@@ -115,10 +133,18 @@ export class TransactionalIdTable {
     const countMax = TRANSACTIONAL_IDS_MAX - Number(before === undefined);
     // A leader with a lower limit than its predecessor stops the growth, and does not evict the difference.
     const keptMax = Math.max(bytesMax, this.#bytes);
-    while (this.#bytes + growth > keptMax || this.#all.size > countMax) {
-      const victim = this.#victimFor(id, mayEvict);
+    const formerBytes = this.#bytes;
+    const exceedsShare = () =>
+      keepsFences &&
+      before === undefined &&
+      this.#bytes + growth > formerBytes &&
+      !this.#isWithinShare(id, bytesMax);
+    const usedUsMax = keepsFences ? id.usedUs - EVICTION_IDLE_MS * 1_000 : Number.POSITIVE_INFINITY;
+    while (this.#bytes + growth > keptMax || this.#all.size > countMax || exceedsShare()) {
+      const victim = this.#victimFor(id, usedUsMax, mayEvict);
       if (victim === undefined) return exceeded("bytes of transactional IDs", bytesMax);
       this.delete(victim.name);
+      if (keepsFences) this.#evictedUs = Math.max(this.#evictedUs, victim.usedUs);
     }
     this.set(id);
     return undefined;
@@ -141,19 +167,22 @@ export class TransactionalIdTable {
   }
 
   expire(beforeUs: number): void {
+    if (this.#evictedUs < beforeUs) this.#evictedUs = 0;
     for (const { name, open, usedUs } of this.#all.values())
       if (open === undefined && usedUs < beforeUs) this.delete(name);
   }
 
-  /** Bytes: see {@link TABLE}. */
+  /** Bytes: see {@link TABLE}. {@link evictedUs} follows as a varint, unless it is 0. */
   encode(writer: ByteWriter): void {
     TABLE.write(writer, { lastNumber: this.#lastNumber, ids: [...this.#all.values()] });
+    if (this.#evictedUs > 0) writer.varint(this.#evictedUs);
   }
 
   static decode(reader: ByteReader): TransactionalIdTable {
     const { lastNumber, ids } = TABLE.read(reader);
     const table = new TransactionalIdTable();
     table.#lastNumber = lastNumber;
+    if (reader.remaining > 0) table.#evictedUs = reader.varint();
     for (const id of ids) table.set(id);
     return table;
   }
@@ -169,8 +198,21 @@ export class TransactionalIdTable {
     return use;
   }
 
+  #isWithinShare(added: TransactionalId, bytesMax: number): boolean {
+    const use = this.#owners.get(added.owner);
+    const bytes = bytesOf(added);
+    return (
+      (use?.bytes ?? 0) + bytes <= OWNER_WEIGHT * (bytesMax - this.#bytes - bytes) &&
+      (use?.idle.size ?? 0) < OWNER_WEIGHT * (TRANSACTIONAL_IDS_MAX - this.#all.size)
+    );
+  }
+
   /** The oldest idle ID of the caller that uses the most memory, or else of the caller that needs the room. */
-  #victimFor({ name, owner }: TransactionalId, mayEvict: (id: TransactionalId) => boolean) {
+  #victimFor(
+    { name, owner }: TransactionalId,
+    usedUsMax: number,
+    mayEvict: (id: TransactionalId) => boolean,
+  ) {
     let [largest, mostBytes] = ["", 0];
     // The order of this map differs between replicas, so names break ties.
     for (const [other, { bytes }] of this.#owners) {
@@ -178,8 +220,10 @@ export class TransactionalIdTable {
         [largest, mostBytes] = [other, bytes];
     }
     for (const candidate of [largest, owner]) {
-      for (const id of this.#owners.get(candidate)?.idle ?? [])
+      for (const id of this.#owners.get(candidate)?.idle ?? []) {
+        if (id.usedUs > usedUsMax) break;
         if (id.name !== name && mayEvict(id)) return id;
+      }
     }
     return undefined;
   }

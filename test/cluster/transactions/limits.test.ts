@@ -36,6 +36,15 @@ test("when a topic has used its memory, open transactions can finish, and others
   await cluster.run(late.append("t"));
 });
 
+test("new transactional IDs do not displace one that was used recently", async (t) => {
+  const { cluster, node } = await begin(t);
+  const first = await cluster.run(startProducer(node, "first"));
+  const flood = Array.from({ length: 60 }, (_, at) => startProducer(node, `${at}`));
+  await assert.rejects(cluster.run(Promise.all(flood)), LIMIT);
+  await cluster.run(first.append("t"));
+  await cluster.run(first.commit());
+});
+
 test("pending offsets have a limit, and do not use the memory of producers", async (t) => {
   const { cluster, start } = await begin(t);
   const consumers = [];

@@ -30,5 +30,7 @@ test("a connection stays outdated when its producer is forgotten, and no other c
   for (let producerId = 1; producerId <= REMEMBERED_PRODUCERS_MAX; producerId += 1)
     order.note({ ...USE, producer: { producerId, epoch: 0 }, connection: older });
   assert.throws(() => order.admitEnd({ ...USE, connection: older }), OutdatedConnection);
+  order.note({ ...USE, connection: older });
+  assert.throws(() => order.admitEnd({ ...USE, connection: older }), OutdatedConnection);
   order.admitEnd({ ...USE, connection: newer });
 });

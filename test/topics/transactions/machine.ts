@@ -7,6 +7,7 @@ import type { Enlistment, TransactionCommand } from "../../../src/topics/transac
 /** Applies encoded commands to a topic's state. */
 export class Machine {
   state = TopicState.empty({});
+  clockUs = 1;
   #index = 1;
   readonly #reloads: boolean;
 
@@ -18,7 +19,8 @@ export class Machine {
   /** @returns the reason of a refusal, or "ok" */
   apply(proposed: ProposedCommand, term = 1): string {
     this.#index += 1;
-    const [command = assert.fail()] = decodeEntry(encodeEntry([proposed], this.#index)).commands;
+    this.clockUs += 1;
+    const [command = assert.fail()] = decodeEntry(encodeEntry([proposed], this.clockUs)).commands;
     const outcome = this.state.apply(command, this.#index, term, UNKNOWN_KEYS);
     if (this.#reloads) this.state = TopicState.decode(this.state.encode());
     return outcome.kind === "refused" ? outcome.reason : "ok";

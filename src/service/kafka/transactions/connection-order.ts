@@ -31,6 +31,8 @@ export class ConnectionOrder {
   readonly #newest = new Map<string, number>();
   /** Stands for the producers that were forgotten, or may have used another coordinator. */
   #floor = 0;
+  /** Stands for the forgotten ones alone. A delayed request on an older connection must not make that the newest. */
+  #evictedFloor = 0;
   #term = 0;
   #next = 0;
 
@@ -42,12 +44,13 @@ export class ConnectionOrder {
   note(use: Use): void {
     this.#enter(use.term);
     const key = keyOf(use);
-    const newest = Math.max(use.connection, this.#newest.get(key) ?? 0);
+    const newest = Math.max(use.connection, this.#newest.get(key) ?? this.#evictedFloor);
     this.#newest.delete(key);
     this.#newest.set(key, newest);
     for (const [oldest, connection] of this.#newest) {
       if (this.#newest.size <= REMEMBERED_PRODUCERS_MAX) break;
       this.#floor = Math.max(this.#floor, connection);
+      this.#evictedFloor = Math.max(this.#evictedFloor, connection);
       this.#newest.delete(oldest);
     }
   }
