@@ -28,7 +28,7 @@ type Job[T any] struct {
 }
 
 // Encode returns record, which must have no Value, with the encoding of value. Use it with the other ways to append,
-// such as [Topic.AppendAll].
+// such as [Topic.AppendAll]. It refuses a value that [TypedTopic.Decode] would return with other content.
 func (TypedTopic[T]) Encode(value T, record Record) (Record, error) {
 	if len(record.Value) > 0 {
 		return Record{}, invalid("cannot use both a typed value and the Value of the record")
@@ -36,6 +36,9 @@ func (TypedTopic[T]) Encode(value T, record Record) (Record, error) {
 	err := validate(&value)
 	if err == nil {
 		record.Value, err = json.Marshal(&value)
+	}
+	if err == nil {
+		err = checkRoundTrip(&value, record.Value)
 	}
 	if err != nil {
 		failure := invalid("cannot encode the value of type %v: %v", reflect.TypeFor[T](), err)

@@ -88,6 +88,22 @@ test("what is validated is the stored JSON", async () => {
   assert.throws(() => tombstone?.data, /tombstone/);
 });
 
+test("a value that readers would get in another form is refused", async () => {
+  const plain = await log.createTopic("changed");
+  const append = (at: z.ZodType) => {
+    const schema = z.object({ id: z.number().default(Math.random), times: z.array(at) });
+    return log.topic("changed", { schema }).append({ value: { times: [new Date(AT)] } });
+  };
+  for (const at of [z.union([z.date(), z.string()]), z.date().catch(new Date(0)), z.unknown()])
+    await assert.rejects(append(at), /times\.0: Readers would get another value/);
+  for (const at of [z.coerce.date(), z.string()]) await append(at);
+  const reused = new Date(AT);
+  const appending = log.topic("changed", { schema: z.coerce.date() }).append({ value: reused });
+  reused.setTime(0);
+  await appending;
+  assert.equal((await textsOf(plain.read())).length, 3);
+});
+
 test("appends keep their order although validation is asynchronous", async () => {
   const plain = await log.createTopic("order");
   const second = Promise.withResolvers<boolean>();

@@ -9,6 +9,7 @@ from decimal import Decimal
 from importlib import import_module
 from typing import Literal
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -85,3 +86,54 @@ def test_a_secret_is_not_stored_as_its_mask() -> None:
         Codec(model).encode(model(token="secret"))
     note = pydantic.create_model("Note", text=(str, ...))
     assert Codec(note).encode(note(text="**********")) == b'{"text":"**********"}'
+
+
+@dataclass
+class PartialRefund(Refund):
+    cents: int
+
+
+@dataclass(eq=False)
+class Job:
+    action: Refund | PartialRefund
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "message"),
+    [
+        (Job, Job(PartialRefund(1, 5)), "value.action: this PartialRefund would be read as Refund"),
+        (Refund, PartialRefund(1, 5), "as Refund"),
+        (Refund, {"id": 1, "secret": 5}, "as Refund"),
+        (list[str | Decimal], ["secret", Decimal(1)], r"value\[1\]: this Decimal .* as str"),
+        (dict, {"secret": UUID(int=7)}, "as str"),
+        (dict, {1: "secret"}, "other content"),
+        (float, 2**53 + 1, "as float"),
+    ],
+)
+def test_a_value_that_would_change_is_refused(kind: object, value: object, message: str) -> None:
+    with pytest.raises(TypeError, match=message) as caught:
+        Codec(kind).encode(value)
+    assert "secret" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    "options", [{"serialization_alias": "dry"}, {"validation_alias": "dry"}, {"exclude": True}]
+)
+def test_a_field_that_would_get_its_default_is_refused(options: dict[str, object]) -> None:
+    pydantic = import_module("pydantic")
+    model = pydantic.create_model("Cleanup", dry_run=(bool, pydantic.Field(False, **options)))
+    with pytest.raises(TypeError, match=r"value\.dry_run"):
+        Codec(model).encode(model(dry=True, dry_run=True))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (Job, Job(Refund(1))),
+        (Item, {"id": 1}),
+        (list[float], (1, 2.5)),
+        (datetime, datetime(2026, 10, 25, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))),
+    ],
+)
+def test_a_value_with_the_same_content_is_accepted(kind: object, value: object) -> None:
+    assert Codec(kind).encode(value)

@@ -29,6 +29,8 @@ type Content = string | Uint8Array;
 export interface RecordParts {
   readonly key: Content;
   readonly value: Content;
+  /** The value before it was encoded. */
+  readonly input?: unknown;
   readonly headers: readonly (readonly [name: string, value: Content])[];
   readonly isDeletion: boolean;
   /** Not checked yet: `record-options.ts` does that. */
@@ -142,6 +144,7 @@ export function partsOf(given: AnyRecord, isJson = false): RecordParts {
         : isJson && typeof value === "string"
           ? toJson(value)
           : (textOrBytes(value, "value") ?? toJson(value)),
+    input: value,
     headers: headersOf(headers, remainder),
     isDeletion: Boolean(isDeletion),
     options: optionsOf(record),

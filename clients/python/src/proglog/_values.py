@@ -17,6 +17,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeAlias
 from uuid import UUID
 
+from ._round_trip import check_unchanged
+
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
 
@@ -58,13 +60,11 @@ class Codec:
         self._convert = _converter(value_type, {})
 
     def encode(self, value: object) -> bytes:
-        """Refuse a value that a worker could not decode."""
+        """Refuse a value that a worker could not decode, or would get with other content."""
         data = json.dumps(
             value, default=_to_json, allow_nan=False, ensure_ascii=False, separators=(",", ":")
         ).encode()
-        kind, decoded = type(value), type(self.decode(data))
-        if _is_class(kind) and _is_class(decoded) and not issubclass(kind, decoded):
-            raise TypeError(f"this {kind.__name__} would be read as {decoded.__name__}")
+        check_unchanged(value, self.decode(data))
         return data
 
     def decode(self, data: bytes) -> Any:
@@ -77,10 +77,6 @@ class Codec:
 
 def _is_pydantic(kind: object) -> bool:
     return hasattr(kind, "__pydantic_validator__")
-
-
-def _is_class(kind: type) -> bool:
-    return dataclasses.is_dataclass(kind) or _is_pydantic(kind)
 
 
 @functools.lru_cache

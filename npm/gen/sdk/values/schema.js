@@ -1,17 +1,41 @@
 // Generated from src/sdk/values/schema.ts by "npm run generate". Do not edit.
 /** Validates values against a Standard Schema. Both directions validate the stored JSON, so what is appended can be read. */
+import { convertedPaths, differsAt } from "./round-trip.js";
 import { SchemaError } from "./schema-error.js";
 import { partsOf } from "./values.js";
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 /** A message shows this many issues. */
 const SHOWN_MAX = 3;
-/** @throws {SchemaError} unless the record is a tombstone or its value matches */
+/** @throws {SchemaError} unless the record is a tombstone or its value matches, and JSON does not change it */
 export async function checkParts(schema, parts) {
     if (parts.isDeletion)
         return;
-    const { issues } = await validate(schema, parts.value);
-    if (issues)
-        throw schemaError("Cannot append the record", issues);
+    const { input, value } = parts;
+    const paths = typeof value === "string" ? [...convertedPaths(input)] : [];
+    // The caller may have reused its object since it was encoded.
+    const isComparable = paths.length > 0 && JSON.stringify(input) === value;
+    const [read, direct] = await Promise.all([
+        validate(schema, value),
+        isComparable ? validateInput(schema, input) : undefined,
+    ]);
+    if (read.issues)
+        throw schemaError("Cannot append the record", read.issues);
+    if (direct === undefined || direct.issues)
+        return;
+    const path = paths.find((one) => differsAt(one, direct.value, read.value));
+    if (path === undefined)
+        return;
+    const message = "Readers would get another value; convert it to JSON, or let the schema convert it back";
+    throw schemaError("Cannot append the record", [{ message, path }]);
+}
+/** A schema that expects only JSON may throw for other input. */
+async function validateInput(schema, input) {
+    try {
+        return await schema["~standard"].validate(input);
+    }
+    catch {
+        return undefined;
+    }
 }
 /** @returns the record with its value as JSON, for a topic without a schema @throws {SchemaError} */
 export async function checked(schema, record) {

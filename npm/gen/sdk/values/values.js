@@ -82,6 +82,7 @@ export function partsOf(given, isJson = false) {
             : isJson && typeof value === "string"
                 ? toJson(value)
                 : (textOrBytes(value, "value") ?? toJson(value)),
+        input: value,
         headers: headersOf(headers, remainder),
         isDeletion: Boolean(isDeletion),
         options: optionsOf(record),
