@@ -12,6 +12,7 @@
  *   --product     runs the model of the whole product (test/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
  *   --growth      runs only the part of that model that adds partitions
+ *   --settings    runs only the part of that model that draws all settings, and checks retention and compaction
  *   --transactions  runs only the part of that model that tests transactions, with faults at their steps
  *   --archive     runs only the part of that model that attacks the archive
  *   --attack NAME with --archive, uses only this attack (test/sim/product/archive/attacks.ts); may be repeated
@@ -35,6 +36,7 @@ const VIOLATIONS_SHOWN = 10;
 const { values: options } = parseArgs({
   options: {
     product: { type: "boolean" },
+    settings: { type: "boolean" },
     growth: { type: "boolean" },
     transactions: { type: "boolean" },
     kafka: { type: "boolean" },
@@ -51,12 +53,14 @@ const { values: options } = parseArgs({
 
 const isKafkaOnly = options.kafka === true;
 const isGrowthOnly = options.growth === true;
+const isSettingsOnly = options.settings === true;
 const isTransactionsOnly = options.transactions === true;
 const attacks = options.attack ?? (options.archive === true ? Object.keys(ATTACKS) : undefined);
 const isProduct =
   options.product === true ||
   isKafkaOnly ||
   isGrowthOnly ||
+  isSettingsOnly ||
   isTransactionsOnly ||
   attacks !== undefined;
 
@@ -113,12 +117,13 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     ...run,
     isKafkaOnly,
     isGrowthOnly,
+    isSettingsOnly,
     isTransactionsOnly,
     attacks,
   });
   for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
   const verdict = violations.length === 0 ? "ok" : "FAILED";
-  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly })}`;
+  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly, isSettingsOnly })}`;
   process.stdout.write(`seed ${seed}: ${verdict} (${facts})\n`);
   for (const text of violations.slice(0, VIOLATIONS_SHOWN)) process.stdout.write(`  ${text}\n`);
   return violations;
@@ -126,7 +131,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka, --growth, --transactions or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth, --settings, --transactions or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }

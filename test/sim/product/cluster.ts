@@ -43,6 +43,7 @@ interface ClusterOptions {
   readonly isOutdated?: boolean;
   /** How often the servers read their archive back. Default: never. */
   readonly verifyIntervalMs?: number;
+  readonly retentionIntervalMs?: number;
   readonly random: () => number;
   readonly core: RaftCore;
   /** Called when a server fails without a cause. */
@@ -93,6 +94,7 @@ export class Cluster {
     hasSmallCache,
     isOutdated,
     verifyIntervalMs = 0,
+    retentionIntervalMs = RETENTION_INTERVAL_MS,
     random,
     core,
     ...observers
@@ -122,7 +124,7 @@ export class Cluster {
         openServer: (parts) => this.#open(parts),
         networkOf: (port) => port,
         settings: {
-          retentionIntervalMs: RETENTION_INTERVAL_MS,
+          retentionIntervalMs,
           ...(hasSmallCache && { topicRecentBytesMax: 1_000 }),
         },
       });
@@ -253,8 +255,8 @@ export class Host {
   }
 
   /** The TypeScript client. */
-  connect(token: string): Log {
-    const options = { token, timeoutMs: TIMEOUT_MS };
+  connect(token: string, more: ConnectOptions = {}): Log {
+    const options = { token, timeoutMs: TIMEOUT_MS, ...more };
     return connectBy(
       this.urls,
       options,

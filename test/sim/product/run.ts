@@ -8,6 +8,7 @@ import { Trace } from "../trace.ts";
 import { Violations } from "../violation.ts";
 import { ActorContext, type Feature } from "./actor-context.ts";
 import { VERIFY_INTERVAL_MS } from "./actors/archive-attacks.ts";
+import { MAINTENANCE_INTERVAL_MS, SETTINGS } from "./actors/settings.ts";
 import { Cluster } from "./cluster.ts";
 import {
   archiveFeatures,
@@ -47,6 +48,8 @@ export interface ProductOptions {
   readonly isGrowthOnly?: boolean;
   /** Runs only {@link TRANSACTION_FEATURES}. */
   readonly isTransactionsOnly?: boolean;
+  /** Runs only {@link SETTINGS}, on three servers. */
+  readonly isSettingsOnly?: boolean;
   /** Runs only this feature, which ends the run itself. */
   readonly script?: Feature;
   /** Runs only {@link archiveFeatures}, with these attacks. */
@@ -64,8 +67,11 @@ export interface ProductResult {
   readonly digest: string;
 }
 
-export function serverCountOf(seed: number, { isKafkaOnly }: ProductOptions = {}): number {
-  return isKafkaOnly === true || seed % 2 === 0 ? 3 : 1;
+export function serverCountOf(
+  seed: number,
+  { isKafkaOnly, isSettingsOnly }: ProductOptions = {},
+): number {
+  return isKafkaOnly || isSettingsOnly || seed % 2 === 0 ? 3 : 1;
 }
 
 /** Runs all features of the product together, under the faults that the seed determines. */
@@ -90,6 +96,7 @@ export async function runProduct(
     isOutdated: options.isKafkaOnly === true && seed % 2 === 1,
     hasSmallCache: seed % 4 >= 2,
     verifyIntervalMs: options.attacks === undefined ? DAY_MS : VERIFY_INTERVAL_MS,
+    ...(options.isSettingsOnly && { retentionIntervalMs: MAINTENANCE_INTERVAL_MS }),
     trace: (line) => lines.add(line),
     logger: options.logger ?? (() => SILENT_LOGGER),
   });
@@ -132,6 +139,7 @@ export async function runProduct(
 function featuresOf(options: ProductOptions): readonly Feature[] {
   if (options.script !== undefined) return [options.script];
   if (options.attacks !== undefined) return archiveFeatures(options.attacks);
+  if (options.isSettingsOnly) return [SETTINGS];
   if (options.isKafkaOnly) return KAFKA_FEATURES;
   if (options.isTransactionsOnly) return TRANSACTION_FEATURES;
   return options.isGrowthOnly ? GROWTH_FEATURES : FEATURES;

@@ -32,6 +32,8 @@ export class Witness {
   onReleased = (_topic: TopicHistory, _copy: Entry, _originalOffset: number): void => {};
   /** Called when a restore is complete, before any client can use the topic. */
   onRestored = (_topic: TopicHistory, _records: readonly Entry[]): void => {};
+  /** Judges a rise of the first offset, before `moment` is in the history. */
+  onTrimmed = (topic: TopicHistory, moment: Moment): void => this.#checkRemoved(topic, moment);
   readonly #cluster: Cluster;
   readonly #report: (text: string) => void;
   readonly #watched = new Map<number, Watched>();
@@ -153,7 +155,10 @@ export class Witness {
       topic.moments.splice(0, Number.POSITIVE_INFINITY, moment);
       this.onRestored(topic, records);
     } else {
-      this.#checkRemoved(topic, moment);
+      const { firstOffset, nextOffset } = moment;
+      if (firstOffset < topic.now.firstOffset || nextOffset < topic.now.nextOffset)
+        this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
+      if (firstOffset > topic.now.firstOffset) this.onTrimmed(topic, moment);
       topic.moments.push(moment);
       for (const entry of records) this.onAppended(topic, entry);
     }
@@ -173,11 +178,8 @@ export class Witness {
   }
 
   /** Only a trim that an operator has requested, or the topic's retention, may move its start. */
-  #checkRemoved(topic: TopicHistory, { firstOffset, nextOffset, timeUs }: Moment): void {
+  #checkRemoved(topic: TopicHistory, { firstOffset, timeUs }: Moment): void {
     const { now, trimmedTo, retentionMs } = topic;
-    if (firstOffset < now.firstOffset || nextOffset < now.nextOffset) {
-      this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
-    }
     const isYoung = (entry: Entry) =>
       !this.#cluster.hasHadWrongClock && entry.timeUs > timeUs - retentionMs * 1_000;
     const early = topic
