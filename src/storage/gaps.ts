@@ -6,21 +6,25 @@ import { endOfFrames, expandFrames } from "./peer-frames.ts";
 import type { QuarantinedRange } from "./quarantine.ts";
 import { HEADER_BYTES } from "./scan.ts";
 
-/** The offsets of a verified piece, from `from` on, that have no record. Batches are decoded only if there are any. */
+/** The offsets of a verified piece, from `from` on, that have no record. Only batches that have some are expanded. */
 export async function gapsIn(
   piece: StoredFrames,
   from: number,
 ): Promise<readonly QuarantinedRange[]> {
-  if (endOfFrames(piece) <= from || piece.frames.every(isComplete)) return [];
   const gaps: { first: number; end: number }[] = [];
-  for await (const { firstOffset, frames } of expandFrames([piece])) {
-    for (const [at, data] of frames.entries()) {
-      const offset = firstOffset + at;
-      if (offset < from || hasRecord(data)) continue;
-      const last = gaps.at(-1);
-      if (last?.end === offset) last.end += 1;
-      else gaps.push({ first: offset, end: offset + 1 });
-    }
+  const add = ({ first, end }: QuarantinedRange) => {
+    const last = gaps.at(-1);
+    if (last?.end === first) last.end = end;
+    else gaps.push({ first, end });
+  };
+  let end = piece.firstOffset;
+  for (const data of piece.frames) {
+    const frame = { firstOffset: end, frames: [data] };
+    end = endOfFrames(frame);
+    if (end <= from || isComplete(data)) continue;
+    if (hasBatch(data)) {
+      for await (const part of expandFrames([frame])) (await gapsIn(part, from)).forEach(add);
+    } else add({ first: Math.max(frame.firstOffset, from), end });
   }
   return gaps;
 }

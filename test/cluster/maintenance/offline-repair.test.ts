@@ -250,3 +250,16 @@ test("the scrubber repairs an older version's hole of which no file tells, and i
   assert.equal(await found(), 1);
   assert.deepEqual(await readAlone(cluster, "c"), written);
 });
+
+test("the scrubber repairs an older version's hole that compression has put inside a batch", async () => {
+  const { cluster, written } = await filled(FORMS.plain);
+  await quarantine(cluster, "c", DAMAGES.corrupt);
+  const { fs } = cluster.server("c");
+  for (const path of fs.sizes().keys()) if (path.includes(".log.")) await fs.remove(path);
+  await start(cluster, "c");
+  await cluster.run((await cluster.leads("t")).node.topics.update("t", FORMS.compressed, []));
+  await cluster.until(() => firstStore(cluster, "c").endsWith(".1.log"));
+  assert.deepEqual(await read(cluster, "c"), written.toSpliced(1, 1));
+  await cluster.clock.advance(11 * 60_000);
+  assert.deepEqual(await readAlone(cluster, "c"), written);
+});
