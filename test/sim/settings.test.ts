@@ -6,7 +6,7 @@ import { seedsFromEnv } from "../support/prng.ts";
 import { SETTINGS } from "./product/actors/settings.ts";
 import { runProduct } from "./product/run.ts";
 
-const SEEDS = [2, 7];
+const SEEDS = [7, 9, 21];
 
 /** Every change of the product changes all runs. These seeds run only as long as an operation has not happened. */
 const SPARE_SEEDS = Array.from({ length: 20 }, (_, at) => 101 + at);
