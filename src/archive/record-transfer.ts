@@ -124,6 +124,8 @@ export class RecordTransfer {
   #extent: RecordExtent | undefined;
   #measuredEnd = 0;
   #countedBytes: number | undefined;
+  /** A server before 0.12.0 refuses a request with sizes. They came with the same feature level as wide blocks. */
+  #takesSizes = false;
 
   constructor(planned: PlannedRestore, target: RestoreSteps, options: TransferOptions) {
     this.#planned = planned;
@@ -156,6 +158,7 @@ export class RecordTransfer {
       await this.#compareAll(expected);
     }
     const { hasExactEnd = false, takesWideBlocks = false } = begun ?? {};
+    this.#takesSizes = takesWideBlocks;
     await this.#sendRest(expected, hasExactEnd, takesWideBlocks);
     if (this.#nextOffset < endOffset) throw this.#wrongEnd();
     expected.close();
@@ -167,8 +170,9 @@ export class RecordTransfer {
   /** Makes the topic available. */
   async end(state: ArchivedState): Promise<void> {
     const { source, startOffset, endOffset } = this.#planned.plan;
-    if (!this.#wasRestored)
-      this.#countedBytes = await this.#target.end(source, endOffset, state, startOffset);
+    if (this.#wasRestored) return;
+    const sent = this.#takesSizes ? state : { ...state, sizes: "" };
+    this.#countedBytes = await this.#target.end(source, endOffset, sent, startOffset);
   }
 
   /** Compares the available topic if {@link send} could not. @throws as {@link send} */

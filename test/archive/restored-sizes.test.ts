@@ -133,3 +133,16 @@ test("a restore refuses wider blocks than the cluster can store, and malformed s
   t.mock.getter(CatalogueState.prototype, "featureLevel", () => 15);
   await assert.rejects(restore(8_193), /number of offsets.*8192/);
 });
+
+test("a restore sends no sizes below feature level 16, because an older server refuses the field", async (t) => {
+  const { node } = await start(t);
+  await node.topics.create("t", COMPRESSED);
+  await appendSimilar(node, "t", 1);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => 15);
+  const { mock } = t.mock.method(node.topics.backups, "end");
+  await copy(node);
+  assert.deepEqual(
+    mock.calls.map((call) => call.arguments[3].sizes?.length ?? 0),
+    [0],
+  );
+});
