@@ -18,6 +18,7 @@ import type { StoredTopic, TopicReader } from "./reader.ts";
 import { estimateBytes } from "./record-sizes.ts";
 import type { RetainedSegment } from "./retention.ts";
 import type { EffectiveSettings } from "./settings.ts";
+import type { SizeMeter } from "./size-meter.ts";
 import type { TopicState } from "./topic-state.ts";
 
 /** What is read at once: others wait while it is looked through. */
@@ -482,6 +483,7 @@ interface CompactedReplica {
   readonly effectiveSettings: EffectiveSettings;
   readonly reader: TopicReader;
   readonly compactor: Compactor;
+  readonly sizes: SizeMeter;
   segments(): readonly RetainedSegment[];
 }
 
@@ -520,10 +522,10 @@ export async function nextEnd(
   }
   const hasWaited = async (ms: number) =>
     nowUs - (await reader.appendTimeAt(toOffset(from))) >= ms * 1_000;
-  const oldBytes = countedBytesBefore(replica, from);
+  const oldBytes = await countedBytesBefore(replica, from);
   if (isScheduled) {
     // Kafka compacts the segments that it has closed, by size or by age, once they are a large enough share.
-    const dirtyBytes = bytesBetween(replica, from, end);
+    const dirtyBytes = await replica.sizes.diskBytesBetween(from, end);
     const isDirty = dirtyBytes >= dirtyRatioOf(settings) * (dirtyBytes + oldBytes);
     if (
       isDirty &&
@@ -532,7 +534,7 @@ export async function nextEnd(
       return end;
   }
   const endBeforeWindow = Math.min(end, windowStart);
-  const newBytes = bytesBetween(replica, from, endBeforeWindow);
+  const newBytes = await replica.sizes.diskBytesBetween(from, endBeforeWindow);
   const isRested =
     newBytes >= settings.maxSegmentBytes || nowUs - state.compaction.endTimeUs >= PAUSE_US;
   if (isRested && newBytes >= Math.max(NEW_BYTES_MIN, oldBytes)) return endBeforeWindow;
@@ -543,21 +545,20 @@ export async function nextEnd(
 export function newBytesOf(replica: CompactedReplica): number {
   const { startOffset, nextOffset } = replica.state;
   const { cleanOffset } = replica.compactor.done;
-  return bytesBetween(replica, Math.max(cleanOffset, startOffset), nextOffset);
-}
-
-/** Larger files must not postpone a compaction until retention removes records, so recorded sizes count if they are lower. */
-function countedBytesBefore(replica: CompactedReplica, end: number): number {
-  const { sizes, startOffset } = replica.state;
-  const recordedEnd = Math.max(startOffset, sizes.at(-1)?.end ?? 0);
-  const counted = estimateBytes(sizes, startOffset, end) + bytesBetween(replica, recordedEnd, end);
-  return Math.min(counted, bytesBetween(replica, startOffset, end));
-}
-
-/** An estimate from the sizes of the segments. */
-function bytesBetween(replica: CompactedReplica, from: number, end: number): number {
   const sizes = replica
     .segments()
     .map(({ base, nextOffset, diskBytes }) => ({ first: base, end: nextOffset, bytes: diskBytes }));
-  return estimateBytes(sizes, from, end);
+  return estimateBytes(sizes, Math.max(cleanOffset, startOffset), nextOffset);
+}
+
+/** Larger files must not postpone a compaction until retention removes records, so recorded sizes count if they are lower. */
+async function countedBytesBefore(
+  { sizes: meter, state }: CompactedReplica,
+  end: number,
+): Promise<number> {
+  const { sizes, startOffset } = state;
+  const recordedEnd = Math.max(startOffset, sizes.at(-1)?.end ?? 0);
+  const counted =
+    estimateBytes(sizes, startOffset, end) + (await meter.diskBytesBetween(recordedEnd, end));
+  return Math.min(counted, await meter.diskBytesBetween(startOffset, end));
 }

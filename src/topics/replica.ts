@@ -470,7 +470,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   async prepare(bytes: Uint8Array, source: CopySource): Promise<Captured> {
     this.#isPreparing = true;
     try {
-      const { startOffset, nextOffset, usesTransactions } = TopicState.decode(bytes);
+      const { startOffset, nextOffset, settings, usesTransactions } = TopicState.decode(bytes);
       const log = this.#log;
       // Should the copy be given up, the last checkpoint must find its files.
       if (log.replaced.length > 0) throw compactionUnsaved(this.#options.name);
@@ -480,6 +480,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
         log.beginAt(toOffset(startOffset));
       }
       if (startOffset < (this.#gap?.endOffset ?? 0)) throw olderSnapshot(startOffset);
+      // Retention removes whole segments, so the copy must already have the topic's segment size.
+      this.#configure(settings);
       await copyRecords(log, { startOffset, nextOffset }, source);
       const extent = extentFrom(log.extent(), toOffset(startOffset));
       return { startOffset, nextOffset, extent, state: bytes, usesTransactions };
@@ -574,8 +576,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   /** The log follows the topic's settings. @returns those that apply */
-  #configure(): EffectiveSettings {
-    const settings = effectiveSettings(this.state.settings, this.#options.defaults);
+  #configure(own = this.state.settings): EffectiveSettings {
+    const settings = effectiveSettings(own, this.#options.defaults);
     const { maxSegmentRecords: segmentRecordsMax } = settings;
     this.#log.configure({ segmentBytesMax: segmentBytesOf(settings), segmentRecordsMax });
     return settings;

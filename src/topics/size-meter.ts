@@ -34,6 +34,11 @@ export class SizeMeter {
     return this.#merge(await this.#update(sizes.length > 0 ? sizes : (this.#initial ?? [])));
   }
 
+  /** The bytes of [first, end) in this replica's files. A share of the offsets would be wrong in a segment with removed records. */
+  async diskBytesBetween(first: number, end: number): Promise<number> {
+    return first < end ? elementAt(await this.#topic.log.diskBytesOf([{ first, end }]), 0) : 0;
+  }
+
   /**
    * Must precede the first decision of retention. Copies that were made below feature level 16 have a frame for each
    * removed record, which must not count. If no sizes are recorded, this reads the segments that may be such copies, once.

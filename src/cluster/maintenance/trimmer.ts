@@ -1,7 +1,12 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
 import { RETENTION_LEVEL } from "../../metadata/feature-levels.ts";
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
-import { differsMuch, sizesWithin, totalBytesOf } from "../../topics/record-sizes.ts";
+import {
+  differsMuch,
+  type RecordSizes,
+  sizesWithin,
+  totalBytesOf,
+} from "../../topics/record-sizes.ts";
 import { trimByAge, trimBySize } from "../../topics/retention.ts";
 import type { TrimCause } from "../../topics/topic.ts";
 import type { Archiver } from "../backup/archiver.ts";
@@ -13,6 +18,8 @@ export class Trimmer {
   readonly #archiver: Archiver;
   /** The calls of {@link trim} that are in progress, by topic ID. */
   readonly #running = new Map<number, Promise<void>>();
+  /** The IDs of the topics whose proposed sizes have not been applied yet. */
+  readonly #recording = new Set<number>();
 
   constructor(node: LocalNode, archiver: Archiver) {
     this.#node = node;
@@ -73,7 +80,15 @@ export class Trimmer {
       topic.partition.raft.isLeaderReady &&
       differsMuch(recorded, kept, retentionBytes)
     )
-      await topic.handle.recordSizes(kept);
+      this.#record(topic, kept);
+  }
+
+  /** Does not wait, because a topic without a majority would delay all others. The next round repeats a failed proposal. */
+  #record({ entry, handle }: OpenTopic, sizes: RecordSizes): void {
+    if (this.#recording.has(entry.id)) return;
+    this.#recording.add(entry.id);
+    const forget = () => this.#recording.delete(entry.id);
+    handle.recordSizes(sizes).then(forget, forget);
   }
 
   /** The topic's own limit, or else the most generous default of all members. */

@@ -258,3 +258,45 @@ test("a compaction that a snapshot interrupts does not report a full disk", asyn
   assert.ok(checkpoint.mock.callCount() > 0);
   assert.doesNotMatch(world.cluster.server("a").lines.join(), /Failed to compact/);
 });
+
+test("a copy is compacted as early as its original, although new records share a segment with removed ones", async (t) => {
+  const world = await start(t, COMPACTED, withDefaults({ maxSegmentBytes: 64 * MIB }));
+  const value = "v".repeat(2 * KIB);
+  await world.append(512, String, value);
+  await world.append(3_000, () => "counter");
+  await world.rounds(4);
+  await world.update({ compactionMaxLagMs: 0, maxSegmentBytes: MIB, retentionBytes: 1.5 * MIB });
+  await world.append(480, () => "counter", value);
+  await world.grow();
+  for (let round = 0; round < 3; round += 1) {
+    await world.append(100, () => "counter", value);
+    await world.rounds(2);
+  }
+  assert.equal(world.startOffset(), 0);
+});
+
+test("a copy has the segment size of its topic, so that retention frees its space", async (t) => {
+  const world = await start(t, {}, withDefaults({ maxSegmentBytes: MIB }));
+  await world.update({ maxSegmentBytes: 4 * KIB });
+  await world.append(1_000, String);
+  await world.grow();
+  await world.update({ retentionBytes: 8 * KIB });
+  await world.rounds(3);
+  assert.ok(world.startOffset() > 600, `${world.startOffset()}`);
+});
+
+test("sizes that wait for a majority do not delay the retention of other topics", async (t) => {
+  const world = await start(t, { retentionBytes: MIB });
+  const { cluster } = world;
+  await cluster.create("u", { retentionBytes: KIB });
+  const { handle } = cluster.node("a").work.replicas.find("t");
+  const committed = Promise.withResolvers<void>();
+  const { mock } = t.mock.method(handle, "recordSizes", () => committed.promise);
+  await world.append(20, String);
+  for (const letter of "xyz") await cluster.append("u", letter.repeat(5 * KIB));
+  await world.rounds(3);
+  const { firstOffset } = cluster.node("a").topics.topic("u").status();
+  const callCount = mock.callCount();
+  committed.resolve();
+  assert.deepEqual([firstOffset, callCount], [2, 1]);
+});
