@@ -71,7 +71,7 @@ function hasBatches({ frames: [first] }: StoredFrames): boolean {
   return first !== undefined && hasBatch(first);
 }
 
-function hasRuns({ frames }: StoredFrames): boolean {
+export function hasRuns({ frames }: StoredFrames): boolean {
   return frames.some(hasRun);
 }
 
@@ -109,8 +109,13 @@ export async function* expandRuns(pieces: Pieces): AsyncGenerator<StoredFrames, 
 }
 
 /** The same pieces with one frame for each offset. @throws MESSAGE_INVALID, STORE_CORRUPT */
-export async function* expandFrames(pieces: Pieces): AsyncGenerator<StoredFrames, void, void> {
-  for await (const piece of expandRuns(pieces)) {
+export function expandFrames(pieces: Pieces): AsyncGenerator<StoredFrames, void, void> {
+  return expandBatches(expandRuns(pieces));
+}
+
+/** The same pieces with one frame for each offset of a batch. @throws as {@link expandFrames} */
+export async function* expandBatches(pieces: Pieces): AsyncGenerator<StoredFrames, void, void> {
+  for await (const piece of pieces) {
     if (!hasBatches(piece)) {
       yield piece;
       continue;

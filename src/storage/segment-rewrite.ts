@@ -3,9 +3,10 @@ import { Serial } from "../base/serial.ts";
 import { KIB, type Offset, toOffset } from "../base/units.ts";
 import { ifSound } from "./errors.ts";
 import { encodeRun } from "./frame.ts";
-import { copiedBatch, type StoredFrames } from "./frame-run.ts";
+import type { StoredFrames } from "./frame-run.ts";
 import type { LogFiles } from "./log-files.ts";
 import type { LogWriter } from "./log-writer.ts";
+import { copiedBatches } from "./peer-frames.ts";
 import { Segment, type SegmentHome } from "./segment.ts";
 import { removeSegments } from "./segment-index.ts";
 import type { SegmentList } from "./segment-list.ts";
@@ -35,7 +36,7 @@ export interface Repairing extends Pick<Rewriting, "mayReplace"> {
   readonly neededFrom: number;
   /** Selects records that are not written, although this replica or the peer has them. */
   readonly isRemoved?: Rewriting["isRemoved"];
-  /** A peer's frames of [first, end), one for each offset. It may end early, but not before the first. */
+  /** A peer's frames of [first, end), without batch frames. It may end early, but not before the first. */
   copy(first: number, end: number): AsyncIterable<StoredFrames>;
 }
 
@@ -91,8 +92,8 @@ async function writeRepaired(old: Segment, made: Segment, repairing: Repairing):
     }
     const end = Math.max((await old.frameAt(offset)).end, offset + COPIED_OFFSETS_MIN);
     for await (const piece of repairing.copy(offset, Math.min(end, old.nextOffset))) {
-      const { bytes, firstOffset } = copiedBatch(piece, writer.nextOffset);
-      await writer.write(splitFrames(bytes, firstOffset), selection);
+      for (const { bytes, firstOffset } of copiedBatches(piece, writer.nextOffset))
+        await writer.write(splitFrames(bytes, firstOffset), selection);
     }
     if (writer.nextOffset === offset) throw damagedAt(offset, old.store.path);
   }

@@ -3,7 +3,7 @@ import type { Replica } from "../../raft/replica.ts";
 import { hasRecord } from "../../storage/frame.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import type { LogQuarantine } from "../../storage/log-quarantine.ts";
-import { expandFrames } from "../../storage/peer-frames.ts";
+import { endOfFrames, expandBatches, expandRuns, hasRuns } from "../../storage/peer-frames.ts";
 import type { TopicState } from "../../topics/topic-state.ts";
 import type { NodeContext } from "../context.ts";
 
@@ -90,20 +90,29 @@ export class RepairSources {
   }
 
   /**
-   * Yields one frame for each offset of the beginning of `range`, and at least one. A record that the topic has not
+   * Yields the frames of the beginning of `wanted`, at least one, with batches expanded. A record that the topic has not
    * removed is returned as removed only if every other replica has responded that it lacks the record.
    *
    * @throws the error of a replica that may have the first record
    */
-  async *copy(range: OffsetRange): AsyncGenerator<StoredFrames, void, void> {
+  async *copy(wanted: OffsetRange): AsyncGenerator<StoredFrames, void, void> {
     const { gapEnd } = this.#partitionOf().machine.state;
+    // Where the topic has removed records, a run can have billions of offsets, so it must stay one frame.
+    const keepsRuns = wanted.firstOffset < gapEnd;
+    const range = keepsRuns ? { ...wanted, endOffset: Math.min(wanted.endOffset, gapEnd) } : wanted;
     const absences = new Map<number, Absence | undefined>();
     let next = range.firstOffset;
     let failure: unknown = notAvailable(next);
     for (const source of this.reachable) {
       try {
-        for await (const piece of this.#read(source, range)) {
+        const pieces = this.#read(source, range);
+        for await (const piece of keepsRuns ? pieces : expandRuns(pieces)) {
           if (piece.firstOffset !== next) break;
+          if (hasRuns(piece)) {
+            yield piece;
+            next = endOfFrames(piece);
+            continue;
+          }
           const sent = piece.frames.slice(0, range.endOffset - next);
           const frames = leading(sent, (data, at) => next + at < gapEnd || hasRecord(data));
           if (frames.length === 0) {
@@ -150,7 +159,7 @@ export class RepairSources {
     const request = { partitionId, fromReplica, toReplica: source.replicaId, ...range };
     const options = { timeoutMs: PEER_SILENCE_MS, signal: this.#signal };
     try {
-      yield* expandFrames(this.#context.peers.copyRange(source.nodeId, request, options));
+      yield* expandBatches(this.#context.peers.copyRange(source.nodeId, request, options));
     } catch (error) {
       const endOffset = nextOffsetIn(error);
       if (!(endOffset > range.firstOffset && endOffset < range.endOffset)) throw error;

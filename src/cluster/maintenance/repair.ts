@@ -5,6 +5,7 @@ import { hasRecord } from "../../storage/frame.ts";
 import { type StoredFrames, soundUpTo } from "../../storage/frame-run.ts";
 import { gapsIn } from "../../storage/gaps.ts";
 import type { Log } from "../../storage/log.ts";
+import { expandRuns } from "../../storage/peer-frames.ts";
 import type { RecordRepair } from "../../topics/reader.ts";
 import type { NodeContext } from "../context.ts";
 import {
@@ -220,7 +221,7 @@ export class ReplicaRepair implements RecordRepair {
     let bytes = 0;
     while (firstOffset + frames.length < endOffset) {
       const rest = { firstOffset: firstOffset + frames.length, endOffset };
-      for await (const piece of this.#sources.copy(rest)) {
+      for await (const piece of expandRuns(this.#sources.copy(rest))) {
         for (const frame of piece.frames) bytes += frame.length;
         if (bytes > RANGE_BYTES_MAX) throw tooWide(firstOffset, endOffset);
         frames.push(...piece.frames);

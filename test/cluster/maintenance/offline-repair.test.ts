@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { repairFolder } from "../../../src/cli/commands/log-verify.ts";
 import { readStoppedServer } from "../../../src/cluster/backup/stopped-server.ts";
+import { SparseWriter } from "../../../src/storage/sparse-writer.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
 import { SeededRandom } from "../../support/prng.ts";
 import { testCore } from "../../support/raft-core.ts";
@@ -262,4 +263,22 @@ test("the scrubber repairs an older version's hole that compression has put insi
   assert.deepEqual(await read(cluster, "c"), written.toSpliced(1, 1));
   await cluster.clock.advance(11 * 60_000);
   assert.deepEqual(await readAlone(cluster, "c"), written);
+});
+
+test("a repair fetches removed records as a run, so its work does not grow with their number", async (t) => {
+  const cluster = new Several();
+  t.after(() => cluster.closeAll());
+  await start(cluster, ...ALL);
+  await cluster.until(() => cluster.isReplicated("_cluster"));
+  await cluster.create("t", { ...FORMS.compacted, maxSegmentBytes: 65_536 });
+  const records = Array.from({ length: 500 }, () => toBody({ key: "hot", value: "v" }));
+  await cluster.run((await cluster.leads("t")).node.topics.topic("t").produce({ records }));
+  await cluster.clock.advance(10_000);
+  const written = await read(cluster, "a");
+  await quarantine(cluster, "c", flipAt(10));
+  const { mock } = t.mock.method(SparseWriter.prototype, "write");
+  await start(cluster, "c");
+  assert.deepEqual(await read(cluster, "c"), written);
+  const frameCount = mock.calls.reduce((sum, call) => sum + call.arguments[0].ends.length, 0);
+  assert.ok(frameCount > 0 && frameCount < 10, `${frameCount}`);
 });
