@@ -237,6 +237,22 @@ testRemedies(
   },
 );
 
+testRemedies("a corrupt record in a stopped server", [], async (site, t) => {
+  const lost = await ArchivedServer.start(t);
+  const id = await lost.create("orders", "first");
+  for (const value of ["second", "third"]) await lost.run(`produce orders -m ${value}`);
+  await lost.stop();
+  const store = join(lost.dataDir, "topics", id, `${"0".repeat(20)}.log`);
+  writeFileSync(store, readFileSync(store, "latin1").replace("second", "SECOND"), "latin1");
+  assert.match(await site.run(`backup @ --from-dir ${lost.dataDir}`, 1), /Repair a copy/);
+  const copy = join(lost.dir, "copy");
+  cpSync(lost.dataDir, copy, { recursive: true });
+  await site.run(`log repair ${copy} --quarantine --yes`);
+  const [, cluster] = /--cluster (\S+)/.exec(await site.run(`backup @ --from-dir ${copy}`)) ?? [];
+  await site.run(`restore @ orders --cluster ${cluster}`);
+  await site.expect("orders", "first", "third");
+});
+
 testRemedies("records that the caller may not compare", [], async (site) => {
   await site.createDeleted("orders", "one");
   await site.run("restore @ orders");
@@ -303,6 +319,7 @@ const PROSE = [
   "records were not read; use --full",
   "start the server and let the transaction end",
   "run the command again with the consume permission",
+  "Repair a copy of the directory",
   // These correct a command line.
   "requires exactly one TOPIC",
   "Cannot use --from-dir with --server",
@@ -310,8 +327,7 @@ const PROSE = [
   // These need another program or a decision of the operator.
   "Stop the server and run the backup again",
   "Run another backup",
-  "Repair a copy of the directory",
-  "too many consumer groups. Delete it",
+  "too many consumer groups. Delete that group",
   "Check the applications that use them",
   "Upgrade the cluster, or reset the setting",
   "of version 0.5.0 or later",

@@ -162,7 +162,7 @@ export function describePartitions(
     add(
       restored.filter(({ omittedGroups }) => omittedGroups.includes(group)),
       (which) =>
-        `consumer group ${group} is missing in ${which}, because the topic has too many consumer groups. Delete it`,
+        `consumer group ${group} is missing in ${which}, because the topic has too many consumer groups. Delete that group`,
     );
   }
   const earlier = archived.filter(({ isEarlier }) => isEarlier);

@@ -62,7 +62,9 @@ export class ArchivedServer {
 
   #words(line: string): string[] {
     const words = line.split(" ").map((word) => (word === "@" ? this.archive : word));
-    return /^archive |--from-dir/.test(line) ? words : [...words, "--server", this.server.address];
+    return /^archive |^log |--from-dir/.test(line)
+      ? words
+      : [...words, "--server", this.server.address];
   }
 
   /** @returns standard output, followed by standard error */
