@@ -338,8 +338,12 @@ async function quarantineRest(
 
 /** A frame of exactly `frameBytes` for removed records; undefined if they need more. */
 function encodePadded(run: RemovedRun, frameBytes: number): Uint8Array | undefined {
-  const frame = run.count === 1 ? encodeRemoved(run, frameBytes) : encodeRun(run, frameBytes);
-  return frame?.length === frameBytes ? frame : undefined;
+  const encode = run.count === 1 ? encodeRemoved : encodeRun;
+  // A restore writes removed records without an append time, so that of a neighbor may not fit in their place.
+  const frame = encode(run, frameBytes);
+  const fitted =
+    frame?.length === frameBytes ? frame : encode({ ...run, appendTimeUs: 0 }, frameBytes);
+  return fitted?.length === frameBytes ? fitted : undefined;
 }
 
 /** How many frames must follow the sound part of a store, so that it matches its checkpoint. */

@@ -2,11 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { emptyBlock } from "../../../src/archive/slices.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { repairFolder } from "../../../src/cli/commands/log-verify.ts";
 import { readStoppedServer } from "../../../src/cluster/backup/stopped-server.ts";
 import { SparseWriter } from "../../../src/storage/sparse-writer.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
+import { TopicState } from "../../../src/topics/topic-state.ts";
 import { SeededRandom } from "../../support/prng.ts";
 import { testCore } from "../../support/raft-core.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -281,4 +283,22 @@ test("a repair fetches removed records as a run, so its work does not grow with 
   assert.deepEqual(await read(cluster, "c"), written);
   const frameCount = mock.calls.reduce((sum, call) => sum + call.arguments[0].ends.length, 0);
   assert.ok(frameCount > 0 && frameCount < 10, `${frameCount}`);
+});
+
+test("a corrupt run that a restore has written without an append time can be quarantined", async (t) => {
+  const cluster = new Several();
+  t.after(() => cluster.closeAll());
+  await start(cluster, "a");
+  const { topics } = cluster.node("a");
+  const state = TopicState.empty({}).encode();
+  const end = { endOffset: 500, keepsRecords: false, state };
+  await cluster.run(topics.backups.begin("t", state, 0, {}));
+  await cluster.run(topics.backups.restore("t", 0, "s", emptyBlock(0, end.endOffset), {}));
+  await cluster.run(topics.backups.end("t", 0, "s", end, {}));
+  await cluster.run(topics.topic("t").produce({ records: [toBody({ key: "k", value: "v" })] }));
+  await cluster.clock.advance(1_000);
+  const written = await read(cluster, "a");
+  await quarantine(cluster, "a", flipAt(10));
+  await start(cluster, "a");
+  assert.deepEqual(await read(cluster, "a"), written);
 });
