@@ -5,9 +5,16 @@ import { lastReceipt, wasListOpen } from "./list-receipts.ts";
 import { archivedTopics } from "./restore.ts";
 import type { ArchiveStore } from "./store.ts";
 
+export interface AccessLack {
+  /** Why the archive may lack tokens and grants, as a clause. */
+  readonly why: string;
+  /** The archive shows that it should have them. Otherwise it may be intact, as a backup of named topics is. */
+  readonly isLoss: boolean;
+}
+
 export interface ArchivedAccess extends FoundList {
-  /** Why the archive may lack tokens and grants, as a clause. Undefined: it has them, or shows that there were none. */
-  readonly lack: string | undefined;
+  /** Undefined if the archive has the tokens and grants, or shows that there were none. */
+  readonly lack: AccessLack | undefined;
 }
 
 /** @throws what the store throws */
@@ -20,20 +27,25 @@ async function findLack(
   store: ArchiveStore,
   clusterId: string,
   { cluster, damage }: FoundList,
-): Promise<string | undefined> {
+): Promise<AccessLack | undefined> {
   if (damage !== undefined) {
     const sequence = Math.max(
       await lastReceipt(store, clusterId),
       await lastClusterSequence(store, clusterId),
     );
     if (!(await wasListOpen(store, clusterId, sequence)))
-      return "the newest list of tokens and grants is damaged or missing";
+      return { why: "the newest list of tokens and grants is damaged or missing", isLoss: true };
   } else if (cluster?.access !== undefined) return undefined;
-  const topics = await archivedTopics(store, clusterId);
-  if (topics.some(({ state }) => state?.guarded === true))
-    return "the archived cluster had tokens or grants, but the archive has no list of them";
-  if (cluster !== undefined || damage !== undefined) return undefined;
   // A topic without a complete backup cannot be restored.
-  if (topics.every(({ state }) => state === undefined || state.guarded === false)) return undefined;
-  return "the archive has no list of tokens and grants, and does not show whether the archived cluster had any";
+  const states = (await archivedTopics(store, clusterId)).flatMap(({ state }) => state ?? []);
+  const guarded = states.filter((state) => state.guarded === true);
+  if (guarded.length > 0) {
+    const why = "the archived cluster had tokens or grants, but the archive has no list of them";
+    return { why, isLoss: guarded.some((state) => state.withoutList !== true) };
+  }
+  if (cluster !== undefined || damage !== undefined) return undefined;
+  if (states.every((state) => state.guarded === false)) return undefined;
+  const why =
+    "the archive has no list of tokens and grants, and does not show whether the archived cluster had any";
+  return { why, isLoss: false };
 }

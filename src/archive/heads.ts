@@ -63,6 +63,8 @@ export interface ArchivedState {
   readonly topicsMade: number;
   /** Whether the cluster had ever had a token or a grant. Absent if a version before 0.12.0 took part. */
   readonly guarded?: boolean | undefined;
+  /** The backup was not meant to save the cluster's list: it named its topics, or lacked the admin permission. */
+  readonly withoutList?: boolean;
   /** As `TopicState.encode` gives it. With {@link large} it is only `TopicState.outline`. */
   readonly bytes: Uint8Array;
   /** Where the complete state is. `StateObjects.load` reads it. */

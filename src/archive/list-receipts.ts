@@ -5,9 +5,9 @@
 
 import { bytesEqual, encodeText } from "../base/bytes.ts";
 import { readObject, unlessDamaged } from "./damaged-objects.ts";
-import { folderOf, padded } from "./heads.ts";
+import { padded } from "./heads.ts";
 import { putVersion, versionsOf } from "./status-objects.ts";
-import { type ArchiveStore, hasObject } from "./store.ts";
+import type { ArchiveStore } from "./store.ts";
 
 const [GUARDED, OPEN] = [encodeText("guarded\n"), encodeText("open\n")];
 
@@ -43,8 +43,13 @@ export async function wasListOpen(
   return bytes !== undefined && bytesEqual(bytes, OPEN);
 }
 
-/** For an archive without lists or receipts: whether lists were verified, or a server archived here, which always saves one. */
+/** Objects that only a continuous archive or a backup of everything writes. Both also save a list. */
+const LIST_EVIDENCE = /^(cluster\/|identity(-\d+)?$|visit-|topics\/\d+\/deleted\/)/;
+
+/** For an archive without lists or receipts: whether its other objects show that it had a list. */
 export async function shouldHaveList(store: ArchiveStore, clusterId: string): Promise<boolean> {
-  for await (const _ of store.list(folderOf(clusterId, undefined))) return true;
-  return await hasObject(store, `${clusterId}/identity`);
+  const root = `${clusterId}/`;
+  for await (const { key } of store.list(root))
+    if (LIST_EVIDENCE.test(key.slice(root.length))) return true;
+  return false;
 }

@@ -62,6 +62,8 @@ export interface BackedUpTopic {
 interface BackupOptions {
   /** Reads all of the archive back, instead of the share that is due. */
   readonly verifiesAll?: boolean;
+  /** See `ArchivedState.withoutList`. */
+  readonly withoutList?: boolean;
   readonly onReadBack?: (doneBytes: number, bytes: number) => void;
 }
 
@@ -87,7 +89,7 @@ export async function backUpTopic(
   source: TopicSource,
   retentionMs: number,
   onProgress: (progress: UploadProgress) => void = () => {},
-  { verifiesAll = false, onReadBack = () => {} }: BackupOptions = {},
+  { verifiesAll = false, withoutList = false, onReadBack = () => {} }: BackupOptions = {},
 ): Promise<BackedUpTopic> {
   let uploadedBytes = 0;
   const { clusterId, topicId, name, partitionCount, hasPartLists, timeUs } = await source.capture();
@@ -129,7 +131,7 @@ export async function backUpTopic(
       }
       // After the head was read: what another writer has saved is not older than this.
       const captured = await source.capture();
-      upload = new Upload(archive, captured, source, retentionMs, onProgress);
+      upload = new Upload(archive, captured, source, retentionMs, onProgress, withoutList);
       const isDone = await upload.run();
       uploadedBytes += upload.uploadedBytes;
       if (!isDone && attempt < ATTEMPTS_MAX) continue;
@@ -205,6 +207,7 @@ export class Upload {
   readonly #source: TopicSource;
   readonly #retentionMs: number;
   readonly #onProgress: (progress: UploadProgress) => void;
+  readonly #withoutList: boolean;
   #doneOffsets = 0;
 
   /** @param retentionMs how long records stay in the archive that the topic has removed */
@@ -214,12 +217,14 @@ export class Upload {
     source: TopicSource,
     retentionMs: number,
     onProgress: (progress: UploadProgress) => void = () => {},
+    withoutList = false,
   ) {
     this.#archive = archive;
     this.#captured = captured;
     this.#source = source;
     this.#retentionMs = retentionMs;
     this.#onProgress = onProgress;
+    this.#withoutList = withoutList;
   }
 
   /** Another writer has seen a later state: this one was captured at a server that is behind. */
@@ -278,6 +283,7 @@ export class Upload {
     const whole = {
       timeUs,
       guarded: this.#captured.isGuarded,
+      ...(this.#withoutList && { withoutList: true }),
       startOffset,
       nextOffset,
       topicsMade,

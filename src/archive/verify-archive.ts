@@ -2,7 +2,7 @@
 
 import { ownIdOf, topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
-import { findAccess } from "./archived-access.ts";
+import { type AccessLack, findAccess } from "./archived-access.ts";
 import { clusterHeadsOf, topicOf } from "./cluster-archive.ts";
 import { folderOf, padded } from "./heads.ts";
 import { loadVerification, type Verification } from "./read-back.ts";
@@ -42,8 +42,7 @@ export interface VerifyOptions {
 
 export interface VerifiedLists {
   readonly count: number;
-  /** See `ArchivedAccess`. */
-  readonly lack: string | undefined;
+  readonly lack: AccessLack | undefined;
   readonly damage: readonly Damage[];
   readonly verifiedUs: number | undefined;
 }

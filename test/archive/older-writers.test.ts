@@ -19,16 +19,19 @@ test("a visit is written and found under the name that older servers use", async
   assert.deepEqual(found, ["found", "found", "missing"]);
 });
 
-test("an older archive without lists is not taken for that of an open cluster", async (t) => {
-  const { store, source, clusterId, backUp } = await start(t);
+test("an older archive has lost its list only if another object shows that it had one", async (t) => {
+  const { store, source, clusterId, topicId, backUp } = await start(t);
   const capture = async () => ({ ...(await source.capture()), isGuarded: undefined });
   await backUpTopic(store, { ...source, capture }, WEEK_MS);
-  assert.match((await findAccess(store, clusterId)).lack ?? "", /does not show/);
-  for (const evidence of ["cluster/verified", "identity"]) {
+  const findLack = async () => (await findAccess(store, clusterId)).lack;
+  assert.equal((await findLack())?.isLoss, false);
+  const marker = `topics/${topicId}/deleted/recorded-0000000000000001`;
+  for (const evidence of ["cluster/verified", "identity", "identity-1", "visit-0a", marker]) {
     await store.put(`${clusterId}/${evidence}`, Uint8Array.of(0));
-    assert.equal((await verifyLists(store, clusterId)).damage.length, 1);
+    assert.equal((await verifyLists(store, clusterId)).damage.length, 1, evidence);
+    assert.equal((await findLack())?.isLoss, true, evidence);
     await store.delete(`${clusterId}/${evidence}`);
   }
   await backUp();
-  assert.equal((await findAccess(store, clusterId)).lack, undefined);
+  assert.equal(await findLack(), undefined);
 });

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { cpSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 // Goal: the loss of a list of tokens is noticed, and never leaves protected records in an open cluster.
@@ -43,7 +44,13 @@ test("an archive without its newest list of tokens fails verification, and is no
   const { source, target, archive, without } = await start(t);
   await run(source, "backup", archive);
   const newest = /cluster\/heads\/0+2$/;
-  for (const lost of [newest, /cluster$/, /cluster\/heads|listed/, /cluster\/heads\/0+2$|listed/]) {
+  for (const lost of [
+    newest,
+    /cluster$/,
+    /cluster\/heads|listed/,
+    /cluster$|listed/,
+    /cluster\/heads\/0+2$|listed/,
+  ]) {
     const copy = without(lost);
     assert.equal((await target.run(["archive", "verify", copy])).code, 1, `${lost}`);
     for (const flags of [[], ["--inexact", "--access"]]) {
@@ -64,15 +71,23 @@ test("an archive without its newest list of tokens fails verification, and is no
   assert.match(await run(target, "restore", copy, "--inexact"), /salaries/);
 });
 
-test("without any list, the topics of a protected cluster are restored to an open one only by name", async (t) => {
-  const { source, target, archive } = await start(t);
-  const named = `${archive}-named`;
-  await run(source, "backup", named, "salaries");
-  const { code, stderr } = await target.run(["archive", "verify", named]);
-  assert.deepEqual([code, /had tokens or grants/.test(stderr)], [0, true]);
-  assert.match((await target.run(["restore", named])).stderr, /Nothing was restored/);
-  await run(target, "restore", named, "salaries");
-});
+for (const kind of ["named topics", "named topics after an older list", "a consumer"]) {
+  test(`a backup that saves no list is restored with a warning: ${kind}`, async (t) => {
+    const { source, target, archive } = await start(t);
+    const path = kind.includes("older") ? archive : `${archive}-new`;
+    if (kind === "a consumer") {
+      const token = await run(source, "token", "create", "reader", "--may", "consume");
+      const env = { PROGLOG_SERVER: source.address, PROGLOG_TOKEN: token.trim() };
+      assert.match((await runCli(["backup", path], { env })).stderr, /requires the admin/);
+    } else await run(source, "backup", path, "salaries");
+    const verified = await target.run(["archive", "verify", path]);
+    assert.match(verified.stderr, /had tokens or grants/);
+    const restored = await target.run(["restore", path]);
+    assert.match(restored.stderr, /Anyone can read the restored records.*had tokens or grants/);
+    assert.deepEqual([verified.code, restored.code], [0, 0]);
+    assert.match(await run(target, "topic", "list"), /salaries/);
+  });
+}
 
 test("the lost list of a cluster without tokens is reported, and --inexact accepts it", async (t) => {
   const { target, without } = await start(t);

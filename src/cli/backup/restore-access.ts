@@ -18,7 +18,7 @@ interface AccessOptions {
   readonly line: RestoreLine;
 }
 
-/** Refuses a restore of everything that would leave protected records in a cluster without access control. */
+/** Refuses a restore of everything to a cluster without access control if the archive has lost its tokens and grants. */
 export async function refuseOpenRestore(
   { cluster, damage, lack }: ArchivedAccess,
   { access }: ServerConnection,
@@ -26,10 +26,10 @@ export async function refuseOpenRestore(
   names: readonly string[],
 ): Promise<void> {
   const hasOlder = cluster?.access !== undefined;
-  if (lack === undefined || (hasOlder && isAdded && mayBeInexact)) return;
+  if (!lack?.isLoss || (hasOlder && isAdded && mayBeInexact)) return;
   if (!(await access.whoAmI({})).unguarded) return;
   const lines = [
-    `Nothing was restored, because anyone could read the records: this cluster has no access control, and ${lack}`,
+    `Nothing was restored, because anyone could read the records: this cluster has no access control, and ${lack.why}`,
     damage?.message,
     advise("protect", line.printTokenCreation()),
     advise("withToken", line.print({ inexact: mayBeInexact || damage !== undefined })),
@@ -62,8 +62,13 @@ export async function restoreAccess(
     if (!mayBeInexact) throw new CommandError(`${message}. ${older}`);
     context.say(isAccepted || archived === undefined ? message : `${message}. ${older}`);
     if (!isAccepted) return;
-  } else if (lack !== undefined)
-    context.say(`Tokens and grants were not restored, because ${lack}`);
+  } else if (lack !== undefined) {
+    context.say(
+      (await access.whoAmI({})).unguarded
+        ? `Anyone can read the restored records: this cluster has no access control, and ${lack.why}. ${advise("protect", line.printTokenCreation())}`
+        : `Tokens and grants were not restored, because ${lack.why}`,
+    );
+  }
   if (archived === undefined) return;
   const { unguarded } = await access.whoAmI({});
   if (!unguarded && !isAdded) {

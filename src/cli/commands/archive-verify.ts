@@ -109,12 +109,10 @@ async function verifyCluster(
   let lists = "";
   if (options.names.length === 0) {
     const { count, damage, lack, verifiedUs } = await verifyLists(store, clusterId);
-    // A backup of named topics has no list by design.
-    const isOutdated = lack !== undefined && count > 0;
-    const status = damage.length > 0 ? "damaged" : isOutdated ? "incomplete" : "ok";
+    const status = damage.length > 0 ? "damaged" : lack?.isLoss ? "incomplete" : "ok";
     if (lack !== undefined && !damage.some(({ isCurrent }) => isCurrent)) {
-      (isOutdated ? problems : notes).push(
-        `Cluster ${clusterId}: ${lack}. Only a backup of all topics with the admin permission saves them`,
+      (lack.isLoss ? problems : notes).push(
+        `Cluster ${clusterId}: ${lack.why}. Only a backup of all topics with the admin permission saves them`,
       );
     }
     const fields = { lists: count, status, verifiedTimeUs: verifiedUs?.toString() };

@@ -75,7 +75,11 @@ export const backupCommand: Command = {
   async run(input, context) {
     const given = [...new Set(input.repeatedArgument("TOPIC"))];
     const retentionMs = input.read("retention", RETENTION) ?? RETENTION_MS;
-    const options = { retentionMs, verifiesAll: input.has("verify") };
+    const options = {
+      retentionMs,
+      verifiesAll: input.has("verify"),
+      withoutList: given.length > 0,
+    };
     const [target, dir] = [input.argument("TARGET"), input.value("from-dir")];
     if (dir === undefined) {
       return await withServer(input, context, (server) =>
@@ -99,6 +103,7 @@ export const backupCommand: Command = {
 interface SaveOptions {
   readonly retentionMs: number;
   readonly verifiesAll: boolean;
+  readonly withoutList: boolean;
 }
 
 /** @param given empty: all topics */
@@ -111,13 +116,14 @@ async function backUpRunning(
 ): Promise<void> {
   const topics = given.length === 0 ? await server.listTopics() : [];
   const names = given.length === 0 ? topics.map(({ name }) => name) : given;
+  const withoutList = options.withoutList || (await isAccessHidden(server));
   let clusterId = "";
   await each(names, context, async (topic) => {
     const byId = new Map<number, BackedUpTopic>();
     try {
       await withPartitions(topic, server, context, async (name, topicId) => {
         const source = remoteTopic(server.transport, name, server.callOptions, topicId);
-        const done = await saveTopic(store, name, source, options, context);
+        const done = await saveTopic(store, name, source, { ...options, withoutList }, context);
         byId.set(done.topicId, done);
       });
     } catch (thrown) {
@@ -133,6 +139,14 @@ async function backUpRunning(
     await backUpList(topics, clusterId, store, server, options.retentionMs, context);
     await purge(clusterId, store, server, options.retentionMs, context);
   }
+}
+
+/** True if the caller may not read tokens and grants. Any other failure is left to the step that saves them. */
+function isAccessHidden({ access }: ServerConnection): Promise<boolean> {
+  return access.captureAccess({}).then(
+    () => false,
+    (thrown) => endingOf(thrown).exitCode === EXIT.notAllowed,
+  );
 }
 
 function isGone(thrown: unknown): boolean {
@@ -194,7 +208,7 @@ async function saveTopic(
   store: ArchiveStore,
   name: string,
   source: TopicSource,
-  { retentionMs, verifiesAll }: SaveOptions,
+  { retentionMs, verifiesAll, withoutList }: SaveOptions,
   context: CommandContext,
 ): Promise<BackedUpTopic> {
   const done = await withProgress(name, "records copied", context, (show) =>
@@ -203,7 +217,11 @@ async function saveTopic(
       source,
       retentionMs,
       ({ doneOffsets, offsets }) => show(doneOffsets, doneOffsets / Math.max(1, offsets)),
-      { verifiesAll, onReadBack: (doneBytes, bytes) => show(0, doneBytes / Math.max(1, bytes)) },
+      {
+        verifiesAll,
+        withoutList,
+        onReadBack: (doneBytes, bytes) => show(0, doneBytes / Math.max(1, bytes)),
+      },
     ),
   );
   const held = describeHeld(done);
