@@ -32,7 +32,7 @@ test("a restore does not end with the state of another one", async () => {
   assert.equal(await theirs, 1);
   await assert.rejects(end(), { reason: "FIELD_INVALID" });
   assert.equal(await send("ours", state), state.length);
-  assert.deepEqual(await end(), { nextOffset: 0, isDone: true });
+  assert.deepEqual(await end(), { nextOffset: 0, isDone: true, countedBytes: 0 });
   await other.topics.topic("t").produce({ records: texts("b") });
   await other.close();
 });
