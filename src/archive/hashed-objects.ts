@@ -7,7 +7,7 @@ import { hasReason } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { damagedObject, isUnreadable, readObject } from "./damaged-objects.ts";
 import { hashInSteps } from "./hashing.ts";
-import { type ArchiveStore, isCold } from "./store.ts";
+import { type ArchiveStore, isCold, type StoredObject } from "./store.ts";
 
 const HASH_DIGITS = 64;
 
@@ -21,16 +21,24 @@ export function originalOf(key: string): string {
   return key.replace(/(?<=[0-9a-f]{64})-\d{1,6}$/, "");
 }
 
-/** Makes sure that the store has these bytes under `key`, or in a copy. */
+/** Tells whether a cleanup may delete an existing object before the next head refers to it. */
+export type MayExpire = (key: string) => Promise<boolean>;
+
+/**
+ * Makes sure that the store has these bytes under `key`, or in a copy.
+ * @param mayExpire such an object also gets a copy, because a cleanup judges its age by the newest one
+ */
 export async function putHashed(
   store: ArchiveStore,
   key: string,
   pieces: readonly Uint8Array[],
+  mayExpire?: MayExpire,
 ): Promise<void> {
   const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
   for (let number = 0; ; number += 1) {
     const copy = number === 0 ? key : `${key}-${number}`;
     if (await store.putIfAbsent(copy, each(pieces))) return;
+    if (await mayExpire?.(key)) continue;
     try {
       if (key.endsWith(await hashInSteps(readRanges(store, copy, bytes)))) return;
     } catch (error) {
@@ -98,6 +106,17 @@ export async function* readRanges(
     if (bytes?.length !== wanted) throw damagedObject(store, key, WRONG_SIZE);
     yield bytes;
   }
+}
+
+/** Deletes the listed objects that have these keys, and their copies. The oldest go first, because their locks end first. */
+export async function deleteHashed(
+  store: ArchiveStore,
+  listed: readonly StoredObject[],
+  keys: ReadonlySet<string>,
+): Promise<void> {
+  const objects = listed.filter(({ key }) => keys.has(originalOf(key)));
+  objects.sort((left, right) => left.modifiedMs - right.modifiedMs);
+  for (const { key } of objects) await store.delete(key);
 }
 
 function isUnusable(error: unknown): boolean {

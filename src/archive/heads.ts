@@ -341,14 +341,13 @@ export class Heads<T extends object> {
    * @param nowMs by the clock here, which may be wrong
    * @param timeUsOf when a head was captured; undefined: it describes no point in time
    * @param spared sequences of heads that stay in any case
-   * @returns the time by the store's clock, or an earlier one
    */
   async thin(
     nowMs: number,
     keepMs: number,
     timeUsOf: (head: T) => number | undefined,
     spared: readonly number[] = [],
-  ): Promise<number> {
+  ): Promise<void> {
     const found = await this.#objects();
     const storeMs = Math.min(nowMs, this.storeMs);
     const timeOf = this.#captureTimes(timeUsOf);
@@ -381,7 +380,6 @@ export class Heads<T extends object> {
       }
       await this.#store.delete(object.key);
     }
-    return storeMs;
   }
 
   /** Reads the time in a head, in milliseconds. It is undefined if the head has none, is corrupt or is gone. */

@@ -3,7 +3,13 @@ import { hasReason } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import { TopicState } from "../topics/topic-state.ts";
 import { damagedObject, UNREADABLE, unlessCorrupt } from "./damaged-objects.ts";
-import { originalOf, putHashed, readHashed } from "./hashed-objects.ts";
+import {
+  deleteHashed,
+  type MayExpire,
+  originalOf,
+  putHashed,
+  readHashed,
+} from "./hashed-objects.ts";
 import { hashInSteps } from "./hashing.ts";
 import type { ArchivedState, Heads, LargeState, StoredHead } from "./heads.ts";
 import {
@@ -32,13 +38,15 @@ const OBJECT_NAME = /^[0-9a-f]{64}$/;
 export class StateObjects {
   readonly #store: ArchiveStore;
   readonly #directory: string;
+  readonly #mayExpire: MayExpire | undefined;
   /** The state that was saved last, and where its chunks are. */
   #last: { readonly large: LargeState; readonly index: ChunkIndex } | undefined;
 
   /** @param directory ends with "/" */
-  constructor(store: ArchiveStore, directory: string) {
+  constructor(store: ArchiveStore, directory: string, mayExpire?: MayExpire) {
     this.#store = store;
     this.#directory = directory;
+    this.#mayExpire = mayExpire;
   }
 
   /**
@@ -94,7 +102,7 @@ export class StateObjects {
       newestCount ??= named.length;
       if (unused.size === 0) break;
     }
-    for (const { key } of objects) if (unused.has(originalOf(key))) await this.#store.delete(key);
+    await deleteHashed(this.#store, objects, unused);
     return count - unused.size > (newestCount ?? 0);
   }
 
@@ -131,7 +139,7 @@ export class StateObjects {
 
   async #put(bytes: Uint8Array): Promise<StateObject> {
     const object = [await hashInSteps([bytes]), bytes.length] as const;
-    await putHashed(this.#store, this.keyOf(object), [bytes]);
+    await putHashed(this.#store, this.keyOf(object), [bytes], this.#mayExpire);
     return object;
   }
 

@@ -11,7 +11,14 @@ import {
   unlessCorrupt,
   unlessDamaged,
 } from "./damaged-objects.ts";
-import { fromAnyCopy, originalOf, putHashed, readHashed } from "./hashed-objects.ts";
+import {
+  deleteHashed,
+  fromAnyCopy,
+  type MayExpire,
+  originalOf,
+  putHashed,
+  readHashed,
+} from "./hashed-objects.ts";
 import { hashInSteps } from "./hashing.ts";
 import {
   type ArchivedPart,
@@ -31,7 +38,7 @@ import {
 } from "./heads.ts";
 import { encodeList, endsList, findEntries, fromStored, toStored } from "./part-lists.ts";
 import { StateObjects } from "./state-objects.ts";
-import type { ArchiveStore, StoredObject } from "./store.ts";
+import { type ArchiveStore, type StoredObject, unlessRefused } from "./store.ts";
 
 /** How long parts and lists stay after the last head that lists them was replaced: a restore may be reading them. */
 export const UNUSED_MS = DAY_MS;
@@ -97,8 +104,8 @@ export class TopicArchive {
     this.topicId = topicId;
     this.folder = folderOf(clusterId, topicId);
     this.heads = new Heads(store, `${this.folder}heads/`);
-    this.states = new StateObjects(store, `${this.folder}states/`);
-    this.#lists = new PartLists(store, (part) => this.keyOf(part));
+    this.states = new StateObjects(store, `${this.folder}states/`, this.#mayExpire);
+    this.#lists = new PartLists(store, (part) => this.keyOf(part), this.#mayExpire);
   }
 
   /** @throws ARCHIVE_DAMAGED, and what the store throws, as all methods */
@@ -277,7 +284,7 @@ export class TopicArchive {
     const pieces = encodePart(blocks);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     const part = { first, end, bytes, sha256: await hashInSteps(pieces) };
-    await putHashed(this.store, this.keyOf(part), pieces);
+    await putHashed(this.store, this.keyOf(part), pieces, this.#mayExpire);
     return part;
   }
 
@@ -364,9 +371,23 @@ export class TopicArchive {
     if (this.isHeadDamaged) return true;
     const keptMs = Math.max(keepMs, UNUSED_MS);
     const spared = this.head?.orphans?.heads;
-    const usedMs =
-      (await this.heads.thin(nowMs, keptMs, ({ state }) => state?.timeUs, spared)) - UNUSED_MS;
-    const hasUnusedStates = await this.states.tidy(this.heads, usedMs);
+    // Some recent heads are always due, so a lock on them must not keep older objects for ever.
+    const headRefusal = await unlessRefused(() =>
+      this.heads.thin(nowMs, keptMs, ({ state }) => state?.timeUs, spared),
+    );
+    const usedMs = Math.min(nowMs, this.heads.storeMs) - UNUSED_MS;
+    let hasUnusedStates = false;
+    const stateRefusal = await unlessRefused(async () => {
+      hasUnusedStates = await this.states.tidy(this.heads, usedMs);
+    });
+    const hasUnlistedParts = await this.#tidyParts(usedMs);
+    const refusal = headRefusal ?? stateRefusal;
+    if (refusal !== undefined) throw refusal;
+    return hasUnlistedParts || hasUnusedStates;
+  }
+
+  /** Deletes the parts and lists that no head has listed since `usedMs`. @returns true if unlisted ones are left */
+  async #tidyParts(usedMs: number): Promise<boolean> {
     const objects: StoredObject[] = [];
     for await (const object of this.store.list(`${this.folder}parts/`)) {
       if (PART_NAME.test(object.key)) objects.push(object);
@@ -389,9 +410,21 @@ export class TopicArchive {
         await this.#spare(unused, head);
       }
     }
-    for (const { key } of objects) if (unused.has(originalOf(key))) await this.store.delete(key);
-    return unlisted.size > unused.size || hasUnusedStates;
+    await deleteHashed(this.store, objects, unused);
+    return unlisted.size > unused.size;
   }
+
+  /** True for an object that is not recent, and to which the newest head does not refer. */
+  readonly #mayExpire: MayExpire = async (key) => {
+    const { newest, storeMs } = this.heads;
+    for await (const { modifiedMs } of this.store.list(key))
+      if (modifiedMs >= storeMs - THINNED_MS) return false;
+    const unused = new Set([key]);
+    for (const object of newest?.state?.large?.objects ?? [])
+      unused.delete(this.states.keyOf(object));
+    await this.#spare(unused, newest);
+    return unused.size > 0;
+  };
 
   async #refresh(): Promise<void> {
     await this.heads.refresh();
@@ -513,14 +546,16 @@ class PartLists {
   keepsDamaged = false;
   readonly #store: ArchiveStore;
   readonly #keyOf: (part: ArchivedPart) => string;
+  readonly #mayExpire: MayExpire;
   /** Contents of the lists that were read or written here, by their hashes. */
   readonly #known = new Map<string, readonly ArchivedPart[]>();
   /** The same lists, by the hashes of their last parts. */
   readonly #byEnd = new Map<string, { list: ArchivedPart; parts: readonly ArchivedPart[] }>();
 
-  constructor(store: ArchiveStore, keyOf: (part: ArchivedPart) => string) {
+  constructor(store: ArchiveStore, keyOf: (part: ArchivedPart) => string, mayExpire: MayExpire) {
     this.#store = store;
     this.#keyOf = keyOf;
+    this.#mayExpire = mayExpire;
   }
 
   /** Writes the lists that are not there yet. @param hasLists false: others would not understand them */
@@ -578,7 +613,7 @@ class PartLists {
     const body = encodeList(parts);
     const [first, end] = [parts[0]?.first ?? 0, parts.at(-1)?.end ?? 0];
     const list = { first, end, bytes: body.length, sha256: hashOf([body]) };
-    await putHashed(this.#store, this.#keyOf(list), [body]);
+    await putHashed(this.#store, this.#keyOf(list), [body], this.#mayExpire);
     this.#remember(list, parts);
     return list;
   }

@@ -137,6 +137,46 @@ test("a backup to a locked store reports the refused clean-up, and is complete",
   );
 });
 
+test("a lock on recent objects does not keep the expired ones", async (t) => {
+  const { store, topic, append, backUp, keys, leap } = await start(t);
+  await append(2);
+  await backUp();
+  const [trimmed = ""] = keys("parts");
+  await topic.trim(2);
+  const remove = store.delete.bind(store);
+  store.delete = (key) => {
+    store.isLocked = store.nowMs - (store.times.get(key) ?? 0) < 2 * WEEK_MS;
+    return remove(key);
+  };
+  for (let week = 0; week < 4; week += 1) {
+    for (let round = 0; round < 34; round += 1) await backUp();
+    leap(WEEK_MS);
+  }
+  assert.equal((await backUp()).cleanUpRefusal?.reason, "ARCHIVE_REFUSED");
+  assert.equal(store.objects.has(trimmed), false);
+});
+
+test("an old, unlisted part that is uploaded again survives a concurrent clean-up", async (t) => {
+  const { store, append, backUp, open, keys, leap } = await start(t);
+  await append(2);
+  await backUp();
+  const interrupted = await open();
+  const listed = interrupted.head?.parts[0] ?? assert.fail();
+  const blocks = await interrupted.readPart(listed);
+  const part = await interrupted.putPart(blocks, { first: 2, end: 4 });
+  leap(WEEK_MS);
+  store.isLocked = true;
+  await backUp();
+  store.isLocked = false;
+
+  const writer = await open();
+  for (const range of [listed, part, part]) await writer.putPart(blocks, range);
+  await (await open()).tidy(store.nowMs, WEEK_MS);
+  assert.deepEqual(await writer.readPart(part), blocks);
+  // Only the endangered part has got a copy, and only one.
+  assert.equal(keys("parts").length, 3);
+});
+
 test("a part in cold storage is not called restorable until it has been retrieved", async (t) => {
   const { store, append, backUp, restored, verify, keys } = await start(t);
   await append(1);
