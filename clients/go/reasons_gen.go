@@ -59,7 +59,7 @@ const ReasonTopicRestoring Reason = "TOPIC_RESTORING"
 // ReasonTopicNotEmpty: The target topic of a restore has already been used, or was restored from a different archive. A partitioned topic must be created by its restore.
 const ReasonTopicNotEmpty Reason = "TOPIC_NOT_EMPTY"
 
-// ReasonArchiveDamaged: An object in the archive is missing, truncated or corrupt. No partly restored topic is made available.
+// ReasonArchiveDamaged: An object in the archive is missing, truncated or corrupt, or cannot be read although other objects can. No partly restored topic is made available.
 const ReasonArchiveDamaged Reason = "ARCHIVE_DAMAGED"
 
 // ReasonArchiveIncomplete: The first backup of the topic did not finish, so the archive has only some of its records, or only some of its partitions.
