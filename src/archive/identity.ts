@@ -57,6 +57,12 @@ export class ArchiveIdentity {
   }
 }
 
+/** Whether servers of this cluster have used the store as their continuous archive. */
+export async function isContinuous(store: ArchiveStore, clusterId: string): Promise<boolean> {
+  for await (const _ of store.list(`${clusterId}/identity`)) return true;
+  return false;
+}
+
 /** @returns the ID in the object, since another server may have been faster */
 async function createIdentity(store: ArchiveStore, key: string, id: string): Promise<string> {
   await store.putIfAbsent(key, encodeText(`${id}\n`));

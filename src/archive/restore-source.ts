@@ -7,6 +7,9 @@
  * `?` marks an inexact restore. For `=`, see `SAME_NAME_SUFFIX`.
  */
 
+import { MalformedBytesError } from "../base/bytes.ts";
+import { TopicState } from "../topics/topic-state.ts";
+import type { WholeTopic } from "./partitioned-topics.ts";
 import type { ArchivedTopic } from "./topic-archive.ts";
 
 export interface RestoreSource {
@@ -54,4 +57,28 @@ export function parseSource(text: string): RestoreSource | undefined {
   if (id === undefined) return undefined;
   const untilUs = until === undefined ? undefined : Number(until);
   return { clusterId, topicId: Number(id), untilUs, isInexact: flaw !== undefined };
+}
+
+/** True if `later` was restored exactly and completely from `earlier`, and still had all of those offsets in its last backup. */
+export function isContinuation(later: WholeTopic, earlier: WholeTopic): boolean {
+  const members = later.partitions ?? [later];
+  return (earlier.partitions ?? [earlier]).every((member, at) => {
+    const [before, after] = [member?.state, members[at]?.state];
+    if (before === undefined || after === undefined) return false;
+    if (after.startOffset > before.startOffset || after.nextOffset < before.nextOffset)
+      return false;
+    const source = sourceInState(after.bytes);
+    if (source?.clusterId !== earlier.clusterId || source.topicId !== earlier.topicId) return false;
+    return source.untilUs === undefined && !source.isInexact;
+  });
+}
+
+/** @returns undefined also for a state that this version cannot read */
+function sourceInState(bytes: Uint8Array): RestoreSource | undefined {
+  try {
+    return parseSource(TopicState.decode(bytes).restore?.source ?? "");
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return undefined;
+  }
 }

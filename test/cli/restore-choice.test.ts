@@ -53,6 +53,29 @@ for (const [partitions, suffix] of [
     }
   });
 
+  test(`a restored topic takes the place of its source, unless it lacks records of it (${partitions})`, async (t) => {
+    const site = await ArchivedServer.start(t);
+    const remove = async () => {
+      await site.untilArchived("orders");
+      await site.run("topic delete orders --yes");
+    };
+    // An empty predecessor is no alternative either.
+    await site.run("topic create orders");
+    await remove();
+    await site.create("orders", "a", partitions);
+    for (const value of ["b", "c", "d"]) {
+      await remove();
+      await site.run("restore @ orders");
+      await site.run(`produce orders --key k -m ${value}`);
+    }
+    await site.expect("orders", "a", "b", "c", "d");
+    for (const name of suffix === "" ? ["orders"] : ["orders~0", "orders~1"])
+      await site.run(`topic trim ${name} --before end --yes`);
+    await site.run("backup @ orders");
+    await remove();
+    assert.match(await site.run("restore @ orders", 4), /5 deleted topics/);
+  });
+
   test(`a name of two deleted topics is refused, and an ID or a time selects one (${partitions})`, async (t) => {
     const site = await ArchivedServer.start(t);
     const firstId = await site.create("orders", "first", partitions);
@@ -79,6 +102,18 @@ for (const [partitions, suffix] of [
     await site.expect("orders", "first");
   });
 }
+
+test("a name means the topic that had it in the last manual backup", async (t) => {
+  const site = await ArchivedServer.start(t);
+  const nightly = `${site.dir}/nightly`;
+  for (const value of ["first", "second"]) {
+    await site.create("orders", value);
+    await site.run(`backup ${nightly}`);
+    await site.run("topic delete orders --yes");
+  }
+  assert.match(await site.run(`restore ${nightly} orders`), /other topics with this name/);
+  await site.expect("orders", "second");
+});
 
 test("an unfinished or abandoned restore does not hide the original", async (t) => {
   const site = await ArchivedServer.start(t);

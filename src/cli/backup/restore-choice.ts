@@ -8,8 +8,10 @@
  * 3. Its name, unless that leaves several topics.
  */
 
+import { isContinuous } from "../../archive/identity.ts";
 import { membersOf, type WholeTopic, wholeTopics } from "../../archive/partitioned-topics.ts";
 import { archivedClusters, archivedTopics } from "../../archive/restore.ts";
+import { isContinuation } from "../../archive/restore-source.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import type { ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";
 import type { UnreadableTopic } from "../../archive/unreadable-topics.ts";
@@ -164,16 +166,28 @@ export async function chooseTopic(
   const topic = await remaining.topicNamed(named, false, mayBeInexact);
   if (topic === undefined || (isResumed && source.topicId === topic.topicId)) return topic;
   const candidates = remaining.topicsNamed(named).filter((one) => one.topicId <= topic.topicId);
-  if (candidates.slice(0, -1).every(({ state }) => state === undefined)) return topic;
-  const isDeleted =
-    (await choice.isDeleted(topic)) ||
-    (untilUs === undefined && (await request.target.hasDeleted(clusterId, topic.topicId)));
-  if (!isDeleted) return topic;
+  const isAlternative = (one: WholeTopic) =>
+    !isEmpty(one) && !candidates.some((later) => isContinuation(later, one));
+  if (!candidates.slice(0, -1).some(isAlternative) || !(await isDeleted(topic, request)))
+    return topic;
   const lines = [
     `Cannot restore topic "${named}": the archive has ${candidates.length} deleted topics with this name`,
     ...(await offerTopics(candidates, request, present !== undefined)),
   ];
   throw new CommandError(lines.join("\n"), { exitCode: EXIT.refused });
+}
+
+/**
+ * Whether a topic had been deleted at the requested time. Without `--until`, that is the time of the last manual backup,
+ * or the present for a continuous archive, whose list may be an interval behind.
+ */
+async function isDeleted(
+  topic: WholeTopic,
+  { choice, store, target, clusterId, untilUs }: ClusterRequest,
+): Promise<boolean> {
+  if (await choice.isDeleted(topic)) return true;
+  if (untilUs !== undefined || !(await isContinuous(store, clusterId))) return false;
+  return (await target.hasDeleted(clusterId, topic.topicId)) === true;
 }
 
 async function chooseById(
