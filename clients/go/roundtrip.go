@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
+	"strings"
 )
 
 // checkRoundTrip returns an error unless a reader would decode data to the same value. It names a place, but no content.
@@ -20,10 +22,13 @@ func checkRoundTrip[T any](value *T, data []byte) error {
 	return nil
 }
 
-// findChange compares by content: nil equals an empty slice or map, and a number in an interface may become a float64.
+// findChange compares by content: nil equals an empty slice or map, and a value in an interface may take the form of its JSON.
 func findChange(given, read reflect.Value) (place string, isChanged bool) {
+	isUntyped := read.Kind() == reflect.Interface
 	given, read = contentOf(given), contentOf(read)
 	switch {
+	case isUntyped && given.IsValid() && isPlainJSON(read) && changesForm(given):
+		return findChangedJSON(given, read)
 	case isNothing(given) || isNothing(read):
 		return "", !(isNothing(given) && isNothing(read)) && !haveSameJSON(given, read)
 	case given.Type() == read.Type() && given.Kind() == reflect.Struct:
@@ -56,16 +61,69 @@ func findChangedField(given, read reflect.Value) (string, bool) {
 	for at := range given.NumField() {
 		field := given.Type().Field(at)
 		switch {
-		case field.Tag.Get("json") == "-" || field.Type.PkgPath() == "sync" || (isOpaque && !field.IsExported()):
+		case isOmitted(field) || (isOpaque && !field.IsExported()):
+		case isOpaque && field.Anonymous && encodesItself(given.Field(at)):
+			// A wrapper chooses its own format, such as a time.Time in whole seconds.
 		case field.IsExported() || field.Anonymous:
 			if place, isChanged := findChange(given.Field(at), read.Field(at)); isChanged {
 				return "." + field.Name + place, true
 			}
-		case !given.Field(at).IsZero() && read.Field(at).IsZero():
+		case isHiddenByMistake(given, at) && read.Field(at).IsZero():
 			return "." + field.Name, true
 		}
 	}
 	return "", isOpaque && !haveSameJSON(given, read)
+}
+
+func isOmitted(field reflect.StructField) bool {
+	return field.Tag.Get("json") == "-" || field.Type.PkgPath() == "sync"
+}
+
+// isHiddenByMistake reports whether an unexported field is set and was meant to be stored, because it has a JSON name or
+// its struct exports nothing. Other unexported fields are the usual way to keep local state out of JSON.
+func isHiddenByMistake(value reflect.Value, at int) bool {
+	field := value.Type().Field(at)
+	if field.IsExported() || field.Anonymous || isOmitted(field) || value.Field(at).IsZero() {
+		return false
+	}
+	return field.Tag.Get("json") != "" || !slices.ContainsFunc(reflect.VisibleFields(value.Type()), reflect.StructField.IsExported)
+}
+
+// isPlainJSON reports whether encoding/json could have decoded the value into an empty interface.
+func isPlainJSON(value reflect.Value) bool {
+	return !value.IsValid() || value.Type().PkgPath() == ""
+}
+
+// changesForm reports whether the value cannot be compared directly with its JSON.
+func changesForm(value reflect.Value) bool {
+	kind := value.Type()
+	return kind.Kind() == reflect.Struct || encodesItself(value) || kind == reflect.TypeFor[json.Number]() ||
+		(kind.Kind() == reflect.Slice && kind.Elem().Kind() == reflect.Uint8) ||
+		(kind.Kind() == reflect.Map && kind.Key().Kind() != reflect.String)
+}
+
+// findChangedJSON compares the JSON of a value with what an interface holds, whose float64 can round an integer.
+func findChangedJSON(given, read reflect.Value) (string, bool) {
+	if given.Type() == reflect.TypeFor[json.Number]() {
+		return "", !read.CanFloat() || !(strings.ContainsAny(given.String(), ".eE") || haveSameJSON(given, read))
+	}
+	if given.Kind() == reflect.Struct && !encodesItself(given) {
+		for at := range given.NumField() {
+			if isHiddenByMistake(given, at) {
+				return "." + given.Type().Field(at).Name, true
+			}
+		}
+	}
+	var exact any
+	decoder := json.NewDecoder(bytes.NewReader(jsonOf(given)))
+	decoder.UseNumber()
+	if decoder.Decode(&exact) != nil {
+		return "", true
+	}
+	if number, isNumber := exact.(json.Number); isNumber {
+		return findChangedJSON(reflect.ValueOf(number), read)
+	}
+	return findChange(reflect.ValueOf(exact), read)
 }
 
 func findChangedEntry(given, read reflect.Value) (string, bool) {

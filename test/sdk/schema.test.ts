@@ -94,14 +94,14 @@ test("a value that readers would get in another form is refused", async () => {
     const schema = z.object({ id: z.number().default(Math.random), times: z.array(at) });
     return log.topic("changed", { schema }).append({ value: { times: [new Date(AT)] } });
   };
-  for (const at of [z.union([z.date(), z.string()]), z.date().catch(new Date(0)), z.unknown()])
+  for (const at of [z.union([z.date(), z.string()]), z.date().catch(new Date(0))])
     await assert.rejects(append(at), /times\.0: Readers would get another value/);
-  for (const at of [z.coerce.date(), z.string()]) await append(at);
+  for (const at of [z.coerce.date(), z.string(), z.unknown()]) await append(at);
   const reused = new Date(AT);
   const appending = log.topic("changed", { schema: z.coerce.date() }).append({ value: reused });
   reused.setTime(0);
   await appending;
-  assert.equal((await textsOf(plain.read())).length, 3);
+  assert.equal((await textsOf(plain.read())).length, 4);
 });
 
 test("appends keep their order although validation is asynchronous", async () => {

@@ -93,6 +93,11 @@ class PartialRefund(Refund):
     cents: int
 
 
+@dataclass
+class Tagged:
+    tag: str | UUID
+
+
 @dataclass(eq=False)
 class Job:
     action: Refund | PartialRefund
@@ -105,8 +110,8 @@ class Job:
         (Refund, PartialRefund(1, 5), "as Refund"),
         (Refund, {"id": 1, "secret": 5}, "as Refund"),
         (list[str | Decimal], ["secret", Decimal(1)], r"value\[1\]: this Decimal .* as str"),
-        (dict, {"secret": UUID(int=7)}, "as str"),
-        (dict, {1: "secret"}, "other content"),
+        (Tagged, Tagged(UUID(int=7)), "value.tag: this UUID would be read as str"),
+        (dict, {1: "secret", "1": ""}, "other content"),
         (float, 2**53 + 1, "as float"),
     ],
 )
@@ -116,9 +121,7 @@ def test_a_value_that_would_change_is_refused(kind: object, value: object, messa
     assert "secret" not in str(caught.value)
 
 
-@pytest.mark.parametrize(
-    "options", [{"serialization_alias": "dry"}, {"validation_alias": "dry"}, {"exclude": True}]
-)
+@pytest.mark.parametrize("options", [{"serialization_alias": "dry"}, {"validation_alias": "dry"}])
 def test_a_field_that_would_get_its_default_is_refused(options: dict[str, object]) -> None:
     pydantic = import_module("pydantic")
     model = pydantic.create_model("Cleanup", dry_run=(bool, pydantic.Field(False, **options)))
@@ -132,8 +135,31 @@ def test_a_field_that_would_get_its_default_is_refused(options: dict[str, object
         (Job, Job(Refund(1))),
         (Item, {"id": 1}),
         (list[float], (1, 2.5)),
+        (dict, {"id": UUID(int=7), "tags": {"a"}, "refund": Refund(1), "counts": {404: 1}}),
+        (object, datetime(2026, 1, 1, tzinfo=ZoneInfo("UTC"))),
+        (datetime | None, "2026-01-01T00:00:00Z"),
+        (list[UUID], [UUID(int=7).hex]),
+        (set[int], [2, 1]),
         (datetime, datetime(2026, 10, 25, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))),
     ],
 )
 def test_a_value_with_the_same_content_is_accepted(kind: object, value: object) -> None:
     assert Codec(kind).encode(value)
+
+
+def test_a_model_may_exclude_a_field_and_have_untyped_ones() -> None:
+    pydantic = import_module("pydantic")
+    cache = (int, pydantic.Field(0, exclude=True))
+    model = pydantic.create_model("Event", cache=cache, details=(dict, ...))
+    details = {"at": datetime(2026, 1, 1, tzinfo=ZoneInfo("UTC"))}
+    stored = Codec(model).encode(model(cache=1, details=details))
+    assert stored == b'{"details":{"at":"2026-01-01T00:00:00Z"}}'
+    with pytest.raises(TypeError, match="as NoneType"):
+        Codec(model).encode(model(details={"ratio": float("nan")}))
+
+
+def test_a_default_of_another_type_is_no_conversion() -> None:
+    pydantic = import_module("pydantic")
+    model = pydantic.create_model("Cap", to=(object, pydantic.Field("", serialization_alias="t")))
+    with pytest.raises(TypeError, match=r"value\.to"):
+        Codec(model).encode(model(to=Decimal(5)))

@@ -13,10 +13,23 @@ export function* convertedPaths(value: unknown, path: Path = []): Generator<Path
 
 /** Compares only one place, because other parts of a schema's output may be random or depend on the time. */
 export function differsAt(path: Path, expected: unknown, read: unknown): boolean {
-  const [one, other] = [expected, read].map((root) =>
-    path.reduce((part, name) => Object(part)[name], root),
-  );
+  const [one, other] = [valueAt(path, expected), valueAt(path, read)];
   return Object(one).constructor !== Object(other).constructor || textOf(one) !== textOf(other);
+}
+
+export function valueAt(path: Path, root: unknown): unknown {
+  return path.reduce((part, name) => Object(part)[name], root);
+}
+
+/** Parses JSON, and replaces the values at these places. */
+export function withValueAt(json: string, paths: readonly Path[], value: unknown): unknown {
+  const root: unknown = JSON.parse(json);
+  for (const path of paths) {
+    const name = path.at(-1);
+    if (name === undefined) return value;
+    Object(valueAt(path.slice(0, -1), root))[name] = value;
+  }
+  return root;
 }
 
 function textOf(value: unknown): string {

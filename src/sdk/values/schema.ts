@@ -8,7 +8,7 @@ import type {
   SchemaIssue,
   SchemaResult,
 } from "../types.ts";
-import { convertedPaths, differsAt } from "./round-trip.ts";
+import { convertedPaths, differsAt, type Path, valueAt, withValueAt } from "./round-trip.ts";
 import { SchemaError } from "./schema-error.ts";
 import { partsOf, type RecordParts } from "./values.ts";
 
@@ -30,11 +30,21 @@ export async function checkParts(schema: Schema, parts: RecordParts): Promise<vo
   ]);
   if (read.issues) throw schemaError("Cannot append the record", read.issues);
   if (direct === undefined || direct.issues) return;
-  const path = paths.find((one) => differsAt(one, direct.value, read.value));
+  const changed = paths.filter((one) => differsAt(one, direct.value, read.value));
+  const path = changed.length > 0 ? await findTyped(schema, `${value}`, changed) : undefined;
   if (path === undefined) return;
   const message =
     "Readers would get another value; convert it to JSON, or let the schema convert it back";
   throw schemaError("Cannot append the record", [{ message, path }]);
+}
+
+/** Returns a place for which the schema has a type. Where it passes anything through, readers expect plain JSON. */
+async function findTyped(schema: Schema, json: string, paths: readonly Path[]) {
+  const probe = Symbol();
+  const result = await validateInput(schema, withValueAt(json, paths, probe));
+  if (result === undefined) return paths[0];
+  if (result.issues) return result.issues[0]?.path ?? paths[0];
+  return paths.find((path) => valueAt(path, result.value) !== probe);
 }
 
 /** A schema that expects only JSON may throw for other input. */

@@ -8,6 +8,7 @@ import enum
 import functools
 import json
 import re
+import sys
 import types
 import typing
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -17,7 +18,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeAlias
 from uuid import UUID
 
-from ._round_trip import check_unchanged
+from ._round_trip import RoundTrip
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -58,13 +59,14 @@ _SCALARS: dict[object, tuple[tuple[type, ...], Callable[[Any], object]]] = {
 class Codec:
     def __init__(self, value_type: object) -> None:
         self._convert = _converter(value_type, {})
+        self._round_trip = RoundTrip(value_type, _converts)
 
     def encode(self, value: object) -> bytes:
         """Refuse a value that a worker could not decode, or would get with other content."""
         data = json.dumps(
             value, default=_to_json, allow_nan=False, ensure_ascii=False, separators=(",", ":")
         ).encode()
-        check_unchanged(value, self.decode(data))
+        self._round_trip.check(value, self.decode(data))
         return data
 
     def decode(self, data: bytes) -> Any:
@@ -114,6 +116,25 @@ def _to_json(value: Any) -> object:
     if isinstance(value, set | frozenset):
         return list(value)
     raise TypeError(f"cannot store a value of the type {kind.__name__} as JSON")
+
+
+def _converts(given: Any, read: Any) -> bool:
+    """Whether `read` is `given` in another type, as a UUID and its string are."""
+    if isinstance(read, set | frozenset) and isinstance(given, list | tuple):
+        with contextlib.suppress(TypeError):
+            return set(given) == read
+    if isinstance(given, str) and isinstance(read, date | UUID | Decimal):
+        with contextlib.suppress(KeyError, ValueError):
+            return _to_scalar(type(read), given, "value") == read
+    encoders: list[Callable[[Any], object]] = [_to_json]
+    # The fields of a model have pydantic's formats.
+    if "pydantic_core" in sys.modules:
+        encoders.append(sys.modules["pydantic_core"].to_jsonable_python)
+    for encoder in encoders:
+        with contextlib.suppress(TypeError, ValueError, RuntimeError):
+            if json.dumps(given, default=encoder) == json.dumps(read, default=encoder):
+                return True
+    return False
 
 
 def _expect(value: Any, place: str, *kinds: type) -> Any:

@@ -13,8 +13,22 @@ export function* convertedPaths(value, path = []) {
 }
 /** Compares only one place, because other parts of a schema's output may be random or depend on the time. */
 export function differsAt(path, expected, read) {
-    const [one, other] = [expected, read].map((root) => path.reduce((part, name) => Object(part)[name], root));
+    const [one, other] = [valueAt(path, expected), valueAt(path, read)];
     return Object(one).constructor !== Object(other).constructor || textOf(one) !== textOf(other);
+}
+export function valueAt(path, root) {
+    return path.reduce((part, name) => Object(part)[name], root);
+}
+/** Parses JSON, and replaces the values at these places. */
+export function withValueAt(json, paths, value) {
+    const root = JSON.parse(json);
+    for (const path of paths) {
+        const name = path.at(-1);
+        if (name === undefined)
+            return value;
+        Object(valueAt(path.slice(0, -1), root))[name] = value;
+    }
+    return root;
 }
 function textOf(value) {
     return JSON.stringify(value, (_, part) => (typeof part === "bigint" ? `${part}` : part));

@@ -1,6 +1,6 @@
 // Generated from src/sdk/values/schema.ts by "npm run generate". Do not edit.
 /** Validates values against a Standard Schema. Both directions validate the stored JSON, so what is appended can be read. */
-import { convertedPaths, differsAt } from "./round-trip.js";
+import { convertedPaths, differsAt, valueAt, withValueAt } from "./round-trip.js";
 import { SchemaError } from "./schema-error.js";
 import { partsOf } from "./values.js";
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
@@ -22,11 +22,22 @@ export async function checkParts(schema, parts) {
         throw schemaError("Cannot append the record", read.issues);
     if (direct === undefined || direct.issues)
         return;
-    const path = paths.find((one) => differsAt(one, direct.value, read.value));
+    const changed = paths.filter((one) => differsAt(one, direct.value, read.value));
+    const path = changed.length > 0 ? await findTyped(schema, `${value}`, changed) : undefined;
     if (path === undefined)
         return;
     const message = "Readers would get another value; convert it to JSON, or let the schema convert it back";
     throw schemaError("Cannot append the record", [{ message, path }]);
+}
+/** Returns a place for which the schema has a type. Where it passes anything through, readers expect plain JSON. */
+async function findTyped(schema, json, paths) {
+    const probe = Symbol();
+    const result = await validateInput(schema, withValueAt(json, paths, probe));
+    if (result === undefined)
+        return paths[0];
+    if (result.issues)
+        return result.issues[0]?.path ?? paths[0];
+    return paths.find((path) => valueAt(path, result.value) !== probe);
 }
 /** A schema that expects only JSON may throw for other input. */
 async function validateInput(schema, input) {
