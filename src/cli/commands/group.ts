@@ -18,6 +18,7 @@ import {
   readChanges,
   YES_FLAG,
 } from "../command.ts";
+import { warnIfHeldBack } from "../consume/held-back.ts";
 import {
   findExactPlace,
   parseStartPlace,
@@ -103,11 +104,13 @@ export const GROUP_COMMANDS: readonly Command[] = [
       if (retryForMs !== undefined) {
         settings.maxAttempts = attemptsToLast(retryForMs, firstDelayMsOf(settings));
       }
-      const { request, text } = await resolvePlace(server, topic, place);
+      const { request, text, partitionCount } = await resolveFirstPlace(server, topic, place);
       const answer = await server.groups.createGroup({ ...request, group, settings });
       context.say(
         `Created consumer group ${group} of topic ${topic}, starting at ${text}. ${describeRetries(answer.group)}`,
       );
+      if (place.at === "last" || place.at === "time")
+        await warnIfHeldBack(server, { topic, partitionCount }, () => context.say(HELD_UP));
       context.print(protoJson(GroupSchema, answer.group));
     },
   }),
@@ -420,26 +423,50 @@ async function getWithMembers(server: ServerConnection, input: CommandInput) {
   return await server.groups.getGroup({ topic, group, includePartitions: true });
 }
 
+const HELD_UP =
+  "An open transaction holds up the topic; the group gets the records after it when it ends";
+
+/** As {@link resolvePlace}, for a new group, which the server can start behind an open transaction. */
+async function resolveFirstPlace(server: ServerConnection, topic: string, place: StartPlace) {
+  try {
+    return await resolvePlace(server, topic, place);
+  } catch (thrown) {
+    const relative = relativeStartOf(place);
+    if (relative === undefined || failureOf(thrown).reason !== "TRANSACTION_PENDING") throw thrown;
+    return { request: { topic, start: relative.start }, text: relative.text, partitionCount: 1 };
+  }
+}
+
+/** Undefined unless the place is the end or a time. */
+function relativeStartOf(place: StartPlace) {
+  if (place.at === "time") {
+    const start = { case: "appendTimeUnixUs", value: BigInt(place.timeUs) } as const;
+    return { start, text: printTime(place.timeUs) };
+  }
+  if (place.at !== "last" || place.count > 0) return undefined;
+  return { start: { case: "lastRecords", value: 0n } as const, text: "the end" };
+}
+
 /** Turns a place into the fields of a request, and into text. The partitions of a topic each find their own offset. */
 async function resolvePlace(server: ServerConnection, topic: string, place: StartPlace) {
   try {
     const { offset, topicId } = await findExactPlace(server, topic, place);
     const start = { case: "offset", value: BigInt(offset) } as const;
-    return { request: { topic, topicId, start }, offset, text: `offset ${offset}` };
+    return {
+      request: { topic, topicId, start },
+      offset,
+      text: `offset ${offset}`,
+      partitionCount: 1,
+    };
   } catch (thrown) {
     const { topicId, partitionCount } = layoutIn(thrown);
     const request = { topic, topicId: BigInt(topicId), includePartitions: true };
-    if (place.at === "start") return { request, text: "the start of each partition" };
-    if (place.at === "time") {
-      const start = { case: "appendTimeUnixUs", value: BigInt(place.timeUs) } as const;
-      return {
-        request: { ...request, start },
-        text: `${printTime(place.timeUs)} in each partition`,
-      };
-    }
-    if (place.at === "last" && place.count === 0) {
-      const start = { case: "lastRecords", value: 0n } as const;
-      return { request: { ...request, start }, text: "the end of each partition" };
+    if (place.at === "start")
+      return { request, text: "the start of each partition", partitionCount };
+    const relative = relativeStartOf(place);
+    if (relative !== undefined) {
+      const text = `${relative.text} ${place.at === "time" ? "in" : "of"} each partition`;
+      return { request: { ...request, start: relative.start }, text, partitionCount };
     }
     throw new UsageError(
       `Cannot use this --offset for all of topic ${topic}: each of its ${partitionCount} partitions has its own offsets. ` +

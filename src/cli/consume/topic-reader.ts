@@ -17,6 +17,7 @@ import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, exitCodeOf, UsageError, withFix } from "../errors.ts";
 import { checkPartition, type Layout, layoutIn } from "../partitions.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
+import { warnIfHeldBack } from "./held-back.ts";
 import { findSelectedPlace, type StartPlace } from "./selection.ts";
 
 /** With several servers: attempts in a row to reach one. */
@@ -223,7 +224,9 @@ function mergePartitions(
     follows: isFollowing,
     calls: {
       ...connectCalls(...streams),
-      consume: upToStableOffset(consumeCall(server.transport, timeoutMs), context),
+      consume: upToStableOffset(consumeCall(server.transport, timeoutMs), () => {
+        if (!isFollowing) context.say(HELD_BACK);
+      }),
       inPartition: (cause, partition) => {
         if (signal.aborted) return signal.reason;
         const failure = failureOf(cause);
@@ -248,7 +251,18 @@ function mergePartitions(
   return {
     recordCount: undefined,
     async *messages() {
-      if (!isEmpty) yield* reader.messages();
+      if (isEmpty) return;
+      const check = new AbortController();
+      // The check must not delay the tail, which would miss the records that are appended meanwhile.
+      if (isFollowing)
+        void warnIfHeldBack(server, { topic, partitionCount, only, signal: check.signal }, () =>
+          context.say(HELD_UP),
+        );
+      try {
+        yield* reader.messages();
+      } finally {
+        check.abort();
+      }
     },
     mark: () => reader.mark(),
   };
@@ -263,7 +277,7 @@ const AS_COMMITTED = Uint8Array.of(
 /** A long transaction makes linearizable reads fail. The command then reads up to that transaction, and says so. */
 function upToStableOffset(
   consume: ReturnType<typeof consumeCall>,
-  context: CommandContext,
+  onBlocked: () => void,
 ): typeof consume {
   let isBlocked = false;
   return async (request, signal) => {
@@ -271,7 +285,7 @@ function upToStableOffset(
       if (!isBlocked) return await consume(request, signal);
     } catch (thrown) {
       if (failureOf(thrown).reason !== "TRANSACTION_PENDING") throw thrown;
-      if (!isBlocked) context.say(HELD_BACK);
+      if (!isBlocked) onBlocked();
       isBlocked = true;
     }
     return await consume(Buffer.concat([request, AS_COMMITTED]), signal);

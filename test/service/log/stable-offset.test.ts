@@ -188,7 +188,6 @@ test("requests behind an open transaction", async (t) => {
     for (const line of [
       "topic trim purged --before end --yes",
       "group move purged g --offset end --yes",
-      "group create purged new --offset end",
     ]) {
       const { code, stderr } = await whileWaiting(
         runCli(line.split(" "), { env: { PROGLOG_SERVER: address } }),
