@@ -111,6 +111,8 @@ export const GROWTH_LEVEL = 14;
 export const TRANSACTIONS_LEVEL = 15;
 /** The eviction of a transactional ID does not let its fenced producers continue. */
 export const KEPT_FENCES_LEVEL = 16;
+/** The ID of a native transaction that was retried is not evicted. */
+export const KEPT_COMMIT_IDS_LEVEL = 16;
 /** Every server finds the visits to an archive that have their numbers in their names. */
 export const NUMBERED_VISITS_LEVEL = 16;
 /** The sizes and the default limits that retention uses are replicated. */

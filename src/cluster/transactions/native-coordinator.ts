@@ -15,6 +15,7 @@
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { KEPT_COMMIT_IDS_LEVEL } from "../../metadata/feature-levels.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
 import { findLost } from "../../topics/groups/strict-settlement.ts";
 import type { TransactionKey, TransactionSettlement } from "../../topics/transactions/commands.ts";
@@ -91,6 +92,11 @@ export class NativeCoordinator {
         number = await this.#afterFailure(coordinator, transaction, { key, used });
         if (number === undefined) throw withOutcome(error, "none");
       }
+    } else {
+      await this.#keepIdOfRetry(coordinator, transaction, caller).catch((error: unknown) => {
+        // Withholding the outcome would not stop a delayed attempt.
+        if (!(error instanceof ProglogError)) throw error;
+      });
     }
     await this.#completer.complete(coordinator, number);
     return committed;
@@ -110,6 +116,8 @@ export class NativeCoordinator {
     if (settlement === undefined) this.#checkRemembered(coordinator, transaction);
     else checkHeld(coordinator, settlement);
     const parts = await transaction.plan();
+    if (parts.some(({ records }) => records.length > 0))
+      await this.#keepIdOfRetry(coordinator, transaction, caller);
     // Otherwise the available partitions would hold up their readers while the transaction waits for another.
     if (parts.length > 1)
       await Promise.all(parts.map(({ partitionId }) => this.#calls.awaitLeader(partitionId)));
@@ -136,6 +144,19 @@ export class NativeCoordinator {
       propose(coordinator, { ...command, partitionIds: used, settlement }, "done", caller);
     await (settlement ? coordinator.handle.groups.settleBy(settlement.group, decide) : decide());
     return committed;
+  }
+
+  /** A transaction with a settlement needs no ID, because it cannot commit twice. @throws TRANSACTION_LIMIT */
+  async #keepIdOfRetry(
+    coordinator: OpenTopic,
+    { firstAttemptMs, id, settlement }: NativeTransaction,
+    caller: Abortable,
+  ): Promise<void> {
+    if (firstAttemptMs === undefined || settlement !== undefined) return;
+    if (!this.#node.hasLevel(KEPT_COMMIT_IDS_LEVEL)) return;
+    const number = coordinator.partition.machine.state.decisions.numberOf(id);
+    const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(coordinator);
+    await propose(coordinator, { kind: "keep-id", id, number, replacesOldestId }, "done", caller);
   }
 
   /**

@@ -14,6 +14,7 @@ const ENDING: ReadonlySet<TransactionCommand["kind"]> = new Set([
   "end",
   "complete",
   "barrier",
+  "keep-id",
   "decide",
   "force-abort",
 ]);

@@ -1,4 +1,5 @@
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
 import type { OpenTransaction } from "../../topics/transactions/table.ts";
 import { TRANSACTIONAL_ID_LIFETIME_MS } from "../../topics/transactions/transactional-ids.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
@@ -145,7 +146,9 @@ export class Sweeper {
       topic.entry.name === TRANSACTIONS_TOPIC_NAME
         ? [transactionalIds, TRANSACTIONAL_ID_LIFETIME_MS]
         : [decisions, this.#node.kafkaMemory.commitIdLifetimeMs];
-    const isDue = (nowUs: number) => nowUs - oldestIdUs > EXPIRY_SLACK * lifetimeMs * 1_000;
+    const isDue = (nowUs: number) =>
+      nowUs - oldestIdUs > EXPIRY_SLACK * lifetimeMs * 1_000 ||
+      nowUs - decisions.oldestRetryUs > EXPIRY_SLACK * COMMIT_ID_LIFETIME_MS * 1_000;
     if (!isDue(this.#node.clock.wallUs())) return;
     const nowUs = this.#node.clockWatch.earliestUs(lifetimeMs);
     if (!isDue(nowUs)) return;

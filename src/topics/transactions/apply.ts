@@ -50,9 +50,13 @@ export function applyTransactionCommand(
     case "barrier":
       return DONE;
     case "expire-ids":
-      data.decisions.expire(command.beforeUs);
+      data.decisions.expire(command.beforeUs, clockUs);
       data.transactionalIds.expire(command.beforeUs);
       return DONE;
+    case "keep-id": {
+      const { id, number, replacesOldestId } = command;
+      return data.decisions.keep({ id, number, timeUs: clockUs }, replacesOldestId) ?? DONE;
+    }
     case "init-producer":
       return initProducer(data, command, clockUs);
     case "add-partitions":

@@ -98,6 +98,8 @@ const COMMANDS = {
   barrier: [12, struct({})],
   /** Forgets the IDs of native transactions, or the transactional IDs, that were last used before that time. */
   "expire-ids": [13, struct({ beforeUs: INTEGER })],
+  /** See `DecisionTable.keep`. It needs feature level 16. */
+  "keep-id": [14, struct({ id: TEXT, number: optional(INTEGER), replacesOldestId: FLAG })],
 
   // The commands of the coordinator of Kafka's transactions. `revision` is that of the state by which the caller was
   // authorized, `spareProducerId` is used if a new producer ID is needed, and `bytesMax` limits the memory of all IDs.

@@ -1,5 +1,7 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
+import { type Decoded, FLAG, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
+import type { Refusal } from "../errors.ts";
+import { exceeded } from "./errors.ts";
 
 /** A partition remembers the IDs of this many native transactions, for this long, in order to recognize retries. */
 export const COMMIT_IDS_MAX = 32_768;
@@ -20,6 +22,9 @@ export const DECISION = struct({
 export type Decision = Decoded<typeof DECISION>;
 
 const COMMIT = struct({ id: TEXT, number: INTEGER, timeUs: INTEGER });
+/** It has a number once the transaction is committed. */
+const RETRY = struct({ id: TEXT, number: optional(INTEGER), timeUs: INTEGER });
+const RETRIES = listOf(RETRY);
 const TABLE = struct({ forgottenUs: INTEGER, pending: listOf(DECISION), commits: listOf(COMMIT) });
 
 /**
@@ -32,10 +37,12 @@ export class DecisionTable {
   readonly #pending = new Map<number, Decision>();
   /** By ID, oldest first. */
   readonly #commits = new Map<string, Decoded<typeof COMMIT>>();
+  /** By ID, oldest first. They expire only by time. */
+  readonly #retries = new Map<string, Decoded<typeof RETRY>>();
   #forgottenUs = 0;
 
   get isUnused(): boolean {
-    return this.#pending.size === 0 && this.#commits.size === 0 && this.#forgottenUs === 0;
+    return this.memoryBytes === 0 && this.#forgottenUs === 0;
   }
 
   /** The decisions that a participant may still lack, by number. */
@@ -54,13 +61,22 @@ export class DecisionTable {
     return oldest?.timeUs ?? Number.POSITIVE_INFINITY;
   }
 
+  /** Infinity if no ID is kept. */
+  get oldestRetryUs(): number {
+    const [oldest] = this.#retries.values();
+    return oldest?.timeUs ?? Number.POSITIVE_INFINITY;
+  }
+
   get memoryBytes(): number {
-    return this.#pending.size * DECISION_BYTES + this.#commits.size * COMMIT_ID_BYTES;
+    return (
+      this.#pending.size * DECISION_BYTES +
+      (this.#commits.size + this.#retries.size) * COMMIT_ID_BYTES
+    );
   }
 
   /** The number of the native transaction that was committed with this ID. */
   numberOf(id: string): number | undefined {
-    return this.#commits.get(id)?.number;
+    return this.#commits.get(id)?.number ?? this.#retries.get(id)?.number;
   }
 
   add(decision: Decision): void {
@@ -72,21 +88,42 @@ export class DecisionTable {
   }
 
   remember(commit: Decoded<typeof COMMIT>, replacesOldest: boolean): void {
-    if (this.#commits.size >= (replacesOldest ? COMMIT_IDS_MIN : COMMIT_IDS_MAX)) {
-      const [oldest] = this.#commits.values();
-      if (oldest !== undefined) this.#forget(oldest);
-    }
+    if (this.#commits.size >= (replacesOldest ? COMMIT_IDS_MIN : COMMIT_IDS_MAX))
+      this.#forgetOldest();
     this.#commits.set(commit.id, commit);
+    if (this.#retries.delete(commit.id)) this.#retries.set(commit.id, commit);
   }
 
-  expire(beforeUs: number): void {
+  /**
+   * Exempts the ID of a retried transaction from eviction. Another attempt may still be on its way, and nothing in it
+   * shows how long it was delayed.
+   * @param replacesOldest memory is short, so these IDs get up to half of what the partition uses
+   */
+  keep(retry: Decoded<typeof RETRY>, replacesOldest: boolean): Refusal | undefined {
+    const number = retry.number ?? this.numberOf(retry.id);
+    if (!this.#retries.delete(retry.id)) {
+      const countMax = replacesOldest
+        ? Math.max(COMMIT_IDS_MIN, this.#commits.size)
+        : COMMIT_IDS_MAX;
+      if (this.#retries.size >= countMax) return exceeded("retried transactions", countMax);
+      if (replacesOldest && this.#commits.size > COMMIT_IDS_MIN) this.#forgetOldest();
+    }
+    this.#retries.set(retry.id, { ...retry, number });
+    return undefined;
+  }
+
+  expire(beforeUs: number, clockUs: number): void {
+    const keptUs = Math.min(beforeUs, clockUs - COMMIT_ID_LIFETIME_MS * 1_000);
+    for (const { id, timeUs } of this.#retries.values())
+      if (timeUs < keptUs) this.#retries.delete(id);
     for (const commit of this.#commits.values()) if (commit.timeUs < beforeUs) this.#forget(commit);
   }
 
-  /** Bytes: see {@link TABLE}. */
+  /** Bytes: see {@link TABLE}. {@link RETRIES} follows, unless it is empty. */
   encode(writer: ByteWriter): void {
     const [pending, commits] = [[...this.#pending.values()], [...this.#commits.values()]];
     TABLE.write(writer, { forgottenUs: this.#forgottenUs, pending, commits });
+    if (this.#retries.size > 0) RETRIES.write(writer, [...this.#retries.values()]);
   }
 
   static decode(reader: ByteReader): DecisionTable {
@@ -95,7 +132,14 @@ export class DecisionTable {
     table.#forgottenUs = forgottenUs;
     for (const decision of pending) table.add(decision);
     for (const commit of commits) table.#commits.set(commit.id, commit);
+    if (reader.remaining > 0)
+      for (const retry of RETRIES.read(reader)) table.#retries.set(retry.id, retry);
     return table;
+  }
+
+  #forgetOldest(): void {
+    const [oldest] = this.#commits.values();
+    if (oldest !== undefined) this.#forget(oldest);
   }
 
   #forget({ id, timeUs }: Decoded<typeof COMMIT>): void {

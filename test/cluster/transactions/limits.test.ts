@@ -70,6 +70,22 @@ test("the IDs of commits expire sooner while several topics need their memory", 
   assert.equal(decisions.memoryBytes, 0);
 });
 
+for (const committer of ["the retry", "the first attempt"]) {
+  test(`a delayed attempt has no effect although memory is short, if ${committer} has committed`, async (t) => {
+    const { cluster, node } = await begin(t);
+    const { state } = node.work.replicas.find("t").partition.machine;
+    if (committer === "the first attempt") await commit(cluster, "once");
+    await commit(cluster, "once", { firstAttemptMs: node.work.clock.monotonicMs() });
+    for (let at = 0; at < 200; at += 1) await commit(cluster, `${at}`);
+    assert.notEqual(state.decisions.forgottenUs, 0);
+    await cluster.clock.advance(120_000);
+    await commit(cluster, "once");
+    assert.equal(state.nextOffset, 201);
+    await cluster.clock.advance(600_000);
+    assert.equal(state.decisions.memoryBytes, 0);
+  });
+}
+
 test("partitions that join a transaction together change its state once", async (t) => {
   const { cluster, start } = await begin(t);
   const producer = await start("app");

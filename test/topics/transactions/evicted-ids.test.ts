@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EVICTION_IDLE_MS } from "../../../src/topics/transactions/transactional-ids.ts";
-import { initOf, Machine } from "./machine.ts";
+import { commitOf, initOf, Machine } from "./machine.ts";
 
 const bytesMax = 40_000;
 const ZOMBIE = { producerId: 1, epoch: 0 };
@@ -52,4 +52,15 @@ test("the commands of feature level 15 keep their outcomes", () => {
   const { flood, init } = begin(false);
   assert.equal(flood("a"), "ok");
   assert.equal(init("billing", ZOMBIE), "ok");
+});
+
+test("the IDs of retried commits survive restarts, and further ones are refused when memory is short", () => {
+  const machine = new Machine();
+  const keep = (id: string) =>
+    machine.run({ kind: "keep-id", id, number: undefined, replacesOldestId: true });
+  for (let at = 0; at < 64; at += 1) assert.equal(keep(`${at}`), "ok");
+  assert.deepEqual([keep("0"), keep("64")], ["ok", "TRANSACTION_LIMIT"]);
+  for (let at = 0; at < 200; at += 1) assert.equal(machine.run(commitOf(`${at}`, true)), "ok");
+  machine.run({ kind: "expire-ids", beforeUs: machine.clockUs });
+  assert.equal(machine.run(commitOf("0")), "TRANSACTION_PENDING");
 });
