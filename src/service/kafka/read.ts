@@ -6,7 +6,7 @@ import { ClientTimeIndex, type TimedOffset } from "../../topics/client-times.ts"
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
 import type { StartPlace, Topic, TopicStatus, TopicView } from "../../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "../access/topic-use.ts";
-import { requireCommitted } from "../log/stable-offset.ts";
+import { preferCommitted } from "../log/stable-offset.ts";
 import { AT_LEADER_ONLY, operation, type TopicRequest, withUse } from "../operation.ts";
 
 /** `{ timeMs }` selects the first record whose time, as consumers see it, is not lower. */
@@ -44,8 +44,9 @@ export const FIND_KAFKA_OFFSET = operation(
     if (query === "none") return undefined;
     if (query === "start") return { offset: firstOffset };
     // Kafka's clients expect the last stable offset at once if one of their own transactions is open.
+    // A failure would make a consumer that starts at the end skip what is appended until its retry succeeds.
     if (view === topic)
-      await requireCommitted(topic, { before: topic.outcomes.firstKafkaOffset }, context);
+      await preferCommitted(topic, { before: topic.outcomes.firstKafkaOffset }, context);
     if (query === "end") return { offset: view.status().nextOffset };
     if (showsAppendTime(topic.info.settings)) {
       const from =

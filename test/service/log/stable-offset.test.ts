@@ -161,6 +161,23 @@ test("requests behind an open transaction", async (t) => {
     assert.equal((await groups.receive({ topic, group: "g", member: "m" })).allSettled, false);
   });
 
+  await t.test(
+    "Kafka's clients find offsets although a native transaction stays open",
+    async () => {
+      const { append, topic: name } = await create("watermarks");
+      await append("a");
+      await append("a", 1, "native");
+      for (const [timestamp, offset] of [
+        [-1, 1],
+        [0, 0],
+      ] as const) {
+        const request = { isolationLevel: 1, topics: [{ name, partitions: [{ timestamp }] }] };
+        const found = await whileWaiting(kafka.call(LIST_OFFSETS, request), expire);
+        assert.equal(found.topics[0]?.partitions[0]?.offset, offset);
+      }
+    },
+  );
+
   await t.test("no change takes the stable offset for the end or for a later time", async (t) => {
     const { append, commit, topic } = await create("purged");
     const group = "g";
