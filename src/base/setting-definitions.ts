@@ -234,7 +234,7 @@ export const TOPIC_SETTINGS = {
     max: AGE.max,
     fallback: DAY_MS,
     level: 9,
-    help: "How long the topic remembers a record's ID, and does not append a record with the same key and ID.",
+    help: "How long the topic remembers a record's ID, and does not append a record with the same key and ID. A partition remembers at most 100,000 IDs.",
     hint: "How long a repeated record ID appends nothing.",
   },
   /** Outcomes depend on it, so the fallback never changes. */
