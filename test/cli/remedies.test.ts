@@ -159,21 +159,23 @@ testRemedies("records behind an open transaction", ["exactTime", "inexact"], asy
 
 testRemedies("a damaged part", ["backUp", "inexact"], async (site) => {
   const id = await site.create("orders", "one");
-  await site.run("backup @ orders");
+  // The server compares the last part with the topic, and would repair it.
+  for (const line of ["backup @ orders", "produce orders -m two", "backup @ orders"])
+    await site.run(line);
   corrupt(site.objects(`topics/${id}/parts`)[0]);
   const [, flag] =
     /records were not read; use (\S+)\)/.exec(await site.run("archive verify @ orders")) ?? [];
   await site.run(`archive verify @ orders ${flag}`, 1);
   await site.follow(await site.run("restore @ orders --as copy", 1), "backUp");
-  await site.expect("copy", "one");
-  await site.run("produce orders -m two");
+  await site.expect("copy", "one", "two");
+  await site.run("produce orders -m three");
   await site.run("topic delete orders --yes");
   corrupt(site.objects(`topics/${id}/parts`).at(-1));
   const message = await site.run("restore @ orders", 1);
   assert.doesNotMatch(message, /proglog backup/);
   await site.untilArchived();
   await site.follow(message, "inexact");
-  await site.expect("orders", "one");
+  await site.expect("orders", "one", "two");
 });
 
 testRemedies("a damaged newest head", ["exactTime", "inexact"], async (site) => {
