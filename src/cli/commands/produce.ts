@@ -6,6 +6,7 @@ import { encodedBytes, encodeFrame, type RecordFrame } from "../../client-core/r
 import { duration, integer, size } from "../../server/setting-types.ts";
 import { idOfRecord, RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
 import { clientTimeBytesOf } from "../../topics/record.ts";
+import { RECORD_IDS_MAX } from "../../topics/record-ids.ts";
 import type { Failure } from "../client/failure.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type CommandInput, DURATION, flag } from "../command.ts";
@@ -270,6 +271,8 @@ function toBytes(text: string, flag: string): Uint8Array {
   );
 }
 
+const TOO_MANY_IDS = `A partition remembers only ${RECORD_IDS_MAX} record IDs, and the input has more. Running this command again may append duplicates`;
+
 /** A record that the server would refuse. Nothing of it or after it was sent. */
 class RecordTooLargeError extends LineError {
   override readonly name = "RecordTooLargeError";
@@ -303,6 +306,7 @@ async function produce(
     if (id === undefined && due === undefined) return own;
     return { ...(id && { id: idOfRecord(id, recordCount()) }), ...(due && { due }), ...own };
   };
+  let idCount = 0;
   const add = (
     frame: RecordFrame,
     key: Uint8Array,
@@ -313,6 +317,7 @@ async function produce(
   ) => {
     const recordBytes = encodedBytes(frame, end - start);
     const record = { frame, key, bytes, start, end, options: optionsOf(own) };
+    if (record.options?.id && ++idCount === RECORD_IDS_MAX + 1) context.say(TOO_MANY_IDS);
     return recordBytes > recordBytesMax ? addLarge(record, recordBytes) : writer.add(record);
   };
   const addLarge = async (record: InputRecord, recordBytes: number) => {
