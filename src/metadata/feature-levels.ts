@@ -38,6 +38,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *              the catalogue: command `grow`, state version 8. Archives: heads of format 6. Topics: `grownFromOne`
  *     level 15 topics: the commands, sections and setting of transactions
  *     level 16 topics: the commands `sizes` and `restore-sparse`, and the section of sizes
+ *              transactions: the command `keep-id`, and fences that outlast an eviction. Archives: numbered visits
  *              the catalogue: command `retention`, state version 9. Servers: copies with runs of removed records
  *
  * Nothing is added to a level that a released version has: the next one begins.
