@@ -90,8 +90,11 @@ export const STREAMS: Feature = {
       const address = world.pick([topic.name, topic.whole.name]);
       const got = await world.whileStable([topic], () => download(`${address}/${name}`));
       if (got === undefined) return "a request fails, or the topic has changed";
+      // Any replica may serve the data. While faults last, it may not have applied the latest trims.
+      const moments = world.isEnding ? [] : topic.moments;
+      const starts = [...new Set([firstOffset, ...moments.map((moment) => moment.firstOffset)])];
       for (let end = nextOffset; end <= topic.now.nextOffset; end += 1) {
-        if (got !== streamIn(topic, name, firstOffset, end)) continue;
+        if (starts.every((start) => got !== streamIn(topic, name, start, end))) continue;
         if (got !== "") world.count("stream read");
         if (got !== "" && topic.partition !== undefined)
           world.count("stream read from a partition");
