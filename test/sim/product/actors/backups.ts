@@ -90,8 +90,12 @@ async function listArchive(
     const topic = world.witness.topics.find(({ id }) => `${id}` === topicId);
     if (topic === undefined || timeUs === undefined) continue;
     const [fromUs, byUs] = [Number(timeUs), Number(timeUs)];
+    // Compaction may remove a record that was in flight before the next backup reads it. A restore then refuses this time.
+    const next = topic.entries[Number(nextOffset)];
+    const mayLackRecord = topic.isCompacted && next !== undefined && next.timeUs <= byUs;
     // A backup saves the last partition after all others.
     const isBackupTime =
+      !mayLackRecord &&
       topic.siblings.at(-1) === topic &&
       topic.siblings.every((one) =>
         rows.some(
