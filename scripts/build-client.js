@@ -14,7 +14,7 @@ import {
 } from "node:fs";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { withOptionalPeers } from "./lib-manifest.js";
+import { withOptionalPeers } from "./build/manifest.js";
 
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 const full = withOptionalPeers(JSON.parse(readFileSync("package.json", "utf8")));

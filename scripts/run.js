@@ -1,6 +1,6 @@
 // @ts-check
 // Installs the packages if necessary, and runs a TypeScript script on the Node.js among them:
-// `node scripts/run.js scripts/all.ts lint`.
+// `node scripts/run.js scripts/test/main.ts lint`.
 import { delimiter, join } from "node:path";
 import { runInPlace } from "../npm/launcher.js";
 import { NODE, ROOT, setUp } from "./setup.js";

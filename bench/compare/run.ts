@@ -89,7 +89,7 @@ async function measure(options: Options): Promise<void> {
 
   process.stderr.write("Building\n");
   buildGenerator();
-  if (options.executable === undefined) runTool([process.execPath, "scripts/build.ts"]);
+  if (options.executable === undefined) runTool([process.execPath, "scripts/build/executable.ts"]);
   const installed = installAll(systems, resolve(options["peers-dir"]));
   const infos = systems.map(({ name, title, client, configuration }) => {
     const version = installed.find((system) => system.name === name)?.program.version;

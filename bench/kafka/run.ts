@@ -113,7 +113,7 @@ function buildProglog({ executable, sources, profile }: Options): Program {
         : ["--cpu-prof", "--cpu-prof-md", `--cpu-prof-dir=${resolve(profile)}`];
     return { ...describeProglog(bun, main), command: [bun, ...flags, main] };
   }
-  if (executable === undefined) runTool([process.execPath, "scripts/build.ts"]);
+  if (executable === undefined) runTool([process.execPath, "scripts/build/executable.ts"]);
   return describeProglog(resolve(executable ?? "dist/proglog"));
 }
 

@@ -6,7 +6,7 @@
 import { execFileSync } from "node:child_process";
 import { delimiter, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { installPython } from "../../test/clients/support/python-packages.ts";
+import { installPython } from "../../test/system/clients/support/python-packages.ts";
 import { withBench } from "../rpc/bench-folder.ts";
 import { compare } from "../rpc/rounds.ts";
 import { startExecutable } from "../rpc/servers.ts";
@@ -21,7 +21,7 @@ const { values } = parseArgs({
 
 const [OURS, KAFKA] = [resolve("dist/bench/python"), resolve("dist/bench/kafka-python")];
 await installPython(OURS, "clients/python/tests/requirements.txt");
-await installPython(KAFKA, "test/clients/kafka/python/requirements.txt");
+await installPython(KAFKA, "test/system/clients/kafka/python/requirements.txt");
 const env = {
   ...process.env,
   PYTHONPATH: [resolve("clients/python/src"), OURS, KAFKA].join(delimiter),

@@ -19,7 +19,7 @@ func TestCronFollowsTheSharedVectors(t *testing.T) {
 		After      time.Time
 		Next       []time.Time
 	}
-	text, err := os.ReadFile("../../test/clients/scenarios/cron-vectors.json")
+	text, err := os.ReadFile("../../test/system/clients/scenarios/cron-vectors.json")
 	if err := errors.Join(err, json.Unmarshal(text, &vectors)); err != nil || len(vectors) == 0 {
 		t.Fatal("cannot read the vectors:", err)
 	}

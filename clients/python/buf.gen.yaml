@@ -1,4 +1,4 @@
-# scripts/generate-python.ts runs this template, and moves the result into the package proglog._gen.
+# scripts/generate/python.ts runs this template, and moves the result into the package proglog._gen.
 version: v2
 inputs:
   - directory: .

@@ -16,7 +16,7 @@ import { openStore } from "../../src/archive/target.ts";
 import { hasReason } from "../../src/base/errors.ts";
 import type { Reason } from "../../src/base/reasons.ts";
 import { NodeFileSystem } from "../../src/platform/node-file-system.ts";
-import { archiveStoreSuite, keysOf, text, textOf } from "../suites/archive-store-suite.ts";
+import { archiveStoreSuite, keysOf, text, textOf } from "../support/suites/archive-store-suite.ts";
 
 const root = mkdtempSync(join(tmpdir(), "proglog-archive-"));
 const newFolder = (): string => join(root, randomUUID());

@@ -8,9 +8,9 @@ import { after, before, describe, test } from "node:test";
 import { openStore } from "../../src/archive/target.ts";
 import { hasReason } from "../../src/base/errors.ts";
 import { makeAuthority, makeCertificate, validFor } from "../../src/cli/commands/cert.ts";
-import { text } from "../suites/archive-store-suite.ts";
 import { setAwsVariables } from "../support/aws-variables.ts";
 import { FakeBucket } from "../support/fake-bucket.ts";
+import { text } from "../support/suites/archive-store-suite.ts";
 
 const SECRET = "hidden/secret+key";
 const LATER = "2036-01-01T00:00:00Z";

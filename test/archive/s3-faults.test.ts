@@ -7,7 +7,6 @@ import type { ArchiveStore } from "../../src/archive/store.ts";
 import { openStore } from "../../src/archive/target.ts";
 import { hasReason } from "../../src/base/errors.ts";
 import type { Reason } from "../../src/base/reasons.ts";
-import { keysOf, text, textOf } from "../suites/archive-store-suite.ts";
 import { setAwsVariables } from "../support/aws-variables.ts";
 import {
   CUT_BODY,
@@ -17,6 +16,7 @@ import {
   LOST_ANSWER,
   refusal,
 } from "../support/fake-bucket.ts";
+import { keysOf, text, textOf } from "../support/suites/archive-store-suite.ts";
 
 const SECRET = "hidden/secret+key";
 const TOKEN = "hidden-session-token";

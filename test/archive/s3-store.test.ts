@@ -6,9 +6,9 @@ import { after, before, describe, test } from "node:test";
 import type { ArchiveStore } from "../../src/archive/store.ts";
 import { openStore } from "../../src/archive/target.ts";
 import { hasReason } from "../../src/base/errors.ts";
-import { archiveStoreSuite, keysOf, text, textOf } from "../suites/archive-store-suite.ts";
 import { setAwsVariables } from "../support/aws-variables.ts";
 import { Garage, type Key } from "../support/garage.ts";
+import { archiveStoreSuite, keysOf, text, textOf } from "../support/suites/archive-store-suite.ts";
 import { FULL_RUN_OR_BUN } from "../support/test-scope.ts";
 
 const skip = Garage.whyNot() ?? false;

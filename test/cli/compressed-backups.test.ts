@@ -21,7 +21,7 @@ async function run(server: LocalServer, line: string, input = ""): Promise<strin
 
 test("backups of a compressed topic", async (t) => {
   const dir = makeFolder();
-  await extract({ cwd: dir, file: "test/released/579f2a18/crash.tar.gz" });
+  await extract({ cwd: dir, file: "test/system/released/579f2a18/crash.tar.gz" });
   const older = await LocalServer.start(join(dir, "data"));
   const server = await LocalServer.start(join(dir, "new"));
   t.after(async () => {

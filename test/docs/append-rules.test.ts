@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { SCENARIOS } from "../clients/scenarios/cases/all.ts";
+import { SCENARIOS } from "../system/clients/scenarios/cases/all.ts";
 
 test("each append rule names a scenario of its own, which runs for every library", () => {
   const named = readFileSync("docs/internals/append-rules.md", "utf8")

@@ -11,7 +11,7 @@ import { Walkthrough } from "./walkthrough.ts";
 test("the README's flow and example print what it shows", async (t) => {
   const shell = await Walkthrough.start();
   t.after(() => shell.close());
-  // This replaces `npm start`, which test/install/ covers.
+  // This replaces `npm start`, which test/system/install/ covers.
   await shell.run(
     "export PROGLOG_SERVER=127.0.0.1:8400; proglog serve --listen $PROGLOG_SERVER >log 2>&1 &",
   );

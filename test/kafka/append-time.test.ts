@@ -116,7 +116,7 @@ test("LogAppendTime", async (t) => {
     t.after(() => removeFolder(archive));
     assert.equal((await server.run(["backup", archive, TOPIC])).code, 0);
     const old = await startKafka(t, async (cwd) => {
-      await extract({ cwd, file: "test/released/4b74c3e2/crash.tar.gz" });
+      await extract({ cwd, file: "test/system/released/4b74c3e2/crash.tar.gz" });
       return {};
     });
     const other = await old.connect();

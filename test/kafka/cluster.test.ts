@@ -15,7 +15,7 @@ import { ConnectionClosed, WireClient } from "./support/wire-client.ts";
 
 test("an upgraded server refuses Kafka's protocol until the feature level is raised", async (t) => {
   const { connect, lines, server } = await startKafka(t, async (cwd) => {
-    await extract({ cwd, file: "test/released/e9e6049c/crash.tar.gz" });
+    await extract({ cwd, file: "test/system/released/e9e6049c/crash.tar.gz" });
     return {};
   });
   await assert.rejects((await connect()).call(API_VERSIONS, {}, 0), ConnectionClosed);

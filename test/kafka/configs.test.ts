@@ -332,7 +332,7 @@ test("Kafka's topic settings", async (t) => {
 
 test("at feature level 10, settings are translated but not stored", async (t) => {
   const { call, connect, server } = await startKafka(t, async (cwd) => {
-    await extract({ cwd, file: "test/released/f699abc4/crash.tar.gz" });
+    await extract({ cwd, file: "test/system/released/f699abc4/crash.tar.gz" });
     return {};
   });
   const client = await connect();
@@ -357,7 +357,7 @@ test("at feature level 10, settings are translated but not stored", async (t) =>
 
 test("topics from feature level 12 stay uncompressed until compression.type is set again", async (t) => {
   const { call, connect, server } = await startKafka(t, async (cwd) => {
-    await extract({ cwd, file: "test/released/579f2a18/crash.tar.gz" });
+    await extract({ cwd, file: "test/system/released/579f2a18/crash.tar.gz" });
     return { "kafka-auto-create-partitions": "1" };
   });
   const client = await connect();

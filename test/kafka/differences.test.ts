@@ -7,7 +7,7 @@ import {
   findMismatches,
   MANUAL_PAGE,
   readDifferences,
-} from "../clients/kafka/comparison/differences.ts";
+} from "../system/clients/kafka/comparison/differences.ts";
 
 const PAGE = `# Title
 

@@ -7,7 +7,7 @@ import {
   findAnomalies,
   type History,
   type Observation,
-} from "../clients/kafka/tools/history.ts";
+} from "../system/clients/kafka/tools/history.ts";
 
 // Goal: the checker of the suite `verifiable` finds each kind of anomaly, and accepts what Kafka allows.
 // Method: it runs on invented histories of one partition, in which each value should equal its offset.

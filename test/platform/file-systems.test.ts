@@ -7,9 +7,9 @@ import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import type { FileSystem } from "../../src/platform/file-system.ts";
 import { OverlayFileSystem } from "../../src/platform/overlay-file-system.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { type FileSystemSubject, fileSystemSuite } from "../suites/file-system-suite.ts";
 import { DISK_ADAPTERS } from "../support/disk-adapters.ts";
 import { makeRandom } from "../support/prng.ts";
+import { type FileSystemSubject, fileSystemSuite } from "../support/suites/file-system-suite.ts";
 
 for (const { at, ...subject } of DISK_ADAPTERS) fileSystemSuite({ ...subject, make: inFolder(at) });
 fileSystemSuite({

@@ -11,7 +11,7 @@ import {
   CoreRefusedError,
 } from "../../src/raft/core.ts";
 import { seededCore } from "../../src/testing/open-server.ts";
-import { write } from "../suites/raft-core-replication.ts";
+import { write } from "../support/suites/raft-core-replication.ts";
 import { CoreCluster, confOf } from "./core-cluster.ts";
 
 // Goal: what the core takes has limits, and its seed determines what it does. This takes seconds, and no runtime makes

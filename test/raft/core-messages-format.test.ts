@@ -3,9 +3,9 @@
 import { test } from "node:test";
 import { messageType } from "../../src/raft/core-messages.ts";
 import { WasmCore } from "../../src/raft/wasm-core.ts";
-import { bytesOf, write } from "../suites/raft-core-replication.ts";
 import { runGolden } from "../support/golden.ts";
 import { RAFT_MODULE } from "../support/raft-core.ts";
+import { bytesOf, write } from "../support/suites/raft-core-replication.ts";
 import { CoreCluster } from "./core-cluster.ts";
 import { seededWorld } from "./core-world.ts";
 

@@ -25,9 +25,9 @@ import {
   splitAppend,
 } from "../../src/raft/core-messages.ts";
 import { WasmCore } from "../../src/raft/wasm-core.ts";
-import { bytesOf, write } from "../suites/raft-core-replication.ts";
 import fc from "../support/fast-check.ts";
 import { RAFT_MODULE } from "../support/raft-core.ts";
+import { bytesOf, write } from "../support/suites/raft-core-replication.ts";
 import { CoreCluster } from "./core-cluster.ts";
 import { seededWorld } from "./core-world.ts";
 import { type MessageFields, makeMessage } from "./messages.ts";

@@ -1,8 +1,8 @@
 // @runtimes bun node
 
 import { WasmCore } from "../../src/raft/wasm-core.ts";
-import { raftCoreSuite } from "../suites/raft-core-suite.ts";
 import { RAFT_MODULE } from "../support/raft-core.ts";
+import { raftCoreSuite } from "../support/suites/raft-core-suite.ts";
 import { seededWorld } from "./core-world.ts";
 
 const core = WasmCore.create(RAFT_MODULE, seededWorld(1));

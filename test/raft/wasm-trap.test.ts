@@ -11,8 +11,8 @@ import {
   CoreTrappedError,
 } from "../../src/raft/core.ts";
 import { WasmCore } from "../../src/raft/wasm-core.ts";
-import { write } from "../suites/raft-core-replication.ts";
 import { RAFT_MODULE } from "../support/raft-core.ts";
+import { write } from "../support/suites/raft-core-replication.ts";
 import { CoreCluster } from "./core-cluster.ts";
 import { seededWorld } from "./core-world.ts";
 import { makeMessage } from "./messages.ts";

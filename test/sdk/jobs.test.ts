@@ -1,7 +1,7 @@
 // @runtimes bun
 
 // Goal: the parts of job queues that depend on time are exact. Method: a simulated server. What all libraries share is in
-// test/clients/scenarios/cases/jobs.ts.
+// test/system/clients/scenarios/cases/jobs.ts.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -149,7 +149,9 @@ simulated("a record that was appended by hand does not hide a missed occurrence"
 });
 
 test("cron expressions have the times of the shared vectors, from wherever the search starts", () => {
-  const vectors = JSON.parse(readFileSync("test/clients/scenarios/cron-vectors.json", "utf8"));
+  const vectors = JSON.parse(
+    readFileSync("test/system/clients/scenarios/cron-vectors.json", "utf8"),
+  );
   for (const { cron, zone, after, next } of vectors) {
     const times = new CronTimes(cron, zone);
     let lastMs = Date.parse(after);

@@ -8,7 +8,7 @@ import type { KeptBatch, OutboxStore } from "../../src/sdk/outbox/store.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 
 // Goal: a record of which nobody knows whether it was appended is neither sent again nor dropped before that is known.
-// Method: a log and a store in memory; test/clients/outbox.test.ts has the real ones.
+// Method: a log and a store in memory; test/system/clients/outbox.test.ts has the real ones.
 
 test("a refusal says nothing of what was sent before", async () => {
   const record = { topic: "t", key: new Uint8Array(1), value: new Uint8Array(1), headers: {} };

@@ -1,7 +1,7 @@
 // @runtimes bun
 
 // Goal: a transaction takes effect once or not at all, and its errors never claim more than is known. What all libraries
-// share is in test/clients/scenarios/cases/transactions.ts.
+// share is in test/system/clients/scenarios/cases/transactions.ts.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -6,7 +6,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { clientsOf, text } from "../support/in-process/api.ts";
 import { startNodeApi } from "../support/in-process/node-api.ts";
 
-// The official suite has the protocol (scripts/streams-suite.ts). Here is what is proglog's own.
+// The official suite has the protocol (scripts/suites/streams.ts). Here is what is proglog's own.
 
 interface Sent {
   readonly method?: string;

@@ -38,7 +38,7 @@ from proglog._cron import Cron
 from proglog._keys import Keys
 from proglog.otel import Tracing
 
-VECTORS = Path(__file__).parents[3] / "test/clients/scenarios/cron-vectors.json"
+VECTORS = Path(__file__).parents[3] / "test/system/clients/scenarios/cron-vectors.json"
 
 
 def unix(text: str) -> int:

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LeaderPlace } from "../../../src/cluster/cluster-view.ts";
-import { readRange } from "../../sim/content.ts";
 import { type Server, Several } from "../../support/simulated/cluster.ts";
+import { readRange } from "../../system/sim/content.ts";
 
 // With `--sync none` a power cut takes what was written last, though it was acknowledged. What several servers
 // have acknowledged together is only lost when the power of all of them is cut.

@@ -106,7 +106,7 @@ for (const [what, harm] of [
 // Goal: a new topic needs no syncs of its own. Method: the power goes before its first checkpoint, and takes all that was
 // not synced, also the topic's folder. Version 0.1.0 takes such a topic for a damaged one: for it the folder is synced.
 test("a power cut that takes a new topic's folder takes none of its records", async () => {
-  const released = new URL("../../released/4b59b1a/clean.tar.gz", import.meta.url);
+  const released = new URL("../../system/released/4b59b1a/clean.tar.gz", import.meta.url);
   const packed = [...(await readPackedFolder(released))].map(
     ([path, bytes]) => [path.replace(/^data\//, ""), bytes] as const,
   );

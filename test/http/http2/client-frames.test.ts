@@ -12,7 +12,7 @@ import {
 import type { HttpClientLimits } from "../../../src/http/limits.ts";
 import { FieldSection } from "../../../src/http/stream.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
-import * as h2 from "../../fuzz/support/http2-bytes.ts";
+import * as h2 from "../../system/fuzz/support/http2-bytes.ts";
 import { FrameServer } from "./frame-server.ts";
 
 const { data, FRAME, fields, frame, headers, settings, windowUpdate } = h2;

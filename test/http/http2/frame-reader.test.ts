@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type FrameListener, FrameReader } from "../../../src/http/http2/frame-reader.ts";
-import * as h2 from "../../fuzz/support/http2-bytes.ts";
-import { cuts, split } from "../../fuzz/support/mutations.ts";
-import { runs } from "../../fuzz/support/runs.ts";
 import fc from "../../support/fast-check.ts";
+import * as h2 from "../../system/fuzz/support/http2-bytes.ts";
+import { cuts, split } from "../../system/fuzz/support/mutations.ts";
+import { runs } from "../../system/fuzz/support/runs.ts";
 
 const PADDED = 8;
 

@@ -1,6 +1,6 @@
 import net, { type AddressInfo, type Socket } from "node:net";
 import type { TestContext } from "node:test";
-import * as h2 from "../../fuzz/support/http2-bytes.ts";
+import * as h2 from "../../system/fuzz/support/http2-bytes.ts";
 
 const PREFACE_BYTES = h2.PREFACE.length;
 const HEAD_BYTES = 9;

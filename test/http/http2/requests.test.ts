@@ -3,9 +3,9 @@ import http2 from "node:http2";
 import net, { type AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import type { HttpStream } from "../../../src/http/stream.ts";
-import * as h2 from "../../fuzz/support/http2-bytes.ts";
 import { eventually } from "../../support/eventually.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import * as h2 from "../../system/fuzz/support/http2-bytes.ts";
 import { answer, Body, OK, openFrames } from "./handlers.ts";
 import { FrameClient } from "./raw-frames.ts";
 

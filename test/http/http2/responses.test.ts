@@ -7,8 +7,8 @@ import { Http2Connection, Http2Connections } from "../../../src/http/http2/conne
 import { HTTP_LIMITS } from "../../../src/http/limits.ts";
 import { FieldSection, type HttpStream } from "../../../src/http/stream.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import * as h2 from "../../fuzz/support/http2-bytes.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import * as h2 from "../../system/fuzz/support/http2-bytes.ts";
 import { initialWindow, request, reset, windowUpdate } from "./raw-frames.ts";
 
 /** `FUZZ_RUNS=100000` is for a night. */

@@ -11,7 +11,7 @@ import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { CONSUMER_GROUP_HEARTBEAT, SYNC_GROUP } from "../../../src/kafka/gen/messages.ts";
 import { GuardedCluster } from "../../access/matrix/cluster.ts";
-import { encodeAssignment } from "../../sim/product/kafka/consumer-protocol.ts";
+import { encodeAssignment } from "../../system/sim/product/kafka/consumer-protocol.ts";
 import { committed, join } from "../support/groups.ts";
 import { WireClient } from "../support/wire-client.ts";
 

@@ -166,7 +166,7 @@ test("the coordinator reports every unknown outcome with a code after which all 
 
 test("an upgraded server announces and serves transactions only when its feature level is raised", async (t) => {
   const { connect, server } = await startKafka(t, async (cwd) => {
-    await extract({ cwd, file: "test/released/926748b2/crash.tar.gz" });
+    await extract({ cwd, file: "test/system/released/926748b2/crash.tar.gz" });
     return {};
   });
   const client = await connect();

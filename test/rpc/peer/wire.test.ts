@@ -21,9 +21,9 @@ import {
   PeerReader,
   toOutgoing,
 } from "../../../src/rpc/peer/messages.ts";
-import { changes, mutate } from "../../fuzz/support/mutations.ts";
-import { runs } from "../../fuzz/support/runs.ts";
 import fc from "../../support/fast-check.ts";
+import { changes, mutate } from "../../system/fuzz/support/mutations.ts";
+import { runs } from "../../system/fuzz/support/runs.ts";
 import { append, coreMessage } from "./peer-world.ts";
 
 const ENVELOPE_BYTES = 5;

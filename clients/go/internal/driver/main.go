@@ -1,4 +1,4 @@
-// The driver translates the protocol of test/clients/scenarios/README.md into calls of the library's public API.
+// The driver translates the protocol of test/system/clients/scenarios/README.md into calls of the library's public API.
 package main
 
 import (

@@ -1,0 +1,202 @@
+/**
+ * Runs the official Connect conformance suite against this server's listener and call
+ * server, by both paths and on both runtimes, and ends with "N passed, N failed".
+ *
+ *   npm run conformance
+ *   npm run conformance -- --runtime bun --path direct
+ *   npm run conformance -- --path direct --run 'Timeouts/**' --trace
+ *
+ *   --runtime node|bun   only this runtime; may be repeated
+ *   --path library|direct  only this path; may be repeated
+ *   --run PATTERN        only these cases; may be repeated
+ *   --trace              show the HTTP traffic of cases that fail
+ *   --smoke              only a part of the cases, for every change
+ *   --optional           no failure without Go: says that it was skipped
+ *
+ * Needs Go and its module proxy, once: the runner and the suite's protos come from there.
+ */
+import { execFileSync, spawn } from "node:child_process";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { parseArgs } from "node:util";
+import type { PathCounts } from "../../test/system/conformance/methods.ts";
+import {
+  PROTOS_FILE,
+  SUITE_DIR,
+  SUITE_MODULE,
+  SUITE_VERSION,
+} from "../../test/system/conformance/suite.ts";
+import { bundle } from "../build/compile.ts";
+import { buildWithGo, type Count, collect, runAll, skip } from "./suite.ts";
+
+const RUNNER = join(SUITE_DIR, "connectconformance");
+const SERVER = join(SUITE_DIR, "server.js");
+const SERVER_SOURCE = "test/system/conformance/server.ts";
+const CONFIG = "test/system/conformance/config.yaml";
+const KNOWN_FAILING = "test/system/conformance/known-failing.txt";
+
+const RUNTIMES = ["node", "bun"] as const;
+const PATHS = ["library", "direct"] as const;
+
+/** A whole run that has fewer cases did not run what it was to run. */
+const CASES_MIN = 5_000;
+
+/** Calls that the direct path has to take of a run, in short or not: those in binary, sent as they are. */
+const DIRECT_CALLS_MIN = 800;
+
+/** Cases that failed whose calls must be answered within 200 ms or so, which a busy machine may miss. */
+const LATE = /^FAILED: (Deadline Propagation\/.*\/success):$/gm;
+const LATE_MAX = 3;
+
+/** Left out by `--smoke`: variations of cases that stay. TLS stays, with one encoding. */
+const SMOKE_SKIPS = [
+  "**/Compression:COMPRESSION_BR/**",
+  "**/Codec:CODEC_JSON/*/TLS:true/**",
+  "**/Compression:COMPRESSION_GZIP/TLS:true/**",
+  "**/Codec:CODEC_JSON/Compression:COMPRESSION_GZIP/**",
+];
+/** The direct path leaves these cases to the library: on Bun they stay, and on Node the library has all others. */
+const SMOKE_NODE_SKIPS = ["**/Codec:CODEC_JSON/**", "**/Compression:COMPRESSION_GZIP/**"];
+
+const { values: options } = parseArgs({
+  options: {
+    runtime: { type: "string", multiple: true },
+    path: { type: "string", multiple: true },
+    run: { type: "string", multiple: true },
+    trace: { type: "boolean" },
+    smoke: { type: "boolean" },
+    optional: { type: "boolean" },
+  },
+});
+
+/** Runs the suite once, shows what failed, and counts. */
+async function runSuite(runtime: string, path: string): Promise<Count> {
+  const began = performance.now();
+  const servers = await startServers(runtime, path);
+  const { output, code } = await runRunner(servers.port, runtime, options.run);
+  let count = countCases(output);
+  let isWell = code === 0;
+  const late = [...output.matchAll(LATE)].map(([, name = ""]) => name);
+  if (late.length > 0 && late.length === count.failed && late.length <= LATE_MAX) {
+    const again = await runRunner(servers.port, runtime, late);
+    isWell = again.code === 0 && countCases(again.output).passed === late.length;
+    if (isWell) {
+      process.stdout.write(`${runtime} ${path}: in time when called again: ${late.join(", ")}\n`);
+      count = { passed: count.passed + late.length, failed: 0 };
+    }
+  }
+  const calls = await servers.stop();
+  const seconds = ((performance.now() - began) / 1000).toFixed(1);
+  const faults = faultsOf(path, count, calls);
+  if (!isWell && count.failed === 0) faults.push(`the runner ended with status ${code}`);
+  if (count.failed > 0 || faults.length > 0) process.stdout.write(`${output}\n`);
+  for (const fault of faults) process.stdout.write(`${runtime} ${path}: ${fault}\n`);
+  process.stdout.write(
+    `${runtime} ${path}: ${count.passed} passed, ${count.failed} failed (${seconds} s; ` +
+      `${calls.direct} calls by the direct path, ${calls.library} by the library)\n`,
+  );
+  return { passed: count.passed, failed: count.failed + faults.length };
+}
+
+/** The process that has the servers of a run. */
+interface Servers {
+  readonly port: string;
+  /** @returns how many calls came by which path */
+  stop(): Promise<PathCounts>;
+}
+
+async function startServers(runtime: string, path: string): Promise<Servers> {
+  const child = spawn(runtime, [SERVER, path], { stdio: ["pipe", "pipe", "inherit"] });
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+  const readLine = async (): Promise<string> => {
+    const { value } = await lines.next();
+    if (value === undefined) throw new Error(`${SERVER} ended on ${runtime}`);
+    return value;
+  };
+  return {
+    port: await readLine(),
+    async stop() {
+      child.stdin.end();
+      return JSON.parse(await readLine()) as PathCounts;
+    },
+  };
+}
+
+/** @param port connects to the servers' process, which then has one more of them */
+function runRunner(
+  port: string,
+  runtime: string,
+  cases: readonly string[] = [],
+): Promise<{ output: string; code: number | null }> {
+  const only = cases.flatMap((pattern) => ["--run", pattern]);
+  const skipped = [...SMOKE_SKIPS, ...(runtime === "node" ? SMOKE_NODE_SKIPS : [])];
+  const skips = options.smoke ? skipped.flatMap((pattern) => ["--skip", pattern]) : [];
+  return collect(RUNNER, [
+    ...["--mode", "server", "--conf", CONFIG, "--known-failing", `@${KNOWN_FAILING}`],
+    ...(options.trace ? ["--trace"] : []),
+    ...only,
+    ...skips,
+    ...["--", "bash", "-c", `exec 3<>/dev/tcp/127.0.0.1/${port}; cat >&3; exec cat <&3`],
+  ]);
+}
+
+/** The runner's own closing line; without it nothing has passed. */
+function countCases(output: string): Count {
+  const [, passed, failed] = /^(\d+) passed, (\d+) failed/m.exec(output) ?? [];
+  if (passed === undefined || failed === undefined) return { passed: 0, failed: 1 };
+  return { passed: Number(passed), failed: Number(failed) };
+}
+
+/** Faults of a run besides failed cases. */
+function faultsOf(path: string, count: Count, calls: PathCounts): string[] {
+  const faults: string[] = [];
+  const isWhole = options.run === undefined && options.smoke !== true;
+  const cases = count.passed + count.failed;
+  if (isWhole && cases < CASES_MIN)
+    faults.push(`only ${cases} cases, at least ${CASES_MIN} wanted`);
+  if (calls.library + calls.direct === 0) faults.push("no call reached the service");
+  if (path === "library" && calls.direct > 0) faults.push("calls came by the direct path");
+  if (path === "direct" && options.run === undefined && calls.direct < DIRECT_CALLS_MIN) {
+    faults.push(
+      `only ${calls.direct} calls came by the direct path, at least ${DIRECT_CALLS_MIN} should`,
+    );
+  }
+  return faults;
+}
+
+/**
+ * Gets the runner and the protos, once.
+ * @returns false when there is no Go
+ * @throws when there is, and it fails
+ */
+function prepare(): boolean {
+  if (existsSync(RUNNER) && existsSync(PROTOS_FILE)) return true;
+  const runner = `${SUITE_MODULE}/cmd/connectconformance@${SUITE_VERSION}`;
+  const go = buildWithGo(SUITE_DIR, runner);
+  if (go === undefined) return false;
+  const found = go("mod", "download", "-json", `${SUITE_MODULE}@${SUITE_VERSION}`);
+  const { Dir } = JSON.parse(found) as { Dir: string };
+  execFileSync("buf", ["build", join(Dir, "proto"), "-o", PROTOS_FILE], { stdio: "inherit" });
+  return true;
+}
+
+/** Those of `all` that were asked for. */
+function choose<T extends string>(all: readonly T[], wanted: readonly string[] = all): T[] {
+  const unknown = wanted.filter((name) => !all.some((one) => one === name));
+  if (unknown.length > 0) {
+    process.stderr.write(`No such choice: ${unknown.join(", ")}; there are ${all.join(", ")}\n`);
+    process.exit(2);
+  }
+  return all.filter((one) => wanted.includes(one));
+}
+
+const runtimes = choose(RUNTIMES, options.runtime);
+const paths = choose(PATHS, options.path);
+if (prepare()) {
+  bundle([SERVER_SOURCE], SUITE_DIR);
+  const ways = runtimes
+    .flatMap((runtime) => paths.map((path) => [runtime, path] as const))
+    .filter(([runtime, path]) => options.smoke !== true || runtime === "node" || path === "direct");
+  await runAll(ways, ([runtime, path]) => runSuite(runtime, path));
+} else skip("Go and its module proxy", options.optional);

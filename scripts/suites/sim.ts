@@ -1,0 +1,159 @@
+/**
+ * Simulates whole clusters from seeds: machines that crash, disks and links that fail, clients that write down what
+ * they are told, and checks of all of it. A run is a function of its seed, the sources and the runtime: Node and Bun
+ * give different ones.
+ *
+ *   npm run sim -- --seed 17
+ *   npm run sim -- --seed 17 --trace /tmp/17.txt --log
+ *   npm run sim -- --seeds 200
+ *   npm run sim -- --minutes 30
+ *   npm run sim -- --product --minutes 30
+ *
+ *   --product     runs the model of the whole product (test/system/sim/product/) instead of that of replication
+ *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
+ *   --growth      runs only the part of that model that adds partitions
+ *   --settings    runs only the part of that model that draws all settings, and checks retention and compaction
+ *   --transactions  runs only the part of that model that tests transactions, with faults at their steps
+ *   --archive     runs only the part of that model that attacks the archive
+ *   --attack NAME with --archive, uses only this attack (test/system/sim/product/archive/attacks.ts); may be repeated
+ *   --seed N      the first seed; default: one that nobody had before
+ *   --seeds K     so many, one after the other; default 1
+ *   --minutes M   as many as begin within that time
+ *   --trace FILE  everything that happens in the (last) run, one line each
+ *   --log         what the servers log
+ *   --mutant NAME breaks a rule (test/system/sim/mutants.ts), by a part of its name: to see that it is found
+ */
+import { parseArgs } from "node:util";
+import type { LogFields, Logger } from "../../src/base/environment.ts";
+import { MUTANTS } from "../../test/system/sim/mutants.ts";
+import { ATTACKS } from "../../test/system/sim/product/archive/attacks.ts";
+import { runProduct, serverCountOf } from "../../test/system/sim/product/run.ts";
+import { describeScenario } from "../../test/system/sim/scenario.ts";
+import { runSeed, type SeedOptions, type SeedResult } from "../../test/system/sim/sim.ts";
+
+const VIOLATIONS_SHOWN = 10;
+
+const { values: options } = parseArgs({
+  options: {
+    product: { type: "boolean" },
+    settings: { type: "boolean" },
+    growth: { type: "boolean" },
+    transactions: { type: "boolean" },
+    kafka: { type: "boolean" },
+    archive: { type: "boolean" },
+    attack: { type: "string", multiple: true },
+    seed: { type: "string" },
+    seeds: { type: "string" },
+    minutes: { type: "string" },
+    trace: { type: "string" },
+    log: { type: "boolean" },
+    mutant: { type: "string" },
+  },
+});
+
+const isKafkaOnly = options.kafka === true;
+const isGrowthOnly = options.growth === true;
+const isSettingsOnly = options.settings === true;
+const isTransactionsOnly = options.transactions === true;
+const attacks = options.attack ?? (options.archive === true ? Object.keys(ATTACKS) : undefined);
+const isProduct =
+  options.product === true ||
+  isKafkaOnly ||
+  isGrowthOnly ||
+  isSettingsOnly ||
+  isTransactionsOnly ||
+  attacks !== undefined;
+
+function integer(text: string, flag: string): number {
+  const value = Number(text);
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  process.stderr.write(`Cannot read "${text}" as --${flag}: write a whole number\n`);
+  process.exit(2);
+}
+
+function mutantOf(part: string): SeedOptions["mutate"] {
+  const found = Object.entries(MUTANTS).find(([name]) => name.includes(part))?.[1];
+  if (found !== undefined) return found;
+  process.stderr.write(`No such mutant: there are\n  ${Object.keys(MUTANTS).join("\n  ")}\n`);
+  process.exit(2);
+}
+
+function loggerOf(machine: string): Logger {
+  const say = (level: string) => (message: string, fields?: LogFields, cause?: unknown) => {
+    const more = fields === undefined ? "" : ` ${JSON.stringify(fields)}`;
+    process.stdout.write(`  ${machine} ${level} ${message}${more}${cause ? ` ${cause}` : ""}\n`);
+  };
+  return { debug: () => {}, info: say("info"), warn: say("warn"), error: say("error") };
+}
+
+function show(result: SeedResult, seconds: string): void {
+  const { scenario, violations, summary, digest, unjudged } = result;
+  const verdict = violations.length === 0 ? "ok" : "FAILED";
+  const counts = Object.entries(summary).map(([name, count]) => `${name} ${count}`);
+  process.stdout.write(
+    `seed ${scenario.seed}: ${verdict} (${seconds} s, ${digest.slice(0, 12)}; ${counts.join(", ")})\n`,
+  );
+  if (unjudged !== undefined) process.stdout.write(`  not judged: ${unjudged}\n`);
+  if (violations.length === 0) return;
+  process.stdout.write(`  ${describeScenario(scenario)}\n`);
+  for (const text of violations.slice(0, VIOLATIONS_SHOWN)) process.stdout.write(`  ${text}\n`);
+  const more = violations.length - VIOLATIONS_SHOWN;
+  if (more > 0) process.stdout.write(`  ... and ${more} more\n`);
+}
+
+/** Sums of what the runs of the product have done. */
+const totals = new Map<string, number>();
+
+/** Runs one seed and prints the result. @returns the violations */
+async function runAndShow(seed: number): Promise<readonly string[]> {
+  const began = performance.now();
+  const seconds = () => ((performance.now() - began) / 1000).toFixed(1);
+  if (!isProduct) {
+    const result = await runSeed(seed, run);
+    show(result, seconds());
+    return result.violations;
+  }
+  const { violations, counts, digest } = await runProduct(seed, {
+    ...run,
+    isKafkaOnly,
+    isGrowthOnly,
+    isSettingsOnly,
+    isTransactionsOnly,
+    attacks,
+  });
+  for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
+  const verdict = violations.length === 0 ? "ok" : "FAILED";
+  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly, isSettingsOnly })}`;
+  process.stdout.write(`seed ${seed}: ${verdict} (${facts})\n`);
+  for (const text of violations.slice(0, VIOLATIONS_SHOWN)) process.stdout.write(`  ${text}\n`);
+  return violations;
+}
+
+if (isProduct && options.mutant !== undefined) {
+  process.stderr.write(
+    "Cannot use --mutant with --product, --kafka, --growth, --settings, --transactions or --archive: mutants belong to the model of replication\n",
+  );
+  process.exit(2);
+}
+if (attacks?.some((name) => !Object.hasOwn(ATTACKS, name))) {
+  process.stderr.write(`No such attack: there are\n  ${Object.keys(ATTACKS).join("\n  ")}\n`);
+  process.exit(2);
+}
+const first =
+  options.seed === undefined ? Date.now() % 1_000_000_000 : integer(options.seed, "seed");
+const count = integer(options.seeds ?? (options.minutes === undefined ? "1" : "1000000"), "seeds");
+const endMs = performance.now() + integer(options.minutes ?? "1000000", "minutes") * 60_000;
+const run: SeedOptions = {
+  ...(options.trace === undefined ? {} : { tracePath: options.trace }),
+  ...(options.log === true ? { logger: loggerOf } : {}),
+  ...(options.mutant === undefined ? {} : { mutate: mutantOf(options.mutant) }),
+};
+let passed = 0;
+let failed = 0;
+for (let seed = first; seed < first + count && performance.now() < endMs; seed += 1) {
+  if ((await runAndShow(seed)).length === 0) passed += 1;
+  else failed += 1;
+}
+for (const name of [...totals.keys()].sort()) process.stdout.write(`${totals.get(name)} ${name}\n`);
+process.stdout.write(`${passed} passed, ${failed} failed\n`);
+process.exitCode = failed === 0 ? 0 : 1;

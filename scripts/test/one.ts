@@ -1,0 +1,23 @@
+/**
+ * Runs the given test files on the runtimes that they declare, first on Bun and then on Node.js:
+ * `npm run test:one -- test/storage/frame.test.ts`. Options such as `--test-name-pattern=TEXT` are passed to both runners.
+ */
+import { spawnSync } from "node:child_process";
+import { readTestFile } from "./files.ts";
+import { testCommand } from "./suites.ts";
+
+const args = process.argv.slice(2);
+const options = args.filter((arg) => arg.startsWith("-"));
+const files = args.filter((arg) => !arg.startsWith("-")).map(readTestFile);
+if (files.length === 0) {
+  process.stderr.write("Name at least one test file, such as test/storage/frame.test.ts\n");
+  process.exit(2);
+}
+for (const runtime of ["bun", "node"] as const) {
+  const paths = files.filter(({ runtimes }) => runtimes.includes(runtime)).map(({ path }) => path);
+  if (paths.length === 0) continue;
+  process.stdout.write(`== ${runtime}\n`);
+  const [command = "", ...commandArgs] = testCommand(runtime, paths, options);
+  const { status } = spawnSync(command, commandArgs, { stdio: "inherit" });
+  if (status !== 0) process.exitCode = 1;
+}

@@ -1,0 +1,154 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { execFile, execFileSync, spawn } from "node:child_process";
+import { generateKeyPairSync } from "node:crypto";
+import { once } from "node:events";
+import { existsSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { type TestContext, test } from "node:test";
+import { promisify } from "node:util";
+import type { BrowserContext, Page } from "playwright-core";
+import { connect } from "proglog";
+import { ClusterProcesses } from "../../support/child-process/cluster.ts";
+import { EXECUTABLE, makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { freePort } from "../../support/free-port.ts";
+import { collect } from "../sim/product/collect.ts";
+import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import {
+  type ChatUser,
+  checkBackend,
+  checkRpcs,
+  checkStreams,
+  FORGED,
+  GROUP,
+} from "./support/chat-routes.ts";
+
+// Goal: examples/answers is fit for end users. Method: the example runs as its README says, on three servers. Two users ask
+// a question in Chromium, and the leader is killed while both answers are unfinished. Then each tries to reach the other's.
+
+const COUNTED = Array.from({ length: 100 }, (_, at) => at + 1).join(", ");
+const WAIT_MS_MAX = 60_000;
+
+async function startExample(t: TestContext) {
+  const dir = makeFolder("answers");
+  const port = await freePort();
+  const origin = `http://localhost:${port}`;
+  const { privateKey, publicKey } = generateKeyPairSync("ed25519");
+  writeFileSync(join(dir, "jwt.key"), privateKey.export({ type: "pkcs8", format: "pem" }));
+  writeFileSync(join(dir, "jwt.pem"), publicKey.export({ type: "spki", format: "pem" }));
+  writeFileSync(join(dir, "secret"), execFileSync(EXECUTABLE, ["cluster", "secret"]));
+  const flags = [
+    ...["--jwt-keys", join(dir, "jwt.pem"), "--cors-origins", origin],
+    ...["--cluster-secret-file", join(dir, "secret")],
+  ];
+  const cluster = await ClusterProcesses.start({ dir, flags, isClosed: true, hasPings: false });
+  t.after(async () => {
+    await cluster.close();
+    removeFolder(dir);
+  });
+  const optionsOf = (servers: readonly { address: string }[], token: string) => {
+    const PROGLOG_SERVERS = servers.map(({ address }) => `http://${address}`).join(",");
+    const env = { ...process.env, PORT: `${port}`, PROGLOG_SERVERS, PROGLOG_TOKEN: token };
+    return { cwd: dir, env };
+  };
+  const { stdout: token } = await promisify(execFile)(
+    process.execPath,
+    [resolve("examples/answers/setup.ts")],
+    optionsOf(cluster.nodes, (await cluster.leaderOf()).adminToken),
+  );
+  await cluster.whenSettled();
+  const leader = await cluster.leaderOf("chats");
+  await leader.calls.groups.createGroup({ topic: "chats", group: GROUP });
+  // The leader comes first, so that the backend and the pages are connected to the server that is killed.
+  const servers = [leader, ...cluster.nodes.filter((node) => node !== leader)];
+  const backend = spawn(
+    process.execPath,
+    [
+      "--import",
+      import.meta.resolve("./support/held-model.ts"),
+      resolve("examples/answers/server.ts"),
+    ],
+    { ...optionsOf(servers, token.trim()), stdio: ["pipe", "pipe", "inherit"] },
+  );
+  t.after(() => backend.kill());
+  await Promise.race([once(backend.stdout, "data"), once(backend, "exit")]);
+  return { cluster, origin, releaseAnswers: () => backend.stdin.end() };
+}
+
+async function signInAndAsk(
+  browser: BrowserContext,
+  origin: string,
+  name: string,
+  password: string,
+) {
+  const page = await browser.newPage();
+  page.setDefaultTimeout(WAIT_MS_MAX);
+  await page.goto(origin);
+  await page.getByLabel("Name").fill(name);
+  await page.getByLabel("Password").fill(password);
+  await page.getByRole("button", { name: "Sign in" }).click();
+  await whenReady(page);
+  await page.getByLabel("Question").fill(`Who is ${name}?`);
+  const asked = page.waitForRequest(`${origin}/api/chat`);
+  await page.getByRole("button", { name: "Ask" }).click();
+  const request = await asked;
+  return {
+    name,
+    page,
+    jwt: request.headers()["authorization"]?.replace("Bearer ", "") ?? "",
+    id: request.postDataJSON().id,
+    answer: `You asked: Who is ${name}? I count to 100: ${COUNTED}.`,
+  } satisfies ChatUser;
+}
+
+const whenReady = (page: Page) => page.getByRole("status").filter({ hasText: "Ready" }).waitFor();
+
+const whenCounted = ({ page }: ChatUser, number: number) =>
+  page.locator(".assistant", { hasText: ` ${number}, ` }).waitFor();
+
+async function checkChat({ page, name, answer }: ChatUser): Promise<void> {
+  await whenReady(page);
+  const messages = await page.getByRole("log").locator("p").allTextContents();
+  assert.deepEqual(messages, [`Who is ${name}?`, answer]);
+}
+
+test("two users resume their answers through a leader kill, and neither can reach the other's", {
+  skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}, not on this machine`,
+}, async (t) => {
+  const { cluster, origin, releaseAnswers } = await startExample(t);
+  await withChromium(async (browser) => {
+    const users = await Promise.all([
+      signInAndAsk(browser, origin, "ann", "apple"),
+      signInAndAsk(browser, origin, "ben", "banana"),
+    ]);
+    const [ann, ben] = users;
+
+    // Ann reloads before the kill, and keeps her connection. Ben reloads during the failover.
+    await whenCounted(ann, 3);
+    await ann.page.reload();
+    await Promise.all(users.map((user) => whenCounted(user, 10)));
+    await (await cluster.leaderOf("chats")).kill();
+    releaseAnswers();
+    await ben.page.reload();
+    await Promise.all(users.map(checkChat));
+
+    // Ann calls the new leader, and Ben a server that forwards to it.
+    const leader = await cluster.leaderOf("chats");
+    const follower = await cluster.followerOf("chats");
+    const check = async (address: string, user: ChatUser, other: ChatUser) => {
+      await checkRpcs(`http://${address}`, user, other);
+      await checkStreams(`http://${address}`, user, other);
+      await checkBackend(origin, user, other);
+    };
+    await Promise.all([check(leader.address, ann, ben), check(follower.address, ben, ann)]);
+
+    const log = connect(`http://${leader.address}`, { token: leader.adminToken });
+    const records = await collect(log.topic("chats").read());
+    await log.close();
+    const isStray = (record: (typeof records)[0]) =>
+      record.isDeletion || record.text().includes(FORGED);
+    assert.ok(records.length > 0);
+    assert.deepEqual(records.filter(isStray), []);
+  });
+});

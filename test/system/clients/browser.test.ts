@@ -1,0 +1,103 @@
+// @runtimes node own-process
+
+import assert from "node:assert/strict";
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { after, type TestContext, test } from "node:test";
+import type { BrowserContext } from "playwright-core";
+import { makeCertificates } from "../../support/certificates.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import { lastingAddress } from "../../support/free-port.ts";
+import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { checkOrigins, openClients } from "./browser/client.ts";
+import { servePages } from "./browser/page-server.ts";
+import { WAYS } from "./browser/ways.ts";
+import { SharedServer } from "./support/shared-server.ts";
+import { runBuildStep } from "./support/test-client.ts";
+
+// Goal: a page calls a server of another origin, without a proxy, from a real
+// browser: connect-web, and the official client of gRPC-Web, in Chromium against the
+// executable.
+
+const DIR = "dist/clients/browser";
+const PAGE = "test/system/clients/browser/page";
+
+if (!existsSync(CHROMIUM)) {
+  console.log(
+    `No ${CHROMIUM}: install it, as root with PROGLOG_INSTALL_PACKAGES=1, or set CHROMIUM`,
+  );
+}
+
+const pages = await servePages({
+  "/": `${PAGE}.html`,
+  "/page.js": `${DIR}/page.js`,
+  "/example": "examples/browser/index.html",
+});
+after(() => pages.close());
+
+mkdirSync(DIR, { recursive: true });
+const { server } = makeCertificates();
+writeFileSync(`${DIR}/server.crt`, server.cert);
+writeFileSync(`${DIR}/server.key`, server.key);
+const tlsFlags = ["--tls-cert", `${DIR}/server.crt`, "--tls-key", `${DIR}/server.key`];
+
+async function checkWays(t: TestContext, browser: BrowserContext, isHttp2: boolean): Promise<void> {
+  const flags = ["--cors-origins", pages.localhost, ...(isHttp2 ? tlsFlags : [])];
+  const server = await SharedServer.start(t, flags);
+  const baseUrl = `${isHttp2 ? "https" : "http"}://${server.address}`;
+  await checkOrigins(t, browser, baseUrl, { allowed: pages.localhost, other: pages.loopback });
+  const ways = Object.keys(WAYS).filter((name) => WAYS[name]?.isHttp2 === isHttp2);
+  const target = { url: pages.localhost, baseUrl };
+  const { clients, network } = await openClients(browser, ways, target);
+  await server.check(t, clients);
+  await t.test("http-version", () => {
+    assert.deepEqual([...network.protocols], [isHttp2 ? "h2" : "http/1.1"]);
+  });
+  await t.test("preflight", () => {
+    assert.deepEqual([...new Set(network.preflights)], [204], "the answers to preflights");
+  });
+}
+
+test("Chromium", {
+  skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}, not on this machine`,
+}, async (t) => {
+  const bundle = ["build", "--target=browser", `--outfile=${DIR}/page.js`, `${PAGE}.ts`];
+  await runBuildStep(["node_modules/.bin/bun", ...bundle]);
+  await withChromium(async (browser) => {
+    await t.test("HTTP/1.1", (t) => checkWays(t, browser, false));
+    await t.test("HTTP/2", (t) => checkWays(t, browser, true));
+    await t.test("the example page produces, tails, and goes on when the server was killed", (t) =>
+      tryExample(t, browser),
+    );
+  });
+});
+
+async function tryExample(t: TestContext, browser: BrowserContext): Promise<void> {
+  const dir = makeFolder("browser-example");
+  const flags = ["--cors-origins", pages.localhost, ...(await lastingAddress())];
+  let running = await ServerProcess.start(dir, { flags });
+  t.after(async () => {
+    await running.kill();
+    removeFolder(dir);
+  });
+  const page = await browser.newPage();
+  await page.goto(`${pages.localhost}/example`);
+  await page.getByLabel("Server").fill(`http://${running.address}`);
+  await page.getByRole("button", { name: "Tail" }).click();
+  const produce = async (value: string): Promise<void> => {
+    await page.getByLabel("Record").fill(value);
+    await page.getByRole("button", { name: "Produce" }).click();
+    await page.getByRole("listitem").filter({ hasText: value }).waitFor();
+  };
+  await produce("zürich 一");
+  await produce("<b>text, not HTML</b>");
+  await running.kill();
+  await page.getByRole("status").filter({ hasText: "Trying again" }).waitFor();
+  running = await ServerProcess.start(dir, { flags });
+  await page.getByRole("status").filter({ hasText: "at offset 2" }).waitFor();
+  await produce("after the restart");
+  const seen = await page.getByRole("listitem").allTextContents();
+  assert.deepEqual(seen, ["after the restart", "<b>text, not HTML</b>", "zürich 一"]);
+  await page.getByLabel("Topic").fill("not-there");
+  await page.getByRole("button", { name: "Produce" }).click();
+  await page.getByRole("status").filter({ hasText: 'Cannot use topic "not-there"' }).waitFor();
+}

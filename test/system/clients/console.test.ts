@@ -1,0 +1,1029 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
+import { existsSync, mkdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, afterEach, before, describe, test } from "node:test";
+import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import type { Page } from "playwright-core";
+import {
+  GetLoadHistoryResponseSchema,
+  GetStatusResponseSchema,
+  ListReplicasResponseSchema,
+  ListServersResponseSchema,
+  ReplicaRole,
+} from "../../../src/gen/proglog/v1/cluster_service_pb.ts";
+import {
+  ListGroupsResponseSchema,
+  ListKafkaGroupsResponseSchema,
+  Outcome,
+} from "../../../src/gen/proglog/v1/group_service_pb.ts";
+import { ConsumeResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { type Record as LogRecord, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import {
+  FindOffsetResponseSchema,
+  GetSchemaResponseSchema,
+  GetTopicResponseSchema,
+  ListTopicsResponseSchema,
+} from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { ListTransactionsResponseSchema } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
+import { connect } from "../../../src/sdk/node.ts";
+import { startProducer } from "../../kafka/support/transactions.ts";
+import { WireClient } from "../../kafka/support/wire-client.ts";
+import {
+  makeFolder,
+  removeFolder,
+  runCommand,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
+import { FakeRegistry, serialized } from "../../support/fake-registry.ts";
+import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { installKcat } from "./kafka/install.ts";
+import { skipWithout } from "./support/test-client.ts";
+
+// Goal: a person finds, appends and rewinds in the console, by its texts and labels alone. Method: one browser and one
+// server; the tests follow each other as a visit does. `SCREENSHOTS=docs/images` keeps the pictures of docs/guides/console.md.
+
+installKcat();
+
+const SCREENSHOTS = process.env["SCREENSHOTS"];
+const AXE = readFileSync("node_modules/axe-core/axe.min.js", "utf8");
+const HOSTILE = `<img src=x onerror="document.title='run'">`;
+const ITEMS = ["apple", "pear", "plum"];
+const RECORDS = 20_000;
+
+describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, () => {
+  const dir = makeFolder("console");
+  const registry = new FakeRegistry();
+  let server: ServerProcess;
+  let page: Page;
+  let closeBrowser = () => {};
+  const errors: string[] = [];
+
+  before(async () => {
+    server = await ServerProcess.start(dir, {
+      flags: ["--schema-registry", await registry.listen()],
+    });
+    const { log, topics, groups } = server.clients();
+    await topics.createTopic({ topic: "orders" });
+    const bytes = (text: string) => new TextEncoder().encode(text);
+    for (let from = 0; from < RECORDS; from += 5_000) {
+      const records = Array.from({ length: 5_000 }, (_, more) => {
+        const order = (from + more) % 700;
+        const value = JSON.stringify({ order, item: ITEMS[more % 3], count: 1 + (more % 9) });
+        return { key: bytes(`order-${order}`), value: bytes(value) };
+      });
+      await log.produce({ topic: "orders", records });
+    }
+    await log.produce({ topic: "orders", records: [{ key: bytes("odd"), value: bytes(HOSTILE) }] });
+    const settings = { maxAttempts: 1, maxAsideRecords: 2 };
+    await groups.createGroup({ topic: "orders", group: "billing", settings });
+    const member = { topic: "orders", group: "billing", member: "worker-1" };
+    const { deliveryId } = await groups.receive({ ...member, maxRecords: 2 });
+    const failure = { offsets: [0n, 1n], outcome: Outcome.FAILED, reason: "The card was declined" };
+    await groups.settle({ ...member, settlements: [{ deliveryId, ...failure }] });
+    await new Promise<void>((ready, failed) => {
+      const isOver = new Promise<void>((end) => {
+        closeBrowser = end;
+      });
+      withChromium(async (browser) => {
+        page = await browser.newPage();
+        page.on("pageerror", (error) => errors.push(error.message));
+        page.on("console", (line) => line.type() === "error" && errors.push(line.text()));
+        await page.setViewportSize({ width: 1280, height: 800 });
+        ready();
+        await isOver;
+      }).catch(failed);
+    });
+  });
+
+  after(async () => {
+    registry.close();
+    closeBrowser();
+    await server.kill();
+    removeFolder(dir);
+  });
+
+  /** Opens a page anew, so that a test does not end those after it. */
+  async function visit(place: string): Promise<void> {
+    await page.goto("about:blank");
+    await page.goto(`http://${server.address}/${place}`);
+  }
+
+  /** Replaces the responses of one method until the test ends. */
+  async function respond<Schema extends DescMessage>(
+    schema: Schema,
+    message: MessageInitShape<Schema>,
+  ): Promise<void> {
+    const body = Buffer.from(toBinary(schema, create(schema, message)));
+    const method = schema.name.replace(/Response$/, "");
+    await page.route(`**/${method}`, (route) =>
+      route.fulfill({ contentType: "application/proto", body }),
+    );
+  }
+
+  afterEach(() => page.unrouteAll());
+
+  const button = (name: string | RegExp) => page.getByRole("button", { name });
+  const option = (text: string) => page.getByRole("option").filter({ hasText: text });
+
+  /** Looks at a page as people do: in both themes, and on a phone. axe knows the rules for those who hear it. */
+  async function examine(name: string): Promise<void> {
+    await page.evaluate(AXE);
+    for (const colorScheme of ["light", "dark"] as const) {
+      await page.emulateMedia({ colorScheme });
+      // The themes differ only in their colours.
+      const rules = colorScheme === "dark" && { runOnly: ["color-contrast", "link-in-text-block"] };
+      const options = JSON.stringify({ resultTypes: ["violations"], ...rules });
+      const violations = (await page.evaluate(
+        `axe.run(${options}).then(({ violations }) => violations)`,
+      )) as { id: string; nodes: { html: string }[] }[];
+      assert.deepEqual(
+        violations.map(({ id, nodes }) => [id, nodes[0]?.html]),
+        [],
+        `${name}, ${colorScheme}`,
+      );
+      for (const width of [390, 1280]) {
+        await page.setViewportSize({ width, height: 800 });
+        const isFitting = "document.documentElement.scrollWidth <= innerWidth";
+        assert.equal(await page.evaluate(isFitting), true, `${name} is wider than ${width} pixels`);
+        if (SCREENSHOTS === undefined) continue;
+        mkdirSync(SCREENSHOTS, { recursive: true });
+        await page.screenshot({ path: join(SCREENSHOTS, `${name}-${colorScheme}-${width}.png`) });
+      }
+    }
+    await page.emulateMedia({ colorScheme: "light" });
+  }
+
+  test("a topic is found with its size, and with the group that is behind", async () => {
+    await visit("");
+    const row = page.getByRole("row").filter({ hasText: "orders" });
+    await row.getByText(/^billing: [\d,]+$/).waitFor();
+    assert.match(`${await row.textContent()}`, /20,001/);
+    await examine("topics");
+  });
+
+  test("records come as they are appended, until somebody pauses", async () => {
+    await visit("#/topics/orders");
+    await option(HOSTILE).waitFor();
+    const { log } = server.clients();
+    const append = (text: string) =>
+      log.produce({ topic: "orders", records: [{ value: new TextEncoder().encode(text) }] });
+    await append("while it follows");
+    await option("while it follows").waitFor();
+    await button("Pause").click();
+    await append("while it pauses");
+    await page.waitForTimeout(1_200);
+    assert.equal(await option("while it pauses").count(), 0);
+    await button("Follow").click();
+    await option("while it pauses").waitFor();
+    // What a record has is text, and no part of the page.
+    assert.equal(await page.title(), "orders · proglog");
+    assert.equal(await page.locator("main img").count(), 0);
+  });
+
+  test("a record from kcat appears live, and the client library reads it by its key", {
+    skip: skipWithout(["kcat"]),
+  }, async (t) => {
+    const log = connect(`http://${server.address}`);
+    const payments = await log.createTopic("payments");
+    t.after(async () => {
+      await page.goto("about:blank");
+      await server.clients().topics.deleteTopic({ topic: "payments" });
+      await log.close();
+    });
+    await payments.append({ key: "order-1", value: "before kcat" });
+    await visit("#/topics/payments");
+    await option("before kcat").waitFor();
+
+    const args = ["-b", server.address, "-P", "-t", "payments", "-K", ":"];
+    const kcat = await runCommand(args, { command: "kcat", input: "order-2:from kcat\n" });
+    assert.equal(kcat.code, 0, kcat.stderr);
+    await option("from kcat").filter({ hasText: "order-2" }).waitFor();
+    const found = [];
+    for await (const record of payments.read({ key: "order-2" })) found.push(record.text());
+    assert.deepEqual(found, ["from kcat"]);
+  });
+
+  test("a long list has few rows in the page, and goes back to its start", async () => {
+    await visit("#/topics/orders");
+    await option("while it pauses").waitFor();
+    await page.getByRole("listbox").focus();
+    const first = page.getByRole("complementary", { name: "Record 0", exact: true });
+    // Each time it reads on.
+    for (let turn = 0; turn < 200 && !(await first.isVisible()); turn += 1) {
+      await page.keyboard.press("Home");
+      await page.waitForTimeout(20);
+    }
+    await first.waitFor();
+    await page.getByText("20,003 records").waitFor();
+    assert.ok((await page.getByRole("option").count()) < 60);
+  });
+
+  test("a record is found by its key, shown whole, and appended again", async () => {
+    await visit("#/topics/orders");
+    await page.getByRole("searchbox", { name: "Key" }).fill("order-17");
+    await button("Find").click();
+    await page.getByText("29 records").waitFor();
+    // The address has the search.
+    await page.reload();
+    await page.getByText("29 records").waitFor();
+    assert.equal(await page.getByRole("searchbox", { name: "Key" }).inputValue(), "order-17");
+    await option('"order":17,').last().click();
+    const details = page.getByRole("complementary");
+    const value = details.getByRole("region", { name: "Value" });
+    assert.match(await value.innerText(), /^{\n {2}"order": 17,\n {2}"item": "\w+",\n/);
+    assert.equal(await value.locator(".json-number").first().innerText(), "17");
+    await details.getByLabel("Bytes").check();
+    assert.match(await value.innerText(), /^00000000 {2}7b 22 6f/);
+    await details.getByLabel("JSON").check();
+    await examine("record");
+    await details.getByRole("button", { name: "Append a copy…" }).click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByRole("textbox", { name: /^Value/ }).fill('{"order":17,"item":"fig"');
+    await dialog.getByRole("button", { name: "Append", exact: true }).click();
+    await dialog.getByRole("alert").filter({ hasText: "The original value was JSON" }).waitFor();
+    await dialog.getByRole("textbox", { name: /^Value/ }).fill('{"order":17,"item":"fig"}');
+    await dialog.getByRole("textbox", { name: /^Headers/ }).fill("again: yes");
+    await dialog.getByRole("button", { name: "Append", exact: true }).click();
+    await dialog.getByText(/Appended at offset 20003/).waitFor();
+    await page.keyboard.press("Escape");
+    await option('"item":"fig"').click();
+    assert.match(`${await page.getByRole("complementary").textContent()}`, /again: yes/);
+  });
+
+  test("a text is found anywhere in a topic, and a place by offset or time", async () => {
+    await visit("#/topics/orders");
+    await page.getByRole("searchbox", { name: "Find text" }).fill("ONERROR");
+    await button("Find").click();
+    await page.getByText("1 record,").waitFor();
+    await page.getByRole("searchbox", { name: "Find text" }).fill("");
+    const place = page.getByRole("textbox", { name: "Go to an offset or a time" });
+    await place.fill("soon");
+    await button("Find").click();
+    await page.getByRole("alert").filter({ hasText: 'Cannot go to "soon"' }).waitFor();
+    await place.fill("12,345");
+    await button("Find").click();
+    await option("12345").waitFor();
+    await place.fill("1h");
+    await button("Find").click();
+    await option('"order":0,').first().waitFor();
+  });
+
+  test("what is shown is saved for a spreadsheet", async () => {
+    await visit("#/topics/orders");
+    await page.getByRole("textbox", { name: "Go to an offset or a time" }).fill("start");
+    await button("Find").click();
+    await option('"order":0,').waitFor();
+    const download = page.waitForEvent("download");
+    await button("Export CSV").click();
+    const text = readFileSync(await (await download).path(), "utf8");
+    assert.match(
+      text,
+      /^\ufeff"offset","time","key","value","headers","notes"\r\n"0","20\d\d-.*Z","order-0",/,
+    );
+  });
+
+  test("a group that is behind is seen, its records are retried, and it is moved", async () => {
+    await visit("#/topics/orders/groups");
+    await page.getByRole("columnheader", { name: "In flight" }).waitFor();
+    await page
+      .getByText('"billing" has stopped: it has reached its limit of 2 dead letters')
+      .waitFor();
+    await page.getByRole("link", { name: "billing" }).click();
+    await page.getByRole("region", { name: "Members" }).getByText("worker-1").waitFor();
+    await page.getByRole("figure").getByText("records 20,002").waitFor();
+    await page.getByText("Delayed0").waitFor();
+    const letter = page.getByRole("article", { name: "Dead letter 1" });
+    await letter.getByRole("button", { expanded: false }).click();
+    await letter.getByRole("region").waitFor();
+    assert.match(await letter.innerText(), /The card was declined.*order-1.*"item": "pear"/s);
+    await letter.getByRole("button", { name: "Skip" }).click();
+    await button("Skip 1 dead letter").click();
+    await button("Retry all 1").click();
+    await page.getByText("This group has no dead letters.").waitFor();
+    const dialog = page.getByRole("dialog");
+    await button("Move…").click();
+    // As soon as the dialog is there, the keyboard is in its field.
+    await dialog.locator("input:focus").waitFor();
+    await page.keyboard.type("end");
+    await page.keyboard.press("Enter");
+    await dialog.getByText("The group was moved and continues at offset 20004.").waitFor();
+    await dialog.getByText("The group is at offset 20004.").waitFor();
+    await dialog.getByRole("button", { name: "Close" }).click();
+    await page.getByText("up to date").waitFor();
+  });
+
+  test("settings are changed in the units of the CLI, and reset to their defaults", async () => {
+    const { topics, groups } = server.clients();
+    const save = async (name: string, text: string) => {
+      await page.getByLabel(name).fill(text);
+      await button("Save changes").click();
+    };
+    await visit("#/topics/orders/settings");
+    await save("max-record-bytes", "2MB");
+    await page.getByRole("alert").getByText('max-record-bytes: "2MB" is ambiguous').waitFor();
+    await page.getByLabel("max-record-bytes").fill("2MiB");
+    await save("retention-age", "1d12h");
+    await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
+    await page.getByText("The settings were saved.").waitFor();
+    const { settings } = (await topics.getTopic({ topic: "orders" })).topic ?? {};
+    assert.deepEqual(
+      [settings?.maxRecordBytes, settings?.retentionAge?.seconds],
+      [2 ** 21, 129_600n],
+    );
+    await examine("settings");
+    await visit("#/topics/orders/groups/billing/settings");
+    await save("max-attempts", "");
+    await page.getByText("The settings were saved.").waitFor();
+    const { group } = await groups.getGroup({ topic: "orders", group: "billing" });
+    assert.deepEqual(
+      [group?.settings?.maxAttempts, group?.settings?.maxAsideRecords],
+      [undefined, 2],
+    );
+  });
+
+  test("a chart begins with the server's history, and works without one", async () => {
+    const samples = Array.from({ length: 120 }, (_, at) => {
+      return at < 60 ? { rates: { appendedRecords: 4_321 } } : {};
+    });
+    await respond(GetLoadHistoryResponseSchema, { interval: { seconds: 5n }, samples });
+    await visit("#/topics/orders/load");
+    const chart = page.getByRole("figure").first();
+    await chart.getByText(/appended \d/).waitFor();
+    const plot = chart.locator(".u-over");
+    const { width = 0 } = (await plot.boundingBox()) ?? {};
+    const pointAt = async (part: number, text: string) => {
+      await plot.hover({ position: { x: part * width, y: 20 } });
+      await chart.getByText(text).waitFor();
+    };
+    await pointAt(0.2, "appended 4,321");
+    await pointAt(0.7, "appended unknown");
+    await page.route("**/GetLoadHistory", (route) => route.fulfill({ status: 404 }));
+    await visit("#/topics/orders/load");
+    await chart.getByText(/appended \d/).waitFor();
+    assert.equal(await page.getByRole("alert").count(), 0);
+  });
+
+  test("a record shows its writer, ID and due time, which a copy leaves out", async () => {
+    const dueMs = new Date(2030, 0, 2, 3, 4, 5).getTime();
+    const given = {
+      "proglog-writer": "ann",
+      "proglog-id": "evt-1",
+      "proglog-not-before": `${dueMs}000`,
+    };
+    const headers = Object.entries({ ...given, Writer: "bob" }).map(([name, text]) => {
+      return { name, value: new TextEncoder().encode(text) };
+    });
+    const records = [{ record: { value: new TextEncoder().encode("job"), headers } }];
+    await respond(FindOffsetResponseSchema, { nextOffset: 1n });
+    await respond(ConsumeResponseSchema, { records, resumeOffset: 1n, highWatermark: 1n });
+    await visit("#/topics/orders");
+    await option("job").first().click();
+    assert.match(
+      await page.getByRole("complementary").innerText(),
+      /Writer\sann\sID\sevt-1\sDue\s2030-01-02 03:04:05.000\sHeader\sWriter: bob/,
+    );
+    await button("Append a copy…").click();
+    assert.equal(await page.getByRole("textbox", { name: /^Headers/ }).inputValue(), "Writer: bob");
+  });
+
+  test("a copy keeps the bytes of whatever is not edited, and binary fields can be edited", async () => {
+    const { log, topics } = server.clients();
+    await topics.createTopic({ topic: "bytes" });
+    const of = (latin1: string) => new Uint8Array(Buffer.from(latin1, "latin1"));
+    const headers = [
+      { name: " a:b", value: of(" x\r\n\xff") },
+      { name: "none", value: of(""), isNull: true },
+      { name: "none", value: of("") },
+    ];
+    const originals = [
+      { key: of("\0\0\0\0\0\0\0\n"), value: of("\n\rhello, world!"), clientTimeUnixUs: 5n },
+      { key: of("\xff"), headers, deletion: true },
+      { key: of(" k\n"), value: of("\xef\xbb\xbfa\r\nb\\"), headers },
+    ];
+    const dialog = page.getByRole("dialog");
+    const append = async (offset: number) => {
+      await dialog.getByRole("button", { name: "Append", exact: true }).click();
+      await dialog.getByText(`Appended at offset ${offset}.`).waitFor();
+      const start = { case: "offset", value: BigInt(offset) } as const;
+      return (await log.consume({ topic: "bytes", start })).records[0]?.record as LogRecord;
+    };
+    await log.produce({ topic: "bytes", records: originals });
+    await visit("#/topics/bytes");
+    for (const [at, original] of originals.entries()) {
+      if (at > 0) await page.keyboard.press("Escape");
+      await page.getByRole("option").nth(at).click();
+      await button("Append a copy…").click();
+      const copy = await append(originals.length + at);
+      assert.deepEqual(
+        toBinary(RecordSchema, copy),
+        toBinary(RecordSchema, create(RecordSchema, original)),
+      );
+    }
+
+    const value = dialog.getByRole("textbox", { name: /^Value/ });
+    const notation = (name: string) =>
+      dialog.getByRole("group", { name: "Notation of the value" }).getByLabel(name);
+    assert.equal(await value.inputValue(), "\\xef\\xbb\\xbfa\\r\nb\\\\");
+    await notation("Text").click();
+    await dialog.getByText("Cannot edit the value as plain text").waitFor();
+    assert.ok(await notation("Escaped").isChecked());
+    await examine("copy");
+    await notation("Hex").check();
+    await value.fill(`${await value.inputValue()} 0d 00`);
+    const lines = dialog.getByRole("textbox", { name: /^Headers/ });
+    await lines.fill(`${await lines.inputValue()}\nmore: \\x80`);
+    const edited = create(RecordSchema, {
+      ...originals[2],
+      value: of("\xef\xbb\xbfa\r\nb\\\r\0"),
+      headers: [...headers, { name: "more", value: of("\x80") }],
+    });
+    assert.deepEqual(toBinary(RecordSchema, await append(6)), toBinary(RecordSchema, edited));
+    await page.goto("about:blank");
+    await topics.deleteTopic({ topic: "bytes" });
+  });
+
+  test("an empty server shows a command that appends the first record", async () => {
+    await respond(ListTopicsResponseSchema, { topics: [{ name: "default" }] });
+    await visit("");
+    const hint = page.getByRole("region", { name: "Append your first record" });
+    const command = await hint.locator("pre").innerText();
+    await examine("empty");
+    assert.ok(command.startsWith(`curl http://${server.address}/`), command);
+    execSync(`${command} --silent --fail --noproxy '*'`);
+    await page.getByRole("link", { name: "default" }).click();
+    await option('{"hello":"world"}').waitFor();
+  });
+
+  test("the cluster's servers are shown, and whether one may be restarted", async () => {
+    await visit("#/cluster");
+    const advice = "It is safe to restart one server. This is the only server";
+    await page.getByText(advice).waitFor();
+    const row = page.getByRole("row").filter({ hasText: server.address });
+    assert.match(`${await row.textContent()}`, /up.*free of/);
+    await examine("cluster");
+  });
+
+  test("numbers that the servers do not report are shown as unknown", async () => {
+    const refused = /\/(GetTopic|ListGroups|ListReplicas)$/;
+    await page.route(refused, (route) => route.fulfill({ status: 404 }));
+    await visit("");
+    const cells = (text: string) =>
+      page.getByRole("row").filter({ hasText: text }).getByRole("cell");
+    await cells("orders").first().waitFor();
+    assert.deepEqual((await cells("orders").allTextContents()).slice(2), Array(5).fill("unknown"));
+    await page.getByRole("link", { name: "Groups" }).click();
+    await page.getByText("some groups of 2 topics could not be listed").waitFor();
+    assert.deepEqual((await cells("orders").allTextContents()).slice(1), Array(5).fill("unknown"));
+    await visit("#/cluster");
+    await cells(server.address).first().waitFor();
+    const counts = (await cells(server.address).allTextContents()).slice(1, 3);
+    assert.deepEqual(counts, ["unknown", "unknown"]);
+    const replicas = [
+      { topic: "events~0", serverId: "s", role: ReplicaRole.LEADER },
+      { topic: "events~1", serverId: "s", role: ReplicaRole.VOTER },
+    ];
+    await respond(ListServersResponseSchema, { servers: [{ id: "s" }] });
+    await respond(ListReplicasResponseSchema, { replicas });
+    await visit("#/cluster");
+    await page.getByRole("cell", { name: "at least 1", exact: true }).waitFor();
+  });
+
+  test("deeply nested JSON is shown, and a long offset is not cut", async () => {
+    const offset = 123_456_789_012_345n;
+    const value = new TextEncoder().encode(`${"[".repeat(50_000)}${"]".repeat(50_000)}`);
+    const records = [{ offset, record: { key: value.subarray(0, 50), value } }];
+    const next = offset + 1n;
+    await respond(FindOffsetResponseSchema, { offset, firstOffset: offset, nextOffset: next });
+    await respond(ConsumeResponseSchema, { records, resumeOffset: next, highWatermark: next });
+    await visit("#/topics/orders");
+    await option(`${offset}`).click();
+    const shown = await page.getByRole("region", { name: "Value" }).innerText();
+    assert.equal(shown.replaceAll(/\s/g, "").length, value.length);
+    for (const width of [390, 800, 1280]) {
+      await page.setViewportSize({ width, height: 800 });
+      const cell = `document.querySelector(".rows .offset")`;
+      const isWhole = await page.evaluate(`${cell}.scrollWidth <= ${cell}.clientWidth + 1`);
+      assert.equal(isWhole, true, `the offset is cut at ${width} pixels`);
+    }
+  });
+
+  test("large numbers stay in view beside long names", async () => {
+    const [name, large] = ["a".repeat(100), 123_456_789_012n];
+    const rates = { appendedRecords: 12_345_678, readRecords: 1, appendP99Seconds: 0.75 };
+    const load = { rates, topics: [{ topic: name, rates }] };
+    const status = { lagRecords: large, blockedRecords: large, asideRecords: 1_000 };
+    await respond(ListTopicsResponseSchema, { topics: [{ name }] });
+    await respond(GetTopicResponseSchema, { status: { nextOffset: large, diskBytes: large } });
+    await respond(ListGroupsResponseSchema, { groups: [{ name, status }] });
+    await respond(ListServersResponseSchema, { servers: [{ load }] });
+    for (const [title, place] of [
+      ["topics", ""],
+      ["groups of all topics", "#/groups"],
+      ["groups", "#/topics/orders/groups"],
+    ]) {
+      await visit(`${place}`);
+      await page.getByRole("cell", { name: "123,456,789,012" }).first().waitFor();
+      for (const width of [390, 1280]) {
+        await page.setViewportSize({ width, height: 800 });
+        const table = `document.querySelector(".wide")`;
+        const isInView = await page.evaluate(`${table}.scrollWidth <= ${table}.clientWidth`);
+        assert.equal(isInView, true, `the ${title} are wider than ${width} pixels`);
+      }
+    }
+  });
+
+  test("Kafka's groups are shown with their lag, and their IDs stay text", async () => {
+    const groups = [
+      { name: "<b>x</b>\n", lagRecords: 42n, incomplete: true },
+      { name: "cut off", incomplete: true },
+    ];
+    await respond(ListTopicsResponseSchema, { topics: [{ name: "orders" }] });
+    await respond(ListGroupsResponseSchema, { mayHaveKafkaGroups: true });
+    await respond(ListKafkaGroupsResponseSchema, { groups, unknownPartitions: [2] });
+    await visit("");
+    await page.getByRole("link", { name: "<b>x</b>\u240a (Kafka): at least 42" }).click();
+    await page.getByRole("row", { name: "<b>x</b>\u240a at least 42" }).waitFor();
+    await page.getByRole("row", { name: "cut off unknown" }).waitFor();
+    await page.getByText("unknown in partition 2").waitFor();
+    await page.getByRole("link", { name: "Groups", exact: true }).click();
+    await page.getByRole("row", { name: /^<b>x<.b>\u240a Kafka .* orders at least 42/ }).waitFor();
+    await page.getByRole("row", { name: /^cut off Kafka .* orders unknown/ }).waitFor();
+    await page.getByText("could not be read in partition 2").waitFor();
+  });
+
+  test("a Kafka group has a page, on which its offsets are reset and deleted", async () => {
+    const { groups, log, topics } = server.clients();
+    const group = "<b>a/b?</b>";
+    await topics.createTopic({ topic: "clicks", settings: { partitions: 2 } });
+    for (const topic of ["clicks~0", "clicks~1"])
+      await log.produce({ topic, records: [{}, {}, {}] });
+    await groups.resetKafkaOffsets({ topic: "clicks~0", group });
+    for (const place of ["#/groups", "#/topics/clicks/groups"]) {
+      await visit(place);
+      await page.getByRole("link", { name: group }).click();
+      await page.getByRole("row", { name: "partition 1 up to 3 none 3" }).waitFor();
+    }
+    await page.getByText("at least 3").waitFor();
+    await button("Reset offsets…").click();
+    await page.getByLabel("New position").fill("end");
+    await dialogButton("Reset").click();
+    await page.getByText("the new position in 2 partitions").waitFor();
+    await page.keyboard.press("Escape");
+    await page.getByRole("row", { name: "partition 1 0 3 3" }).waitFor();
+    await button("Delete offsets…").click();
+    await dialogButton("Delete").click();
+    await button("New group").waitFor();
+    assert.deepEqual((await groups.listKafkaGroups({ topic: "clicks" })).groups, []);
+    await topics.deleteTopic({ topic: "clicks" });
+  });
+
+  test("keys and values are decoded with their schemas, and failures are marked", async () => {
+    const { log, topics } = server.clients();
+    await topics.createTopic({ topic: "typed" });
+    const records = [
+      { key: serialized("avroString"), value: serialized("avro") },
+      { value: serialized("protobuf") },
+      { value: serialized("avro").subarray(0, -1) },
+    ];
+    await log.produce({ topic: "typed", records });
+    await visit("#/topics/typed");
+    await option('"serial":"18446744073709551615"').waitFor();
+    await option("undecodable").click();
+    await page.getByText("Decoding failed. The data does not match schema").waitFor();
+    await option('"order-1"').click();
+    const value = page.getByRole("region", { name: "Value" });
+    await value.filter({ hasText: /"id": 9223372036854775807,.*<b>Köln<.b>.*"-0.05"/s }).waitFor();
+    await page.getByLabel("Bytes").check();
+    await value.filter({ hasText: "00 00 00 00" }).waitFor();
+
+    // Without a registry, the decoder is not loaded.
+    await respond(GetSchemaResponseSchema, {});
+    let workerCount = 0;
+    page.on("worker", () => {
+      workerCount += 1;
+    });
+    await Promise.all([page.waitForResponse("**/GetSchema"), visit("#/topics/typed")]);
+    await option("hex").nth(2).click();
+    await value.filter({ hasText: "00 00 00 00" }).waitFor();
+    assert.equal(workerCount, 0);
+    await visit("");
+    await topics.deleteTopic({ topic: "typed" });
+  });
+
+  test("the topics that Kafka's clients wait for are named, as text", async () => {
+    await respond(GetStatusResponseSchema, { missingTopics: ["shop.orders", "<b>x</b>"] });
+    await visit("");
+    const notice = page.getByRole("status").filter({ hasText: "shop.orders, <b>x</b>" });
+    await notice.getByText("--kafka-auto-create-partitions").waitFor();
+  });
+
+  test("a topic is made and deleted", async () => {
+    await visit("");
+    await button("New topic").click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Name").fill("no name!");
+    await dialog.getByRole("button", { name: "Create" }).click();
+    await dialog.getByRole("alert").filter({ hasText: "no name!" }).waitFor();
+    await dialog.getByLabel("Name").fill("short-lived");
+    await dialog.getByRole("button", { name: "Create" }).click();
+    await page.getByText("No records to show.").waitFor();
+    await page.getByRole("link", { name: "Settings" }).click();
+    await button("Delete topic…").click();
+    await dialog.getByLabel("Enter the topic name to confirm").fill("short-lived");
+    await dialog.getByRole("button", { name: "Delete" }).click();
+    await page.getByRole("link", { name: "orders", exact: true }).waitFor();
+    assert.equal(await page.getByRole("link", { name: "short-lived" }).count(), 0);
+  });
+
+  const WIDE = `_Events.${"X".repeat(241)}`;
+  const dialogButton = (name: string) =>
+    page.getByRole("dialog").getByRole("button", { name, exact: true });
+  const listed = async () => {
+    const rows = await page.getByRole("listbox").getByRole("option").allTextContents();
+    return rows.map((row) => /v\d+$/.exec(row)?.[0]).join(" ");
+  };
+
+  test("a partitioned topic is created, appended to, and read as one", async () => {
+    await visit("");
+    await button("New topic").click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Name").fill(WIDE);
+    await dialog.getByLabel("Partitions").fill("40");
+    await dialog.getByLabel("Partitioning").selectOption("by client");
+    await examine("new-topic");
+    await dialogButton("Create").click();
+    await page.getByText("40, by client").waitFor();
+    await button("Append…").click();
+    for (const [at, partition] of [37, 2, 37].entries()) {
+      await dialog.getByRole("textbox", { name: "Key", exact: true }).fill("k");
+      await dialog.getByLabel("Partition").fill(`${partition}`);
+      await dialog.getByRole("textbox", { name: /^Value/ }).fill(`v${at}`);
+      await dialogButton("Append").click();
+      await dialog.getByText(`Appended at offset ${at >> 1} of partition ${partition}.`).waitFor();
+    }
+    await page.keyboard.press("Escape");
+    await page.getByText("3 records, waiting").waitFor();
+    assert.equal(await listed(), "v0 v1 v2");
+    // The key is in two partitions.
+    await visit(`#/topics/${WIDE}/records?key=k`);
+    await page.getByText("3 records, waiting").waitFor();
+    await option("v2").click();
+    await examine("partitioned-records");
+    await page.getByRole("link", { name: "Partition 37, offset 1" }).click();
+    await page.getByText("1 record").waitFor();
+    assert.equal(await listed(), "v2");
+    await page.getByRole("searchbox", { name: "Partition" }).fill("");
+    await button("Find").click();
+    await page.getByRole("alert").getByText("offset 1 without a partition").waitFor();
+    await visit(`#/topics/${WIDE}~37`);
+    await page.getByText("2 records").waitFor();
+    await page.getByRole("link", { name: "Settings" }).click();
+    for (const name of ["partitions", "partitioning"]) {
+      assert.equal(await page.getByLabel(name, { exact: true }).isDisabled(), true);
+    }
+  });
+
+  test("a partition without a status is named, and the totals are lower bounds", async () => {
+    const response = await server
+      .clients()
+      .topics.getTopic({ topic: WIDE, includePartitions: true });
+    Object.assign(response.partitions[37] ?? {}, { status: undefined, error: "It has no leader" });
+    await respond(GetTopicResponseSchema, response);
+    await visit(`#/topics/${WIDE}`);
+    await page
+      .getByRole("alert")
+      .getByText("lack records of partition 37. It has no leader.")
+      .waitFor();
+    await page.getByText("Recordsat least 1").waitFor();
+    await page.getByRole("link", { name: "Partitions" }).click();
+    assert.equal(await page.getByRole("row").nth(1).textContent(), "37Unknown. It has no leader");
+    await examine("partitions");
+    await button("Next").click();
+    await page.getByText("Rows 33 to 40 of 40").waitFor();
+  });
+
+  test("a group spans the partitions, and is repaired and moved in one or in all", async () => {
+    const { groups } = server.clients();
+    const dialog = page.getByRole("dialog");
+    await visit(`#/topics/${WIDE}/groups`);
+    await page.getByText("40, by client").waitFor();
+    await button("New group").click();
+    await dialog.getByLabel("Name").fill("audit");
+    await dialogButton("Create").click();
+    await page.getByText("Lag3").waitFor();
+    for (const partition of [2, 37]) {
+      const member = { topic: `${WIDE}~${partition}`, group: "audit", member: "worker-1" };
+      const { deliveryId } = await groups.receive({ ...member, maxRecords: 1 });
+      const settlements = [{ deliveryId, offsets: [0n], outcome: Outcome.SET_ASIDE }];
+      await groups.settle({ ...member, settlements });
+    }
+    const letter = (partition: number) =>
+      page.getByRole("article", { name: `Dead letter 0 of partition ${partition}` });
+    await letter(37).getByRole("button", { expanded: false }).click();
+    await examine("partitioned-group");
+    await letter(37).getByRole("button", { name: "Skip" }).click();
+    await button("Skip 1 dead letter").click();
+    await letter(37).waitFor({ state: "detached" });
+    await letter(2).waitFor();
+    await page.getByRole("link", { name: "Partitions" }).click();
+    await page.getByLabel("Highest lag first").check();
+    assert.match(await page.getByRole("row").nth(1).innerText(), /^37\s+1\s/);
+    await button("Move…").click();
+    await dialog.getByLabel("New position").fill("end");
+    await dialogButton("Move").click();
+    await dialog.getByText("the new position in 40 partitions").waitFor();
+    await dialog.getByLabel("New position").fill("1");
+    await dialog.getByLabel("Partition").fill("37");
+    await dialogButton("Move").click();
+    await dialog.getByText("continues at offset 1 of partition 37.").waitFor();
+  });
+
+  test("one partition is trimmed, and then all of them", async () => {
+    const dialog = page.getByRole("dialog");
+    await visit(`#/topics/${WIDE}/settings`);
+    await button("Trim topic…").click();
+    await dialog.getByLabel("Enter the topic name to confirm").fill(WIDE);
+    for (const [place, partition, left] of [
+      ["1", "37", 2],
+      ["end", "", 0],
+    ]) {
+      await dialog.getByLabel("Remove the records before").fill(`${place}`);
+      await dialog.getByLabel("Partition").fill(`${partition}`);
+      await dialogButton("Trim").click();
+      await page.getByText(`Records${left}`, { exact: true }).waitFor();
+    }
+  });
+
+  test("partitions are added, but not to a topic that is partitioned by key", async () => {
+    const { topics } = server.clients();
+    await topics.createTopic({ topic: "fixed", settings: { partitions: 2 } });
+    await visit("#/topics/fixed/settings");
+    await page.getByText("This topic cannot grow").waitFor();
+    await topics.createTopic({ topic: "growing" });
+    await visit("#/topics/growing/settings");
+    await button("Add partitions…").click();
+    await page.getByText("will be partitioned by client").waitFor();
+    await page.getByLabel("Total number of partitions").fill("3");
+    await dialogButton("Add partitions").click();
+    await page.getByText("3, by client").waitFor();
+    await visit("");
+    for (const topic of ["fixed", "growing"]) await topics.deleteTopic({ topic });
+  });
+
+  const article = (name: string) => page.getByRole("article", { name, exact: true });
+  const MAILER = { topic: "shop.mails", group: "mailer" };
+  const TIMEOUT = "TimeoutError: The mail server did not respond";
+  const mail = (id: number) => ({
+    key: Buffer.from(`user-${id}`),
+    value: Buffer.from(JSON.stringify({ id, email: `user${id}@example.com` })),
+  });
+
+  /** Appends a job to the queue, and lets a member of one process fail it. */
+  async function failMail(id: number, outcome: Outcome, reason: string): Promise<void> {
+    const { log, groups } = server.clients();
+    await log.produce({ topic: MAILER.topic, records: [mail(id)] });
+    const member = { ...MAILER, member: `web-1.4242.0123456789abcdef-${id % 3}` };
+    const { deliveryId, records } = await groups.receive({ ...member, wait: { seconds: 30n } });
+    const offsets = records.flatMap(({ record }) => record?.offset ?? []);
+    const delay = outcome === Outcome.FAILED && { delay: { seconds: 86_400n } };
+    await groups.settle({
+      ...member,
+      settlements: [{ deliveryId, offsets, outcome, reason, ...delay }],
+    });
+  }
+
+  test("a new group retries for a day, and its dead letters are seen from both lists", async () => {
+    await server.clients().topics.createTopic({ topic: MAILER.topic });
+    await visit("#/topics/shop.mails/groups");
+    await button("New group").click();
+    await page.getByRole("dialog").getByLabel("Name").fill("mailer");
+    await dialogButton("Create").click();
+    await page.getByText(/Retries last at least 1 d\. .* after 154 failed attempts/).waitFor();
+    for (let id = 0; id < 6; id += 1) {
+      const reason =
+        id < 4 ? `${TIMEOUT}\n  at send (mail.ts:${id})` : "Error: <b> is not an address";
+      await failMail(id, Outcome.SET_ASIDE, reason);
+    }
+    for (const id of [6, 7, 8]) await failMail(id, Outcome.FAILED, TIMEOUT);
+    await page.getByRole("link", { name: "Topics" }).first().click();
+    await page.getByLabel("Filter by name").fill("MAILS");
+    await page.getByRole("row").nth(1).getByRole("link", { name: "6", exact: true }).waitFor();
+    await page.getByRole("link", { name: "Groups" }).click();
+    await page.getByText("Found 3 groups in 4 topics").waitFor();
+    assert.match(
+      await page.getByRole("row").nth(1).innerText(),
+      /^mailer\s+shop.mails\s+3\s.*\s6$/s,
+    );
+    await examine("groups");
+  });
+
+  test("dead letters are grouped and searched, and only those that were selected are changed", async () => {
+    await visit("#/topics/shop.mails/groups/mailer");
+    await page.getByRole("row", { name: "web-1, process 4242 3 0" }).waitFor();
+    await button(`4 ${TIMEOUT}`).click();
+    await examine("group");
+    await button(/user-1/).click();
+    await article("Dead letter 1")
+      .getByText(/Last failure20\d\d-.*Workerweb-1, process 4242/)
+      .waitFor();
+    await article("Dead letter 1").getByText("at send (mail.ts:1)").waitFor();
+    await article(TIMEOUT).getByRole("button", { name: "Skip 4" }).click();
+    await failMail(9, Outcome.SET_ASIDE, TIMEOUT);
+    await page.getByText("Retry all 7").waitFor();
+    await dialogButton("Skip 4 dead letters").click();
+    await page.getByText("Skipped 4 dead letters.").waitFor();
+    await page.getByRole("searchbox").fill("USER5@");
+    await button("1 Error: <b> is not an address").waitFor();
+    await button("Retry 1 found").click();
+    await page.getByText("Retried 1 dead letter.").waitFor();
+    const { records } = await server.clients().groups.listAside(MAILER);
+    assert.deepEqual(
+      records.map(({ offset }) => offset),
+      [4n, 9n],
+    );
+  });
+
+  test("a record that awaits a retry is run or canceled, unless it is too late", async () => {
+    const { groups } = server.clients();
+    const act = (offset: number, name: string) =>
+      article(`Waiting record ${offset}`).getByRole("button", { name }).click();
+    const receive = async () => {
+      const member = { ...MAILER, member: "worker-1" };
+      const { deliveryId, records } = await groups.receive({ ...member, wait: { seconds: 30n } });
+      const offsets = records.flatMap(({ record }) => record?.offset ?? []);
+      await groups.settle({
+        ...member,
+        settlements: [{ deliveryId, offsets, outcome: Outcome.DONE }],
+      });
+      return offsets;
+    };
+    assert.deepEqual(await receive(), [5n]);
+    await visit("#/topics/shop.mails/groups/mailer/retries");
+    await button(`3 ${TIMEOUT}`).waitFor();
+    await act(6, "Retry");
+    assert.deepEqual(await receive(), [6n]);
+    await article("Waiting record 6").waitFor({ state: "detached" });
+    await act(7, "Cancel");
+    await groups.retryAside({ ...MAILER, offsets: [7n], includeRetrying: true });
+    assert.deepEqual(await receive(), [7n]);
+    await dialogButton("Cancel 1 waiting record").click();
+    await page
+      .getByRole("alert")
+      .getByText(/^It was too late for 1 waiting record/)
+      .waitFor();
+    await article("Waiting record 7").waitFor({ state: "detached" });
+    await act(8, "Cancel");
+    await dialogButton("Cancel 1 waiting record").click();
+    await page.getByText("No records await a retry.").waitFor();
+  });
+
+  test("delayed and binary records are marked, and a delayed record is canceled in its partition", async (t) => {
+    const log = connect(`http://${server.address}`);
+    t.after(() => log.close());
+    for (const partition of [5, 6]) {
+      await log
+        .topic(`${WIDE}~${partition}`)
+        .append({ value: Uint8Array.of(0, partition), delay: "1d" });
+    }
+    await visit(`#/topics/${WIDE}/records?partition=5`);
+    await option("delayed hex 00 05").waitFor();
+    await page.getByRole("link", { name: "Delayed" }).click();
+    await article("Delayed record 0 of partition 6")
+      .getByRole("button", { name: "Cancel" })
+      .click();
+    await dialogButton("Cancel 1 delayed record").click();
+    await page.getByText("Canceled 1 delayed record.").waitFor();
+    const { records } = await server.clients().groups.listDelayed({ topic: WIDE });
+    assert.deepEqual(
+      records.map(({ partition }) => partition),
+      [5],
+    );
+  });
+
+  test("an open transaction is explained and aborted, and its ID stays text", async (t) => {
+    const topic = "payments";
+    const { topics } = server.clients();
+    await topics.createTopic({ topic });
+    t.after(() => topics.deleteTopic({ topic }));
+    const client = await WireClient.connect(server.address);
+    t.after(() => client.close());
+    await (await startProducer(client, HOSTILE + "x".repeat(200))).produce(topic, ["a", "b"]);
+
+    const old = { topic, owner: "token:etl", age: { seconds: 600n }, firstOffset: 0n };
+    const list = {
+      transactions: [old],
+      unknownPartitionCount: 1,
+      unknownPartitions: ["payments~1"],
+    };
+    await respond(ListTransactionsResponseSchema, { list });
+    await visit(`#/topics/${topic}/groups`);
+    await page.getByText("A transaction of token:etl has been open").getByRole("link").click();
+    await page.getByText("transactions of payments~1 are unknown").waitFor();
+    await page.unrouteAll();
+
+    await visit(`#/topics/${topic}/transactions`);
+    await page
+      .getByRole("row")
+      .filter({ hasText: HOSTILE })
+      .getByText("2 records from offset 0")
+      .waitFor();
+    await button("Abort…").click();
+    await page.getByRole("dialog").getByText("Flink").waitFor();
+    await button(/^Abort$/).click();
+    await page.getByText("No transaction is open.").waitFor();
+    await visit("");
+  });
+
+  test("the first token closes the server, and its owner manages tokens and grants", async () => {
+    const dialog = page.getByRole("dialog");
+    const submit = (name: string) => dialog.getByRole("button", { name, exact: true }).click();
+    const allow = (action: string) => dialog.getByLabel(new RegExp(`^${action} `)).check();
+    const readSecret = () =>
+      dialog.getByRole("textbox", { name: "Secret", exact: true }).inputValue();
+    const whoIs = async (secret: string) => {
+      const headers = { authorization: `Bearer ${secret}`, "content-type": "application/json" };
+      const url = `http://${server.address}/proglog.v1.AccessService/WhoAmI`;
+      const response = await fetch(url, { method: "POST", headers, body: "{}" });
+      return ((await response.json()) as { grants?: unknown }).grants;
+    };
+    await visit("#/access");
+    await button("New token").click();
+    await dialog.getByText("This closes the open server").waitFor();
+    await dialog.getByLabel("Name").fill("owner");
+    await allow("admin");
+    await examine("new-token");
+    await submit("Create token");
+    // The secret outlasts the page, which the sign-in form replaces.
+    await page.getByText("Access token", { exact: true }).waitFor();
+    await submit("Sign in with this token");
+
+    await button("New token").click();
+    await dialog.getByLabel("Name").fill("u17");
+    await allow("read");
+    await dialog.getByRole("textbox", { name: "Topic" }).fill("chats");
+    await dialog.getByRole("textbox", { name: "Key" }).fill("user-17/*");
+    await submit("Create token");
+    const first = await readSecret();
+    const grants = [{ actions: ["ACTION_READ"], topic: "chats", key: "user-17/*", group: "" }];
+    assert.deepEqual(await whoIs(first), grants);
+    await submit("Close");
+    await page.getByText("on chats, key user-17/*").waitFor();
+    assert.ok(!(await page.content()).includes(first));
+    await examine("tokens");
+    await button("Replace u17").click();
+    await dialog.getByLabel("The old secret works for").fill("0");
+    await submit("Replace secret");
+    const second = await readSecret();
+    assert.deepEqual([await whoIs(first), await whoIs(second)], [undefined, grants]);
+    await submit("Close");
+    await button("Revoke u17").click();
+    await submit("Revoke");
+    await button("Revoke u17").waitFor({ state: "detached" });
+    assert.equal(await whoIs(second), undefined);
+
+    await page.getByRole("link", { name: "Grants" }).click();
+    await button("Grant access").click();
+    await dialog.getByLabel("Identity").fill("group:billing");
+    for (const action of ["read", "work"]) await allow(action);
+    await dialog.getByRole("textbox", { name: "Topic" }).fill("orders");
+    await dialog.getByRole("textbox", { name: "Key" }).fill("*");
+    await dialog.getByRole("textbox", { name: "Group" }).fill("billing");
+    await submit("Grant");
+    await button("Revoke read on orders").click();
+    await submit("Revoke");
+    await button("Revoke read on orders").waitFor({ state: "detached" });
+    await page.getByText("on orders, group billing").waitFor();
+    await button("Sign out").click();
+  });
+
+  test("who has a token sees what it may read, and is told what it may not do", async () => {
+    const env = { PROGLOG_SERVER: server.address, PROGLOG_DATA_DIR: dir };
+    const made = await runCommand(
+      ["token", "create", "reader", "--may", "consume", "--topic", "ord*"],
+      { env },
+    );
+    assert.equal(made.code, 0, made.stderr);
+    await visit("");
+    await page.getByRole("heading", { name: "Sign in" }).waitFor();
+    await examine("login");
+    await page.getByLabel("Access token").fill("proglog_wrong");
+    await button("Sign in").click();
+    await page.getByLabel("Access token").fill(made.stdout.toString().trim());
+    await button("Sign in").click();
+    await page.getByText("reader").waitFor();
+    await page.getByRole("link", { name: "orders", exact: true }).click();
+    await button("Append…").click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByRole("textbox", { name: /^Value/ }).fill("no");
+    await dialog.getByRole("button", { name: "Append", exact: true }).click();
+    await dialog.getByRole("alert").filter({ hasText: "produce" }).waitFor();
+  });
+
+  test("the browser had nothing to complain about but refused calls", () => {
+    const others = errors.filter((line) => !/status of (400|401|403|404)/.test(line));
+    assert.deepEqual(others, []);
+  });
+});

@@ -1,0 +1,83 @@
+/** Debezium copies a table of a real PostgreSQL and its changes, with the recipe of the guide. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { appendFileSync, chownSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { freePort } from "../../../../support/free-port.ts";
+import { runBuildStep } from "../../support/test-client.ts";
+import { installJars } from "../install.ts";
+import { addConnector, CLI, workerConfig } from "./connect-suite.ts";
+import { installFrameworks, JAVA_TOOLS } from "./java.ts";
+import { recipeSuite } from "./recipe-suite.ts";
+import { readLines } from "./records.ts";
+
+const CONNECTOR = "io.debezium:debezium-connector-postgres:3.7.1.Final";
+
+/** PostgreSQL does not run as root, so root starts it as `nobody`. */
+const NOBODY = 65_534;
+
+export const DEBEZIUM_SUITE = recipeSuite(
+  "debezium",
+  [...JAVA_TOOLS, "pg_config", "psql"],
+  async (run) => {
+    const { proglog, programs } = run;
+    const java = await installFrameworks();
+    const places = { ...run, connect: `127.0.0.1:${await freePort()}` };
+    const config = workerConfig("distributed.properties", places);
+    appendFileSync(
+      config,
+      `plugin.path=${dirname(await installJars("debezium-jars", [CONNECTOR]))}\n`,
+    );
+    const expectEvents = (...expected: string[]) =>
+      programs.eventually("the change events", async () => {
+        assert.deepEqual(
+          (await readLines(proglog, "shop.public.orders", "%s", ["-Z"])).map(summarize),
+          expected,
+        );
+      });
+    await withPostgres(async (port) => {
+      const sql = (text: string) =>
+        runBuildStep([
+          "psql",
+          "-X",
+          `postgresql://postgres@127.0.0.1:${port}/postgres`,
+          "-c",
+          text,
+        ]);
+      await sql(
+        "CREATE TABLE orders (id int PRIMARY KEY, item text); INSERT INTO orders VALUES (1, 'pear')",
+      );
+      programs.start("worker", java, [`${CLI}.ConnectDistributed`, config]);
+      await addConnector(programs, places, "debezium", { "database.port": `${port}` });
+      await expectEvents("r pear");
+      await sql(
+        "INSERT INTO orders VALUES (2, 'fig'); UPDATE orders SET item = 'plum' WHERE id = 1",
+      );
+      await sql("DELETE FROM orders WHERE id = 2");
+      await expectEvents("r pear", "c fig", "u plum", "d", "tombstone");
+    });
+  },
+);
+
+function summarize(value: string): string {
+  if (value === "NULL") return "tombstone";
+  const { after, op } = JSON.parse(value);
+  return after === null ? op : `${op} ${after.item}`;
+}
+
+async function withPostgres(use: (port: number) => Promise<void>): Promise<void> {
+  const bin = execFileSync("pg_config", ["--bindir"], { encoding: "utf8" }).trim();
+  const [dir, port] = [mkdtempSync(join(tmpdir(), "proglog-postgres-")), await freePort()];
+  const user = process.getuid?.() === 0 ? { uid: NOBODY, gid: NOBODY } : undefined;
+  if (user !== undefined) chownSync(dir, user.uid, user.gid);
+  const control = (...args: string[]) =>
+    execFileSync(join(bin, "pg_ctl"), [...args, "-D", dir], { ...user, cwd: dir, stdio: "pipe" });
+  try {
+    control("init", "-o", "--username=postgres --auth=trust --encoding=UTF8 --no-locale --no-sync");
+    control("start", "-l", "log", "-o", `-h 127.0.0.1 -p ${port} -k '' -c wal_level=logical`);
+    await use(port).finally(() => control("stop", "-m", "immediate"));
+  } finally {
+    rmSync(dir, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,113 @@
+import { once } from "node:events";
+import { connect, createServer, type Server, type Socket } from "node:net";
+import { freePort } from "../../../support/free-port.ts";
+
+/** The scenarios need hundreds of ports. In the usual range, one could be that of another test's server while it is down. */
+const PORT_MIN = 10_000;
+
+export const unusedPort = () => freePort(PORT_MIN);
+
+const SEEN_BYTES_MAX = 2 ** 16;
+
+/** Relays TCP connections to the servers of a cluster, with one port for each, so it serves every protocol. */
+export class Proxies {
+  readonly #listeners = new Map<number, Server>();
+  readonly #sockets = new Set<Socket>();
+  /** For each server, how many more bytes of its responses are relayed. */
+  readonly #allowedBytes: number[] = [];
+  /** For each server, the latest bytes that clients have sent to it. */
+  readonly #seen: string[] = [];
+  #heldText: string | undefined;
+  #release: (() => void) | undefined;
+
+  static async start(addresses: readonly string[]): Promise<Proxies> {
+    const proxies = new Proxies();
+    for (const [at, address] of addresses.entries()) {
+      const relay = (client: Socket) => proxies.#relay(client, address, at);
+      proxies.#listeners.set(await unusedPort(), createServer({ noDelay: true }, relay));
+      proxies.#allowedBytes.push(0);
+      proxies.#seen.push("");
+    }
+    await proxies.set("pass");
+    return proxies;
+  }
+
+  /** In the order of the servers. */
+  get urls(): string[] {
+    return [...this.#listeners.keys()].map((port) => `http://127.0.0.1:${port}`);
+  }
+
+  /** @returns the index of the server to which a client has sent this text, or -1 */
+  receiverOf(text: string): number {
+    return this.#seen.findIndex((seen) => seen.includes(text));
+  }
+
+  /** @param server the index of the only one whose responses are dropped */
+  dropResponses(afterBytes = 0, server?: number): void {
+    if (server === undefined) this.#allowedBytes.fill(afterBytes);
+    else this.#allowedBytes[server] = afterBytes;
+  }
+
+  /** Holds back the next request with this text, and what follows on its connection, until {@link release}. */
+  hold(text: string): void {
+    this.#heldText = text;
+  }
+
+  get isHolding(): boolean {
+    return this.#release !== undefined;
+  }
+
+  release(): void {
+    this.#release?.();
+    this.#release = undefined;
+  }
+
+  /** Also cuts all connections. */
+  async set(mode: "pass" | "refuse"): Promise<void> {
+    this.#allowedBytes.fill(Number.POSITIVE_INFINITY);
+    for (const socket of this.#sockets) socket.destroy();
+    for (const [port, listener] of this.#listeners) {
+      if (mode === "refuse") listener.close();
+      else if (!listener.listening) await once(listener.listen(port, "127.0.0.1"), "listening");
+    }
+  }
+
+  #relay(client: Socket, address: string, at: number): void {
+    const server = connect({
+      host: "127.0.0.1",
+      port: Number(address.split(":")[1]),
+      noDelay: true,
+    });
+    for (const [socket, other] of [
+      [client, server],
+      [server, client],
+    ] as const) {
+      this.#sockets.add(socket);
+      socket.on("error", () => {});
+      socket.on("close", () => {
+        this.#sockets.delete(socket);
+        other.destroySoon();
+      });
+    }
+    let held: Buffer[] | undefined;
+    client.on("end", () => server.end());
+    client.on("data", (chunk: Buffer) => {
+      this.#seen[at] = (this.#seen[at] + chunk.toString("latin1")).slice(-SEEN_BYTES_MAX);
+      if (this.#heldText !== undefined && chunk.includes(this.#heldText)) {
+        this.#heldText = undefined;
+        held = [];
+        this.#release = () => {
+          server.write(Buffer.concat(held ?? []));
+          held = undefined;
+        };
+      }
+      if (held === undefined) server.write(chunk);
+      else held.push(chunk);
+    });
+    server.on("data", (chunk: Buffer) => {
+      const allowed = this.#allowedBytes[at] ?? 0;
+      this.#allowedBytes[at] = Math.max(0, allowed - chunk.length);
+      if (allowed > 0) client.write(chunk.subarray(0, allowed));
+    });
+  }
+}

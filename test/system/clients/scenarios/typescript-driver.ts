@@ -1,0 +1,326 @@
+/** The driver of the TypeScript client. README.md describes the protocol. */
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
+import { z } from "zod";
+import { createAdmin } from "../../../../src/sdk/admin.ts";
+import { schedule } from "../../../../src/sdk/cron.ts";
+import type { Middleware } from "../../../../src/sdk/middleware-types.ts";
+import { addMiddleware, connect, LogError, PermanentError } from "../../../../src/sdk/node.ts";
+import type { Fetch } from "../../../../src/sdk/transport/fetch-calls.ts";
+import type {
+  AnyRecord,
+  Group,
+  Job,
+  Log,
+  LogRecord,
+  Transaction,
+} from "../../../../src/sdk/types.ts";
+
+// biome-ignore lint/suspicious/noExplicitAny: a driver passes its input on unchecked, so that the library judges it.
+type Json = any;
+type Emit = (event: object) => void;
+
+const logs = new Map<string, Log>();
+const tokens = new Map<string, string>();
+const cancels = new Map<number, AbortController>();
+const replies = new Map<number, (reply: Json) => void>();
+const logged = new Map<string, object[]>();
+const [context, via] = [new AsyncLocalStorage<string>(), new AsyncLocalStorage<string>()];
+let callCount = 0;
+
+const TYPED = { schema: z.object({ id: z.int() }) };
+
+const text = (bytes: Uint8Array) => new TextDecoder().decode(bytes);
+
+function defined(fields: object): Json {
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
+}
+
+function toRecord({ value, size, delayMs, notBeforeMs, ...rest }: Json): AnyRecord {
+  const notBefore = notBeforeMs === undefined ? undefined : new Date(notBeforeMs);
+  return defined({ ...rest, value: value?.padEnd(size ?? 0, "."), delay: delayMs, notBefore });
+}
+
+function fromRecord(record: LogRecord): object {
+  const { offset, partition, isDeletion, id, originalOffset, writer, cursor } = record;
+  const headers = Object.entries(record.headers).map(([name, value]) => [name, text(value)]);
+  return {
+    offset,
+    partition,
+    isDeletion,
+    id,
+    originalOffset,
+    writer,
+    cursor,
+    key: text(record.key),
+    value: record.text(),
+    headers: Object.fromEntries(headers),
+    timeMs: record.time.getTime(),
+    notBeforeMs: record.notBefore?.getTime(),
+  };
+}
+
+const fromLatest = (records: readonly (LogRecord | undefined)[]) =>
+  records.map((record) => record && fromRecord(record));
+
+function toPosition(from: Json): Json {
+  if (typeof from !== "object") return from;
+  if (from.timeMs !== undefined) return new Date(from.timeMs);
+  return from.cursor ?? from.offset ?? -from.last;
+}
+
+function toSettings({ ifExists, from, settings = {} }: Json): Json {
+  const named = Object.entries(settings).map(([name, value]) => [name.replace(/Ms$/, ""), value]);
+  return defined({ ...Object.fromEntries(named), ifExists, from: toPosition(from) });
+}
+
+function fromError(error: Json): object {
+  const { message } = error;
+  if (error instanceof LogError) return { ...error, kind: "log", message };
+  if (error instanceof TypeError) return { kind: "argument", message };
+  return { kind: error.name === "AbortError" ? "canceled" : "other", message };
+}
+
+function settle(result: Promise<unknown>): Promise<object> {
+  return result.then(
+    (ok) => ({ ok: ok ?? {} }),
+    (error) => ({ error: fromError(error) }),
+  );
+}
+
+/** The client refuses an append within the same turn of the event loop. */
+async function reportTaken(result: Promise<object>, report: () => void): Promise<void> {
+  const early = await Promise.race([result, nextTurn({})]);
+  if (!("error" in early)) report();
+}
+
+/** Lets the runner decide what a callback does. */
+async function ask(emit: Emit, event: object, within?: [Log, Transaction]): Promise<Json> {
+  callCount += 1;
+  const call = callCount;
+  const reply = await new Promise<Json>((resolve) => {
+    replies.set(call, resolve);
+    emit({ call, ...event });
+  });
+  replies.delete(call);
+  if (within) {
+    const [log, transaction] = within;
+    for (const { topic, record, partition } of reply.stage ?? [])
+      transaction.append(log.topic(topic), toRecord(record), { partition });
+    if (reply.read) {
+      const { topic, keys, partition } = reply.read;
+      const records = await transaction.latest(log.topic(topic), keys, { partition });
+      return await ask(emit, { records: fromLatest(records) }, within);
+    }
+  }
+  if (reply.blockMs) await pause(reply.blockMs);
+  const cause = reply.cause && new Error(reply.cause);
+  if (reply.fail) throw new (reply.isPermanent ? PermanentError : Error)(reply.fail, { cause });
+  return reply;
+}
+
+/** The client leaves TLS to `fetch`, which takes certificates from an agent of undici. Node.js does not export that class. */
+async function fetchWith({ caFile, certFile, keyFile }: Json): Promise<Fetch> {
+  await fetch("data:,");
+  const Agent = Reflect.get(globalThis, Symbol.for("undici.globalDispatcher.1")).constructor;
+  const [ca, cert, key] = [caFile, certFile, keyFile].map((file) => file && readFileSync(file));
+  const dispatcher = new Agent({ connect: { ca, cert, key } });
+  return (url, init) => fetch(url, { ...init, dispatcher } as RequestInit);
+}
+
+function middlewareOf(name: string): Middleware {
+  return {
+    append: (_, next) =>
+      next((record) => {
+        const headers = new Map(record.headers);
+        return {
+          ...record,
+          headers: [...headers.set("via", `${headers.get("via") ?? ""}${name}`)],
+        };
+      }),
+    handle: (_, next) => via.run(`${via.getStore() ?? ""}${name}`, next),
+  };
+}
+
+function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Promise<void> {
+  const { concurrency, batchSize, rateLimit } = request;
+  const options = defined({
+    concurrency,
+    batchSize,
+    signal,
+    from: toPosition(request.from),
+    handlerTimeout: request.handlerTimeoutMs,
+    shutdownTimeout: request.shutdownMs,
+    rateLimit: rateLimit && { records: rateLimit.records, per: rateLimit.periodMs },
+  });
+  const fromJob = ({ record, attempt, idempotencyKey }: Omit<Job<Json>, "fail">) => ({
+    record: fromRecord(record),
+    data: record.data,
+    attempt,
+    idempotencyKey,
+  });
+  const handle = async (
+    event: object,
+    { signal: canceled, transaction }: Pick<Job, "signal"> & { transaction: Transaction },
+  ) => {
+    const found = { context: context.getStore(), via: via.getStore() };
+    if (found.context) context.enterWith("of a handler");
+    const reply = await ask(emit, { ...event, ...found }, [
+      logs.get(request.client) as Log,
+      transaction,
+    ]);
+    if ((reply.awaitsLeaseLoss || reply.awaitsCancel) && !canceled.aborted)
+      await once(canceled, "abort");
+    if (reply.awaitsCancel) throw canceled.reason;
+    return reply;
+  };
+  if (batchSize !== undefined) {
+    return group.runBatches(async (jobs, batch) => {
+      const { failAt = [] } = await handle({ batch: jobs.map(fromJob) }, batch);
+      for (const at of failAt) jobs[at]?.fail(new Error("This record has failed"));
+    }, options);
+  }
+  return group.run(async (record, delivery) => {
+    const { retryAfterMs } = await handle(fromJob({ record, ...delivery }), delivery);
+    if (retryAfterMs !== undefined) delivery.retryAfter(retryAfterMs);
+  }, options);
+}
+
+async function open(request: Json): Promise<void> {
+  const { client, urls, timeoutMs, waitForServer, token, isTokenFunction, direct, tls } = request;
+  tokens.set(client, token);
+  logged.set(client, []);
+  const logAs = (level: string) => (message: string, details: object) =>
+    logged.get(client)?.push({ level, text: `${message} ${JSON.stringify(details)}` });
+  const options = defined({
+    logger: { warn: logAs("warning"), error: logAs("error") },
+    timeoutMs,
+    waitForServer,
+    token: isTokenFunction ? () => tokens.get(client) : token,
+    direct: Array.isArray(direct) ? (url: string) => direct.includes(url) : direct,
+  });
+  const log = connect(urls, options, tls && (await fetchWith(tls)));
+  logs.set(client, addMiddleware(log, ...(request.middleware ?? []).map(middlewareOf)));
+}
+
+async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<unknown> {
+  const { op, client, group, keys, partition, ifNextOffset } = request;
+  if (op === "connect") return await open(request);
+  if (op === "setToken") return void tokens.set(client, request.token);
+  if (op === "cancel") return cancels.get(request.target)?.abort();
+  if (op === "reply") return replies.get(request.call)?.(request);
+  const log = logs.get(client) as Log;
+  if (op === "close") return await log.close();
+  const topic = log.topic(request.topic);
+  const from = toPosition(request.from);
+  switch (op) {
+    case "append":
+      return await topic.append(toRecord(request.record), defined({ ifNextOffset, partition }));
+    case "appendEach": {
+      const results = request.records.map((one: Json, at: number) => {
+        const result = settle(topic.append(toRecord(one)));
+        if (request.reportsTaken) void reportTaken(result, () => emit({ taken: at + 1 }));
+        return result;
+      });
+      return { results: await Promise.all(results) };
+    }
+    case "appendAll": {
+      const records = request.records.values().map((one: Json, at: number) => {
+        if (request.reportsTaken) emit({ taken: at + 1 });
+        return toRecord(one);
+      });
+      return await topic.appendAll(records, { partition });
+    }
+    case "read": {
+      const { key, follow, limit } = request;
+      let count = 0;
+      for await (const record of topic.read(defined({ from, key, partition, follow, signal }))) {
+        if (!request.counts) emit({ record: fromRecord(record) });
+        count += 1;
+        if (count === limit) break;
+      }
+      return { count };
+    }
+    case "latest":
+      return { records: fromLatest(await topic.latest(keys)) };
+    case "transact":
+      return await topic.transact(keys, async (records) =>
+        (await ask(emit, { records: fromLatest(records) })).records?.map(toRecord),
+      );
+    case "transaction":
+      return void (await log.transaction((transaction) => ask(emit, {}, [log, transaction])));
+    case "work": {
+      const handle = (request.isTyped ? log.topic(topic.name, TYPED) : topic).group(group);
+      return await context.run(request.context, () => work(handle, request, emit, signal));
+    }
+    case "createQueue": {
+      const options = defined({ retryFor: request.retryForMs, partitions: request.partitions });
+      return void (await log.createQueue(topic.name, group, options));
+    }
+    case "logs":
+      return { entries: logged.get(client) };
+    case "appendTyped":
+      return await log.topic(topic.name, TYPED).append({ value: request.data });
+    case "schedule": {
+      const { name, cron, timeZone, value } = request;
+      return await schedule(topic, { name, cron, timeZone, value, signal });
+    }
+    default:
+      return await administer(log, request);
+  }
+}
+
+async function administer(log: Log, request: Json): Promise<unknown> {
+  const { op, topic, group } = request;
+  const admin = createAdmin(log);
+  if (op === "addPartitions")
+    return await admin.addPartitions(topic, request.total, { partitioning: "client" });
+  if (op === "getTopic") {
+    const { settings, partitions } = await admin.getTopic(topic);
+    return {
+      ...settings,
+      retentionAgeMs: settings.retentionAge,
+      partitions: partitions?.length ?? 1,
+    };
+  }
+  if (op === "getGroup") {
+    const { settings, lag, deadLetters } = await admin.getGroup(topic, group);
+    const { lease, maxAttempts, retryDelay } = settings;
+    return { leaseMs: lease, maxAttempts, retryDelayMs: retryDelay, lag, deadLetters };
+  }
+  if (op === "listDelayed" || op === "listRetrying") {
+    const found = await (op === "listDelayed"
+      ? admin.listDelayed(topic)
+      : admin.listRetrying(topic, group));
+    return {
+      jobs: found.map(({ record, dueTime, ...job }) => ({
+        ...job,
+        value: record?.text(),
+        dueMs: dueTime.getTime(),
+      })),
+    };
+  }
+  if (op === "cancelDelayed") return { isInTime: await admin.cancelDelayed(topic, request) };
+  if (op === "cancelRetrying" || op === "retryNow")
+    return { isInTime: await (admin as Json)[op](topic, group, request) };
+  const names = op.endsWith("Group") ? [topic, group] : [topic];
+  return void (await (admin as Json)[op](...names, toSettings(request)));
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const request = JSON.parse(line);
+  const { id } = request;
+  const write = (message: object) =>
+    process.stdout.write(`${JSON.stringify({ id, ...message })}\n`);
+  const canceled = new AbortController();
+  cancels.set(id, canceled);
+  void settle(perform(request, (event) => write({ event }), canceled.signal)).then((result) => {
+    cancels.delete(id);
+    write(result);
+  });
+}
+process.exit();

@@ -1,0 +1,33 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { makeFolder, removeFolder, runCommand } from "../../support/child-process/server.ts";
+import { codeBlocks, MODULE_DIR, startServer } from "./support/go-module.ts";
+import { libraryEnvironment } from "./support/python-packages.ts";
+import { runBuildStep, skipWithout } from "./support/test-client.ts";
+
+const GUIDE = readFileSync("docs/guides/transactions.md", "utf8");
+
+for (const [language, tool] of [
+  ["ts", "node"],
+  ["python", "python3"],
+  ["go", "go"],
+] as const) {
+  test(`the guide to transactions runs with ${tool}`, { skip: skipWithout([tool]) }, async (t) => {
+    // Within the checkout, where "proglog" is this package.
+    const dir = makeFolder("transactions-guide");
+    t.after(() => removeFolder(dir));
+    const file = join(dir, `main.${language}`);
+    const program = codeBlocks(GUIDE, language).join("");
+    writeFileSync(file, program.replace("127.0.0.1:8400", await startServer(t)));
+    const command = tool === "go" ? join(dir, "main") : tool;
+    if (tool === "go")
+      await runBuildStep([tool, "build", "-o", command, file], { cwd: MODULE_DIR });
+    const env = tool === "python3" ? await libraryEnvironment("clients/python/src") : {};
+    const { stdout, stderr } = await runCommand([file], { command, env });
+    assert.deepEqual([`${stderr}`, `${stdout}`], ["", ...codeBlocks(GUIDE, "text")]);
+  });
+}

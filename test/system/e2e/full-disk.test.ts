@@ -1,0 +1,139 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { existsSync, readdirSync, readlinkSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { ConnectError } from "@connectrpc/connect";
+import { DISK_KINDS, type DiskKind, SmallDisk } from "../../support/child-process/cluster-disk.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import { eventually, succeeds } from "../../support/eventually.ts";
+import { installPackages } from "../../support/install-packages.ts";
+import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+
+installPackages(["btrfs-progs", "xfsprogs"], () =>
+  ["/usr/sbin/mkfs.btrfs", "/usr/sbin/mkfs.xfs"].every((path) => existsSync(path)),
+);
+
+const FLAGS = ["--journal-file-bytes", "4MiB", "--checkpoint-bytes", "4MiB"];
+const TOPIC = { maxSegmentBytes: 1_048_576 };
+
+type Clients = Pick<ReturnType<ServerProcess["clients"]>, "log" | "topics">;
+
+/** Appends until the disk is full. @returns how many records were acknowledged */
+async function fill({ log }: Clients, topic: string): Promise<number> {
+  const records = Array.from({ length: 64 }, (_, at) => ({ value: Buffer.alloc(8_000, `${at} `) }));
+  for (let acknowledged = 0; ; acknowledged += records.length) {
+    try {
+      await log.produce({ topic, records }, { timeoutMs: 20_000 });
+    } catch (error) {
+      assert.match(ConnectError.from(error).message, /no disk space|no room|disk is full/);
+      return acknowledged;
+    }
+  }
+}
+
+for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
+  if (IS_SHORT_RUN && kind !== "ext4") continue;
+  const dir = makeFolder(`full-${kind}`);
+  const skip = SmallDisk.whyNot(dir, kind) ?? false;
+  test(`a full ${kind} loses nothing, starts again, and has room after a trim or a deletion`, {
+    skip,
+  }, async () => {
+    const disk = SmallDisk.make(join(dir, "disk"), Math.max(160, DISK_KINDS[kind]), kind);
+    let server = await ServerProcess.start(join(disk.dir, "data"), { flags: FLAGS });
+    try {
+      const first = server.clients();
+      await first.topics.createTopic({ topic: "large", settings: TOPIC });
+      await first.topics.createTopic({ topic: "other", settings: TOPIC });
+      disk.fill(32);
+      const acknowledged = await fill(first, "large");
+      assert.ok(acknowledged > 0);
+      await server.kill();
+      server = await ServerProcess.start(join(disk.dir, "data"), { flags: FLAGS });
+      const { log, topics } = server.clients();
+      const status = async () => (await topics.getTopic({ topic: "large" })).status;
+      assert.ok(Number((await status())?.nextOffset) >= acknowledged);
+      const beforeOffset = BigInt(acknowledged - 100);
+      await eventually(
+        "a trim",
+        succeeds(() => topics.trimTopic({ topic: "large", beforeOffset }, { timeoutMs: 10_000 })),
+      );
+      const produce = () => log.produce({ topic: "other", records: [{ value: Buffer.from("x") }] });
+      await eventually("an append", succeeds(produce));
+      await eventually(
+        "room for more records",
+        succeeds(async () => assert.ok((await fill({ log, topics }, "large")) > 0)),
+      );
+      await eventually(
+        "the deletion",
+        succeeds(() => topics.deleteTopic({ topic: "large" }, { timeoutMs: 10_000 })),
+      );
+      await eventually("an append", succeeds(produce));
+      assert.equal(await server.stop(), 0);
+    } catch (error) {
+      throw new Error(`The server said:\n${server.errors.slice(-4_000)}`, { cause: error });
+    } finally {
+      await server.kill();
+      disk.close();
+    }
+  });
+  test.after(() => removeFolder(dir));
+}
+
+const dir = makeFolder("full-defaults");
+const skip = SmallDisk.whyNot(dir) ?? false;
+test("with the default settings a trim to the end makes room, and a deletion gives all of it back", {
+  skip,
+}, async () => {
+  const disk = SmallDisk.make(join(dir, "disk"), 150);
+  const server = await ServerProcess.start(join(disk.dir, "data"));
+  try {
+    const { log, topics } = server.clients();
+    await topics.createTopic({ topic: "big" });
+    const acknowledged = await fill({ log, topics }, "big");
+    const usedMib = disk.usedMib;
+    const { status } = await topics.getTopic({ topic: "big" });
+    const beforeOffset = status?.nextOffset ?? 0n;
+    assert.ok(Number(beforeOffset) >= acknowledged);
+    await eventually(
+      "a trim",
+      succeeds(() => topics.trimTopic({ topic: "big", beforeOffset }, { timeoutMs: 10_000 })),
+    );
+    await eventually(
+      "space to be freed",
+      succeeds(async () => assert.ok(disk.usedMib < usedMib - 40, `${disk.usedMib} MiB`)),
+    );
+    const produce = () => log.produce({ topic: "big", records: [{ value: Buffer.from("x") }] });
+    await eventually("an append", succeeds(produce));
+    await eventually(
+      "room for more records",
+      succeeds(async () => assert.ok((await fill({ log, topics }, "big")) > 0)),
+    );
+    const { status: last } = await topics.getTopic({ topic: "big" });
+    const end = last?.nextOffset ?? 0n;
+    await eventually(
+      "a trim",
+      succeeds(() => topics.trimTopic({ topic: "big", beforeOffset: end })),
+    );
+    await eventually(
+      "the deletion",
+      succeeds(() => topics.deleteTopic({ topic: "big" }, { timeoutMs: 10_000 })),
+    );
+    const open = readdirSync(`/proc/${server.pid}/fd`).map((fd) => {
+      const link = `/proc/${server.pid}/fd/${fd}`;
+      return existsSync(link) ? "" : readlinkSync(link);
+    });
+    assert.deepEqual(
+      open.filter((path) => path.endsWith("(deleted)")),
+      [],
+    );
+    assert.equal(await server.stop(), 0);
+  } catch (error) {
+    throw new Error(`The server said:\n${server.errors.slice(-4_000)}`, { cause: error });
+  } finally {
+    await server.kill();
+    disk.close();
+  }
+});
+test.after(() => removeFolder(dir));

@@ -1,0 +1,44 @@
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from "node:fs";
+import { join, resolve } from "node:path";
+
+const FOLDER = resolve("dist/released");
+const BUILD_SCRIPT = "scripts/build/executable.ts";
+const BUILD_SCRIPT_UNTIL_0_12 = "scripts/build.ts";
+
+/**
+ * The executable of a released revision, built from the history with the packages of this checkout, once.
+ * @returns its path; undefined when the history does not reach so far
+ */
+export function releasedExecutable(revision: string): string | undefined {
+  const path = join(FOLDER, `proglog-${revision}`);
+  if (existsSync(path)) return path;
+  if (!hasCommit(revision)) return undefined;
+  mkdirSync(FOLDER, { recursive: true });
+  const source = mkdtempSync(join(FOLDER, `${revision}-`));
+  try {
+    const archive = execFileSync("git", ["archive", revision], { maxBuffer: 2 ** 30 });
+    execFileSync("tar", ["-x", "-C", source], { input: archive });
+    symlinkSync(resolve("node_modules"), join(source, "node_modules"));
+    const script = existsSync(join(source, BUILD_SCRIPT)) ? BUILD_SCRIPT : BUILD_SCRIPT_UNTIL_0_12;
+    execFileSync("node", [script], {
+      cwd: source,
+      stdio: ["ignore", "ignore", "inherit"],
+      // It would take the revision of this checkout for its own.
+      env: { ...process.env, GIT_CEILING_DIRECTORIES: FOLDER },
+    });
+    renameSync(join(source, "dist/proglog"), path);
+  } finally {
+    rmSync(source, { recursive: true, force: true });
+  }
+  return path;
+}
+
+function hasCommit(revision: string): boolean {
+  try {
+    execFileSync("git", ["cat-file", "-e", `${revision}^{commit}`], { stdio: "ignore" });
+    return true;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,171 @@
+// @runtimes node own-process
+
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { test } from "node:test";
+import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
+import { helm, kubeconform } from "./chart-tools.ts";
+import { outside } from "./first-record.ts";
+
+const CHART = "deploy/helm/proglog";
+const IMAGE = "image.repository=example.com/proglog";
+const SECRETS = "tls.secretName=certificates,clusterSecretName=cluster";
+const PROGRAM = resolve("dist/proglog");
+const DOMAIN = "log-proglog.default.svc.cluster.local";
+
+const [helmProgram, checker] = [helm() ?? "", kubeconform() ?? ""];
+const skip =
+  (helmProgram === "" || checker === "") && "neither Helm and kubeconform nor Go are installed";
+
+function render(...values: readonly string[]): string {
+  const set = ["--set", [IMAGE, ...values].join(",")];
+  return execFileSync(helmProgram, ["template", "log", CHART, ...set], { encoding: "utf8" });
+}
+
+test("what the chart makes is valid for Kubernetes", { skip }, () => {
+  execFileSync(helmProgram, ["lint", "--strict", CHART, "--set", IMAGE]);
+  const schemas = "test/system/install/kubernetes/{{.ResourceKind}}{{.KindSuffix}}.json";
+  const variants = [
+    [],
+    [SECRETS, "antiAffinity=required,storage.className=fast,resources.requests.memory=1Gi"],
+    [
+      "replicas=1,antiAffinity=none,nodeSelector.disk=ssd,podAnnotations.a=b,imagePullSecrets[0].name=x",
+    ],
+  ];
+  for (const values of variants) {
+    // One server has no majority to keep, and so no hook.
+    const count = values[0]?.startsWith("replicas=1") ? 4 : 5;
+    const { stdout, status } = spawnSync(
+      checker,
+      ["-strict", "-summary", "-schema-location", schemas],
+      {
+        encoding: "utf8",
+        input: render(...values),
+      },
+    );
+    assert.equal(status, 0, stdout);
+    assert.ok(stdout.includes(`Valid: ${count}, Invalid: 0, Errors: 0, Skipped: 0`), stdout);
+  }
+});
+
+test("values become settings, and wrong ones are refused with their names", { skip }, () => {
+  const settings =
+    "settings.topics-max=5000000,settings.reflection=false,settings.topic-retention-age=7d";
+  const rendered = render(settings);
+  for (const [name, value] of [
+    ["TOPICS_MAX", "5000000"],
+    ["REFLECTION", "off"],
+    ["TOPIC_RETENTION_AGE", "7d"],
+  ]) {
+    assert.ok(
+      rendered.includes(`- name: PROGLOG_${name}\n              value: "${value}"\n`),
+      name,
+    );
+  }
+  for (const [set, fault] of [
+    [IMAGE.replace(/=.*/, "="), /image\/repository/],
+    [`${IMAGE},replicas=0`, /replicas/],
+    [`${IMAGE},replica=3`, /replica/],
+    [`${IMAGE},tls.secretName=a,tls.clientAuth=request`, /requires clusterSecretName/],
+  ] as const) {
+    const refused = spawnSync(helmProgram, ["template", CHART, "--set", set], { encoding: "utf8" });
+    assert.notEqual(refused.status, 0);
+    assert.match(refused.stderr, fault);
+  }
+});
+
+test("resources of the user replace the default ones, and are not merged with them", {
+  skip,
+}, () => {
+  const resourcesOf = (rendered: string) =>
+    /^ {10}resources:\n((?: {12}.*\n)+)/m.exec(rendered)?.[1]?.replace(/\s+/g, " ").trim();
+  assert.equal(resourcesOf(render()), "requests: cpu: 250m memory: 1Gi limits: memory: 1Gi");
+  assert.equal(resourcesOf(render("resources.requests.memory=4Gi")), "requests: memory: 4Gi");
+});
+
+/** The arguments of the container in a pod, which has its own address and folder. */
+function argumentsOf(dir: string, pod: number, rendered: string): string[] {
+  const found = [...rendered.matchAll(/^ {12}- (serve|--.*)$/gm)];
+  return found.map(([, argument = ""]) =>
+    argument
+      .replace("$(POD_NAME)", `log-proglog-${pod}`)
+      .replace("0.0.0.0:", `127.0.0.${pod + 1}:`)
+      .replace("/var/lib/proglog", `${dir}/pod-${pod}`)
+      .replace("/etc/proglog", dir),
+  );
+}
+
+function startPods(dir: string, count: number): string {
+  const rendered = render(SECRETS, `replicas=${count}`);
+  return Array.from({ length: count }, (_, pod) => {
+    const own = argumentsOf(dir, pod, rendered).join(" ");
+    return `"$PROGLOG" ${own} 2>"${dir}/pod-${pod}.log" &`;
+  }).join("\n");
+}
+
+/** The files of both secrets, where the arguments expect them. */
+function writeSecrets(dir: string): void {
+  mkdirSync(join(dir, "cluster"));
+  writeFileSync(join(dir, "cluster/secret"), execFileSync(PROGRAM, ["cluster", "secret"]));
+  execFileSync(PROGRAM, ["cert", join(dir, "tls"), "--host", `*.${DOMAIN}`], { stdio: "ignore" });
+  for (const [from, to] of [
+    ["server.pem", "tls.crt"],
+    ["server.key", "tls.key"],
+    ["ca.pem", "ca.crt"],
+  ] as const) {
+    renameSync(join(dir, "tls", from), join(dir, "tls", to));
+  }
+}
+
+test("a server takes the arguments of every variant", { skip }, (t) => {
+  const dir = outside(t);
+  writeSecrets(dir);
+  for (const values of [
+    ["replicas=1"],
+    [SECRETS],
+    [SECRETS, "tls.clientAuth=request"],
+    [SECRETS, "tls.clientAuth=request,settings.access=auto"],
+  ]) {
+    const rendered = render(...values).replaceAll("0.0.0.0:", "10.0.0.1:");
+    const args = [...argumentsOf(dir, 0, rendered), "--check-config"];
+    const { status, stderr } = spawnSync(PROGRAM, args, { encoding: "utf8" });
+    assert.equal(status, 0, stderr);
+  }
+});
+
+const ISOLATED = ["--mount", "--net", "--pid", "--fork", "--kill-child"] as const;
+const canIsolate = spawnSync("unshare", [...ISOLATED, "true"]).status === 0;
+
+test("the servers of the chart become a cluster with mutual TLS, and their probes answer", {
+  skip: FULL_RUN_ONLY.skip || skip || (!canIsolate && "namespaces need root"),
+}, (t) => {
+  const dir = outside(t);
+  writeSecrets(dir);
+  const pods = [0, 1, 2, 3];
+  const names = pods.map((pod) => `127.0.0.${pod + 1} log-proglog-${pod}.${DOMAIN}\n`);
+  writeFileSync(join(dir, "hosts"), names.join(""));
+  const script = `
+ip link set lo up
+mount --bind "${dir}/hosts" /etc/hosts
+${startPods(dir, pods.length)}
+for address in ${pods.map((pod) => `127.0.0.${pod + 1}`).join(" ")}; do
+  until "$PROGLOG" health $address:8401 >/dev/null 2>&1; do sleep 0.5; done
+done
+export PROGLOG_SERVER=https://log-proglog-3.${DOMAIN}:8400
+tls="--tls-ca ${dir}/tls/ca.crt --client-cert ${dir}/tls/tls.crt --client-key ${dir}/tls/tls.key"
+echo hello | "$PROGLOG" produce default $tls 2>/dev/null
+"$PROGLOG" consume default --follow -n 1 $tls
+"$PROGLOG" cluster servers -o json $tls | grep -c log-proglog-
+`;
+  const env = { PATH: process.env["PATH"], PROGLOG: PROGRAM };
+  const said = spawnSync("unshare", [...ISOLATED, "sh", "-c", script], {
+    encoding: "utf8",
+    env,
+    timeout: 180_000,
+  });
+  const log = () =>
+    spawnSync("tail", ["-n3", ...pods.map((pod) => `${dir}/pod-${pod}.log`)]).stdout;
+  assert.equal(said.stdout, "hello\n4\n", `${said.stderr}${log()}`);
+});

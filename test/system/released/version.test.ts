@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { FEATURE_LEVEL } from "../../../src/metadata/feature-levels.ts";
+import { versionInfo } from "../../../src/server/version.ts";
+import { RELEASES } from "./releases.ts";
+
+// Goal: the version identifies the feature level, so operators can tell from it which servers can read their data.
+
+const { version } = versionInfo();
+
+test("a new feature level has a new version", () => {
+  const last = RELEASES.at(-1) ?? assert.fail("no release");
+  const order = version.localeCompare(last.version, "en", { numeric: true });
+  assert.ok(order >= 0, `Version ${version} is older than release ${last.version}`);
+  const allowed: number[] = [last.featureLevel, ...(order > 0 ? [last.featureLevel + 1] : [])];
+  assert.ok(
+    allowed.includes(FEATURE_LEVEL),
+    `Version ${version} has feature level ${FEATURE_LEVEL}, expected ${allowed.join(" or ")}. A new level needs a ` +
+      "new version: add the version of the previous level to releases.ts, and raise the one in package.json.",
+  );
+});
+
+test("the API and the contract of every release are stored", () => {
+  const files = RELEASES.flatMap(({ revision }) => [
+    `${revision}/api.binpb`,
+    `${revision}/contract.txt`,
+  ]);
+  assert.deepEqual(
+    files.filter((file) => !existsSync(join(import.meta.dirname, file))),
+    [],
+  );
+});
+
+test("the lock file, the Helm chart and the installation guide have the version of package.json", () => {
+  const versionsIn = (path: string, pattern: RegExp) =>
+    [...readFileSync(path, "utf8").matchAll(pattern)].map(([, found]) => found);
+  for (const [path, pattern] of [
+    ["package-lock.json", /"name": "proglog",\s+"version": "(.+)"/g],
+    ["deploy/helm/proglog/Chart.yaml", /^(?:version|appVersion): (.+)$/gm],
+    ["docs/start/install.md", /proglog[-_](\d+\.\d+\.\d+)/g],
+  ] as const) {
+    assert.deepEqual([...new Set(versionsIn(path, pattern))], [version], path);
+  }
+});

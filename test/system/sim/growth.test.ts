@@ -1,0 +1,59 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
+import { simulated } from "./partitioned-clients.ts";
+import { runProduct } from "./product/run.ts";
+
+test("clients and the archive follow topics that grow under faults", FULL_RUN_ONLY, async () => {
+  const { violations, counts } = await runProduct(2, { isGrowthOnly: true });
+  assert.deepEqual(violations, [], "To repeat the run: npm run sim -- --growth --seed 2");
+  assert.ok(counts.has("topic grown") && counts.has("grown topic restored"));
+});
+
+test("settings and consumer groups that change while a topic grows reach all partitions", () =>
+  simulated(1, 3, async (world) => {
+    const { admin, rpc } = world;
+    const whole = { topic: "growing", includePartitions: true };
+    const { topic } = whole;
+    await admin.createTopic(topic);
+    await admin.getTopic(topic);
+    for (const total of [2, 3]) {
+      const growing = admin.addPartitions(topic, total, { partitioning: "client" });
+      const changes = Array.from({ length: 12 }, async (_, at) => {
+        await world.sleep(2 * at);
+        await rpc.groups.createGroup({ ...whole, group: `g${total}-${at}` });
+      });
+      await world.sleep(8);
+      await Promise.all([
+        growing,
+        ...changes,
+        admin.updateTopic(topic, { maxRecordBytes: 1_024 * total }),
+      ]);
+      const { partitions } = await rpc.topics.getTopic(whole);
+      assert.deepEqual(
+        partitions.map(({ settingsDiffer }) => settingsDiffer),
+        Array(total).fill(false),
+      );
+      const { groups } = await rpc.groups.listGroups(whole);
+      assert.deepEqual(
+        groups.filter(({ incomplete }) => incomplete).map(({ name }) => name),
+        [],
+      );
+    }
+  }));
+
+// Clients continue with the partition that a response names, and would then never learn of the others.
+test("a read that began before its topic grew names no partition", () =>
+  simulated(1, 3, async (world) => {
+    const { admin, log, rpc } = world;
+    const topic = "growing";
+    await admin.createTopic(topic);
+    const reading = rpc.log.consume({ topic, wait: { seconds: 30n } }, { timeoutMs: 60_000 });
+    await world.sleep(1_000);
+    await admin.addPartitions(topic, 2, { partitioning: "client" });
+    await log.topic(topic).append("new", { partition: 0 });
+    const { records, partition } = await reading;
+    assert.deepEqual([records.length, partition], [1, undefined]);
+  }));

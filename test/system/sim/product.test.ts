@@ -1,0 +1,73 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { seedsFromEnv } from "../../support/prng.ts";
+import { FULL_RUN_ONLY, IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { FEATURES, KAFKA_FEATURES } from "./product/features.ts";
+import { type ProductResult, runProduct, serverCountOf } from "./product/run.ts";
+
+/** Odd seeds have one server, even ones three. */
+const SEEDS = IS_SHORT_RUN ? [2] : [1, 2];
+
+/** Every change of the product changes all runs. These seeds run only as long as a rare operation has not happened. */
+const SPARE_SEEDS = [3, 5, 7, 9, 11, 13, 15, 17, 19, 21];
+
+/** For runs with only Kafka's clients. Those with odd seeds begin with an upgrade. */
+const KAFKA_SEEDS = [1];
+const SPARE_KAFKA_SEEDS = [2, 3, 4, 5, 6];
+
+const results = new Map<string, ProductResult>();
+
+/** Runs a seed once, and asserts that it violates no property. */
+async function resultOf(seed: number, isKafkaOnly = false): Promise<ProductResult> {
+  const flags = `${isKafkaOnly ? "--kafka" : "--product"} --seed ${seed}`;
+  const result = results.get(flags) ?? (await runProduct(seed, { isKafkaOnly }));
+  results.set(flags, result);
+  const replay = `Repeat it: npm run sim -- ${flags} --trace FILE`;
+  assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
+  return result;
+}
+
+// Goal: where features meet, an acknowledged record is readable exactly once, a restore equals the state at its time,
+// and nobody sees or changes what they may not.
+// Method: see docs/adr/0038-model-of-the-whole-product.md.
+for (const seed of seedsFromEnv(SEEDS)) {
+  test(`all features keep their promises together (seed ${seed}, servers ${serverCountOf(seed)})`, async () => {
+    await resultOf(seed);
+  });
+}
+
+// Goal: while leaders change, Kafka's clients see no lost, duplicated or reordered record, and no offset that goes back.
+for (const seed of seedsFromEnv(KAFKA_SEEDS)) {
+  test(
+    `Kafka's clients see no anomaly under frequent faults (seed ${seed})`,
+    FULL_RUN_ONLY,
+    async () => {
+      await resultOf(seed, true);
+    },
+  );
+}
+
+test("every operation and every fault of the model has happened", {
+  skip: FULL_RUN_ONLY.skip || process.env["SEED"] !== undefined,
+}, async () => {
+  const declared = [...new Set([...FEATURES, ...KAFKA_FEATURES])].flatMap(({ counts }) => counts);
+  const reached = new Set<string>();
+  const run = async (seed: number, isKafkaOnly = false) => {
+    for (const name of (await resultOf(seed, isKafkaOnly)).counts.keys()) reached.add(name);
+  };
+  for (const seed of SEEDS) await run(seed);
+  for (const seed of KAFKA_SEEDS) await run(seed, true);
+  const missing = () => declared.filter((name) => !reached.has(name));
+  for (const seed of SPARE_KAFKA_SEEDS)
+    if (missing().some((name) => name.startsWith("Kafka:"))) await run(seed, true);
+  for (const seed of SPARE_SEEDS) if (missing().length > 0) await run(seed);
+  // This also fails for a count that no feature declares.
+  assert.deepEqual([...reached].sort(), declared.sort());
+});
+
+test("a run of the product is a function of its seed", FULL_RUN_ONLY, async () => {
+  const [seed = 1] = seedsFromEnv(SEEDS);
+  assert.deepEqual(await runProduct(seed), await resultOf(seed));
+});

@@ -1,0 +1,21 @@
+import { Action } from "../../../../../src/gen/proglog/v1/access_service_pb.ts";
+import type { Feature } from "../actor-context.ts";
+import { tidyTopics } from "../topics.ts";
+
+/** Creates the standing topics and the token of applications, for a run without an operator. */
+export const FIXED_TOPICS: Feature = {
+  counts: [],
+  create(world) {
+    const admin = world.cluster.addHost("operator").services(world.cluster.administratorToken);
+    return {
+      async prepare() {
+        await tidyTopics(world, admin);
+        const grants = [{ topic: "*", actions: [Action.PRODUCE, Action.CONSUME] }];
+        world.applicationToken = (
+          await admin.access.createToken({ name: "application", grants })
+        ).secret;
+      },
+      async run() {},
+    };
+  },
+};

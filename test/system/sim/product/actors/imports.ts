@@ -1,0 +1,128 @@
+import { topicDir } from "../../../../../src/storage/layout.ts";
+import { makeRandom } from "../../../../../src/testing/random.ts";
+import { SimFileSystem } from "../../../../../src/testing/sim-file-system.ts";
+import type { ActorContext, Feature } from "../actor-context.ts";
+import { type CommandResult, proglog } from "../command-line.ts";
+import { findDifference } from "../compare.ts";
+import { describe, type Entry, type Moment, type TopicHistory } from "../history.ts";
+import { simulateDirectory } from "../process.ts";
+import { createTopic, STANDING_TOPICS, STREAM_TOPIC, tidyTopics } from "../topics.ts";
+import { STATE_PREFIX } from "./streams.ts";
+
+/** The directory of a topic on a server that was stopped cleanly. */
+interface StoppedReplica extends Pick<Moment, "firstOffset" | "nextOffset"> {
+  readonly files: ReadonlyMap<string, Uint8Array>;
+}
+
+/** Stops a server, and runs `proglog log import` on the directory of one of its topics. */
+export const IMPORTS: Feature = {
+  counts: [
+    "import",
+    "import of a compacted topic",
+    "import of streams",
+    "import into a partitioned topic",
+  ],
+  create(world) {
+    const host = world.cluster.addHost("import");
+    const admin = host.services(world.cluster.administratorToken);
+
+    const runImport = async ({ files }: StoppedReplica, name: string): Promise<CommandResult> => {
+      const undo = simulateDirectory(SimFileSystem.fromDump(makeRandom(1), files));
+      // Before it connects, the command asks the real file system whether the directory exists.
+      const opened = Promise.withResolvers<void>();
+      world.realWork = opened.promise;
+      try {
+        const words = ["log", "import", import.meta.dirname, name];
+        return await proglog(world, host, words, { onConnect: opened.resolve });
+      } finally {
+        opened.resolve();
+        undo();
+      }
+    };
+
+    const importTopic = async () => {
+      const like =
+        [STREAM_TOPIC, "accounts"][world.ledger.imported.size % 3] ?? world.pick(STANDING_TOPICS);
+      const usable = world.witness.usableNamed(like);
+      const source = usable.length > 0 ? world.pick(usable) : undefined;
+      const replica = source && (await stopReplica(world, source));
+      if (source === undefined || replica === undefined) return;
+      const name = `imported-${world.ledger.imported.size + 1}`;
+      world.ledger.imported.add(name);
+      await createTopic(world, admin, name, like);
+      const { exitCode } = await runImport(replica, name);
+      const [topic] = world.witness.named(name);
+      if (exitCode === 0 && topic !== undefined) {
+        const difference = findImportDifference(source, replica, topic);
+        if (difference !== undefined)
+          world.report(
+            `${topic} differs from ${source}, from which it was imported: ${difference}`,
+          );
+        for (const one of topic.siblings) await world.inspect(one);
+        if (topic.siblings.some(({ now }) => now.nextOffset > 0)) {
+          world.count("import");
+          if (topic.partition !== undefined) world.count("import into a partitioned topic");
+          if (source.isCompacted) world.count("import of a compacted topic");
+          if (like === STREAM_TOPIC) world.count("import of streams");
+        }
+        if (like === STREAM_TOPIC) await world.useCopy(name, like);
+      }
+      await tidyTopics(world, admin);
+    };
+
+    return { run: () => world.repeat(6_000, 20_000, () => world.operators.run(importTopic)) };
+  },
+};
+
+/** @returns undefined when the server did not stop cleanly */
+async function stopReplica(
+  world: ActorContext,
+  { id }: TopicHistory,
+): Promise<StoppedReplica | undefined> {
+  const machine = world.pick(world.cluster.machines);
+  const { life } = machine;
+  const state = world.cluster.nodeOf(machine)?.work.replicas.topic(id)?.partition.machine.state;
+  if (life?.server === undefined || state === undefined || state.isRestoring) return undefined;
+  const isClean = await Promise.race([
+    life.server.close().then(
+      () => true,
+      () => false,
+    ),
+    life.over.then(() => false),
+  ]);
+  if (!isClean || machine.life !== life) return undefined;
+  const dir = `${topicDir(id)}/`;
+  const files = new Map<string, Uint8Array>();
+  for (const [path, bytes] of machine.disk.dump())
+    if (path.startsWith(dir)) files.set(path.slice(dir.length), bytes);
+  machine.kill();
+  machine.start();
+  return { files, firstOffset: state.startOffset, nextOffset: state.stableOffset };
+}
+
+/** The import has the replica's records, in order within each partition, with new offsets and times. Reads check the state of streams. */
+function findImportDifference(
+  source: TopicHistory,
+  replica: StoppedReplica,
+  imported: TopicHistory,
+): string | undefined {
+  const { firstOffset, nextOffset: endOffset } = replica;
+  const originals = source.between(firstOffset, endOffset);
+  const isState = ({ key }: Entry) => key.startsWith(STATE_PREFIX);
+  const matched = originals.filter(isState);
+  for (const partition of imported.siblings) {
+    let offset = firstOffset;
+    for (const entry of partition.between(0, partition.now.nextOffset)) {
+      if (isState(entry)) continue;
+      const original = originals.find(
+        (one) => one.offset >= offset && one.content === entry.content && one.key === entry.key,
+      );
+      if (original === undefined)
+        return `the source does not have ${describe(entry)} from offset ${offset} on`;
+      matched.push({ ...entry, offset: original.offset, timeUs: original.timeUs });
+      offset = original.offset + 1;
+    }
+  }
+  matched.sort((left, right) => left.offset - right.offset);
+  return findDifference(source, matched, { firstOffset, endOffset });
+}

@@ -1,0 +1,245 @@
+import type { LogRecord } from "proglog";
+import { partitionName, partitionOfKey } from "../../../../src/base/partitions.ts";
+import type { Record as WireRecord } from "../../../../src/gen/proglog/v1/record_pb.ts";
+
+/** A tombstone has no value, so this header identifies it. */
+export const ID_HEADER = "id";
+
+/** Every record that an actor sends has a unique id of this form. */
+export const RECORD_IDS = /<\d+>/g;
+
+/** A record at its place in a topic. */
+export interface Entry {
+  readonly offset: number;
+  readonly timeUs: number;
+  readonly key: string;
+  /** The value, or the header {@link ID_HEADER} of a tombstone, or the name of the header that ends a stream. */
+  readonly content: string;
+  readonly isDeletion: boolean;
+  /** Consumer groups get the record as a copy, when it is due. */
+  readonly isDelayed?: boolean;
+  /** The entry takes the place of a copy, and nobody gets it. */
+  readonly isCancellation?: boolean;
+  /** A restore lacks this copy, which was made and compacted after the restored state. Its record may be released again. */
+  readonly isUnrestored?: boolean;
+}
+
+/** The state of a topic besides its records. */
+export interface Moment {
+  readonly timeUs: number;
+  readonly firstOffset: number;
+  /** Where the topic ends for readers: at the first record of an open transaction, if there is one. */
+  readonly nextOffset: number;
+  /** The offset that the next record gets. */
+  readonly logEndOffset: number;
+  /** For each consumer group, the offset below which it has finished all records. */
+  readonly groups: ReadonlyMap<string, number>;
+  /** Compaction may have removed records that others below this offset supersede. */
+  readonly compactedTo: number;
+  /** How many records at its end compaction must leave alone. Infinite while compaction is off. */
+  readonly protectedCount: number;
+}
+
+const EMPTY: Moment = {
+  timeUs: 0,
+  firstOffset: 0,
+  nextOffset: 0,
+  logEndOffset: 0,
+  groups: new Map(),
+  compactedTo: 0,
+  protectedCount: Number.POSITIVE_INFINITY,
+};
+
+/** What is fixed when a topic is created. */
+export interface Layout {
+  readonly name: string;
+  readonly id: number;
+  readonly partitionCount: number;
+  readonly isByKey: boolean;
+}
+
+/**
+ * Everything that one log has ever contained: that of a topic, or of one partition. So every rule for a topic is checked
+ * for each partition. A topic that is created again or restored has histories of its own.
+ */
+export class TopicHistory {
+  readonly id: number;
+  /** The name by which requests address this log, such as `orders~2`. */
+  readonly name: string;
+  readonly whole: Layout;
+  /** Undefined if the topic is not partitioned. */
+  readonly partition: number | undefined;
+  /** The histories of all partitions of the topic, including this one. */
+  readonly siblings: readonly TopicHistory[];
+  readonly createdUs: number;
+  /** When an operator learned that it was deleted. */
+  deletedUs = Number.POSITIVE_INFINITY;
+  /** When an operator began to delete it. */
+  deletingUs = Number.POSITIVE_INFINITY;
+  isRestoring = false;
+  /** For a restored topic: its source, and a time up to which the archive is known to have had that topic's state. */
+  origin: { readonly source: TopicHistory; readonly savedUs: number } | undefined;
+  /** The highest end that Kafka's clients were told. A leader may apply a record later than its followers. */
+  reportedEnd = 0;
+  /** Compaction is on, or has been. */
+  isCompacted = false;
+  retentionMs = 0;
+  /** It was created with Kafka's `LogAppendTime`. */
+  showsAppendTime = false;
+  /** Each value that the setting `maxRecordBytes` has had. */
+  readonly recordLimits = new Set<number>();
+  /** The highest offset to which an operator has asked to trim it. */
+  trimmedTo = 0;
+  /** The committed records by offset, including trimmed and compacted records. A restored topic inherits those of its source. */
+  entries: (Entry | undefined)[] = [];
+  /** The records of open transactions, by offset. One that is trimmed or deleted before its outcome stays here. */
+  readonly undecided = new Map<number, Entry>();
+  readonly aborted = new Map<number, Entry>();
+  /** The delayed records as consumer groups get them, by the offsets of their copies. Readers see none of these. */
+  copies: (Entry | undefined)[] = [];
+  readonly moments: Moment[] = [];
+
+  private constructor(
+    whole: Layout,
+    partition: number | undefined,
+    siblings: readonly TopicHistory[],
+    createdUs: number,
+  ) {
+    this.id = partition === undefined ? whole.id : whole.id + 1 + partition;
+    this.name = partition === undefined ? whole.name : partitionName(whole.name, partition);
+    this.whole = whole;
+    this.partition = partition;
+    this.siblings = siblings;
+    this.createdUs = createdUs;
+  }
+
+  /** The histories of a new topic, by partition. */
+  static allOf(whole: Layout, createdUs: number): readonly TopicHistory[] {
+    const all: TopicHistory[] = [];
+    for (let at = 0; at < whole.partitionCount; at += 1)
+      all.push(
+        new TopicHistory(whole, whole.partitionCount === 1 ? undefined : at, all, createdUs),
+      );
+    return all;
+  }
+
+  /** True for one history of each topic. */
+  get isFirst(): boolean {
+    return this.siblings[0] === this;
+  }
+
+  /** Whether the records of a key may be in this log. */
+  mayHold(key: string): boolean {
+    const { isByKey, partitionCount } = this.whole;
+    return !isByKey || partitionOfKey(Buffer.from(key), partitionCount) === (this.partition ?? 0);
+  }
+
+  /** The record at an offset, whether or not it is committed. */
+  writtenAt(offset: number): Entry | undefined {
+    return this.entries[offset] ?? this.undecided.get(offset) ?? this.aborted.get(offset);
+  }
+
+  /** Where a linearizable read of these keys, by default of all, ends at the least. That may be behind an open transaction. */
+  committedEnd(keys?: readonly string[]): number {
+    const { nextOffset, logEndOffset } = this.now;
+    const last = this.between(nextOffset, logEndOffset).findLast(
+      ({ key }) => keys?.includes(key) ?? true,
+    );
+    return last === undefined ? nextOffset : last.offset + 1;
+  }
+
+  /** When a replica first applied the record at an offset. */
+  appliedUsAt(offset: number): number {
+    return this.moments.find(({ logEndOffset }) => logEndOffset > offset)?.timeUs ?? 0;
+  }
+
+  appendTimeMsAt(offset: number): number | undefined {
+    const entry = this.writtenAt(offset);
+    return entry && Math.floor(entry.timeUs / 1_000);
+  }
+
+  get isDeleting(): boolean {
+    return this.deletingUs < Number.POSITIVE_INFINITY;
+  }
+
+  get isDeleted(): boolean {
+    return this.deletedUs < Number.POSITIVE_INFINITY;
+  }
+
+  /** One sync can commit both records and the deletion of their topic. Then the witness never sees those records. */
+  mayHaveUnseen(offset: number): boolean {
+    return this.isDeleting && offset >= this.now.nextOffset;
+  }
+
+  get now(): Moment {
+    return this.moments.at(-1) ?? EMPTY;
+  }
+
+  /** The state just before `timeUs`. A topic is empty before it is created or restored. */
+  before(timeUs: number): Moment {
+    return this.moments.findLast((moment) => moment.timeUs < timeUs) ?? EMPTY;
+  }
+
+  between(firstOffset: number, endOffset: number): Entry[] {
+    return this.entries.slice(firstOffset, endOffset).filter((entry) => entry !== undefined);
+  }
+
+  /** The records from `firstOffset` to below `endOffset` that consumer groups get. */
+  deliveredBetween(firstOffset: number, endOffset: number): Entry[] {
+    const copies = this.copies.slice(firstOffset, endOffset).filter((copy) => copy !== undefined);
+    return [
+      ...this.between(firstOffset, endOffset).filter((one) => !one.isDelayed),
+      ...copies.filter((one) => !one.isCancellation),
+    ];
+  }
+
+  /** Whether the record is delayed, and has not been released yet. */
+  waits({ isDelayed, content }: Entry): boolean {
+    return isDelayed === true && !this.copies.some((copy) => copy?.content === content);
+  }
+
+  /** Whether compaction may have removed the record when the topic ended at `endOffset`. */
+  mayBeCompacted({ offset, key, isDeletion }: Entry, endOffset: number): boolean {
+    if (!this.isCompacted || key === "") return false;
+    return isDeletion || this.between(offset + 1, endOffset).some((later) => later.key === key);
+  }
+
+  toString(): string {
+    return `topic ${this.name} (id ${this.id})`;
+  }
+}
+
+export function describe({ offset, key, content, isDeletion }: Entry): string {
+  const ofKey = key === "" ? "" : ` of key ${key}`;
+  return `${isDeletion ? "tombstone" : "record"} ${content}${ofKey} at offset ${offset}`;
+}
+
+const text = (bytes: Uint8Array | undefined) => new TextDecoder().decode(bytes);
+
+/** A record as the TypeScript client returns it. Its time has whole milliseconds. */
+export function fromClient(record: LogRecord): Entry {
+  const headers = Object.entries(record.headers).map(([name, value]) => ({ name, value }));
+  const fields = { key: record.key, value: record.value, headers, deletion: record.isDeletion };
+  return fromWire(record.offset, record.time.getTime() * 1_000, fields);
+}
+
+export function fromWire(
+  offset: number | bigint,
+  timeUs: number | bigint,
+  record: WireFields | undefined,
+): Entry {
+  const [header] = record?.headers ?? [];
+  const label = header?.name === ID_HEADER ? text(header.value) : header?.name;
+  return {
+    offset: Number(offset),
+    timeUs: Number(timeUs),
+    key: text(record?.key),
+    content: text(record?.value) || (label ?? ""),
+    isDeletion: record?.deletion === true,
+    isDelayed: record?.headers.some(({ name }) => name === "proglog-not-before") === true,
+  };
+}
+
+interface WireFields extends Pick<WireRecord, "key" | "value" | "deletion"> {
+  readonly headers: readonly { readonly name: string; readonly value: Uint8Array }[];
+}

@@ -1,0 +1,118 @@
+import type { Clock } from "../../../../src/base/environment.ts";
+import { describe, type Entry, RECORD_IDS, type TopicHistory } from "./history.ts";
+import type { Witness } from "./witness.ts";
+
+/** A record that an actor has sent, and what the actor was told about it. */
+export interface Sent {
+  readonly id: string;
+  readonly topic: string;
+  readonly key: string;
+  readonly isDeletion: boolean;
+  readonly sentUs: number;
+  /** "unknown" until the actor knows better: the record may be appended once, or not at all. */
+  outcome: "unknown" | "acknowledged" | "refused";
+  /** Checks the record's condition at the place where it is appended. @returns how it is broken */
+  condition?: (topic: TopicHistory, offset: number) => string | undefined;
+}
+
+/** Checks that an acknowledged record is stored exactly once, a refused one never, and any other at most once. */
+export class Ledger {
+  /** Names of topics that `log import` fills. They get records that were sent to other topics. */
+  readonly imported = new Set<string>();
+  readonly #sent = new Map<string, Sent>();
+  readonly #stored = new Map<string, string>();
+  readonly #clock: Clock;
+  readonly #witness: Witness;
+  readonly #report: (text: string) => void;
+
+  constructor(clock: Clock, witness: Witness, report: (text: string) => void) {
+    this.#clock = clock;
+    this.#witness = witness;
+    this.#report = report;
+    witness.onAppended = (topic, entry) => this.#appended(topic, entry);
+  }
+
+  /** Registers a new record. Send its id as the value, or as the header `ID_HEADER` of a tombstone. */
+  add(topic: string, key = "", isDeletion = false): Sent {
+    const id = `<${this.#sent.size + 1}>`;
+    const sentUs = this.#clock.wallUs();
+    const sent: Sent = { id, topic, key, isDeletion, sentUs, outcome: "unknown" };
+    this.#sent.set(id, sent);
+    return sent;
+  }
+
+  /** These records were sent in this order, which those of each key must keep. */
+  requireOrder(records: readonly Sent[]): void {
+    for (const [at, sent] of records.entries()) {
+      const later = records.slice(at + 1).filter(({ key }) => key !== "" && key === sent.key);
+      sent.condition = (topic, offset) => {
+        const first = topic
+          .between(0, offset)
+          .find((one) => later.some(({ id }) => id === one.content));
+        return first && `after ${describe(first)}, which was sent later`;
+      };
+    }
+  }
+
+  /**
+   * The record must be in a topic of that name that existed during the call.
+   * @param partition that of `offset`; undefined if the response has named none
+   */
+  acknowledge(sent: Sent, offset?: number, partition?: number): void {
+    sent.outcome = "acknowledged";
+    const topics = this.#witness
+      .named(sent.topic, sent.sentUs)
+      .filter((topic) => offset === undefined || topic.partition === partition);
+    const isStored = topics.some(({ entries }) => {
+      if (offset !== undefined) return entries[offset]?.content === sent.id;
+      return entries.some((entry) => entry?.content === sent.id);
+    });
+    if (isStored || topics.some((topic) => topic.mayHaveUnseen(offset ?? topic.now.nextOffset)))
+      return;
+    const place = offset === undefined ? "" : ` at offset ${offset} in partition ${partition}`;
+    const other = topics.at(-1)?.entries[offset ?? -1];
+    const instead = other === undefined ? "" : `: ${topics.at(-1)} has ${describe(other)}`;
+    this.#report(
+      `Record ${sent.id} was acknowledged${place} of ${sent.topic} and is not stored there${instead}`,
+    );
+  }
+
+  isStored(sent: Sent | undefined): boolean {
+    return sent !== undefined && this.#stored.has(sent.id);
+  }
+
+  /** The record must never be stored. */
+  refuse(sent: Sent): void {
+    sent.outcome = "refused";
+    const place = this.#stored.get(sent.id);
+    if (place !== undefined) this.#report(`Record ${sent.id} was refused, and is ${place}`);
+  }
+
+  #appended(topic: TopicHistory, entry: Entry): void {
+    // Servers write the state and the end of an HTTP stream themselves.
+    const isOfServer =
+      entry.content.match(RECORD_IDS) === null && /^(\{|stream-)/.test(entry.content);
+    if (isOfServer || this.imported.has(topic.whole.name)) return;
+    const problem = this.#problemOf(topic, entry);
+    if (problem !== undefined) this.#report(`${topic} has appended ${describe(entry)}, ${problem}`);
+    this.#stored.set(entry.content, `at offset ${entry.offset} of ${topic}`);
+  }
+
+  #problemOf(topic: TopicHistory, { content, key, isDeletion, offset }: Entry): string | undefined {
+    const sent = this.#sent.get(content);
+    if (sent?.topic !== topic.whole.name || sent.key !== key || sent.isDeletion !== isDeletion) {
+      return "which nobody has sent";
+    }
+    if (sent.outcome === "refused") return "which was refused";
+    // A retry may reach a later topic of the same name. It is a duplicate only if that topic has the record too.
+    const earlier = topic.entries.find(
+      (entry) => entry?.content === content && entry.offset !== offset,
+    );
+    if (earlier !== undefined) return `which it already has at offset ${earlier.offset}`;
+    const other = topic.siblings.find(
+      (one) => one !== topic && one.entries.some((entry) => entry?.content === content),
+    );
+    if (other !== undefined) return `which ${other} has too`;
+    return sent.condition?.(topic, offset);
+  }
+}

@@ -1,0 +1,163 @@
+import { type Logger, SILENT_LOGGER } from "../../../../src/base/environment.ts";
+import { DAY_MS } from "../../../../src/base/units.ts";
+import { seededCore } from "../../../../src/testing/open-server.ts";
+import { makeRandom, SeededRandom } from "../../../../src/testing/random.ts";
+import { settle } from "../../../../src/testing/sim-clock.ts";
+import { isRunning } from "../../../../src/testing/sim-machine.ts";
+import { Trace } from "../trace.ts";
+import { Violations } from "../violation.ts";
+import { ActorContext, type Feature } from "./actor-context.ts";
+import { VERIFY_INTERVAL_MS } from "./actors/archive-attacks.ts";
+import { MAINTENANCE_INTERVAL_MS, SETTINGS } from "./actors/settings.ts";
+import { Cluster } from "./cluster.ts";
+import {
+  archiveFeatures,
+  FEATURES,
+  GROWTH_FEATURES,
+  KAFKA_FEATURES,
+  TRANSACTION_FEATURES,
+} from "./features.ts";
+import { simulateProcess } from "./process.ts";
+import { observeSteps } from "./transactions/steps.ts";
+
+/** The simulated time for which the actors work under faults. */
+const WORK_MS = 60_000;
+/** A run that takes longer hangs. */
+const RUN_MS_MAX = 1_800_000;
+
+/** Modules that the product loads on first use. That takes real time, during which the simulated clock would advance. */
+const LAZY_MODULES = [
+  ...[
+    ...["extras", "bulk", "layouts"].map((name) => `append/${name}`),
+    "create-topic",
+    "read/follow",
+    "read/partitioned-read",
+    "groups/group",
+    "keys/keys",
+    "keys/partitioned-keys",
+    "values/schema",
+  ].map((name) => `npm/gen/sdk/${name}.js`),
+  "src/archive/folder-store.ts",
+  "src/kafka/kafka-server.ts",
+];
+
+export interface ProductOptions {
+  /** Runs only {@link KAFKA_FEATURES}, on three servers. */
+  readonly isKafkaOnly?: boolean;
+  /** Runs only {@link GROWTH_FEATURES}. */
+  readonly isGrowthOnly?: boolean;
+  /** Runs only {@link TRANSACTION_FEATURES}. */
+  readonly isTransactionsOnly?: boolean;
+  /** Runs only {@link SETTINGS}, on three servers. */
+  readonly isSettingsOnly?: boolean;
+  /** Runs only this feature, which ends the run itself. */
+  readonly script?: Feature;
+  /** Runs only {@link archiveFeatures}, with these attacks. */
+  readonly attacks?: readonly string[] | undefined;
+  /** A file that gets every command, fault and violation. */
+  readonly tracePath?: string;
+  readonly logger?: (machine: string) => Logger;
+}
+
+export interface ProductResult {
+  readonly violations: readonly string[];
+  /** How often each operation has succeeded and was checked. */
+  readonly counts: ReadonlyMap<string, number>;
+  /** A checksum of the trace and of all histories. Two runs of one seed have the same. */
+  readonly digest: string;
+}
+
+export function serverCountOf(
+  seed: number,
+  { isKafkaOnly, isSettingsOnly }: ProductOptions = {},
+): number {
+  return isKafkaOnly || isSettingsOnly || seed % 2 === 0 ? 3 : 1;
+}
+
+/** Runs all features of the product together, under the faults that the seed determines. */
+export async function runProduct(
+  seed: number,
+  options: ProductOptions = {},
+): Promise<ProductResult> {
+  await Promise.all(LAZY_MODULES.map((name) => import(`../../../../${name}`)));
+  const lines = new Trace(options.tracePath);
+  const violations = new Violations(() => clock.monotonicMs());
+  const trace = (line: string) => lines.add(`${clock.monotonicMs().toFixed(3)} ${line}`);
+  const report = (text: string) => {
+    trace(`VIOLATION ${text}`);
+    violations.report(text);
+  };
+  const random = makeRandom(seed);
+  const cluster: Cluster = new Cluster({
+    serverCount: serverCountOf(seed, options),
+    random,
+    core: await seededCore(seed),
+    report,
+    isOutdated: options.isKafkaOnly === true && seed % 2 === 1,
+    hasSmallCache: seed % 4 >= 2,
+    verifyIntervalMs: options.attacks === undefined ? DAY_MS : VERIFY_INTERVAL_MS,
+    ...(options.isSettingsOnly && { retentionIntervalMs: MAINTENANCE_INTERVAL_MS }),
+    trace: (line) => lines.add(line),
+    logger: options.logger ?? (() => SILENT_LOGGER),
+  });
+  const { clock } = cluster;
+  const world = new ActorContext(cluster, random, { report, trace });
+  if (options.isKafkaOnly) world.kafkaSlowness = 1;
+  if (options.isTransactionsOnly) world.kafkaSlowness = 2;
+  const undo = simulateProcess(clock, new SeededRandom(seed), cluster.archives);
+  const endObserving = observeSteps(cluster);
+  try {
+    let isDone = false;
+    world.spawn(
+      play(world, options).then(() => {
+        isDone = true;
+      }),
+    );
+    // After a violation the histories no longer say what is right, so the run ends at the first one.
+    while (!isDone && violations.found.length === 0) {
+      await settle();
+      if (world.realWork !== undefined) {
+        await world.realWork;
+        world.realWork = undefined;
+        // What follows the work must run before the clock advances, as it does when the work has ended sooner.
+        await settle();
+      }
+      if (world.witness.look()) await settle();
+      clock.next();
+      if (clock.monotonicMs() > RUN_MS_MAX) report("The run does not end");
+    }
+  } finally {
+    for (const machine of cluster.machines) machine.kill();
+    await settle();
+    endObserving();
+    undo();
+  }
+  for (const { entries } of world.witness.topics) lines.add(JSON.stringify(entries));
+  return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
+}
+
+function featuresOf(options: ProductOptions): readonly Feature[] {
+  if (options.script !== undefined) return [options.script];
+  if (options.attacks !== undefined) return archiveFeatures(options.attacks);
+  if (options.isSettingsOnly) return [SETTINGS];
+  if (options.isKafkaOnly) return KAFKA_FEATURES;
+  if (options.isTransactionsOnly) return TRANSACTION_FEATURES;
+  return options.isGrowthOnly ? GROWTH_FEATURES : FEATURES;
+}
+
+async function play(world: ActorContext, options: ProductOptions): Promise<void> {
+  const { machines } = world.cluster;
+  for (const machine of machines) machine.start();
+  while (!machines.every(isRunning)) await world.sleep(20);
+  const { actors } = world;
+  actors.push(...featuresOf(options).map((feature) => feature.create(world)));
+  for (const actor of actors) await actor.prepare?.();
+  // Scripts and attacks on the archive end the run themselves.
+  if (options.attacks === undefined && options.script === undefined)
+    world.cluster.clock.schedule(WORK_MS, () => {
+      world.isEnding = true;
+    });
+  await Promise.all(actors.map((actor) => actor.run()));
+  for (const actor of actors) await actor.finish?.();
+  for (const topic of world.witness.usable) await world.inspect(topic);
+}

@@ -1,0 +1,245 @@
+import assert from "node:assert/strict";
+import { fromBinary } from "@bufbuild/protobuf";
+import { STREAM_STATE_PREFIX } from "../../../../src/base/partitions.ts";
+import type { OpenTopic } from "../../../../src/cluster/replicas/reconciler.ts";
+import { RecordSchema } from "../../../../src/gen/proglog/v1/record_pb.ts";
+import { findCopy } from "../../../../src/topics/delays/copies.ts";
+import { oldestOpenOf } from "../../../../src/topics/groups/lag.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/names.ts";
+import { partitionOf } from "../../../../src/topics/partitioning.ts";
+import type { TopicState } from "../../../../src/topics/topic-state.ts";
+import type { Cluster } from "./cluster.ts";
+import { describe, type Entry, fromWire, type Moment, TopicHistory } from "./history.ts";
+
+const READ_LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 24 };
+
+interface Watched {
+  readonly topic: TopicHistory;
+  /** The Raft index of the last command that is in the history. */
+  index: number;
+  isReading: boolean;
+}
+
+/**
+ * Writes the history of every topic. After each step of the clock it reads what any replica has newly applied, so it
+ * has each record before a client hears of it and before compaction or a deletion removes it. Actors
+ * compare what the API tells them with its histories.
+ */
+export class Witness {
+  /** Called for each record that is appended. For one of a transaction, that is when its partition commits it. */
+  onAppended = (_topic: TopicHistory, _entry: Entry): void => {};
+  /** Called for each copy of a delayed record, before it is in the history. */
+  onReleased = (_topic: TopicHistory, _copy: Entry, _originalOffset: number): void => {};
+  /** Called when a restore is complete, before any client can use the topic. */
+  onRestored = (_topic: TopicHistory, _records: readonly Entry[]): void => {};
+  /** Judges a rise of the first offset, before `moment` is in the history. */
+  onTrimmed = (topic: TopicHistory, moment: Moment): void => this.#checkRemoved(topic, moment);
+  readonly #cluster: Cluster;
+  readonly #report: (text: string) => void;
+  readonly #watched = new Map<number, Watched>();
+  /** Ids of the topics that were restored. */
+  readonly #restored = new Set<number>();
+
+  constructor(cluster: Cluster, report: (text: string) => void) {
+    this.#cluster = cluster;
+    this.#report = report;
+  }
+
+  /** All topics that there have been, oldest first. */
+  get topics(): TopicHistory[] {
+    const topics = Array.from(this.#watched.values(), ({ topic }) => topic);
+    return topics.sort((left, right) => left.id - right.id);
+  }
+
+  /** Those that clients can use now. */
+  get usable(): TopicHistory[] {
+    return this.topics.filter(({ isDeleted, isRestoring }) => !isDeleted && !isRestoring);
+  }
+
+  /** The histories of all partitions of the topics of a name that may have existed at some time since `sinceUs`. */
+  named(name: string, sinceUs = 0): TopicHistory[] {
+    return this.topics.filter((topic) => topic.whole.name === name && topic.deletedUs >= sinceUs);
+  }
+
+  /** The usable histories of a name: one for each partition. */
+  usableNamed(name: string): TopicHistory[] {
+    return this.usable.filter(({ whole }) => whole.name === name);
+  }
+
+  /** @returns true when it has begun to read: let pending promises run before the next step */
+  look(): boolean {
+    let isReading = false;
+    for (const machine of this.#cluster.machines) {
+      for (const open of this.#cluster.nodeOf(machine)?.work.replicas.topics() ?? []) {
+        if (open.entry.name === TRANSACTIONS_TOPIC_NAME) continue;
+        const watched = this.#watched.get(open.entry.id) ?? this.#add(open);
+        if (watched.isReading || open.partition.raft.lastCommandIndex <= watched.index) continue;
+        isReading = true;
+        void this.#read(watched, open, () => machine.isStaying && !open.partition.isStopped);
+      }
+    }
+    return isReading;
+  }
+
+  /** Adds all partitions of the topic, because they are created together. One that is added later stands alone. */
+  #add({ entry, partition }: OpenTopic): Watched {
+    const { id, name } = entry;
+    const partitioned = entry.generations === undefined ? partitionOf(entry)?.topic : undefined;
+    const whole = partitioned ?? { id, name, partitionCount: 1, isByKey: true };
+    for (const topic of TopicHistory.allOf(whole, this.#cluster.clock.wallUs())) {
+      topic.isRestoring = partition.machine.state.isRestoring;
+      this.#watched.set(topic.id, { topic, index: -1, isReading: false });
+    }
+    return this.#watched.get(id) ?? assert.fail(`No history has the ID of ${name}`);
+  }
+
+  async #read(watched: Watched, { partition }: OpenTopic, isServed: () => boolean): Promise<void> {
+    const { topic } = watched;
+    const { state, effectiveSettings, uncommitted: reader } = partition.machine;
+    const index = partition.raft.lastCommandIndex;
+    if (state.isRestoring) {
+      topic.isRestoring = true;
+      watched.index = index;
+      return;
+    }
+    const moment = momentOf(partition.machine, this.#cluster.clock.wallUs());
+    const isRestored = state.restore !== undefined && !this.#restored.has(topic.id);
+    const hidden = hiddenOf(state, topic.now.nextOffset);
+    const written: Entry[] = [];
+    const copies: [copy: Entry, originalOffset: number][] = [];
+    watched.isReading = true;
+    try {
+      let offset = Math.max(topic.now.logEndOffset, moment.firstOffset);
+      while (offset < moment.logEndOffset) {
+        const run = await reader.readRun(offset, {
+          ...READ_LIMITS,
+          endOffset: moment.logEndOffset,
+        });
+        for (let at = 0; at < run.count; at += 1) {
+          const found = { originalOffset: 0, start: run.starts[at] ?? 0 };
+          const isCopy = findCopy(run.bytes, found.start, run.ends[at] ?? 0, found);
+          const record = fromBinary(RecordSchema, run.bytes.subarray(found.start, run.ends[at]));
+          const entry = fromWire(run.offsets[at] ?? 0, run.appendTimesUs[at] ?? 0, record);
+          if (isCopy)
+            copies.push([
+              { ...entry, isCancellation: found.start === run.ends[at] },
+              found.originalOffset,
+            ]);
+          else written.push(entry);
+        }
+        offset = run.resumeOffset;
+      }
+    } catch (error) {
+      // If the replica has stopped meanwhile, another one has the same records, or this one after its restart.
+      if (isServed()) this.#report(`A replica cannot read ${topic}: ${error}`);
+      return;
+    } finally {
+      watched.isReading = false;
+    }
+    watched.index = index;
+    topic.isCompacted ||= effectiveSettings.compaction !== 0;
+    topic.retentionMs = effectiveSettings.retentionAgeMs;
+    topic.showsAppendTime = effectiveSettings["message.timestamp.type"] === "LogAppendTime";
+    topic.recordLimits.add(effectiveSettings.maxRecordBytes);
+    const records = decide(topic, written, hidden, moment);
+    this.#checkKeys(topic, records);
+    for (const [found, originalOffset] of copies) {
+      const { content = "" } = topic.entries[originalOffset] ?? {};
+      const copy = found.isCancellation ? { ...found, content } : found;
+      if (!isRestored) this.onReleased(topic, copy, originalOffset);
+      topic.copies[copy.offset] = copy;
+    }
+    if (isRestored) {
+      this.#restored.add(topic.id);
+      topic.isRestoring = false;
+      topic.moments.splice(0, Number.POSITIVE_INFINITY, moment);
+      this.onRestored(topic, records);
+    } else {
+      const { firstOffset, nextOffset } = moment;
+      if (firstOffset < topic.now.firstOffset || nextOffset < topic.now.nextOffset)
+        this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
+      if (firstOffset > topic.now.firstOffset) this.onTrimmed(topic, moment);
+      topic.moments.push(moment);
+      for (const entry of records) this.onAppended(topic, entry);
+    }
+  }
+
+  /** In a topic that is partitioned by key, a key has records in only one partition, and so has the state of its stream. */
+  #checkKeys(topic: TopicHistory, records: readonly Entry[]): void {
+    if (!topic.whole.isByKey) return;
+    const keyOf = ({ key }: Entry) => key.replace(STREAM_STATE_PREFIX, "");
+    for (const entry of records.filter(({ key }) => key !== "")) {
+      const other = topic.siblings.find(
+        (one) => one !== topic && one.entries.some((old) => old && keyOf(old) === keyOf(entry)),
+      );
+      if (other !== undefined)
+        this.#report(`${topic} has ${describe(entry)}, and ${other} has that key`);
+    }
+  }
+
+  /** Only a trim that an operator has requested, or the topic's retention, may move its start. */
+  #checkRemoved(topic: TopicHistory, { firstOffset, timeUs }: Moment): void {
+    const { now, trimmedTo, retentionMs } = topic;
+    const isYoung = (entry: Entry) =>
+      !this.#cluster.hasHadWrongClock && entry.timeUs > timeUs - retentionMs * 1_000;
+    const early = topic
+      .between(Math.max(now.firstOffset, trimmedTo), firstOffset)
+      .find((entry) => retentionMs === 0 || isYoung(entry) || topic.waits(entry));
+    if (early !== undefined) this.#report(`${topic} has removed ${describe(early)} too early`);
+  }
+}
+
+type Hidden = ReadonlyMap<number, "open" | "aborted">;
+
+/** The offsets from `from` on whose records are not committed. */
+function hiddenOf({ transactions }: TopicState, from: number): Hidden {
+  const hidden = new Map<number, "open" | "aborted">();
+  const add = (ranges: typeof transactions.aborted, why: "open" | "aborted") => {
+    for (const [first, end] of ranges.between(from))
+      for (let offset = first; offset < end; offset += 1) hidden.set(offset, why);
+  };
+  for (const { records } of transactions.open()) add(records, "open");
+  add(transactions.aborted, "aborted");
+  return hidden;
+}
+
+/** Adds new records to a history, and the outcomes of earlier ones. @returns those that are committed now */
+function decide(
+  topic: TopicHistory,
+  written: readonly Entry[],
+  hidden: Hidden,
+  { firstOffset }: Moment,
+): Entry[] {
+  const committed: Entry[] = [];
+  for (const entry of written) topic.undecided.set(entry.offset, entry);
+  for (const [offset, entry] of topic.undecided) {
+    if (offset < firstOffset || hidden.get(offset) === "open") continue;
+    topic.undecided.delete(offset);
+    if (hidden.has(offset)) topic.aborted.set(offset, entry);
+    else committed.push(entry);
+  }
+  for (const entry of committed) topic.entries[entry.offset] = entry;
+  return committed;
+}
+
+function momentOf(
+  { state, effectiveSettings }: OpenTopic["partition"]["machine"],
+  timeUs: number,
+): Moment {
+  const groups = new Map<string, number>();
+  for (const { name, state: group } of state.groups.all()) {
+    groups.set(name, oldestOpenOf(group));
+  }
+  const { compaction, conflictWindowRecords } = effectiveSettings;
+  // The model does not rely on the product's stable offset.
+  const opened = Array.from(state.transactions.open(), ({ records }) => records.nextFrom(0));
+  return {
+    timeUs,
+    firstOffset: state.startOffset,
+    nextOffset: Math.max(state.startOffset, Math.min(state.nextOffset, ...opened)),
+    logEndOffset: state.nextOffset,
+    groups,
+    compactedTo: state.compaction.endOffset,
+    protectedCount: compaction === 0 ? Number.POSITIVE_INFINITY : conflictWindowRecords,
+  };
+}

@@ -1,0 +1,32 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { seedsFromEnv } from "../../support/prng.ts";
+import { SETTINGS } from "./product/actors/settings.ts";
+import { runProduct } from "./product/run.ts";
+
+const SEEDS = [7, 9, 21];
+
+/** Every change of the product changes all runs. These seeds run only as long as an operation has not happened. */
+const SPARE_SEEDS = Array.from({ length: 20 }, (_, at) => 101 + at);
+
+const reached = new Set<string>();
+
+async function run(seed: number): Promise<void> {
+  const { violations, counts } = await runProduct(seed, { isSettingsOnly: true });
+  const replay = `Repeat it: npm run sim -- --settings --seed ${seed} --trace FILE`;
+  assert.equal(violations.length, 0, [...violations, replay].join("\n"));
+  for (const name of counts.keys()) reached.add(name);
+}
+
+for (const seed of seedsFromEnv(SEEDS))
+  test(`new replicas and restores keep what a topic's settings keep (seed ${seed})`, () =>
+    run(seed));
+
+test("every operation of the runs with drawn settings has happened", {
+  skip: process.env["SEED"] !== undefined,
+}, async () => {
+  for (const seed of SPARE_SEEDS) if (reached.size < SETTINGS.counts.length) await run(seed);
+  assert.deepEqual([...reached].sort(), SETTINGS.counts.toSorted());
+});
