@@ -1,6 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { maxBigInt } from "./bigints.ts";
 import { byReason, hasFailed, type Job, workerOf } from "./jobs.ts";
 import { usePage } from "./pager.tsx";
 import {
@@ -44,7 +45,7 @@ export function Reasons(props: Props) {
 function Reason(props: Props & { readonly reason: string; readonly isOnly: boolean }) {
   const { reason, jobs } = props;
   const [isOpen, setOpen] = useState(props.isOnly);
-  const lastUs = jobs.reduce((last, { failTimeUnixUs: us = 0n }) => (us > last ? us : last), 0n);
+  const lastUs = jobs.reduce((last, { failTimeUnixUs: us = 0n }) => maxBigInt(last, us), 0n);
   return (
     <article class="reason" aria-label={visible(reason)}>
       <div class="line">

@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { maxBigInt } from "./bigints.ts";
 import { placeOf } from "./hooks.ts";
 import { Dialog, download, Failure } from "./parts.tsx";
 import { ProduceForm } from "./produce-form.tsx";
@@ -83,7 +84,7 @@ export function RecordsPart(props: {
     setFollows(!follows);
   };
   const offsetDigits = useMemo(
-    () => `${records.reduce((most, { offset }) => (offset > most ? offset : most), 0n)}`.length,
+    () => `${records.reduce((most, { offset }) => maxBigInt(most, offset), 0n)}`.length,
     [records],
   );
   const isPartitioned = layout.partitionCount > 1;

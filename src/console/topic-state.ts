@@ -6,6 +6,7 @@ import {
   type TopicService,
   type TopicStatus,
 } from "../gen/proglog/v1/topic_service_pb.ts";
+import { maxBigInt } from "./bigints.ts";
 import { contains, count, UNKNOWN } from "./text.ts";
 
 /** The server waits for a partition without a leader for half of this deadline, and then reports the others. */
@@ -75,7 +76,7 @@ export function totalsOf({ status, partitions }: GetTopicResponse): Totals | und
   return {
     records: sum((one) => logEndOf(one) - one.firstOffset),
     diskBytes: sum((one) => one.diskBytes),
-    lastAppendUs: times.length === 0 ? undefined : times.reduce((a, b) => (a > b ? a : b)),
+    lastAppendUs: times.length === 0 ? undefined : times.reduce(maxBigInt),
     unknown,
     isUnused: unknown.length === 0 && sum(logEndOf) === 0n,
   };

@@ -6,7 +6,7 @@ import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
 import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import type { Page } from "playwright-core";
+import type { Locator, Page } from "playwright-core";
 import {
   GetLoadHistoryResponseSchema,
   GetStatusResponseSchema,
@@ -46,6 +46,9 @@ import { skipWithout } from "./support/test-client.ts";
 // server; the tests follow each other as a visit does. `SCREENSHOTS=docs/images` keeps the pictures of docs/guides/console.md.
 
 installKcat();
+
+// biome-ignore lint/performance/useDomNodeTextContent: the tests check the visible text and its line breaks.
+const renderedText = (locator: Locator) => locator.innerText();
 
 const SCREENSHOTS = process.env["SCREENSHOTS"];
 const AXE = readFileSync("node_modules/axe-core/axe.min.js", "utf8");
@@ -233,10 +236,10 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await option('"order":17,').last().click();
     const details = page.getByRole("complementary");
     const value = details.getByRole("region", { name: "Value" });
-    assert.match(await value.innerText(), /^{\n {2}"order": 17,\n {2}"item": "\w+",\n/);
-    assert.equal(await value.locator(".json-number").first().innerText(), "17");
+    assert.match(await renderedText(value), /^{\n {2}"order": 17,\n {2}"item": "\w+",\n/);
+    assert.equal(await renderedText(value.locator(".json-number").first()), "17");
     await details.getByLabel("Bytes").check();
-    assert.match(await value.innerText(), /^00000000 {2}7b 22 6f/);
+    assert.match(await renderedText(value), /^00000000 {2}7b 22 6f/);
     await details.getByLabel("JSON").check();
     await examine("record");
     await details.getByRole("button", { name: "Append a copy…" }).click();
@@ -298,7 +301,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     const letter = page.getByRole("article", { name: "Dead letter 1" });
     await letter.getByRole("button", { expanded: false }).click();
     await letter.getByRole("region").waitFor();
-    assert.match(await letter.innerText(), /The card was declined.*order-1.*"item": "pear"/s);
+    assert.match(await renderedText(letter), /The card was declined.*order-1.*"item": "pear"/s);
     await letter.getByRole("button", { name: "Skip" }).click();
     await button("Skip 1 dead letter").click();
     await button("Retry all 1").click();
@@ -382,7 +385,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await visit("#/topics/orders");
     await option("job").first().click();
     assert.match(
-      await page.getByRole("complementary").innerText(),
+      await renderedText(page.getByRole("complementary")),
       /Writer\sann\sID\sevt-1\sDue\s2030-01-02 03:04:05.000\sHeader\sWriter: bob/,
     );
     await button("Append a copy…").click();
@@ -449,7 +452,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await respond(ListTopicsResponseSchema, { topics: [{ name: "default" }] });
     await visit("");
     const hint = page.getByRole("region", { name: "Append your first record" });
-    const command = await hint.locator("pre").innerText();
+    const command = await renderedText(hint.locator("pre"));
     await examine("empty");
     assert.ok(command.startsWith(`curl http://${server.address}/`), command);
     execSync(`${command} --silent --fail --noproxy '*'`);
@@ -500,7 +503,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await respond(ConsumeResponseSchema, { records, resumeOffset: next, highWatermark: next });
     await visit("#/topics/orders");
     await option(`${offset}`).click();
-    const shown = await page.getByRole("region", { name: "Value" }).innerText();
+    const shown = await renderedText(page.getByRole("region", { name: "Value" }));
     assert.equal(shown.replaceAll(/\s/g, "").length, value.length);
     for (const width of [390, 800, 1280]) {
       await page.setViewportSize({ width, height: 800 });
@@ -730,7 +733,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await letter(2).waitFor();
     await page.getByRole("link", { name: "Partitions" }).click();
     await page.getByLabel("Highest lag first").check();
-    assert.match(await page.getByRole("row").nth(1).innerText(), /^37\s+1\s/);
+    assert.match(await renderedText(page.getByRole("row").nth(1)), /^37\s+1\s/);
     await button("Move…").click();
     await dialog.getByLabel("New position").fill("end");
     await dialogButton("Move").click();
@@ -814,7 +817,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await page.getByRole("link", { name: "Groups" }).click();
     await page.getByText("Found 3 groups in 4 topics").waitFor();
     assert.match(
-      await page.getByRole("row").nth(1).innerText(),
+      await renderedText(page.getByRole("row").nth(1)),
       /^mailer\s+shop.mails\s+3\s.*\s6$/s,
     );
     await examine("groups");
