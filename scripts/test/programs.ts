@@ -1,0 +1,124 @@
+/** The programs and privileges that tests need beyond `npm ci`: how to detect each one, and where to get it. */
+import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { delimiter, join, resolve } from "node:path";
+import { FakeClock } from "../../test/support/child-process/cluster-clock.ts";
+import { RELEASES } from "../../test/system/released/releases.ts";
+
+/** `npm run test:setup` installs everything here, except for Debian's packages. */
+export const TOOLS_DIR = resolve("dist/tools");
+export const TOOLS_BIN = join(TOOLS_DIR, "bin");
+
+/** The PATH of the tests. Debian leaves /usr/sbin, which has nginx and mkfs, out of an ordinary user's PATH. */
+export const TEST_PATH = [TOOLS_BIN, process.env["PATH"], "/usr/sbin"].join(delimiter);
+
+export type Source =
+  | { readonly debian: readonly string[] }
+  | { readonly condaForge: string }
+  | { readonly goPackage: string }
+  /** What the user must do, because `npm run test:setup` cannot. */
+  | { readonly instruction: string };
+
+export interface Program {
+  /** The executables that must be on the PATH. The default is the name of the program. */
+  readonly commands?: readonly string[];
+  /** A condition that must hold as well. */
+  readonly isUsable?: () => boolean;
+  readonly source: Source;
+}
+
+const debian = (...packages: string[]): Source => ({ debian: packages });
+
+const TABLE = {
+  cargo: { source: { instruction: "Install Rust with rustup." } },
+  cc: { source: debian("gcc", "libc6-dev") },
+  chromium: {
+    commands: [],
+    isUsable: () => findChromium() !== undefined,
+    source: debian("chromium-headless-shell"),
+  },
+  curl: { source: debian("curl") },
+  dpkg: { source: debian("dpkg") },
+  etcd: { source: { condaForge: "etcd=3.4.16" } },
+  faketime: {
+    commands: [],
+    isUsable: () => FakeClock.whyNot() === undefined,
+    source: debian("libfaketime"),
+  },
+  fish: { source: debian("fish") },
+  garage: { source: { condaForge: "garage=2.2" } },
+  git: {
+    isUsable: () => RELEASES.every(({ revision }) => succeeds("git", "cat-file", "-e", revision)),
+    source: { instruction: 'Use a clone with the whole history ("git fetch --unshallow").' },
+  },
+  go: { commands: ["go", "gofmt"], source: { condaForge: "go-nocgo" } },
+  grpcurl: { source: { condaForge: "grpcurl=1.9" } },
+  haproxy: { source: debian("haproxy") },
+  helm: { source: { condaForge: "kubernetes-helm" } },
+  ip: { source: debian("iproute2") },
+  java: { commands: ["java", "javac", "mvn"], source: debian("default-jdk-headless", "maven") },
+  jq: { source: debian("jq") },
+  kcat: { source: debian("kcat") },
+  kubeconform: { source: { goPackage: "github.com/yannh/kubeconform/cmd/kubeconform@v0.8.0" } },
+  kubernetes: {
+    commands: ["kube-apiserver", "kube-controller-manager"],
+    source: { condaForge: "kubernetes-server=1.34.3" },
+  },
+  mkfs: {
+    commands: ["mkfs.ext4", "mkfs.xfs", "mkfs.btrfs"],
+    source: debian("e2fsprogs", "xfsprogs", "btrfs-progs"),
+  },
+  nginx: { source: debian("nginx") },
+  openssl: { source: debian("openssl") },
+  promtool: { source: { condaForge: "prometheus" } },
+  python: {
+    commands: ["python3"],
+    isUsable: () => succeeds("python3", "-c", "import pip"),
+    source: debian("python3-pip"),
+  },
+  root: {
+    commands: ["mount", "unshare"],
+    isUsable: () => succeeds("unshare", "--mount", "--net", "true"),
+    source: { instruction: "Run the tests as root on Linux, for mounts and namespaces." },
+  },
+  // The `script` of other systems takes different flags.
+  script: { isUsable: () => process.platform === "linux", source: debian("bsdutils") },
+  "systemd-analyze": { source: debian("systemd") },
+  zsh: { source: debian("zsh") },
+} satisfies Record<string, Program>;
+
+export type ProgramName = keyof typeof TABLE;
+
+export const PROGRAMS: Readonly<Record<ProgramName, Program>> = TABLE;
+
+export const PROGRAM_NAMES = Object.keys(PROGRAMS) as ProgramName[];
+
+export function commandsOf(name: ProgramName): readonly string[] {
+  return PROGRAMS[name].commands ?? [name];
+}
+
+/** Returns those of `names` that this machine lacks, each one once. */
+export function findMissing(names: readonly ProgramName[]): ProgramName[] {
+  const isPresent = (name: ProgramName) =>
+    commandsOf(name).every((command) => findCommand(command) !== undefined) &&
+    (PROGRAMS[name].isUsable?.() ?? true);
+  return [...new Set(names)].filter((name) => !isPresent(name));
+}
+
+/** Returns the path of an executable on {@link TEST_PATH}. */
+export function findCommand(command: string): string | undefined {
+  return TEST_PATH.split(delimiter)
+    .map((directory) => join(directory, command))
+    .find((path) => existsSync(path));
+}
+
+/** The variable CHROMIUM selects a browser. Otherwise the headless shell is preferred, because it uses less CPU time. */
+export function findChromium(): string | undefined {
+  return (
+    process.env["CHROMIUM"] ?? findCommand("chromium-headless-shell") ?? findCommand("chromium")
+  );
+}
+
+function succeeds(command: string, ...args: string[]): boolean {
+  return spawnSync(command, args, { env: { ...process.env, PATH: TEST_PATH } }).status === 0;
+}
