@@ -8,68 +8,24 @@
  *   --servers 1|3   only with this number of servers; may be repeated
  *   --run PATTERN   only the checks whose name matches this regular expression
  *   --seconds N     how long the suite `verifiable` kills leaders; the default is 600
- *   --smoke         only what `npm test` runs
- *   --optional      a missing program, such as Java, skips its checks and is no failure
  *
  * The clients and tools are installed once, into dist/clients/kafka. The servers' logs are in its directory `runs`.
  */
 import { parseArgs } from "node:util";
-import {
-  CLIENTS_SUITE,
-  END_GAP_SUITE,
-  SECURITY_SUITE,
-  SHARES_SUITE,
-} from "../../test/system/clients/kafka/client-suites.ts";
-import { COMPARISON_SUITE } from "../../test/system/clients/kafka/comparison/comparison-suite.ts";
-import { EXACTLY_ONCE_SUITE } from "../../test/system/clients/kafka/exactly-once/exactly-once-suite.ts";
-import { GUIDE_SUITE } from "../../test/system/clients/kafka/guide-suite.ts";
 import type { Suite, SuiteRun } from "../../test/system/clients/kafka/suite.ts";
-import { COMMANDS_SUITE } from "../../test/system/clients/kafka/tools/commands-suite.ts";
-import { CONNECT_SUITE } from "../../test/system/clients/kafka/tools/connect-suite.ts";
-import { DEBEZIUM_SUITE } from "../../test/system/clients/kafka/tools/debezium-suite.ts";
-import { KGO_SUITE } from "../../test/system/clients/kafka/tools/kgo-suite.ts";
-import { MIRROR_SUITE } from "../../test/system/clients/kafka/tools/mirror-suite.ts";
-import {
-  KAFDROP_SUITE,
-  KAFKACTL_SUITE,
-  KARAPACE_SUITE,
-  KMINION_SUITE,
-} from "../../test/system/clients/kafka/tools/operator-suites.ts";
-import {
-  FLINK_SUITE,
-  SPARK_SUITE,
-} from "../../test/system/clients/kafka/tools/processor-suites.ts";
-import { SHARE_FAULTS_SUITE } from "../../test/system/clients/kafka/tools/share-faults-suite.ts";
-import { SPRING_SUITE } from "../../test/system/clients/kafka/tools/spring-suite.ts";
-import { STREAMS_SUITE } from "../../test/system/clients/kafka/tools/streams-suite.ts";
-import { VERIFIABLE_SUITE } from "../../test/system/clients/kafka/tools/verifiable-suite.ts";
-import { skipWithout } from "../../test/system/clients/support/test-client.ts";
+import { KAFKA_SUITES } from "../../test/system/clients/kafka/suites.ts";
+import { findMissing, TEST_PATH } from "../test/programs.ts";
 import { type Count, runAll } from "./suite.ts";
 
-const SUITES: readonly Suite[] = [
-  CLIENTS_SUITE,
-  END_GAP_SUITE,
-  SECURITY_SUITE,
-  SHARES_SUITE,
-  SHARE_FAULTS_SUITE,
-  GUIDE_SUITE,
-  COMPARISON_SUITE,
-  KGO_SUITE,
-  COMMANDS_SUITE,
-  CONNECT_SUITE,
-  STREAMS_SUITE,
-  MIRROR_SUITE,
-  KAFKACTL_SUITE,
-  KAFDROP_SUITE,
-  KMINION_SUITE,
-  KARAPACE_SUITE,
-  DEBEZIUM_SUITE,
-  SPRING_SUITE,
-  FLINK_SUITE,
-  SPARK_SUITE,
-  EXACTLY_ONCE_SUITE,
-  VERIFIABLE_SUITE,
-];
+/** The test runner shows only the end of the output, so the checks that pass are not listed for it. */
+const IS_RUN_DIRECTLY = process.env["TEST_TIER"] === undefined;
+/** The number of failures that are listed again at the end. */
+const REPEATED_FAILURES_MAX = 15;
+
+function refuse(message: string): never {
+  process.stderr.write(`${message}\n`);
+  process.exit(2);
+}
 
 const { values: options, positionals: names } = parseArgs({
   allowPositionals: true,
@@ -77,61 +33,66 @@ const { values: options, positionals: names } = parseArgs({
     servers: { type: "string", multiple: true },
     run: { type: "string", default: "" },
     seconds: { type: "string", default: "600" },
-    smoke: { type: "boolean", default: false },
-    optional: { type: "boolean", default: false },
   },
 });
 const pattern = new RegExp(options.run);
 const faultSeconds = Number(options.seconds);
 if (!(faultSeconds > 0 && faultSeconds <= 3_600)) {
-  process.stderr.write("--seconds must be above 0 and at most 3600.\n");
-  process.exit(2);
+  refuse("--seconds must be above 0 and at most 3600.");
 }
 
-async function runSuite({ suite, size }: { suite: Suite; size: number }): Promise<Count> {
-  const count = { passed: 0, failed: 0 };
-  const title = `${suite.name}, ${size === 1 ? "1 server" : `${size} servers`}`;
+/** One line for each failure so far. */
+const failures: string[] = [];
+
+/** @returns the number of checks that passed */
+async function runSuite(suiteName: string, suite: Suite, size: number): Promise<number> {
+  let passed = 0;
+  const title = `${suiteName}, ${size === 1 ? "1 server" : `${size} servers`}`;
   const fail = (name: string, error: unknown): void => {
-    count.failed += 1;
     const reason = error instanceof Error ? error.message : String(error);
+    failures.push(`failed: ${title}: ${name}: ${reason.split("\n")[0]}\n`);
     process.stdout.write(`not ok ${title}: ${name}\n${reason.replace(/^/gm, "    ")}\n`);
   };
   const run: SuiteRun = {
     size,
-    isSmoke: options.smoke,
     faultSeconds,
     isSelected: (name) => pattern.test(name),
     async check(name, check) {
       if (!run.isSelected(name)) return;
       try {
         await check();
-        count.passed += 1;
-        // `npm test` shows the end of the output, which must be the failures.
-        if (!options.smoke) process.stdout.write(`ok ${title}: ${name}\n`);
+        passed += 1;
+        if (IS_RUN_DIRECTLY) process.stdout.write(`ok ${title}: ${name}\n`);
       } catch (error) {
         fail(name, error);
       }
     },
-    hasTools(name, tools) {
-      const reason = skipWithout(tools);
-      if (reason === false) return true;
-      if (options.optional) process.stdout.write(`skipped: ${name} ${reason}\n`);
-      else fail(name, reason);
-      return false;
-    },
   };
   await suite.run(run).catch((error) => fail("setup", error));
-  return count;
+  return passed;
 }
 
-const unknown = names.filter((name) => !SUITES.some((suite) => suite.name === name));
-if (unknown.length > 0) {
-  const known = SUITES.map(({ name }) => name).join(", ");
-  process.stderr.write(`No suite is named ${unknown.join(", ")}. The suites are ${known}.\n`);
-  process.exit(2);
+async function runSuites(entries: typeof KAFKA_SUITES): Promise<Count> {
+  let passed = 0;
+  for (const { name, load } of entries) {
+    const suite = await load();
+    const sizes = suite.sizes.filter((size) => options.servers?.includes(`${size}`) ?? true);
+    for (const size of sizes) passed += await runSuite(name, suite, size);
+  }
+  if (passed + failures.length === 0) refuse("No check matches --run and --servers.");
+  process.stdout.write(failures.slice(0, REPEATED_FAILURES_MAX).join(""));
+  return { passed, failed: failures.length };
 }
-const runs = SUITES.filter(({ name }) => names.length === 0 || names.includes(name))
-  .filter(({ hasSmoke }) => !options.smoke || hasSmoke === true)
-  .flatMap((suite) => suite.sizes.map((size) => ({ suite, size })))
-  .filter(({ size }) => options.servers?.includes(`${size}`) ?? true);
-await runAll(runs, runSuite);
+
+const known = KAFKA_SUITES.map(({ name }) => name);
+const unknown = names.filter((name) => !known.includes(name));
+if (unknown.length > 0) {
+  refuse(`No suite is named ${unknown.join(", ")}. The suites are ${known.join(", ")}.`);
+}
+const selected = KAFKA_SUITES.filter(({ name }) => names.length === 0 || names.includes(name));
+const missing = findMissing(selected.flatMap(({ needs }) => needs));
+if (missing.length > 0) {
+  refuse(`Programs are missing. Run "npm run test:setup -- ${missing.join(" ")}".`);
+}
+if (IS_RUN_DIRECTLY) process.env["PATH"] = TEST_PATH;
+await runAll([selected], runSuites);

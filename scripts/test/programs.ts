@@ -58,7 +58,11 @@ const TABLE = {
   ip: { source: debian("iproute2") },
   java: { commands: ["java", "javac", "mvn"], source: debian("default-jdk-headless", "maven") },
   jq: { source: debian("jq") },
+  kafdrop: { source: { instruction: "See test/system/clients/kafka/README.md." } },
+  kafkactl: { source: { instruction: "See test/system/clients/kafka/README.md." } },
+  karapace: { source: { instruction: "See test/system/clients/kafka/README.md." } },
   kcat: { source: debian("kcat") },
+  kminion: { source: { instruction: "See test/system/clients/kafka/README.md." } },
   kubeconform: { source: { goPackage: "github.com/yannh/kubeconform/cmd/kubeconform@v0.8.0" } },
   kubernetes: {
     commands: ["kube-apiserver", "kube-controller-manager"],
@@ -70,6 +74,7 @@ const TABLE = {
   },
   nginx: { source: debian("nginx") },
   openssl: { source: debian("openssl") },
+  postgres: { commands: ["pg_config", "psql"], source: debian("postgresql") },
   promtool: { source: { condaForge: "prometheus" } },
   python: {
     commands: ["python3"],

@@ -39,13 +39,10 @@ import {
 } from "../../support/child-process/server.ts";
 import { FakeRegistry, serialized } from "../../support/fake-registry.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
-import { installKcat } from "./kafka/install.ts";
 import { skipWithout } from "./support/test-client.ts";
 
 // Goal: a person finds, appends and rewinds in the console, by its texts and labels alone. Method: one browser and one
 // server; the tests follow each other as a visit does. `SCREENSHOTS=docs/images` keeps the pictures of docs/guides/console.md.
-
-installKcat();
 
 // biome-ignore lint/performance/useDomNodeTextContent: the tests check the visible text and its line breaks.
 const renderedText = (locator: Locator) => locator.innerText();

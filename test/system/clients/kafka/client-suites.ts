@@ -1,8 +1,7 @@
 /** The suites that run the steps with each client. The clients run at the same time, and share the servers. */
-import { IS_SHORT_RUN } from "../../../support/test-scope.ts";
+import { isAtLeast } from "../../../support/tier.ts";
 import { CLIENTS } from "./clients.ts";
 import { createTopicsWithEndGap, END_GAP_STEPS } from "./end-gap-steps.ts";
-import { installKcat } from "./install.ts";
 import { SECURITY_STEPS, withSecureServer } from "./security-steps.ts";
 import { withRelays } from "./servers.ts";
 import { MORE_SHARE_STEPS } from "./share-steps.ts";
@@ -11,10 +10,8 @@ import { Servers, STEPS } from "./steps.ts";
 import type { Suite, SuiteRun } from "./suite.ts";
 
 export const CLIENTS_SUITE: Suite = {
-  name: "clients",
   // The other suites run the same clients against one server.
-  sizes: IS_SHORT_RUN ? [3] : [1, 3],
-  hasSmoke: true,
+  sizes: isAtLeast("release") ? [1, 3] : [3],
   async run(run) {
     const plan = await planSteps(run, STEPS);
     await withRelayedServers("clients", run.size, (servers) =>
@@ -24,7 +21,6 @@ export const CLIENTS_SUITE: Suite = {
 };
 
 export const SHARES_SUITE: Suite = {
-  name: "shares",
   sizes: [1, 3],
   async run(run) {
     const plan = await planSteps(run, MORE_SHARE_STEPS);
@@ -35,9 +31,7 @@ export const SHARES_SUITE: Suite = {
 };
 
 export const END_GAP_SUITE: Suite = {
-  name: "end-gap",
   sizes: [1],
-  hasSmoke: true,
   async run(run) {
     const plan = await planSteps(run, END_GAP_STEPS);
     await withRelayedServers("end-gap", run.size, async (servers) => {
@@ -48,9 +42,7 @@ export const END_GAP_SUITE: Suite = {
 };
 
 export const SECURITY_SUITE: Suite = {
-  name: "security",
   sizes: [1],
-  hasSmoke: true,
   async run(run) {
     const plan = await planSteps(run, SECURITY_STEPS);
     await withSecureServer((server) => plan.run(server, [server.address]));
@@ -67,7 +59,7 @@ async function withRelayedServers(
   await withRelays(name, { size, flags }, (cluster, relays) => use(new Servers(cluster, relays)));
 }
 
-/** The steps that the command line selects, for clients that are installed. */
+/** The steps that the command line selects. */
 interface Plan<T> {
   /** The topics that the steps use. */
   readonly topics: readonly string[];
@@ -75,15 +67,12 @@ interface Plan<T> {
 }
 
 async function planSteps<T>(run: SuiteRun, allSteps: readonly Step<T>[]): Promise<Plan<T>> {
-  installKcat();
-  const selected = CLIENTS.filter(({ isSmoke }) => isSmoke || !run.isSmoke)
-    .map((client) => ({
-      client,
-      steps: allSteps
-        .filter(({ needs }) => needs === undefined || !client.lacks.includes(needs))
-        .filter(({ name }) => run.isSelected(`${client.name}: ${name}`)),
-    }))
-    .filter(({ client, steps }) => steps.length > 0 && run.hasTools(client.name, client.tools));
+  const selected = CLIENTS.map((client) => ({
+    client,
+    steps: allSteps
+      .filter(({ needs }) => needs === undefined || !client.lacks.includes(needs))
+      .filter(({ name }) => run.isSelected(`${client.name}: ${name}`)),
+  })).filter(({ steps }) => steps.length > 0);
   const prepared = await Promise.all(
     selected.map(async (entry) => ({ ...entry, driver: await entry.client.prepare() })),
   );

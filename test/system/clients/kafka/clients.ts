@@ -1,6 +1,5 @@
 /** The ten clients: how to start their drivers, and what they can do. */
 import { delimiter, join } from "node:path";
-import { IS_SHORT_RUN } from "../../../support/test-scope.ts";
 import { installPython } from "../support/python-packages.ts";
 import { type Driver, DriverProcess } from "./driver.ts";
 import {
@@ -39,10 +38,6 @@ export type Feature =
 
 export interface Client {
   readonly name: string;
-  /** The executables that it needs. */
-  readonly tools: readonly string[];
-  /** Whether it runs with `--smoke`, as in `npm test` and `npm run test:release`. */
-  readonly isSmoke: boolean;
   readonly lacks: readonly Feature[];
   /** Installs and builds what is missing. */
   prepare(): Promise<Driver>;
@@ -108,11 +103,9 @@ async function goDriver(name: string): Promise<Driver> {
 }
 
 export const CLIENTS: readonly Client[] = [
-  { name: "java", tools: ["java", "javac", "mvn"], isSmoke: true, lacks: [], prepare: javaDriver },
+  { name: "java", lacks: [], prepare: javaDriver },
   {
     name: "kcat",
-    tools: ["kcat"],
-    isSmoke: !IS_SHORT_RUN,
     // Debian's kcat can send only unsigned JWTs with OAUTHBEARER.
     lacks: [
       "create",
@@ -127,43 +120,31 @@ export const CLIENTS: readonly Client[] = [
   },
   {
     name: "confluent-kafka",
-    tools: ["python3"],
-    isSmoke: true,
     lacks: [],
     prepare: () => pythonDriver("confluent_driver.py", confluentPackages),
   },
   {
     name: "aiokafka",
-    tools: ["python3"],
-    isSmoke: false,
     lacks: ["KIP-848", "share groups"],
     prepare: () => pythonDriver("aiokafka_driver.py", purePythonPackages),
   },
   {
     name: "kafka-python",
-    tools: ["python3"],
-    isSmoke: false,
     lacks: ["null headers", "KIP-848", "share groups"],
     prepare: () => pythonDriver("kafka_python_driver.py", purePythonPackages),
   },
   {
     name: "franz-go",
-    tools: ["go"],
-    isSmoke: true,
     lacks: ["commits past markers"],
     prepare: () => goDriver("franz-go"),
   },
   {
     name: "sarama",
-    tools: ["go"],
-    isSmoke: false,
     lacks: ["commits past markers", "KIP-848", "share groups"],
     prepare: () => goDriver("sarama"),
   },
   {
     name: "kafka-go",
-    tools: ["go"],
-    isSmoke: !IS_SHORT_RUN,
     lacks: [
       "empty fields",
       "idempotence",
@@ -177,8 +158,6 @@ export const CLIENTS: readonly Client[] = [
   },
   {
     name: "kafkajs",
-    tools: ["npm"],
-    isSmoke: true,
     lacks: [
       "null headers",
       "transaction retries",
@@ -192,8 +171,6 @@ export const CLIENTS: readonly Client[] = [
   },
   {
     name: "platformatic",
-    tools: ["npm"],
-    isSmoke: false,
     // A timestamp that is years from the first one of its batch comes back changed, from Kafka too.
     lacks: ["distant timestamps", "commits past markers", "share groups"],
     prepare: () => javaScriptDriver("platformatic.js"),

@@ -8,7 +8,7 @@ import { EXECUTABLE } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { confluentPackages, javaCommand } from "./clients.ts";
 import { RESPONSE_MS_MAX } from "./driver.ts";
-import { buildGo, installKcat } from "./install.ts";
+import { buildGo } from "./install.ts";
 import { withServers } from "./servers.ts";
 import type { Suite } from "./suite.ts";
 
@@ -21,7 +21,6 @@ interface Example {
   /** The code block is marked with `example=NAME`. */
   readonly name: string;
   readonly file: string;
-  readonly tools: readonly string[];
   /** The end of the output. */
   readonly prints: string;
   build(path: string): Promise<Program>;
@@ -33,7 +32,6 @@ const EXAMPLES: readonly Example[] = [
   {
     name: "kcat",
     file: "orders.sh",
-    tools: ["kcat"],
     prints: `${RECORD}placed\n`,
     build: async (path) => ({
       command: ["sh", "-e", path],
@@ -43,34 +41,28 @@ const EXAMPLES: readonly Example[] = [
   {
     name: "java",
     file: "Orders.java",
-    tools: ["java", "mvn"],
     prints: RECORD,
     build: async (path) => ({ command: [...(await javaCommand()), path] }),
   },
   {
     name: "python",
     file: "orders.py",
-    tools: ["python3"],
     prints: RECORD,
     build: async (path) => ({ command: ["python3", path], env: await confluentPackages() }),
   },
   {
     name: "go",
     file: "orders.go",
-    tools: ["go"],
     prints: RECORD,
     build: async (path) => ({ command: [await buildGo("guide", path)] }),
   },
 ];
 
 export const GUIDE_SUITE: Suite = {
-  name: "guide",
   sizes: [1],
   async run(run) {
-    installKcat();
     const flags = exampleText("serve").trim().split(" ").slice(2);
     for (const example of EXAMPLES) {
-      if (!run.hasTools(example.name, example.tools)) continue;
       await run.check(example.name, () =>
         withServers(`guide-${example.name}`, { size: 1, flags }, (cluster, address) =>
           runExample(example, cluster, address),

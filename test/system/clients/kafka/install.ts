@@ -1,8 +1,7 @@
 /** Installs and builds Kafka's clients and tools into `dist/clients/kafka`. Later runs reuse the result. */
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { installPackages } from "../../../support/install-packages.ts";
-import { runBuildStep, skipWithout } from "../support/test-client.ts";
+import { runBuildStep } from "../support/test-client.ts";
 
 export const KAFKA_VERSION = "4.4.0";
 export const BUILT = resolve("dist/clients/kafka");
@@ -110,9 +109,4 @@ export async function installNpmProject(name: string, source: string): Promise<s
   });
   cpSync(source, dir, { recursive: true });
   return dir;
-}
-
-/** Installs Debian's kcat, where {@link installPackages} may install packages. */
-export function installKcat(): void {
-  installPackages(["kcat"], () => skipWithout(["kcat"]) === false);
 }

@@ -3,25 +3,17 @@
 export interface SuiteRun {
   /** The number of servers: 1 or 3. */
   readonly size: number;
-  /** Whether to run only the part that belongs to `npm test`. */
-  readonly isSmoke: boolean;
   /** How long a suite that injects faults does so. */
   readonly faultSeconds: number;
   /** Whether the command line selects the check with this name. */
   isSelected(name: string): boolean;
   /** Runs a check if it is selected, and reports its result. The check fails by throwing. Never rejects. */
   check(name: string, run: () => Promise<void>): Promise<void>;
-  /** Whether these executables are on the PATH. If they are not, reports that `name` is skipped. */
-  hasTools(name: string, tools: readonly string[]): boolean;
 }
 
 export interface Suite {
-  /** Selects the suite on the command line. */
-  readonly name: string;
   /** The numbers of servers on which it runs. */
   readonly sizes: readonly number[];
-  /** Whether `npm test` runs a part of it. */
-  readonly hasSmoke?: boolean;
   /** Installs what it needs, starts its servers and runs its checks. A rejection counts as one failure. */
   run(run: SuiteRun): Promise<void>;
 }

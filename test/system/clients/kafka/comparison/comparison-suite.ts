@@ -8,10 +8,9 @@ import { join } from "node:path";
 import type { ClusterProcesses } from "../../../../support/child-process/cluster.ts";
 import { CLIENTS } from "../clients.ts";
 import type { Driver } from "../driver.ts";
-import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite, SuiteRun } from "../suite.ts";
-import { JAVA_TOOLS, JavaPrograms } from "../tools/java.ts";
+import { JavaPrograms } from "../tools/java.ts";
 import { startKafka } from "../tools/kafka-broker.ts";
 import { committedOffsets } from "../tools/requests.ts";
 import { CLIENT_SCENARIOS } from "./client-scenarios.ts";
@@ -53,14 +52,11 @@ const KAFKA_SETTINGS = [
 ];
 
 export const COMPARISON_SUITE: Suite = {
-  name: "comparison",
   sizes: [1],
   async run(run) {
-    installKcat();
     const scenarios = SCENARIOS.filter(({ name }) => run.isSelected(name));
     const clients = CLIENTS.filter(({ name }) => scenarios.some((one) => one.client === name));
-    const tools = new Set([...JAVA_TOOLS, "kcat", ...clients.flatMap((client) => client.tools)]);
-    if (scenarios.length === 0 || !run.hasTools("comparison", [...tools])) return;
+    if (scenarios.length === 0) return;
     const drivers = new Map<string, Driver>();
     for (const client of clients) drivers.set(client.name, await client.prepare());
     await withServers("comparison", { size: run.size, flags: PROGLOG_FLAGS }, (cluster, proglog) =>

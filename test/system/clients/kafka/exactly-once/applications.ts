@@ -6,7 +6,7 @@ import type { ServerProcess } from "../../../../../bench/compare/server-process.
 import { freePort } from "../../../../support/free-port.ts";
 import { confluentPackages } from "../clients.ts";
 import { addConnector, CLI, workerConfig } from "../tools/connect-suite.ts";
-import { buildApplication, installFrameworks, JAVA_TOOLS } from "../tools/java.ts";
+import { buildApplication, installFrameworks } from "../tools/java.ts";
 import { FLINK } from "../tools/processor-suites.ts";
 import type { RecipeRun } from "../tools/recipe-suite.ts";
 import { recipe, writeRecipe } from "../tools/recipes.ts";
@@ -38,7 +38,6 @@ export interface Running {
 
 export interface Application {
   readonly name: string;
-  readonly tools: readonly string[];
   /** How its transactional IDs begin. */
   readonly idPrefix: string;
   readonly faults: readonly Fault[];
@@ -54,35 +53,30 @@ const source = (name: string): string => join(import.meta.dirname, "..", name);
 export const APPLICATIONS: readonly Application[] = [
   {
     name: "librdkafka",
-    tools: ["python3"],
     idPrefix: "capitals",
     faults: FAULTS_WITH_OFFSETS,
     start: startLibrdkafka,
   },
   {
     name: "Streams",
-    tools: JAVA_TOOLS,
     idPrefix: "streams-wordcount",
     faults: FAULTS_WITH_OFFSETS,
     start: startStreams,
   },
   {
     name: "Connect",
-    tools: JAVA_TOOLS,
     idPrefix: "connect-source",
     faults: FAULTS,
     start: startConnect,
   },
   {
     name: "Spring",
-    tools: JAVA_TOOLS,
     idPrefix: "capitals",
     faults: FAULTS_WITH_OFFSETS,
     start: startSpring,
   },
   ...["POOLING", "INCREMENTING"].map((naming) => ({
     name: `Flink with ${naming}`,
-    tools: JAVA_TOOLS,
     idPrefix: "capitals",
     faults: [...FAULTS, APPLICATION_AFTER_COMMIT],
     start: (run: RecipeRun) => startFlink(run, naming),

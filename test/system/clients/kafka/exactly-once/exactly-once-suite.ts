@@ -1,7 +1,6 @@
 /** Transactional applications run while servers and they themselves are killed. Their committed output must be exact. */
 
 import assert from "node:assert/strict";
-import { installKcat } from "../install.ts";
 import type { Relays } from "../relay.ts";
 import { withRelays } from "../servers.ts";
 import type { Suite } from "../suite.ts";
@@ -16,22 +15,14 @@ const KEYS = [..."abcdefgh"];
 const ROUND_LENGTH = 4;
 
 export const EXACTLY_ONCE_SUITE: Suite = {
-  name: "exactly-once",
   sizes: [1, 3],
   async run(run) {
-    installKcat();
-    const check = async (
-      name: string,
-      tools: readonly string[],
-      use: Parameters<typeof withRelays>[2],
-    ) => {
-      if (!run.isSelected(name) || !run.hasTools(name, tools)) return;
-      await run.check(name, () =>
+    const check = (name: string, use: Parameters<typeof withRelays>[2]) =>
+      run.check(name, () =>
         withRelays(`exactly-once-${name.replaceAll(" ", "-")}`, { size: run.size }, use),
       );
-    };
     for (const application of APPLICATIONS) {
-      await check(application.name, [...application.tools, "kcat"], (cluster, relays) => {
+      await check(application.name, (cluster, relays) => {
         const places = { dir: cluster.dir, proglog: relays.addresses.join(",") };
         return JavaPrograms.during(cluster.dir, (programs) =>
           processUnderFaults(application, { ...places, cluster, programs }, relays),
@@ -39,9 +30,7 @@ export const EXACTLY_ONCE_SUITE: Suite = {
       });
     }
     for (const [at, fault] of [LEADER, GROUP_COORDINATOR, ...COORDINATOR].entries())
-      await check(`TestTxnEtl ${at + 1}`, ["go"], (cluster, relays) =>
-        checkEtl(fault, cluster, relays),
-      );
+      await check(`TestTxnEtl ${at + 1}`, (cluster, relays) => checkEtl(fault, cluster, relays));
   },
 };
 

@@ -6,7 +6,7 @@ import { type Tool, ToolRunner } from "../../../../../bench/kafka/tool-runner.ts
 import { eventually } from "../../../../support/eventually.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
-import { installTools, JAVA_TOOLS } from "./java.ts";
+import { installTools } from "./java.ts";
 import { openTransaction } from "./requests.ts";
 
 /** Runs a tool. @param args separated by spaces. @returns its output */
@@ -194,10 +194,8 @@ async function createWithRecords(run: Run, topic: string): Promise<void> {
 }
 
 export const COMMANDS_SUITE: Suite = {
-  name: "commands",
   sizes: [1, 3],
   async run(suite) {
-    if (!suite.hasTools("commands", JAVA_TOOLS)) return;
     const { command } = await installTools();
     const { size } = suite;
     await withServers("commands", { size }, async ({ dir }, bootstrap) => {

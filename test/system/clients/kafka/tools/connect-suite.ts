@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { freePort } from "../../../../support/free-port.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
-import { installFrameworks, JAVA_TOOLS, JavaPrograms } from "./java.ts";
+import { installFrameworks, JavaPrograms } from "./java.ts";
 import { type Places, recipe, writeRecipe } from "./recipes.ts";
 import { numbered } from "./records.ts";
 
@@ -15,10 +15,8 @@ const LINE_COUNT = 1_000;
 const QUICK_START = "plugin.discovery=service_load\n";
 
 export const CONNECT_SUITE: Suite = {
-  name: "connect",
   sizes: [1, 3],
   async run(run) {
-    if (!run.hasTools("connect", JAVA_TOOLS)) return;
     if (run.size === 1) await run.check("standalone", standalone);
     else await run.check("distributed, with a restart", distributed);
   },

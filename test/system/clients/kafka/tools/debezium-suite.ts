@@ -8,7 +8,7 @@ import { freePort } from "../../../../support/free-port.ts";
 import { runBuildStep } from "../../support/test-client.ts";
 import { installJars } from "../install.ts";
 import { addConnector, CLI, workerConfig } from "./connect-suite.ts";
-import { installFrameworks, JAVA_TOOLS } from "./java.ts";
+import { installFrameworks } from "./java.ts";
 import { recipeSuite } from "./recipe-suite.ts";
 import { readLines } from "./records.ts";
 
@@ -19,7 +19,7 @@ const NOBODY = 65_534;
 
 export const DEBEZIUM_SUITE = recipeSuite(
   "debezium",
-  [...JAVA_TOOLS, "pg_config", "psql"],
+
   async (run) => {
     const { proglog, programs } = run;
     const java = await installFrameworks();

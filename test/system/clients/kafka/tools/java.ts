@@ -12,8 +12,6 @@ const FRAMEWORKS_VERSION = "4.3.0";
 const WAIT_MS_MAX = 240_000;
 const POLL_MS = 900;
 
-export const JAVA_TOOLS = ["java", "mvn"] as const;
-
 /** A JVM with Kafka's broker and its command-line tools. */
 export function installTools(): Promise<Program> {
   return install("tool-jars", KAFKA_VERSION, ["kafka_2.13", "kafka-tools"]);

@@ -18,10 +18,8 @@ const TESTS_AT_ONCE = 3;
 const TIMEOUTS = { passing: "300s", failing: "45s" };
 
 export const KGO_SUITE: Suite = {
-  name: "kgo",
   sizes: [1, 3],
   async run(run) {
-    if (!run.hasTools("kgo", ["go"])) return;
     await buildKgoTests();
     await withServers("kgo", { size: run.size }, async (cluster, bootstrap) => {
       // The tests of patterns need an internal topic to skip. proglog stores offsets with each partition, and has none.

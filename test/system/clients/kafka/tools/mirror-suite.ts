@@ -9,10 +9,9 @@ import {
   OFFSET_COMMIT,
 } from "../../../../../src/kafka/gen/messages.ts";
 import type { ClusterProcesses } from "../../../../support/child-process/cluster.ts";
-import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
-import { installFrameworks, JAVA_TOOLS, JavaPrograms } from "./java.ts";
+import { installFrameworks, JavaPrograms } from "./java.ts";
 import { startKafka } from "./kafka-broker.ts";
 import { writeRecipe } from "./recipes.ts";
 import { numbered, produceLines, readLines } from "./records.ts";
@@ -30,11 +29,8 @@ const DELETED_COUNT = 50;
 const LAGGING_OFFSET = 150;
 
 export const MIRROR_SUITE: Suite = {
-  name: "mirror",
   sizes: [1],
   async run(run) {
-    installKcat();
-    if (!run.hasTools("mirror", [...JAVA_TOOLS, "kcat"])) return;
     await run.check("records, topic settings and group offsets", () =>
       withServers("mirror", { size: run.size }, migrate),
     );

@@ -10,7 +10,7 @@ import { committedOffsets, createTopic, findLeaders } from "./requests.ts";
 
 const REQUEST_MS_MAX = 120_000;
 
-export const KAFKACTL_SUITE = recipeSuite("kafkactl", ["kafkactl"], async (run) => {
+export const KAFKACTL_SUITE = recipeSuite("kafkactl", async (run) => {
   const env = { KAFKA_CTL_CONFIG: join(run.dir, "kafkactl.yml"), HOME: run.dir };
   assert.match(await runShell(recipe("kafkactl.sh", run), env), /^ada#\/pricing$/m);
   const offsets = await committedOffsets(run.proglog, "reports", "clicks", 2);
@@ -33,7 +33,7 @@ export const KAFKACTL_SUITE = recipeSuite("kafkactl", ["kafkactl"], async (run) 
   assert.match(await kafkactl("get topics"), /^clicks +3 +3/m);
 });
 
-export const KMINION_SUITE = recipeSuite("kminion", ["kminion"], async (run) => {
+export const KMINION_SUITE = recipeSuite("kminion", async (run) => {
   await createLag(run);
   const { send } = await startService(run, "kminion", ["EXPORTER_PORT"]);
   await run.programs.eventually("the metrics", async () => {
@@ -48,7 +48,7 @@ export const KMINION_SUITE = recipeSuite("kminion", ["kminion"], async (run) => 
   });
 });
 
-export const KAFDROP_SUITE = recipeSuite("kafdrop", ["kafdrop"], async (run) => {
+export const KAFDROP_SUITE = recipeSuite("kafdrop", async (run) => {
   await createLag(run);
   const { send } = await startService(run, "kafdrop", ["SERVER_PORT", "MANAGEMENT_SERVER_PORT"]);
   const page = (path: string, init: RequestInit = {}) =>
@@ -86,7 +86,7 @@ export const KAFDROP_SUITE = recipeSuite("kafdrop", ["kafdrop"], async (run) => 
   await expectPartitions(0);
 });
 
-export const KARAPACE_SUITE = recipeSuite("karapace", ["karapace"], async (run) => {
+export const KARAPACE_SUITE = recipeSuite("karapace", async (run) => {
   const { send, service, url } = await startService(run, "karapace", ["KARAPACE_PORT"]);
   const versions = "/subjects/orders-value/versions";
   const register = (type: string) => {

@@ -1,6 +1,6 @@
 /** The guide's jobs for Flink and Spark, each in one JVM. */
 import assert from "node:assert/strict";
-import { buildApplication, JAVA_TOOLS } from "./java.ts";
+import { buildApplication } from "./java.ts";
 import { type RecipeRun, recipeSuite } from "./recipe-suite.ts";
 import { writeRecipe } from "./recipes.ts";
 import { numbered, produceLines, readLines } from "./records.ts";
@@ -28,7 +28,7 @@ const SPARK_FLAGS = [
 /** In each of two partitions. */
 const WORD_COUNT = 100;
 
-export const FLINK_SUITE = recipeSuite("flink", JAVA_TOOLS, async (run) => {
+export const FLINK_SUITE = recipeSuite("flink", async (run) => {
   const { dir, proglog, programs } = run;
   const java = await buildApplication("flink", FLINK, [writeRecipe("FlinkJob.java", run)]);
   await capitalize(run, () => programs.start("job", java, [`-Djava.io.tmpdir=${dir}`, "FlinkJob"]));
@@ -40,7 +40,7 @@ export const FLINK_SUITE = recipeSuite("flink", JAVA_TOOLS, async (run) => {
   });
 });
 
-export const SPARK_SUITE = recipeSuite("spark", JAVA_TOOLS, async (run) => {
+export const SPARK_SUITE = recipeSuite("spark", async (run) => {
   const java = await buildApplication("spark", SPARK, [writeRecipe("SparkJob.java", run)]);
   const local = { ...java, env: { SPARK_LOCAL_IP: "127.0.0.1" } };
   const args = [...SPARK_FLAGS, `-Djava.io.tmpdir=${run.dir}`, "SparkJob"];

@@ -1,5 +1,4 @@
 import type { ClusterProcesses } from "../../../../support/child-process/cluster.ts";
-import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
 import { JavaPrograms } from "./java.ts";
@@ -10,27 +9,15 @@ export interface RecipeRun extends Places {
   readonly programs: JavaPrograms;
 }
 
-/**
- * A suite that follows one recipe of the guide on three servers. As in the guide, the program is given one address.
- * @param tools the executables that it needs beside kcat
- */
-export function recipeSuite(
-  name: string,
-  tools: readonly string[],
-  follow: (run: RecipeRun) => Promise<void>,
-): Suite {
+/** A suite that follows one recipe of the guide on three servers. As in the guide, the program is given one address. */
+export function recipeSuite(name: string, follow: (run: RecipeRun) => Promise<void>): Suite {
   const check = (size: number) =>
     withServers(name, { size }, (cluster, bootstrap) => {
       const [{ dir }, [proglog = ""]] = [cluster, bootstrap.split(",")];
       return JavaPrograms.during(dir, (programs) => follow({ cluster, dir, proglog, programs }));
     });
   return {
-    name,
     sizes: [3],
-    async run(run) {
-      installKcat();
-      if (run.hasTools(name, [...tools, "kcat"]))
-        await run.check("the recipe", () => check(run.size));
-    },
+    run: (run) => run.check("the recipe", () => check(run.size)),
   };
 }

@@ -23,10 +23,8 @@ const ROUND_LENGTH = 20;
 const PATIENCE = { deadlineMs: 180_000 };
 
 export const SHARE_FAULTS_SUITE: Suite = {
-  name: "share-faults",
   sizes: [3],
   async run(run) {
-    if (!run.hasTools("share-faults", ["go"])) return;
     await run.check("leaders and members are killed", async () => {
       const program = { command: [await buildGo("share-member")], version: "" };
       await withServers("share-faults", { size: run.size }, async (cluster, bootstrap) => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { EXECUTABLE } from "../../../../support/child-process/server.ts";
-import { buildApplication, JAVA_TOOLS } from "./java.ts";
+import { buildApplication } from "./java.ts";
 import { recipeSuite } from "./recipe-suite.ts";
 import { recipe, runShell, writeRecipe } from "./recipes.ts";
 import { numbered, produceLines } from "./records.ts";
@@ -18,7 +18,7 @@ const CUSTOMERS = [["ada", "bob"], ["cy"], ["dee"], ["eve", "fay"]];
 const FAILING = { customer: "eve", order: 4 };
 const PAGE_MS_MAX = 120_000;
 
-export const SPRING_SUITE = recipeSuite("spring", JAVA_TOOLS, async (run) => {
+export const SPRING_SUITE = recipeSuite("spring", async (run) => {
   const { dir, proglog, programs } = run;
   const java = await buildApplication("spring", SPRING, [writeRecipe("Shop.java", run), MAILER]);
   const enqueue = async (partition: number) => {

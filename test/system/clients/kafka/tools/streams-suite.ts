@@ -3,10 +3,9 @@ import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ClusterProcesses } from "../../../../support/child-process/cluster.ts";
-import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
-import { installFrameworks, JAVA_TOOLS, JavaPrograms } from "./java.ts";
+import { installFrameworks, JavaPrograms } from "./java.ts";
 import { numbered, produceLines, readLines } from "./records.ts";
 import { createTopic } from "./requests.ts";
 
@@ -18,11 +17,8 @@ export const WORD_COUNT = {
 const LINES = numbered(300, (index) => `all a${index % 7} b${index % 31}`);
 
 export const STREAMS_SUITE: Suite = {
-  name: "streams",
   sizes: [3],
   async run(run) {
-    installKcat();
-    if (!run.hasTools("streams", [...JAVA_TOOLS, "kcat"])) return;
     await run.check("word count, with a restore of the state", () =>
       withServers("streams", { size: run.size }, countWords),
     );

@@ -11,11 +11,10 @@ import type { Program } from "../../../../../bench/compare/install.ts";
 import type { ServerProcess } from "../../../../../bench/compare/server-process.ts";
 import type { ClusterProcesses } from "../../../../support/child-process/cluster.ts";
 import { eventually } from "../../../../support/eventually.ts";
-import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
 import { findAnomalies, type History, type Observation } from "./history.ts";
-import { installTools, JAVA_TOOLS, JavaPrograms } from "./java.ts";
+import { installTools, JavaPrograms } from "./java.ts";
 import { readLines } from "./records.ts";
 import { committedOffsets, createTopic, findLeaders } from "./requests.ts";
 import { readConsumerOutput, readProducerOutput } from "./verifiable-output.ts";
@@ -36,11 +35,8 @@ const MEMBERS = ["steady", "restarting"] as const;
 const PRODUCER_CONFIG = "retries=2147483647\nenable.idempotence=true\nlinger.ms=50\n";
 
 export const VERIFIABLE_SUITE: Suite = {
-  name: "verifiable",
   sizes: [3],
   async run(run) {
-    installKcat();
-    if (!run.hasTools("verifiable", [...JAVA_TOOLS, "kcat"])) return;
     await run.check("leaders are killed", async () => {
       const java = await installTools();
       await withServers("verifiable", { size: run.size }, (cluster, bootstrap) =>
