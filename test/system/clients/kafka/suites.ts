@@ -18,7 +18,7 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
   {
     name: "clients",
     tiers: ["ci", "release"],
-    needs: CLIENT_PROGRAMS,
+    needs: [...CLIENT_PROGRAMS, "curl"],
     load: async () => (await import("./client-suites.ts")).CLIENTS_SUITE,
   },
   {
@@ -30,7 +30,7 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
   {
     name: "security",
     tiers: ["ci"],
-    needs: CLIENT_PROGRAMS,
+    needs: [...CLIENT_PROGRAMS, "openssl"],
     load: async () => (await import("./client-suites.ts")).SECURITY_SUITE,
   },
   {
