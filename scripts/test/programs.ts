@@ -58,11 +58,19 @@ const TABLE = {
   ip: { source: debian("iproute2") },
   java: { commands: ["java", "javac", "mvn"], source: debian("default-jdk-headless", "maven") },
   jq: { source: debian("jq") },
-  kafdrop: { source: { instruction: "See test/system/clients/kafka/README.md." } },
-  kafkactl: { source: { instruction: "See test/system/clients/kafka/README.md." } },
-  karapace: { source: { instruction: "See test/system/clients/kafka/README.md." } },
+  kafdrop: {
+    source: {
+      instruction: 'Download Kafdrop 4, and add a script "kafdrop" that runs it to the PATH.',
+    },
+  },
+  kafkactl: { source: { instruction: "Download kafkactl 5.20, and add it to the PATH." } },
+  karapace: {
+    source: {
+      instruction: 'Install Karapace 6, and add a script "karapace" that runs it to the PATH.',
+    },
+  },
   kcat: { source: debian("kcat") },
-  kminion: { source: { instruction: "See test/system/clients/kafka/README.md." } },
+  kminion: { source: { instruction: "Download KMinion 2.3, and add it to the PATH." } },
   kubeconform: { source: { goPackage: "github.com/yannh/kubeconform/cmd/kubeconform@v0.8.0" } },
   kubernetes: {
     commands: ["kube-apiserver", "kube-controller-manager"],
@@ -74,7 +82,11 @@ const TABLE = {
   },
   nginx: { source: debian("nginx") },
   openssl: { source: debian("openssl") },
-  postgres: { commands: ["pg_config", "psql"], source: debian("postgresql") },
+  postgres: {
+    commands: ["pg_config", "psql"],
+    isUsable: () => succeeds("sh", "-c", 'test -x "$(pg_config --bindir)/pg_ctl"'),
+    source: debian("postgresql"),
+  },
   promtool: { source: { condaForge: "prometheus" } },
   python: {
     commands: ["python3"],

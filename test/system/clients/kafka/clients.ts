@@ -73,7 +73,11 @@ const clientJars = once(() =>
 );
 
 async function javaDriver(): Promise<Driver> {
-  const classes = await compileJava("driver", [source("java", "Driver.java")], await clientJars());
+  const classes = await compileJava(
+    join(BUILT, "driver"),
+    [source("java", "Driver.java")],
+    await clientJars(),
+  );
   return new DriverProcess([...(await javaCommand(classes)), "Driver"]);
 }
 

@@ -1,18 +1,19 @@
 /** Installs and builds Kafka's clients and tools into `dist/clients/kafka`. Later runs reuse the result. */
-import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { installOnce, MAVEN_LOCK, withLock } from "../support/install-once.ts";
 import { runBuildStep } from "../support/test-client.ts";
 
 export const KAFKA_VERSION = "4.4.0";
 export const BUILT = resolve("dist/clients/kafka");
 /** The Go module that pins the Go clients. */
-export const GO_MODULE = join(import.meta.dirname, "go");
+const GO_MODULE = join(import.meta.dirname, "go");
 
 /** The programs run for seconds, so the quick compiler and the simplest garbage collector cost the least CPU time. */
 export const JVM_FLAGS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"] as const;
 
 /** The libraries are not optimized, which halves the time to compile them. */
-export const GO_FLAGS = [
+const GO_FLAGS = [
   "-buildvcs=false",
   "-ldflags=-s -w",
   "-gcflags=github.com/...=-N -l -dwarf=false",
@@ -21,25 +22,6 @@ export const GO_FLAGS = [
 /** The version that `test/system/clients/java` uses, so that Maven downloads the plugin only once. */
 const COPY_DEPENDENCIES =
   "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
-
-/**
- * Fills a new directory under {@link BUILT}, unless an earlier call has completed it with the same `stamp`.
- * @returns the directory
- */
-async function installOnce(
-  name: string,
-  stamp: string,
-  install: (dir: string) => Promise<void>,
-): Promise<string> {
-  const dir = join(BUILT, name);
-  const stampFile = join(dir, "installed");
-  if (existsSync(stampFile) && readFileSync(stampFile, "utf8") === stamp) return dir;
-  rmSync(dir, { recursive: true, force: true });
-  mkdirSync(dir, { recursive: true });
-  await install(dir);
-  writeFileSync(stampFile, stamp);
-  return dir;
-}
 
 /**
  * Copies jars and their dependencies from Maven.
@@ -58,23 +40,23 @@ export async function installJars(name: string, artifacts: readonly string[]): P
     "<project><modelVersion>4.0.0</modelVersion>" +
     `<groupId>proglog</groupId><artifactId>${name}</artifactId><version>0</version>` +
     `<dependencies>${dependencies.join("")}</dependencies></project>\n`;
-  const dir = await installOnce(name, pom, (cwd) => {
+  const dir = await installOnce(join(BUILT, name), pom, (cwd) => {
     writeFileSync(join(cwd, "pom.xml"), pom);
     const options = ["-DoutputDirectory=lib", "-DincludeScope=runtime"];
     const env = { MAVEN_OPTS: [process.env["MAVEN_OPTS"], ...JVM_FLAGS].join(" ") };
     const command = ["mvn", "--quiet", "--batch-mode", COPY_DEPENDENCIES, ...options];
-    return runBuildStep(command, { cwd, env });
+    return withLock(MAVEN_LOCK, () => runBuildStep(command, { cwd, env }));
   });
   return join(dir, "lib");
 }
 
 /**
  * Compiles Java files against a directory of jars. A warning is an error.
- * @returns the directory with the classes
+ * @returns `dir`, which then has the classes
  */
-export function compileJava(name: string, files: readonly string[], jars: string): Promise<string> {
+export function compileJava(dir: string, files: readonly string[], jars: string): Promise<string> {
   const stamp = files.map((file) => readFileSync(file, "utf8")).join("");
-  return installOnce(name, KAFKA_VERSION + stamp, (dir) =>
+  return installOnce(dir, KAFKA_VERSION + stamp, () =>
     runBuildStep([
       ...["javac", ...JVM_FLAGS.map((flag) => `-J${flag}`)],
       ...["-Xlint:all,-classfile,-path", "-Werror", "-proc:none"],
@@ -86,14 +68,20 @@ export function compileJava(name: string, files: readonly string[], jars: string
 /**
  * Builds a program of {@link GO_MODULE}.
  * @param source a package or a file
+ * @param action the words that follow `go`
  * @returns the executable
  */
-export async function buildGo(name: string, source = `./${name}`): Promise<string> {
+export async function buildGo(
+  name: string,
+  source = `./${name}`,
+  action: readonly string[] = ["build"],
+): Promise<string> {
   const program = join(BUILT, "go", name);
-  await runBuildStep(["go", "build", ...GO_FLAGS, "-o", program, source], {
-    cwd: GO_MODULE,
-    env: { CGO_ENABLED: "0" },
-  });
+  const command = ["go", ...action, ...GO_FLAGS, "-o", program, source];
+  // Go does not rewrite an executable that is up to date, so another process may run it meanwhile.
+  await withLock(`${program}.lock`, () =>
+    runBuildStep(command, { cwd: GO_MODULE, env: { CGO_ENABLED: "0" } }),
+  );
   return program;
 }
 
@@ -101,12 +89,11 @@ export async function buildGo(name: string, source = `./${name}`): Promise<strin
  * Copies an npm project and installs the packages of its lock file.
  * @returns the directory of the copy
  */
-export async function installNpmProject(name: string, source: string): Promise<string> {
-  const lock = readFileSync(join(source, "package-lock.json"), "utf8");
-  const dir = await installOnce(name, lock, (cwd) => {
+export function installNpmProject(name: string, source: string): Promise<string> {
+  const files = readdirSync(source).filter((file) => /\.js(on)?$/.test(file));
+  const stamp = files.map((file) => readFileSync(join(source, file), "utf8")).join("");
+  return installOnce(join(BUILT, name), stamp, (cwd) => {
     cpSync(source, cwd, { recursive: true });
     return runBuildStep(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"], { cwd });
   });
-  cpSync(source, dir, { recursive: true });
-  return dir;
 }

@@ -30,7 +30,7 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
   {
     name: "security",
     tiers: ["ci"],
-    needs: [...CLIENT_PROGRAMS, "openssl"],
+    needs: CLIENT_PROGRAMS,
     load: async () => (await import("./client-suites.ts")).SECURITY_SUITE,
   },
   {

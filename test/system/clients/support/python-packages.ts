@@ -1,13 +1,6 @@
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
-import { delimiter, dirname, join, resolve } from "node:path";
+import { readFileSync } from "node:fs";
+import { delimiter, resolve } from "node:path";
+import { installOnce } from "./install-once.ts";
 import { runBuildStep } from "./test-client.ts";
 
 /**
@@ -15,24 +8,11 @@ import { runBuildStep } from "./test-client.ts";
  * @param requirements a file that names them with all that they need
  */
 export async function installPython(dir: string, requirements: string): Promise<void> {
-  const stamp = join(dir, "requirements.txt");
-  const wanted = readFileSync(requirements, "utf8");
-  const isCurrent = () => existsSync(stamp) && readFileSync(stamp, "utf8") === wanted;
-  if (isCurrent()) return;
-  rmSync(dir, { recursive: true, force: true });
-  mkdirSync(dirname(dir), { recursive: true });
-  // Another test process may install the same packages at the same time.
-  const own = mkdtempSync(`${dir}-`);
   const flags = ["--quiet", "--disable-pip-version-check", "--no-deps", "--no-compile"];
-  const install = ["python3", "-m", "pip", "install", ...flags, "--target", own];
-  try {
-    await runBuildStep([...install, "-r", requirements]);
-    writeFileSync(join(own, "requirements.txt"), wanted);
-    renameSync(own, dir);
-  } catch (error) {
-    rmSync(own, { recursive: true, force: true });
-    if (!isCurrent()) throw error;
-  }
+  const install = ["python3", "-m", "pip", "install", ...flags, "--target", dir];
+  await installOnce(dir, readFileSync(requirements, "utf8"), () =>
+    runBuildStep([...install, "-r", requirements]),
+  );
 }
 
 /** Installs what the Python library needs. @returns the environment in which Python finds that, and `dirs` */

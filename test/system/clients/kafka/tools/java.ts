@@ -1,6 +1,6 @@
 /** Installs and starts Kafka's own programs. */
 import { mkdirSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { delimiter, dirname, join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Program } from "../../../../../bench/compare/install.ts";
 import { ServerProcess } from "../../../../../bench/compare/server-process.ts";
@@ -37,14 +37,18 @@ async function install(name: string, version: string, artifacts: string[]): Prom
   };
 }
 
-/** A JVM with an application that is compiled from `files`. @param artifacts its dependencies, as for `installJars` */
+/**
+ * A JVM with an application that is compiled from `files`.
+ * @param artifacts its dependencies, as for `installJars`
+ * @param files the first one must be in the directory of the run, which also gets the classes
+ */
 export async function buildApplication(
   name: string,
   artifacts: readonly string[],
-  files: readonly string[],
+  files: readonly [string, ...string[]],
 ): Promise<Program> {
   const jars = await installJars(`${name}-jars`, artifacts);
-  const classes = await compileJava(`${name}-classes`, files, jars);
+  const classes = await compileJava(join(dirname(files[0]), "classes"), files, jars);
   const classPath = [classes, join(jars, "*")].join(delimiter);
   return { command: ["java", ...JVM_FLAGS, "-Xmx1g", "-cp", classPath], version: "" };
 }

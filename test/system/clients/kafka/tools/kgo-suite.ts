@@ -1,11 +1,10 @@
 /** franz-go's own integration tests. A known failure that passes is an error too. */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import type { ClusterProcesses } from "../../../../support/child-process/cluster.ts";
 import { runCommand } from "../../../../support/child-process/server.ts";
-import { runBuildStep } from "../../support/test-client.ts";
-import { BUILT, GO_FLAGS, GO_MODULE } from "../install.ts";
+import { BUILT, buildGo } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
 import { KNOWN_FAILURES, KNOWN_SKIPS, PASSING, RUN_TWICE } from "./kgo-tests.ts";
@@ -34,11 +33,7 @@ export const KGO_SUITE: Suite = {
 };
 
 export async function buildKgoTests(): Promise<void> {
-  const build = ["go", "test", "-c", "-vet=off", ...GO_FLAGS, "-o", PROGRAM];
-  await runBuildStep([...build, "github.com/twmb/franz-go/pkg/kgo"], {
-    cwd: GO_MODULE,
-    env: { CGO_ENABLED: "0" },
-  });
+  await buildGo(basename(PROGRAM), "github.com/twmb/franz-go/pkg/kgo", ["test", "-c", "-vet=off"]);
 }
 
 /** Each test has its own process, because a timeout or a panic ends all tests of a process. */

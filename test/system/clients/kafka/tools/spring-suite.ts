@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { EXECUTABLE } from "../../../../support/child-process/server.ts";
+import { withChromium } from "../../browser/chromium.ts";
 import { buildApplication } from "./java.ts";
 import { recipeSuite } from "./recipe-suite.ts";
 import { recipe, runShell, writeRecipe } from "./recipes.ts";
@@ -60,8 +61,6 @@ export const SPRING_SUITE = recipeSuite("spring", async (run) => {
     checkSent(FAILING.order),
   );
 
-  // Importing it may install Chromium, which the other suites do not need.
-  const { withChromium } = await import("../../browser/chromium.ts");
   await withChromium(async (browser) => {
     const page = await browser.newPage();
     page.setDefaultTimeout(PAGE_MS_MAX);
