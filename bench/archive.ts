@@ -12,6 +12,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { findMissing, TEST_PATH } from "../scripts/test/programs.ts";
 import { KIB, parseSize } from "../src/base/units.ts";
 import { setAwsVariables } from "../test/support/aws-variables.ts";
 import {
@@ -84,8 +85,9 @@ async function fill(server: ServerProcess): Promise<void> {
 }
 
 async function startBucket(): Promise<Garage> {
-  const whyNot = Garage.whyNot();
-  if (whyNot !== undefined) throw new Error(whyNot);
+  if (findMissing(["garage"]).length > 0)
+    throw new Error('Run "npm run test:setup -- garage" first.');
+  process.env["PATH"] = TEST_PATH;
   const garage = await Garage.start();
   setAwsVariables(garage.variables);
   return garage;

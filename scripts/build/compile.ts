@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 
 export interface Target {
@@ -51,11 +51,18 @@ export function fetchRuntime(name: string, version: string, program: string): st
   const dir = resolve("dist/runtimes", `${name.replace("/", "-")}-${version}`);
   const path = join(dir, "node_modules", name, program);
   if (existsSync(path)) return path;
-  rmSync(dir, { recursive: true, force: true });
-  mkdirSync(dir, { recursive: true });
-  writeFileSync(join(dir, "package.json"), "{}\n");
-  const add = ["add", "--silent", "--os=*", "--cpu=*", `${name}@${version}`];
-  execFileSync("bun", add, { cwd: dir, stdio: ["ignore", "ignore", "inherit"] });
+  // Several steps of the tests may ask for the same package at the same time.
+  const draft = `${dir}.${process.pid}`;
+  mkdirSync(draft, { recursive: true });
+  try {
+    writeFileSync(join(draft, "package.json"), "{}\n");
+    const add = ["add", "--silent", "--os=*", "--cpu=*", `${name}@${version}`];
+    execFileSync("bun", add, { cwd: draft, stdio: ["ignore", "ignore", "inherit"] });
+    renameSync(draft, dir);
+  } catch (error) {
+    rmSync(draft, { recursive: true, force: true });
+    if (!existsSync(path)) throw error;
+  }
   return path;
 }
 

@@ -10,8 +10,6 @@
  *   --path library|direct  only this path; may be repeated
  *   --run PATTERN        only these cases; may be repeated
  *   --trace              show the HTTP traffic of cases that fail
- *   --smoke              only a part of the cases, for every change
- *   --optional           no failure without Go: says that it was skipped
  *
  * Needs Go and its module proxy, once: the runner and the suite's protos come from there.
  */
@@ -20,6 +18,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
+import { isAtLeast } from "../../test/support/tier.ts";
 import type { PathCounts } from "../../test/system/conformance/methods.ts";
 import {
   PROTOS_FILE,
@@ -28,7 +27,7 @@ import {
   SUITE_VERSION,
 } from "../../test/system/conformance/suite.ts";
 import { bundle } from "../build/compile.ts";
-import { buildWithGo, type Count, collect, runAll, skip } from "./suite.ts";
+import { buildWithGo, type Count, collect, runAll } from "./suite.ts";
 
 const RUNNER = join(SUITE_DIR, "connectconformance");
 const SERVER = join(SUITE_DIR, "server.js");
@@ -45,19 +44,15 @@ const CASES_MIN = 5_000;
 /** Calls that the direct path has to take of a run, in short or not: those in binary, sent as they are. */
 const DIRECT_CALLS_MIN = 800;
 
-/** Cases that failed whose calls must be answered within 200 ms or so, which a busy machine may miss. */
-const LATE = /^FAILED: (Deadline Propagation\/.*\/success):$/gm;
-const LATE_MAX = 3;
-
-/** Left out by `--smoke`: variations of cases that stay. TLS stays, with one encoding. */
-const SMOKE_SKIPS = [
+/** CI leaves out these variations of cases that stay. TLS stays, with one encoding. */
+const CI_SKIPS = [
   "**/Compression:COMPRESSION_BR/**",
   "**/Codec:CODEC_JSON/*/TLS:true/**",
   "**/Compression:COMPRESSION_GZIP/TLS:true/**",
   "**/Codec:CODEC_JSON/Compression:COMPRESSION_GZIP/**",
 ];
 /** The direct path leaves these cases to the library: on Bun they stay, and on Node the library has all others. */
-const SMOKE_NODE_SKIPS = ["**/Codec:CODEC_JSON/**", "**/Compression:COMPRESSION_GZIP/**"];
+const CI_NODE_SKIPS = ["**/Codec:CODEC_JSON/**", "**/Compression:COMPRESSION_GZIP/**"];
 
 const { values: options } = parseArgs({
   options: {
@@ -65,8 +60,6 @@ const { values: options } = parseArgs({
     path: { type: "string", multiple: true },
     run: { type: "string", multiple: true },
     trace: { type: "boolean" },
-    smoke: { type: "boolean" },
-    optional: { type: "boolean" },
   },
 });
 
@@ -75,21 +68,11 @@ async function runSuite(runtime: string, path: string): Promise<Count> {
   const began = performance.now();
   const servers = await startServers(runtime, path);
   const { output, code } = await runRunner(servers.port, runtime, options.run);
-  let count = countCases(output);
-  let isWell = code === 0;
-  const late = [...output.matchAll(LATE)].map(([, name = ""]) => name);
-  if (late.length > 0 && late.length === count.failed && late.length <= LATE_MAX) {
-    const again = await runRunner(servers.port, runtime, late);
-    isWell = again.code === 0 && countCases(again.output).passed === late.length;
-    if (isWell) {
-      process.stdout.write(`${runtime} ${path}: in time when called again: ${late.join(", ")}\n`);
-      count = { passed: count.passed + late.length, failed: 0 };
-    }
-  }
+  const count = countCases(output);
   const calls = await servers.stop();
   const seconds = ((performance.now() - began) / 1000).toFixed(1);
   const faults = faultsOf(path, count, calls);
-  if (!isWell && count.failed === 0) faults.push(`the runner ended with status ${code}`);
+  if (code !== 0 && count.failed === 0) faults.push(`the runner ended with status ${code}`);
   if (count.failed > 0 || faults.length > 0) process.stdout.write(`${output}\n`);
   for (const fault of faults) process.stdout.write(`${runtime} ${path}: ${fault}\n`);
   process.stdout.write(
@@ -130,8 +113,8 @@ function runRunner(
   cases: readonly string[] = [],
 ): Promise<{ output: string; code: number | null }> {
   const only = cases.flatMap((pattern) => ["--run", pattern]);
-  const skipped = [...SMOKE_SKIPS, ...(runtime === "node" ? SMOKE_NODE_SKIPS : [])];
-  const skips = options.smoke ? skipped.flatMap((pattern) => ["--skip", pattern]) : [];
+  const skipped = [...CI_SKIPS, ...(runtime === "node" ? CI_NODE_SKIPS : [])];
+  const skips = isAtLeast("release") ? [] : skipped.flatMap((pattern) => ["--skip", pattern]);
   return collect(RUNNER, [
     ...["--mode", "server", "--conf", CONFIG, "--known-failing", `@${KNOWN_FAILING}`],
     ...(options.trace ? ["--trace"] : []),
@@ -151,7 +134,7 @@ function countCases(output: string): Count {
 /** Faults of a run besides failed cases. */
 function faultsOf(path: string, count: Count, calls: PathCounts): string[] {
   const faults: string[] = [];
-  const isWhole = options.run === undefined && options.smoke !== true;
+  const isWhole = options.run === undefined && isAtLeast("release");
   const cases = count.passed + count.failed;
   if (isWhole && cases < CASES_MIN)
     faults.push(`only ${cases} cases, at least ${CASES_MIN} wanted`);
@@ -165,20 +148,14 @@ function faultsOf(path: string, count: Count, calls: PathCounts): string[] {
   return faults;
 }
 
-/**
- * Gets the runner and the protos, once.
- * @returns false when there is no Go
- * @throws when there is, and it fails
- */
-function prepare(): boolean {
-  if (existsSync(RUNNER) && existsSync(PROTOS_FILE)) return true;
+/** Gets the runner and the protos, once. */
+function prepare(): void {
+  if (existsSync(RUNNER) && existsSync(PROTOS_FILE)) return;
   const runner = `${SUITE_MODULE}/cmd/connectconformance@${SUITE_VERSION}`;
   const go = buildWithGo(SUITE_DIR, runner);
-  if (go === undefined) return false;
   const found = go("mod", "download", "-json", `${SUITE_MODULE}@${SUITE_VERSION}`);
   const { Dir } = JSON.parse(found) as { Dir: string };
   execFileSync("buf", ["build", join(Dir, "proto"), "-o", PROTOS_FILE], { stdio: "inherit" });
-  return true;
 }
 
 /** Those of `all` that were asked for. */
@@ -193,10 +170,9 @@ function choose<T extends string>(all: readonly T[], wanted: readonly string[] =
 
 const runtimes = choose(RUNTIMES, options.runtime);
 const paths = choose(PATHS, options.path);
-if (prepare()) {
-  bundle([SERVER_SOURCE], SUITE_DIR);
-  const ways = runtimes
-    .flatMap((runtime) => paths.map((path) => [runtime, path] as const))
-    .filter(([runtime, path]) => options.smoke !== true || runtime === "node" || path === "direct");
-  await runAll(ways, ([runtime, path]) => runSuite(runtime, path));
-} else skip("Go and its module proxy", options.optional);
+prepare();
+bundle([SERVER_SOURCE], SUITE_DIR);
+const ways = runtimes
+  .flatMap((runtime) => paths.map((path) => [runtime, path] as const))
+  .filter(([runtime, path]) => isAtLeast("release") || runtime === "node" || path === "direct");
+await runAll(ways, ([runtime, path]) => runSuite(runtime, path));

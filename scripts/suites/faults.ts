@@ -57,6 +57,8 @@ const possible = named.filter((fault) => {
   if (why !== undefined) say(`left out: ${fault.name}: ${why}`);
   return why === undefined;
 });
+// In the release tier, a run that leaves out a fault must not pass.
+if (process.env["TEST_TIER"] !== undefined && possible.length < named.length) process.exit(1);
 if (values.list || possible.length === 0) {
   for (const { name } of possible) process.stdout.write(`${name}\n`);
   rmSync(dir, { recursive: true, force: true });

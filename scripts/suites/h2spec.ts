@@ -6,7 +6,6 @@
  *   node scripts/suites/h2spec.ts --runtime bun http2/6.5
  *
  *   --runtime node|bun  only this runtime; may be repeated
- *   --optional          no failure without Go: says that it was skipped
  *
  * Further arguments are sections of h2spec. Needs Go and its module proxy, once.
  */
@@ -15,7 +14,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
-import { buildWithGo, type Count, collect, runAll, skip } from "./suite.ts";
+import { buildWithGo, type Count, collect, runAll } from "./suite.ts";
 
 const MODULE = "github.com/summerwind/h2spec/cmd/h2spec";
 const VERSION = "v2.2.1+incompatible";
@@ -32,7 +31,6 @@ const { values: options, positionals: sections } = parseArgs({
   allowPositionals: true,
   options: {
     runtime: { type: "string", multiple: true },
-    optional: { type: "boolean" },
   },
 });
 
@@ -56,9 +54,8 @@ async function run(runtime: string, scheme: "plaintext" | "tls"): Promise<Count>
   return count;
 }
 
-if (existsSync(PROGRAM) || buildWithGo(DIR, `${MODULE}@${VERSION}`)) {
-  const runtimes = options.runtime ?? ["node", "bun"];
-  const schemes = ["plaintext", "tls"] as const;
-  const ways = runtimes.flatMap((runtime) => schemes.map((scheme) => [runtime, scheme] as const));
-  await runAll(ways, ([runtime, scheme]) => run(runtime, scheme));
-} else skip("Go and its module proxy", options.optional);
+if (!existsSync(PROGRAM)) buildWithGo(DIR, `${MODULE}@${VERSION}`);
+const runtimes = options.runtime ?? ["node", "bun"];
+const schemes = ["plaintext", "tls"] as const;
+const ways = runtimes.flatMap((runtime) => schemes.map((scheme) => [runtime, scheme] as const));
+await runAll(ways, ([runtime, scheme]) => run(runtime, scheme));

@@ -87,13 +87,12 @@ function loggerOf(machine: string): Logger {
 }
 
 function show(result: SeedResult, seconds: string): void {
-  const { scenario, violations, summary, digest, unjudged } = result;
+  const { scenario, violations, summary, digest } = result;
   const verdict = violations.length === 0 ? "ok" : "FAILED";
   const counts = Object.entries(summary).map(([name, count]) => `${name} ${count}`);
   process.stdout.write(
     `seed ${scenario.seed}: ${verdict} (${seconds} s, ${digest.slice(0, 12)}; ${counts.join(", ")})\n`,
   );
-  if (unjudged !== undefined) process.stdout.write(`  not judged: ${unjudged}\n`);
   if (violations.length === 0) return;
   process.stdout.write(`  ${describeScenario(scenario)}\n`);
   for (const text of violations.slice(0, VIOLATIONS_SHOWN)) process.stdout.write(`  ${text}\n`);

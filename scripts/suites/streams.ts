@@ -7,8 +7,6 @@
  *
  *   --servers 1|3   only with so many; may be repeated
  *   --run PATTERN   only tests whose whole name has this regular expression
- *   --smoke         only on three servers, and without the random tests: for every change
- *   --optional      no failure without the package registry: says that it was skipped
  *
  * Both are installed once, into dist/.
  */
@@ -17,7 +15,8 @@ import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSyn
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { ClusterProcesses } from "../../test/support/child-process/cluster.ts";
-import { type Count, collect, runAll, skip } from "./suite.ts";
+import { isAtLeast } from "../../test/support/tier.ts";
+import { type Count, collect, runAll } from "./suite.ts";
 
 const PACKAGES = {
   "@durable-streams/server-conformance-tests": "0.3.6",
@@ -27,14 +26,11 @@ const SUITE_DIR = "dist/streams-suite";
 const SOURCE_DIR = "test/system/conformance/streams";
 const FILES = ["suite", "client"];
 
-/** There are no forks: docs/guides/http.md says so. */
-const WITHOUT = "^(?!Fork )";
-
 /**
- * The same, without tests that send hundreds of requests each, and without those in which a stream must live for half
- * a second longer than the test sleeps: `npm test` runs these while nothing else runs.
+ * There are no forks, as docs/guides/http.md says. The tests of expiry are a step that runs alone, because a stream lives
+ * only half a second longer than they sleep. CI also leaves out the random tests, which have no fixed seed.
  */
-const SMOKE = "^(?!Fork |Property-Based|TTL Expiration)";
+const LEFT_OUT = ["Fork ", "TTL Expiration", ...(isAtLeast("release") ? [] : ["Property-Based"])];
 
 /** A run without a pattern of its own that has fewer did not run what it was to run. */
 const TESTS_MIN = 200;
@@ -43,39 +39,30 @@ const { values: options } = parseArgs({
   options: {
     servers: { type: "string", multiple: true },
     run: { type: "string" },
-    smoke: { type: "boolean" },
-    optional: { type: "boolean" },
   },
 });
 
-const sizes = options.servers ?? (options.smoke ? ["3"] : ["1", "3"]);
-const pattern = options.run ?? (options.smoke ? SMOKE : WITHOUT);
+const sizes = options.servers ?? (isAtLeast("release") ? ["1", "3"] : ["3"]);
+const pattern = options.run ?? `^(?!${LEFT_OUT.join("|")})`;
 
 /** A line of Bun's test runner. */
-const RESULT = /^\((pass|fail)\) (.+?)(?: \(attempt \d+\))?(?: \[[\d.]+m?s\])?$/gm;
+const RESULT = /^\((pass|fail)\) (.+?)(?: \[[\d.]+m?s\])?$/gm;
 /** Its last line. */
 const END = /^Ran \d+ tests? across /m;
 
-/** @returns false when the suite cannot be had */
-function install(): boolean {
+function install(): void {
   const isInstalled = Object.entries(PACKAGES).every(([name, version]) => {
     const path = join(SUITE_DIR, "node_modules", name, "package.json");
     return existsSync(path) && JSON.parse(readFileSync(path, "utf8")).version === version;
   });
-  if (isInstalled) return true;
+  if (isInstalled) return;
   mkdirSync(SUITE_DIR, { recursive: true });
   const manifest = { private: true, type: "module", dependencies: PACKAGES };
   writeFileSync(join(SUITE_DIR, "package.json"), JSON.stringify(manifest));
-  try {
-    execFileSync("bun", ["install", "--no-save", "--silent"], {
-      cwd: SUITE_DIR,
-      stdio: ["ignore", "ignore", "inherit"],
-    });
-    return true;
-  } catch (error) {
-    if (options.optional !== true) throw error;
-    return false;
-  }
+  execFileSync("bun", ["install", "--no-save", "--silent"], {
+    cwd: SUITE_DIR,
+    stdio: ["ignore", "ignore", "inherit"],
+  });
 }
 
 /** Runs the suite once. @returns how many passed and failed, those among the latter that should have failed */
@@ -125,7 +112,7 @@ async function runSuite(size: number): Promise<Count> {
  * A long poll without data takes 20 seconds.
  */
 async function runTests(servers: string): Promise<string> {
-  const args = ["--concurrent", "--max-concurrency=12", "--timeout=30000", "--retry=2"];
+  const args = ["--concurrent", "--max-concurrency=12", "--timeout=30000"];
   const files = FILES.map((name) => `./${join(SUITE_DIR, `${name}.test.js`)}`);
   const { output } = await collect("bun", ["test", ...args, "-t", pattern, ...files], {
     PROGLOG_SERVERS: servers,
@@ -138,9 +125,8 @@ function knownFailing(): ReadonlySet<string> {
   return new Set(lines.filter((line) => line !== "" && !line.startsWith("#")));
 }
 
-if (install()) {
-  for (const name of FILES) {
-    copyFileSync(join(SOURCE_DIR, `${name}.js`), join(SUITE_DIR, `${name}.test.js`));
-  }
-  await runAll(sizes.map(Number), runSuite);
-} else skip("the package registry", true);
+install();
+for (const name of FILES) {
+  copyFileSync(join(SOURCE_DIR, `${name}.js`), join(SUITE_DIR, `${name}.test.js`));
+}
+await runAll(sizes.map(Number), runSuite);

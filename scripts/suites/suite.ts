@@ -1,5 +1,5 @@
 /** Shared by the scripts that run other projects' test suites and end with "N passed, N failed". */
-import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { resolve } from "node:path";
 
@@ -33,14 +33,9 @@ export function collect(
 /**
  * Builds a program into `dir`.
  * @param name of its package, and the version behind an `@`
- * @returns runs Go again; undefined when there is no Go
- * @throws when there is, and it fails
+ * @returns a function that runs Go with the same settings
  */
-export function buildWithGo(
-  dir: string,
-  name: string,
-): ((...args: readonly string[]) => string) | undefined {
-  if (spawnSync("go", ["version"]).status !== 0) return undefined;
+export function buildWithGo(dir: string, name: string): (...args: readonly string[]) => string {
   mkdirSync(dir, { recursive: true });
   const env = { ...process.env, GOBIN: resolve(dir), GOFLAGS: "" };
   const go = (...args: readonly string[]) =>
@@ -60,16 +55,6 @@ export async function runAll<T>(
     total.passed += count.passed;
     total.failed += count.failed;
   }
-  endWith(total);
-}
-
-/** Ends the script without a run. @param isOptional that is no failure */
-export function skip(needed: string, isOptional = false): void {
-  process.stdout.write(`skipped: needs ${needed}\n`);
-  endWith({ passed: 0, failed: isOptional ? 0 : 1 });
-}
-
-function endWith({ passed, failed }: Count): void {
-  process.stdout.write(`${passed} passed, ${failed} failed\n`);
-  process.exitCode = failed === 0 ? 0 : 1;
+  process.stdout.write(`${total.passed} passed, ${total.failed} failed\n`);
+  process.exitCode = total.failed === 0 && total.passed > 0 ? 0 : 1;
 }

@@ -1,53 +1,48 @@
 /**
- * Finds the test files and reads the runtimes that each one declares on its first line.
+ * Finds the test files and reads their headers. A header consists of any of these lines at the top of the file:
  *
- * | first line              | meaning                                                     |
- * | ----------------------- | ----------------------------------------------------------- |
- * | no declaration          | The file runs on Bun, and before a release also on Node.js. |
- * | `// @runtimes bun node` | The file always runs on both.                               |
- * | `// @runtimes bun`      | The file runs only on Bun.                                  |
- * | `// @runtimes node`     | The file runs only on Node.js.                              |
+ *   `// @tiers ci release`       the tiers that run the file
+ *   `// @runtimes bun node`      the runtimes on which it runs
+ *   `// @needs go chromium`      the programs that it needs after the fast tier (`programs.ts`)
+ *   `// @schedule real-timers`   what may run beside it
  *
- * `own-process` at the end of the line keeps the file out of the process that the other files of its suite share, as in
- * `// @runtimes bun node own-process`.
- *
- * An empty line must follow the declaration. Otherwise Biome would attach the comment to the first import, and move it
- * when it sorts the imports. CONTRIBUTING.md explains which declaration a test needs.
+ * An empty line must follow the header. Otherwise Biome would attach the comment to the first import, and move it when it
+ * sorts the imports. docs/internals/testing.md explains how to choose the values.
  */
 import { globSync, readFileSync } from "node:fs";
+import { TIERS, type Tier } from "../../test/support/tier.ts";
+import { PROGRAM_NAMES, type ProgramName } from "./programs.ts";
 
-export type Runtime = "bun" | "node";
+export const RUNTIMES = ["bun", "node"] as const;
+export type Runtime = (typeof RUNTIMES)[number];
+
+/**
+ * - `shared`: in one process with the other files of its suite.
+ * - `own-process`: in a step of its own.
+ * - `real-timers`: also after the busy steps have finished, because it depends on timeouts in real time.
+ * - `alone`: while no other step runs.
+ */
+const SCHEDULES = ["shared", "own-process", "real-timers", "alone"] as const;
+export type Schedule = (typeof SCHEDULES)[number];
 
 export interface TestFile {
   /** The path from the root of the repository. */
   readonly path: string;
-  /** The runtimes on which the file runs. There is at least one, and Bun comes first. */
-  readonly runtimes: readonly [Runtime, ...Runtime[]];
-  /** Whether the file must stay out of the process that the other files of its suite share. */
-  readonly needsOwnProcess: boolean;
-  /** Its subject does not depend on the runtime, so `npm test` uses only the first one. */
-  readonly isPortable?: true;
+  /** Each run of the file, in the order of the tiers. */
+  readonly runs: readonly { readonly tier: Tier; readonly runtime: Runtime }[];
+  readonly needs: readonly ProgramName[];
+  readonly schedule: Schedule;
 }
 
-type Declaration = Omit<TestFile, "path">;
+const VALUES = { tiers: TIERS, runtimes: RUNTIMES, needs: PROGRAM_NAMES, schedule: SCHEDULES };
 
-const DEFAULT: Declaration = {
-  runtimes: ["bun", "node"],
-  needsOwnProcess: false,
-  isPortable: true,
-};
+type Header = { [Key in keyof typeof VALUES]?: readonly (typeof VALUES)[Key][number][] };
 
-const DECLARATIONS = new Map<string, Declaration>([
-  ["// @runtimes bun", { runtimes: ["bun"], needsOwnProcess: false }],
-  ["// @runtimes node", { runtimes: ["node"], needsOwnProcess: false }],
-  ["// @runtimes bun node", { runtimes: ["bun", "node"], needsOwnProcess: false }],
-  ["// @runtimes bun own-process", { runtimes: ["bun"], needsOwnProcess: true }],
-  ["// @runtimes node own-process", { runtimes: ["node"], needsOwnProcess: true }],
-  ["// @runtimes bun node own-process", { runtimes: ["bun", "node"], needsOwnProcess: true }],
-]);
+/** Matches every comment that is meant as a line of the header, so that a misspelled or misplaced one is not ignored. */
+const ATTEMPT = /^\s*\/?[/*]+\s*@\s*(?:tier|run|need|sched|own|real|alone)/i;
 
-/** Matches every comment that is meant as a declaration, so that a misspelled or misplaced one is not ignored. */
-const ATTEMPT = /^\s*\/?[/*]+\s*@\s*(?:run|own)/i;
+/** Matches the calls of `test/support/tier.ts` that reserve a test or a variant for a tier. */
+const TIER_USE = /\b(?:fromTier|isAtLeast)\("(\w+)"\)/g;
 
 /** Returns all test files under `test/`, sorted by path. */
 export function findTestFiles(): TestFile[] {
@@ -60,23 +55,56 @@ export function readTestFile(path: string): TestFile {
   return parseTestFile(path, readFileSync(path, "utf8"));
 }
 
-/** @throws if the declaration is malformed or is not on the first line */
+/** @throws if the header is malformed, or if a test of the file would belong to no tier */
 export function parseTestFile(path: string, text: string): TestFile {
-  const lines = text.split(/\r?\n/);
-  const index = lines.findLastIndex((line) => ATTEMPT.test(line));
-  if (index < 0) return { path, ...DEFAULT };
-  const declaration = DECLARATIONS.get(lines[index] ?? "");
-  if (declaration === undefined) {
-    const valid = [...DECLARATIONS.keys()].map((line) => `"${line}"`).join(", ");
+  const header = parseHeader(path, text.split(/\r?\n/));
+  const { tiers = ["fast"], needs = [], schedule: [schedule = "shared"] = [] } = header;
+  if (header.tiers === undefined && path.startsWith("test/system/")) {
+    throw new Error(`${path}: A system test must declare its tier, as in "// @tiers ci".`);
+  }
+  for (const [call, name] of text.matchAll(TIER_USE)) {
+    if (tiers.some((tier) => tier === name)) continue;
+    throw new Error(`${path}: The file calls ${call}, so its "// @tiers" must include ${name}.`);
+  }
+  if (needs.length > 0 && tiers.every((tier) => tier === "fast")) {
+    throw new Error(`${path}: The fast tier has no other programs. Declare "// @tiers ci".`);
+  }
+  return { path, runs: runsOf(tiers, header.runtimes), needs, schedule };
+}
+
+/** The first runtime runs in each tier of the file. The second one waits for CI if it is declared, or else for a release. */
+function runsOf(tiers: readonly Tier[], runtimes: Header["runtimes"]): TestFile["runs"] {
+  const [first = "bun", second] = runtimes ?? RUNTIMES;
+  const secondTier = runtimes === undefined || tiers.join() === "release" ? "release" : "ci";
+  return TIERS.flatMap((tier) => [
+    ...(tiers.includes(tier) ? [{ tier, runtime: first }] : []),
+    ...(second !== undefined && tier === secondTier ? [{ tier, runtime: second }] : []),
+  ]);
+}
+
+function parseHeader(path: string, lines: readonly string[]): Header {
+  const length = lines.findLastIndex((line) => ATTEMPT.test(line)) + 1;
+  const headerLines = lines.slice(0, length);
+  if (length > 0 && (lines[length] !== "" || !headerLines.every((line) => ATTEMPT.test(line)))) {
     throw new Error(
-      `${path}:${index + 1}: "${lines[index]}" is not a valid declaration. ` +
-        `Use one of ${valid}, or remove the line if the runtime does not matter.`,
+      `${path}:${length}: The header must begin on the first line, and an empty line must follow it.`,
     );
   }
-  if (index > 0 || lines[1] !== "") {
-    throw new Error(
-      `${path}:${index + 1}: The declaration must be the first line, and an empty line must follow it.`,
-    );
+  const header: Record<string, string[]> = {};
+  for (const [index, line] of headerLines.entries()) {
+    const invalid = (advice: string) =>
+      new Error(`${path}:${index + 1}: "${line}" is not a valid declaration. ${advice}`);
+    const [, key = "", list = ""] = /^\/\/ @(\w+) (.+)$/.exec(line) ?? [];
+    if (!Object.hasOwn(VALUES, key) || key in header) {
+      throw invalid(`Write "// @KEY VALUE...", once for any of ${Object.keys(VALUES).join(", ")}.`);
+    }
+    const valid: readonly string[] = VALUES[key as keyof Header];
+    const values = list.split(" ");
+    if (valid.filter((value) => values.includes(value)).length !== values.length) {
+      throw invalid(`The values are ${valid.join(", ")}.`);
+    }
+    if (key === "schedule" && values.length > 1) throw invalid("It takes one value.");
+    header[key] = values;
   }
-  return { path, ...declaration };
+  return header;
 }

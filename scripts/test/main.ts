@@ -1,191 +1,106 @@
-/**
- * Runs the checks of the project (`steps.ts`), and ends with "N passed, N failed".
- *
- *   node scripts/test/main.ts                      runs all steps but the slow ones that a release needs
- *   node scripts/test/main.ts --release            runs all steps and all seeds, with the default settings of Bun's compilers
- *   node scripts/test/main.ts lint bun e2e:rest    runs the steps that have one of these words in their name
- */
-import { spawn } from "node:child_process";
-import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
-import { availableParallelism } from "node:os";
-import { join, resolve } from "node:path";
-import { CpuLedger, FILE_HEADING } from "./cpu-time.ts";
-import { failuresOf } from "./failures.ts";
-import {
-  ALL_STEPS,
-  BUILD,
-  BUILT_STEPS,
-  CLUSTER_STEPS,
-  type Count,
-  LAST_STEP,
-  SOURCE_STEPS,
-  type Step,
-} from "./steps.ts";
+/** The command line of `npm test`, `npm run test:ci` and `npm run test:release`, which pass their tier as `--tier`. */
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { parseTier, TIERS } from "../../test/support/tier.ts";
+import { findRevision, History } from "./history.ts";
+import { findMissing } from "./programs.ts";
+import { runTier } from "./run-tier.ts";
+import type { Step } from "./step.ts";
+import { stepsOf } from "./steps.ts";
 
-/** The number of concurrent steps. It exceeds the number of cores, because some steps mostly wait for servers and timers. */
-const PARALLEL = Math.min(availableParallelism() + 2, 6);
+const USAGE = `Usage: npm test | npm run test:ci | npm run test:release [-- OPTIONS WORD...]
 
-const OUTPUT_DIR = "dist/test-output";
+  WORD...     Run only the steps that have one of these words in their name.
+  --status    Run nothing, and list the steps with the commit at which each last passed.
+  --resume    Leave out the steps that have passed at this revision.
+  --no-build  Use the executable and the packages in dist/. The results are not recorded.`;
 
-const COSTS_PRINTED = 20;
+const COMMANDS = { fast: "npm test", ci: "npm run test:ci", release: "npm run test:release" };
 
-const isRelease = process.argv.includes("--release");
-const wanted = process.argv.slice(2).filter((word) => word !== "--release");
-
-/**
- * Most processes of the tests exit before compiled code has repaid its compilation. With these thresholds, which are 10 to
- * 20 times the defaults, Bun and the executable use about 15% less CPU time. Hot code still reaches every compiler.
- */
-const LATE_COMPILATION = {
-  BUN_JSC_thresholdForJITAfterWarmUp: "5000",
-  BUN_JSC_thresholdForJITSoon: "1000",
-  BUN_JSC_thresholdForOptimizeAfterWarmUp: "10000",
-  BUN_JSC_thresholdForOptimizeAfterLongWarmUp: "10000",
-  BUN_JSC_thresholdForOptimizeSoon: "10000",
-  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp: "1000000",
-  BUN_JSC_thresholdForFTLOptimizeSoon: "20000",
-  BUN_JSC_thresholdForBBQOptimizeAfterWarmUp: "3000",
-  BUN_JSC_thresholdForBBQOptimizeSoon: "1000",
-  BUN_JSC_thresholdForOMGOptimizeAfterWarmUp: "1000000",
-  BUN_JSC_thresholdForOMGOptimizeSoon: "10000",
+const LATER_TIERS = {
+  fast: [`lint, types, browsers, other languages and the slower tests ("${COMMANDS.ci}")`],
+  ci: [`the longest runs ("${COMMANDS.release}")`],
+  release: [],
 };
 
-const ENVIRONMENT = {
-  ...(!isRelease && { ...LATE_COMPILATION, TEST_SCOPE: "short" }),
-  ...process.env,
-  // The tests start Node.js thousands of times, and the cache saves compiling the sources each time.
-  NODE_COMPILE_CACHE: resolve("dist/node-compile-cache"),
-  // Go compiles its standard library only once if all programs are built with the same settings.
-  CGO_ENABLED: "0",
-  // Go programs such as the Go compiler, tsc and buf run only for seconds, so they can trade memory for CPU time.
-  GOGC: "400",
-};
+const print = (line: string) => void process.stdout.write(`${line}\n`);
 
-const cpu = new CpuLedger();
-
-/** The process groups of the running steps. */
-const groups = new Set<number>();
-for (const signal of ["SIGINT", "SIGTERM"] as const) {
-  process.once(signal, () => {
-    for (const group of groups) process.kill(-group, "SIGKILL");
-    process.exit(1);
-  });
-}
-
-/** Runs a step, writes its output to a file, and adds its failed tests to `failures`. */
-function run(step: Step): Promise<Count & { readonly cpuSeconds: number | undefined }> {
-  const file = join(OUTPUT_DIR, `${step.name.replaceAll(":", "-")}.txt`);
-  writeFileSync(file, "");
-  const [command = "", ...args] = step.command;
-  return new Promise((resolve) => {
-    let output = "";
-    const child = spawn(command, args, {
-      stdio: ["ignore", "pipe", "pipe"],
-      detached: true,
-      env: { ...ENVIRONMENT, ...step.env },
-    });
-    if (child.pid !== undefined) groups.add(child.pid);
-    const meter = child.pid === undefined ? undefined : cpu.follow(step.name, child.pid);
-    let running = step.name;
-    let cpuSeconds: number | undefined;
-    const timer = setTimeout(() => {
-      take(Buffer.from(`\n(stopped) ${running} after ${step.minutesMax} minutes\n`));
-      if (child.pid !== undefined) process.kill(-child.pid, "SIGKILL");
-    }, step.minutesMax * 60_000);
-    const take = (chunk: Buffer): void => {
-      output += chunk.toString();
-      appendFileSync(file, chunk);
-      for (const [, path = ""] of chunk.toString().matchAll(FILE_HEADING)) {
-        running = path;
-        meter?.beginFile(path);
-      }
-    };
-    child.stdout.on("data", take);
-    child.stderr.on("data", take);
-    child.on("error", (error) => {
-      output += `\n${error.message}\n`;
-    });
-    child.on("exit", () => {
-      cpuSeconds = meter?.end();
-    });
-    child.on("close", (code) => {
-      clearTimeout(timer);
-      if (child.pid !== undefined) groups.delete(child.pid);
-      const plain = output.replaceAll(new RegExp(`${String.fromCharCode(27)}\\[[0-9;]*m`, "g"), "");
-      const count = step.count?.(plain) ?? { passed: code === 0 ? 1 : 0, failed: 0, skipped: 0 };
-      // A step fails if its runner exits with an error, even if no test failed.
-      if (code !== 0 && count.failed === 0) count.failed = 1;
-      // It also fails if it ran no tests.
-      if (count.passed + count.failed + count.skipped === 0) count.failed = 1;
-      if (count.failed > 0) failures.push(...failuresOf(step.name, plain));
-      resolve({ ...count, cpuSeconds });
-    });
-  });
-}
-
-mkdirSync(OUTPUT_DIR, { recursive: true });
-const isNamed = (step: Step, by: string) => `:${step.name}:`.includes(`:${by}:`);
-const unknown = wanted.filter((by) => !ALL_STEPS.some((step) => isNamed(step, by)));
-if (unknown.length > 0) {
-  process.stderr.write(
-    `No step is named ${unknown.join(", ")}. The steps are ${ALL_STEPS.map((s) => s.name).join(", ")}.\n`,
-  );
+function refuse(message: string): never {
+  process.stderr.write(`${message}\n`);
   process.exit(2);
 }
-/** The name and message of each failed test. They are printed at the end of the run. */
-const failures: string[] = [];
-const total: Count = { passed: 0, failed: 0, skipped: 0 };
-await reportAll();
-reportCosts();
-for (const failure of failures) process.stdout.write(`\n${failure}\n`);
-process.stdout.write(`${total.passed} passed, ${total.failed} failed\n`);
-process.exitCode = total.failed === 0 ? 0 : 1;
 
-/** Runs the selected steps, `PARALLEL` at a time. One worker begins with the steps of real clusters. */
-async function reportAll(): Promise<void> {
-  const isWanted = (step: Step) =>
-    wanted.length === 0
-      ? isRelease || step.isReleaseOnly !== true
-      : wanted.some((by) => isNamed(step, by));
-  const clusters = CLUSTER_STEPS.filter(isWanted);
-  const early = SOURCE_STEPS.filter(isWanted);
-  const late = BUILT_STEPS.filter(isWanted);
-  const built = isWanted(BUILD) ? report(BUILD) : undefined;
-  const work = async (...queues: Step[][]) => {
-    for (const queue of queues) {
-      for (let step = queue.shift(); step !== undefined; step = queue.shift()) {
-        if (queue !== early) await built;
-        await report(step);
-      }
-    }
-  };
-  await Promise.all([
-    built,
-    work(clusters, late),
-    ...Array.from({ length: PARALLEL - 1 }, () => work(early, late)),
-  ]);
-  if (isWanted(LAST_STEP)) await report(LAST_STEP);
+function parseCommandLine() {
+  const flag = { type: "boolean", default: false } as const;
+  const flags = { help: flag, status: flag, resume: flag, "no-build": flag };
+  try {
+    const { values, positionals } = parseArgs({
+      options: { ...flags, tier: { type: "string", default: "fast" } },
+      allowPositionals: true,
+    });
+    return { ...values, tier: parseTier(values.tier), words: positionals };
+  } catch (error) {
+    return refuse(`${(error as Error).message}\n\n${USAGE}`);
+  }
 }
 
-function reportCosts(): void {
-  const lines = cpu.lines();
-  if (lines.length === 0) return;
-  const file = join(OUTPUT_DIR, "cpu-time.txt");
-  writeFileSync(file, `${lines.join("\n")}\n`);
-  const heading = `The steps used ${cpu.totalSeconds.toFixed(0)} s of CPU time. The most expensive files (${file} has all):`;
-  process.stdout.write(`\n${heading}\n${lines.slice(0, COSTS_PRINTED).join("\n")}\n\n`);
+const { tier, words, ...options } = parseCommandLine();
+const outputDir = join("dist/test-output", tier);
+// The files in dist/ may come from any revision.
+const revision = options["no-build"] ? undefined : findRevision();
+const history = new History(join(outputDir, "history.json"), revision);
+
+const isNamed = (step: Step, word: string) => `:${step.name}:`.includes(`:${word}:`);
+
+function selectNamed(steps: readonly Step[]): readonly Step[] {
+  for (const word of words.filter((one) => !steps.some((step) => isNamed(step, one)))) {
+    const other = TIERS.find(
+      (one) => one !== tier && stepsOf(one).some((step) => isNamed(step, word)),
+    );
+    const advice =
+      other === undefined ? `${COMMANDS[tier]} -- --status` : `${COMMANDS[other]} -- ${word}`;
+    refuse(`No step of the ${tier} tier is named ${word}. Try "${advice}".`);
+  }
+  return steps.filter((step) => words.length === 0 || words.some((word) => isNamed(step, word)));
 }
 
-async function report(step: Step): Promise<void> {
-  const began = performance.now();
-  const count = await run(step);
-  const seconds = ((performance.now() - began) / 1000).toFixed(1);
-  const cost =
-    count.cpuSeconds === undefined ? "" : `, ${count.cpuSeconds.toFixed(1)} s of CPU time`;
-  process.stdout.write(
-    `${step.name}: ${count.passed} passed, ${count.failed} failed, ${count.skipped} skipped (${seconds} s${cost})\n`,
+/** @returns the exit code, which is 0 if all steps have passed at this revision */
+function showStatus(steps: readonly Step[]): number {
+  const width = Math.max(...steps.map(({ name }) => name.length));
+  for (const { name } of steps) print(`${name.padEnd(width)}  ${history.describe(name)}`);
+  const passed = steps.filter(({ name }) => history.hasPassed(name)).length;
+  print(`${passed} of ${steps.length} steps have passed at ${revision ?? "this revision"}.`);
+  return passed === steps.length ? 0 : 1;
+}
+
+/** @returns the exit code */
+function run(all: readonly Step[]): Promise<number> {
+  const { builds = [], tests = [] } = Object.groupBy(all, ({ schedule }) =>
+    schedule === "build" ? "builds" : "tests",
   );
-  total.passed += count.passed;
-  total.failed += count.failed;
-  total.skipped += count.skipped;
+  const named = selectNamed(all).filter((step) => tests.includes(step));
+  const due = named.filter(({ name }) => !(options.resume && history.hasPassed(name)));
+  const leftOut: string[] = [...LATER_TIERS[tier]];
+  const [unnamed, resumed] = [tests.length - named.length, named.length - due.length];
+  if (unnamed > 0) leftOut.push(`${unnamed} steps that were not named`);
+  if (resumed > 0) leftOut.push(`${resumed} steps that have already passed at ${revision}`);
+
+  const interruption = new AbortController();
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
+    process.once(signal, () => {
+      interruption.abort();
+      process.stderr.write(`\nInterrupted. To continue, run "${COMMANDS[tier]} -- --resume".\n`);
+      process.exit(1);
+    });
+  }
+  return runTier({
+    ...{ tier, leftOut, history, outputDir, print, signal: interruption.signal },
+    steps: options["no-build"] ? due : [...builds, ...due],
+    missing: findMissing(due.flatMap(({ needs }) => needs)),
+    isStrict: tier === "release" || (process.env["CI"] ?? "") !== "" || words.length > 0,
+  });
 }
+
+if (options.help) print(USAGE);
+else if (options.status) process.exitCode = showStatus(selectNamed(stepsOf(tier)));
+else process.exitCode = await run(stepsOf(tier));

@@ -3,7 +3,8 @@
  * `npm run test:one -- test/storage/frame.test.ts`. Options such as `--test-name-pattern=TEXT` are passed to both runners.
  */
 import { spawnSync } from "node:child_process";
-import { readTestFile } from "./files.ts";
+import { RUNTIMES, readTestFile } from "./files.ts";
+import { findMissing, TEST_PATH } from "./programs.ts";
 import { testCommand } from "./suites.ts";
 
 const args = process.argv.slice(2);
@@ -13,11 +14,18 @@ if (files.length === 0) {
   process.stderr.write("Name at least one test file, such as test/storage/frame.test.ts\n");
   process.exit(2);
 }
-for (const runtime of ["bun", "node"] as const) {
-  const paths = files.filter(({ runtimes }) => runtimes.includes(runtime)).map(({ path }) => path);
+const missing = findMissing(files.flatMap(({ needs }) => needs)).join(" ");
+if (missing !== "") {
+  process.stderr.write(`Some tests will fail until you run "npm run test:setup -- ${missing}".\n`);
+}
+const env = { ...process.env, PATH: TEST_PATH };
+for (const runtime of RUNTIMES) {
+  const paths = files
+    .filter(({ runs }) => runs.some((run) => run.runtime === runtime))
+    .map(({ path }) => path);
   if (paths.length === 0) continue;
   process.stdout.write(`== ${runtime}\n`);
   const [command = "", ...commandArgs] = testCommand(runtime, paths, options);
-  const { status } = spawnSync(command, commandArgs, { stdio: "inherit" });
+  const { status } = spawnSync(command, commandArgs, { stdio: "inherit", env });
   if (status !== 0) process.exitCode = 1;
 }

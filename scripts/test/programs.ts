@@ -10,10 +10,12 @@ export const TOOLS_DIR = resolve("dist/tools");
 export const TOOLS_BIN = join(TOOLS_DIR, "bin");
 
 /** The PATH of the tests. Debian leaves /usr/sbin, which has nginx and mkfs, out of an ordinary user's PATH. */
-export const TEST_PATH = [TOOLS_BIN, process.env["PATH"], "/usr/sbin"].join(delimiter);
+export const TEST_PATH = [process.env["PATH"], TOOLS_BIN, "/usr/sbin"].join(delimiter);
 
 export type Source =
   | { readonly debian: readonly string[] }
+  /** A package of Debian that is only unpacked, because its installation would start a server. */
+  | { readonly unpack: string }
   | { readonly condaForge: string }
   | { readonly goPackage: string }
   /** What the user must do, because `npm run test:setup` cannot. */
@@ -87,7 +89,8 @@ const TABLE = {
     isUsable: () => succeeds("sh", "-c", 'test -x "$(pg_config --bindir)/pg_ctl"'),
     source: debian("postgresql"),
   },
-  promtool: { source: { condaForge: "prometheus" } },
+  postgres: { commands: ["pg_config", "psql"], source: debian("postgresql") },
+  promtool: { source: { unpack: "prometheus" } },
   python: {
     commands: ["python3"],
     isUsable: () => succeeds("python3", "-c", "import pip"),

@@ -1,7 +1,7 @@
 /**
  * Checks a change within 90 seconds: lint, types, and the unit tests that are related to the changed files, closest first
  * (`related-tests.ts`). Each test file runs once, on Bun unless it is declared for Node.js only. The files that do not
- * fit into the time are listed. `npm test` runs everything.
+ * fit into the time are listed. Tests that need other programs do not run.
  *
  *   node scripts/test/quick.ts                       checks what differs from `main`, committed or not
  *   node scripts/test/quick.ts --base HEAD~3         checks what differs from another commit
@@ -9,8 +9,9 @@
  */
 import { spawn, spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { environmentOf } from "./environment.ts";
 import { findTestFiles, type TestFile } from "./files.ts";
 import { relatedTests } from "./related-tests.ts";
 import { isUnitTest, testCommand } from "./suites.ts";
@@ -19,8 +20,7 @@ const TIME_MS = 80_000;
 /** A test file that takes longer than this is stopped and left out. */
 const FILE_MS_MAX = 25_000;
 
-// Node.js starts once for each test file, and the cache saves compiling the sources each time.
-process.env["NODE_COMPILE_CACHE"] ??= resolve("dist/node-compile-cache");
+const env = environmentOf("fast");
 
 type Verdict = "passed" | "failed" | "left out";
 
@@ -43,7 +43,9 @@ function changedFiles(): string[] {
 
 /** Returns the unit tests to run, in the order in which they start. */
 function selectTests(): TestFile[] {
-  const files = findTestFiles().filter(isUnitTest);
+  const files = findTestFiles()
+    .filter(isUnitTest)
+    .filter(({ needs, runs }) => needs.length === 0 || runs[0]?.tier === "fast");
   if (directories.length === 0) return relatedTests(changedFiles(), files);
   return files.filter(({ path }) =>
     directories.some((directory) => path.startsWith(join("test", directory, "/"))),
@@ -54,7 +56,7 @@ function selectTests(): TestFile[] {
 function run([command = "", ...args]: readonly string[], timeMs: number): Promise<Verdict> {
   if (timeMs <= 0) return Promise.resolve("left out");
   return new Promise((resolve) => {
-    const child = spawn(command, args, { stdio: ["ignore", "pipe", "pipe"], detached: true });
+    const child = spawn(command, args, { stdio: ["ignore", "pipe", "pipe"], detached: true, env });
     let output = "";
     let isLate = false;
     const timer = setTimeout(() => {
@@ -78,15 +80,15 @@ function run([command = "", ...args]: readonly string[], timeMs: number): Promis
 const begunMs = performance.now();
 const leftMs = () => TIME_MS - (performance.now() - begunMs);
 const commands = new Map<string, readonly string[]>([
-  ["lint", ["biome", "check", "."]],
+  ["lint", ["biome", "check", "--error-on-warnings", "."]],
   ["types", ["tsc", "-p", "."]],
   // Some tests import the compiled client library, so it must be current.
   ["generated", ["node", "scripts/generate/main.ts", "--check", "npm/gen"]],
   ["types:console", ["tsc", "-p", "src/console"]],
   ["test/architecture.test.ts", testCommand("bun", ["test/architecture.test.ts"])],
 ]);
-for (const { path, runtimes } of selectTests())
-  commands.set(path, testCommand(runtimes[0], [path]));
+for (const { path, runs } of selectTests())
+  commands.set(path, testCommand(runs[0]?.runtime ?? "bun", [path]));
 const found: Record<Verdict, string[]> = { passed: [], failed: [], "left out": [] };
 const next = commands.entries();
 await Promise.all(

@@ -1,215 +1,85 @@
-/** The steps of `npm test` in the order in which they start, and how the result of each one is counted. */
+/** The steps of each tier. Test files and Kafka's suites declare their own tiers, and all other commands do so here. */
+import type { Tier } from "../../test/support/tier.ts";
+import { KAFKA_SUITES } from "../../test/system/clients/kafka/suites.ts";
 import { OLDEST_AND_NEWEST } from "../../test/system/released/releases.ts";
+import { countSuite } from "./counts.ts";
 import { findTestFiles } from "./files.ts";
-import { type SuiteName, suiteRuns } from "./suites.ts";
+import type { Step } from "./step.ts";
+import { fileSteps } from "./suites.ts";
 
-export interface Count {
-  passed: number;
-  failed: number;
-  skipped: number;
+interface Command extends Step {
+  readonly tiers: readonly Tier[];
 }
 
-export interface Step {
-  /** Words that are joined by colons. The command line selects steps by these words. */
-  readonly name: string;
-  readonly command: readonly string[];
-  readonly env?: Readonly<Record<string, string>>;
-  /** Reads the numbers of tests from the output. A step without it counts as one test, and its exit code decides. */
-  readonly count?: (output: string) => Count | undefined;
-  readonly minutesMax: number;
-  /** It runs only in `npm run test:release`, or when the command line names it. */
-  readonly isReleaseOnly?: true;
+/** @param line words that are separated by spaces */
+function command(
+  name: string,
+  tiers: readonly Tier[],
+  line: string,
+  options: Partial<Step> = {},
+): Command {
+  return { name, tiers, command: line.split(" "), needs: [], schedule: "own-process", ...options };
 }
 
-const TEST_FILES = findTestFiles();
+const BUILDS = [
+  command("build:executable", ["fast"], "node scripts/build/executable.ts", { schedule: "build" }),
+  command("build:npm", ["fast"], "node scripts/build/npm-package.ts", { schedule: "build" }),
+  command("build", ["ci", "release"], "node scripts/release/main.ts --quick", {
+    schedule: "build",
+  }),
+];
 
-/** Builds the executable and the npm package. */
-export const BUILD: Step = {
-  name: "release",
-  command: ["node", "scripts/release/main.ts", "--quick"],
-  minutesMax: 5,
-};
-
-/** These steps run during the build. The cheap checks come first, because they find most mistakes. */
-export const SOURCE_STEPS: readonly Step[] = [
-  { name: "lint", command: ["biome", "check", "."], minutesMax: 2 },
-  { name: "proto", command: ["buf", "lint"], minutesMax: 2 },
-  { name: "proto-format", command: ["buf", "format", "-d", "--exit-code"], minutesMax: 2 },
-  ...OLDEST_AND_NEWEST.map(({ version, revision }) => ({
-    name: `proto-breaking:${version}`,
-    command: ["buf", "breaking", "--against", `test/system/released/${revision}/api.binpb`],
-    minutesMax: 2,
-  })),
+const CHECKS = [
+  command("lint", ["ci"], "biome check --error-on-warnings ."),
+  command("proto:lint", ["ci"], "buf lint"),
+  command("proto:format", ["ci"], "buf format -d --exit-code"),
+  ...OLDEST_AND_NEWEST.map(({ version, revision }) => {
+    const against = `test/system/released/${revision}/api.binpb`;
+    return command(`proto:breaking:${version}`, ["ci"], `buf breaking --against ${against}`);
+  }),
   // With several threads, tsc does part of its work more than once.
-  { name: "types", command: ["tsc", "-p", ".", "--singleThreaded"], minutesMax: 3 },
-  { name: "types:console", command: ["tsc", "-p", "src/console"], minutesMax: 3 },
-  { name: "generated", command: ["node", "scripts/generate/main.ts", "--check"], minutesMax: 3 },
-  { name: "docs", command: ["node", "scripts/docs/main.ts", "--check"], minutesMax: 2 },
-  { name: "codecs", command: ["node", "scripts/build/codecs-wasm.ts", "--check"], minutesMax: 1 },
-  {
-    name: "raft",
-    command: ["node", "scripts/build/raft-wasm.ts", "--check"],
-    count: countOptional("raft"),
-    minutesMax: 5,
-  },
-  ...testSteps("cluster", "storage", "limits"),
+  command("types", ["ci"], "tsc -p . --singleThreaded"),
+  command("types:console", ["ci"], "tsc -p src/console"),
+  command("generated:code", ["ci"], "node scripts/generate/main.ts --check"),
+  command("generated:docs", ["ci"], "node scripts/docs/main.ts --check"),
+  command("generated:codecs", ["ci"], "node scripts/build/codecs-wasm.ts --check"),
+  command("generated:raft", ["ci"], "node scripts/build/raft-wasm.ts --check", { needs: ["go"] }),
 ];
 
-/** These steps are slow and rarely fail, so they run only before a release. */
-const RELEASE_STEPS = [
-  {
-    name: "kafka-comparison",
-    command: ["node", "scripts/suites/kafka.ts", "comparison", "--optional"],
-    count: countOptional("kafka-comparison"),
-    minutesMax: 20,
-  },
-  {
-    name: "kafka-recipes",
-    command: [
-      ...["node", "scripts/suites/kafka.ts", "--optional"],
-      ...["kafkactl", "kminion", "kafdrop", "karapace", "debezium", "spring", "flink", "spark"],
-    ],
-    count: countOptional("kafka-recipes"),
-    minutesMax: 30,
-  },
-  {
-    name: "kafka-shares",
-    command: ["node", "scripts/suites/kafka.ts", "shares", "share-faults", "--optional"],
-    count: countOptional("kafka-shares"),
-    minutesMax: 20,
-  },
-  {
-    name: "kafka-exactly-once",
-    command: ["node", "scripts/suites/kafka.ts", "exactly-once", "commands", "--optional"],
-    count: countOptional("kafka-exactly-once"),
-    minutesMax: 60,
-  },
-  // Each of about 150 rows starts a server, and floods it for several seconds.
-  ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
-  ...testSteps("clients:transactions-guide", "clients:proxies"),
-  ...testSteps("clients:go-jobs", "e2e:released-growth", "e2e:released-readers", "e2e:partitions"),
-  ...testSteps("archive-attacks", "clients:answers", "e2e:released-partitions"),
-  ...testSteps("transaction-model", "e2e:bank").map((step) => ({ ...step, minutesMax: 30 })),
-  ...testSteps("e2e:upgrade-first", "e2e:transfers", "kubernetes", "bundlers", "setup"),
-  ...testSteps(
-    "clients:grpc-go",
-    "clients:java",
-    "clients:python-git",
-    "clients:python-hosts",
-    "clients:rust",
-    "clients:shop",
+const TIMED_SUITE = { count: countSuite, schedule: "real-timers" } as const;
+
+const SUITES = [
+  ...KAFKA_SUITES.map(({ name, tiers, needs }) =>
+    command(`kafka:${name}`, tiers, `node scripts/suites/kafka.ts ${name}`, {
+      ...TIMED_SUITE,
+      needs,
+    }),
   ),
-].map((step): Step => ({ ...step, isReleaseOnly: true }));
-
-/**
- * These steps kill the servers of real clusters and wait for elections. They have a queue of their own, so that they do not
- * compete with each other for the cores and miss their timeouts.
- */
-export const CLUSTER_STEPS: readonly Step[] = testSteps(
-  "e2e:upgrade",
-  "e2e:cluster",
-  "clients:scenarios",
-  "clients:pages",
-);
-
-/** These steps wait for the build too. The longest ones start first, so that all cores stay busy until the end. */
-export const BUILT_STEPS: readonly Step[] = [
-  ...RELEASE_STEPS,
-  ...testSteps("rest", "rpc", "cli", "e2e:rest"),
-  {
-    name: "clients:kafka",
-    command: ["node", "scripts/suites/kafka.ts", "--smoke", "--optional"],
-    count: countOptional("clients:kafka"),
-    minutesMax: 20,
-  },
-  ...testSteps("install", "sim", "clients:browser", "clients:rest"),
-  ...testSteps("clients:go-race"),
-  {
-    name: "conformance",
-    command: ["node", "scripts/suites/conformance.ts", "--smoke", "--optional"],
-    count: countOptional("conformance"),
-    minutesMax: 10,
-  },
-  {
-    name: "streams",
-    command: ["node", "scripts/suites/streams.ts", "--smoke", "--optional"],
-    count: countOptional("streams"),
-    minutesMax: 10,
-  },
-  ...testSteps("clients:go"),
-  {
-    name: "h2spec",
-    command: ["node", "scripts/suites/h2spec.ts", "--optional"],
-    count: countOptional("h2spec"),
-    minutesMax: 5,
-  },
-  ...testSteps("runtime"),
+  command("conformance", ["ci", "release"], "node scripts/suites/conformance.ts", {
+    ...TIMED_SUITE,
+    needs: ["go"],
+  }),
+  command("h2spec", ["ci"], "node scripts/suites/h2spec.ts", { count: countSuite, needs: ["go"] }),
+  command("streams", ["ci", "release"], "node scripts/suites/streams.ts", TIMED_SUITE),
+  // These tests call streams only half a second before they expire.
+  command(
+    "streams:expiry",
+    ["ci", "release"],
+    "node scripts/suites/streams.ts --run ^TTL.Expiration",
+    { count: countSuite, schedule: "alone" },
+  ),
+  command("faults", ["release"], "node scripts/suites/faults.ts --minutes 5", {
+    schedule: "real-timers",
+    needs: ["root", "ip", "mkfs", "faketime"],
+  }),
+  command("sim:new-seeds", ["release"], "node scripts/suites/sim.ts --minutes 2", {
+    needs: ["go"],
+  }),
+  command("sim:large", ["release"], "bun scripts/suites/sim-large.ts"),
 ];
 
-/** This step runs alone at the end, because its tests call streams only half a second before they expire. */
-export const LAST_STEP: Step = {
-  name: "streams:expiry",
-  command: [
-    ...["node", "scripts/suites/streams.ts", "--servers", "3", "--run", "^TTL Expiration"],
-    "--optional",
-  ],
-  count: countOptional("streams:expiry"),
-  minutesMax: 5,
-};
-
-export const ALL_STEPS: readonly Step[] = [
-  BUILD,
-  ...SOURCE_STEPS,
-  ...CLUSTER_STEPS,
-  ...BUILT_STEPS,
-  LAST_STEP,
-];
-
-function testSteps(...suites: SuiteName[]): Step[] {
-  return suites
-    .flatMap((suite) => suiteRuns(suite, TEST_FILES))
-    .map(({ runtime, ...run }) => ({
-      ...run,
-      count: runtime === "bun" ? countBun : countNode,
-      minutesMax: 20,
-    }));
-}
-
-/** Reads the summary of Node's spec reporter, which has lines such as "ℹ pass 12". */
-function countNode(output: string): Count | undefined {
-  const value = (word: string): number | undefined => {
-    const found = [...output.matchAll(new RegExp(`^. ${word} (\\d+)\\s*$`, "gm"))].at(-1)?.[1];
-    return found === undefined ? undefined : Number(found);
-  };
-  const passed = value("pass");
-  const failed = value("fail");
-  if (passed === undefined || failed === undefined) return undefined;
-  return { passed, failed: failed + (value("cancelled") ?? 0), skipped: value("skipped") ?? 0 };
-}
-
-/** Reads the summary of Bun's test runner, which has lines such as " 12 pass". */
-function countBun(output: string): Count | undefined {
-  const value = (word: string): number | undefined => {
-    const found = [...output.matchAll(new RegExp(`^\\s*(\\d+) ${word}\\s*$`, "gm"))].at(-1)?.[1];
-    return found === undefined ? undefined : Number(found);
-  };
-  const passed = value("pass");
-  const failed = value("fail");
-  if (passed === undefined || failed === undefined) return undefined;
-  return { passed, failed: failed + (value("errors?") ?? 0), skipped: value("skip") ?? 0 };
-}
-
-/** Reads the summary of a script that prints "skipped: REASON" when a program that it needs, such as Go, is missing. */
-function countOptional(step: string): (output: string) => Count | undefined {
-  return (output) => {
-    const reason = /^skipped: .*$/m.exec(output)?.[0];
-    if (reason !== undefined) process.stdout.write(`${step}: ${reason}\n`);
-    const [, passed, failed] = [...output.matchAll(/^(\d+) passed, (\d+) failed$/gm)].at(-1) ?? [];
-    if (passed === undefined || failed === undefined) return undefined;
-    return {
-      passed: Number(passed),
-      failed: Number(failed),
-      skipped: reason === undefined ? 0 : 1,
-    };
-  };
+/** Returns the steps of a tier. Those with the same schedule start in this order. */
+export function stepsOf(tier: Tier): Step[] {
+  const commands = [...BUILDS, ...CHECKS, ...SUITES].filter(({ tiers }) => tiers.includes(tier));
+  return [...commands, ...fileSteps(tier, findTestFiles())];
 }

@@ -1,4 +1,6 @@
+// @tiers ci release
 // @runtimes bun
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -11,7 +13,7 @@ import { ACCESS_RULES, type AccessRule } from "../../src/service/access/rules.ts
 import { fetchFrom } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
 import { failsWith } from "../support/in-process/api.ts";
-import { FULL_RUN_ONLY } from "../support/test-scope.ts";
+import { fromTier } from "../support/tier.ts";
 import { ENTRANCES } from "./matrix/entrances.ts";
 import { HANDSHAKE_APIS, KAFKA_CASES, KAFKA_GUARD_NAMES } from "./matrix/kafka-cases.ts";
 import { createGroup, NO_GROUP } from "./matrix/kafka-groups.ts";
@@ -110,7 +112,7 @@ function weakenings(guardName: string): readonly AccessRule[] {
 }
 
 test("the matrix fails when the guard of any one entrance is removed or forgets the topic", {
-  ...FULL_RUN_ONLY,
+  ...fromTier("release"),
   timeout: 300_000,
 }, async (t) => {
   const table = ACCESS_RULES as Record<string, AccessRule>;
@@ -203,7 +205,7 @@ test("a revoked grant ends a Fetch that waits", async () => {
 
 test(
   "the matrix fails when the guard of a Kafka API is removed or forgets the topic",
-  FULL_RUN_ONLY,
+  fromTier("release"),
   async () => {
     const table = ACCESS_RULES as Record<string, AccessRule>;
     // These apply only after the API has checked the caller in the same way.

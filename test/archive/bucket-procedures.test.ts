@@ -1,4 +1,6 @@
+// @tiers ci
 // @runtimes bun
+// @needs garage
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -34,7 +36,7 @@ function contentOf(server: LocalServer, topic: string): Promise<string> {
   return printed(server, ["consume", topic, "--offset", "start", "--format", "%o %d %v\\n"]);
 }
 
-describe("an archive in a bucket", { skip: Garage.whyNot() ?? false }, () => {
+describe("an archive in a bucket", () => {
   let dir = "";
   let garage: Garage;
   before(async () => {

@@ -1,3 +1,4 @@
+// @tiers ci release
 // @runtimes node
 
 import assert from "node:assert/strict";
@@ -12,9 +13,12 @@ import type { RestoreProgress } from "../../src/topics/topics.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
-import { FAULT_STRIDE } from "../support/test-scope.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { contentOf, restoreAll, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
+
+/** The number of operations from one injected fault to the next. */
+const STRIDE = isAtLeast("release") ? 1 : 3;
 
 async function fill(node: Node, random: () => number): Promise<void> {
   const topic = node.topics.topic("default");
@@ -30,7 +34,7 @@ async function fill(node: Node, random: () => number): Promise<void> {
 
 // Goal: a backup that ends anywhere leaves what the last complete one has, and the next one goes on. Method: the store
 // fails at random writes, and what is in it after each run is restored.
-for (const seed of seedsFromEnv(12)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 12 : 4)) {
   test(`a backup that is cut off restores as the last complete one (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const { node } = await startNode({ seed });
@@ -263,7 +267,7 @@ for (const ending of ["a power cut", "the end of the process"] as const) {
       await backUpTopic(store, sourceOf(node, "default"), 0);
     }
     const content = await contentOf(node, "default");
-    for (let stop = 1; ; stop += FAULT_STRIDE) {
+    for (let stop = 1; ; stop += STRIDE) {
       const fs = new SimFileSystem(makeRandom(stop));
       fs.onStep((step) => {
         if (step === stop) throw new SimCrash();

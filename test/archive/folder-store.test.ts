@@ -1,7 +1,9 @@
+// @tiers fast ci
 // @runtimes bun node
+// @needs root
 
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { mkdirSync, mkdtempSync } from "node:fs";
 import { chmod, mkdir, readdir, rm, stat, symlink, utimes, writeFile } from "node:fs/promises";
@@ -17,6 +19,7 @@ import { hasReason } from "../../src/base/errors.ts";
 import type { Reason } from "../../src/base/reasons.ts";
 import { NodeFileSystem } from "../../src/platform/node-file-system.ts";
 import { archiveStoreSuite, keysOf, text, textOf } from "../support/suites/archive-store-suite.ts";
+import { fromTier } from "../support/tier.ts";
 
 const root = mkdtempSync(join(tmpdir(), "proglog-archive-"));
 const newFolder = (): string => join(root, randomUUID());
@@ -124,22 +127,13 @@ test("missing rights are named", {
   await chmod(join(dir, "a"), 0o700);
 });
 
-/** A disk of 1 MiB; undefined where this user may not mount one. */
-const smallDisk = ((): string | undefined => {
+after(() => rm(root, { recursive: true, force: true }));
+
+test("a full disk and a read-only one are named, and lose nothing", fromTier("ci"), async (t) => {
   const dir = newFolder();
   mkdirSync(dir);
-  const flags = ["-t", "tmpfs", "-o", "size=1m,mode=0700", "tmpfs"];
-  return spawnSync("mount", [...flags, dir]).status === 0 ? dir : undefined;
-})();
-after(async () => {
-  if (smallDisk !== undefined) execFileSync("umount", [smallDisk]);
-  await rm(root, { recursive: true, force: true });
-});
-
-test("a full disk and a read-only one are named, and lose nothing", {
-  skip: smallDisk === undefined ? "needs the right to mount a disk in memory" : false,
-}, async () => {
-  const dir = smallDisk ?? "";
+  execFileSync("mount", ["-t", "tmpfs", "-o", "size=1m,mode=0700", "tmpfs", dir]);
+  t.after(() => execFileSync("umount", [dir]));
   const store = new FolderStore(dir);
   await store.putIfAbsent("a", text("kept"));
   const isFull = refusedAs("DISK_FULL", /^Cannot write .*\/b: the disk is full$/);

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: in a copy of a topic, no new batch of a running sender looks like a repeat, no repeat is stored twice, and the

@@ -1,4 +1,6 @@
+// @tiers ci
 // @runtimes bun node
+// @needs garage
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -9,11 +11,8 @@ import { hasReason } from "../../src/base/errors.ts";
 import { setAwsVariables } from "../support/aws-variables.ts";
 import { Garage, type Key } from "../support/garage.ts";
 import { archiveStoreSuite, keysOf, text, textOf } from "../support/suites/archive-store-suite.ts";
-import { FULL_RUN_OR_BUN } from "../support/test-scope.ts";
 
-const skip = Garage.whyNot() ?? false;
-
-describe("a real service", { skip }, () => {
+describe("a real service", () => {
   let garage: Garage;
   before(async () => {
     garage = await Garage.start();
@@ -55,7 +54,7 @@ describe("a real service", { skip }, () => {
     assert.deepEqual(await keysOf(store), ["a/y"]);
   });
 
-  test("objects of more than 64 MiB are uploaded in parts", FULL_RUN_OR_BUN, async () => {
+  test("objects of more than 64 MiB are uploaded in parts", async () => {
     const store = await open();
     const body = new Uint8Array(65 * 2 ** 20).fill(7);
     await store.putIfAbsent("large", body);

@@ -1,3 +1,4 @@
+// @tiers ci release
 // @runtimes node
 
 import assert from "node:assert/strict";
@@ -16,7 +17,7 @@ import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import { seedsFromEnv } from "../support/prng.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
-import { IS_SHORT_RUN } from "../support/test-scope.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { contentOf, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 
@@ -157,7 +158,7 @@ function stateWith(section: Uint8Array): ArchivedState {
   return { timeUs: 0, startOffset: 0, nextOffset: 0, topicsMade: 1, bytes };
 }
 
-for (const seed of seedsFromEnv(IS_SHORT_RUN ? 1 : 2)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 2 : 1)) {
   test(`random edits are read back, and cost a bounded multiple of their size (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     // Runs of equal bytes make equal chunks.

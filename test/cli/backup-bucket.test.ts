@@ -1,4 +1,6 @@
+// @tiers ci
 // @runtimes bun
+// @needs garage
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -9,7 +11,7 @@ import { Garage } from "../support/garage.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 // Goal: backups in a bucket. Method: a real service for it, and `proglog` in a process of its own, as it is installed.
-describe("a backup in a bucket", { skip: Garage.whyNot() ?? false }, () => {
+describe("a backup in a bucket", () => {
   let dir = "";
   let garage: Garage;
   let server: LocalServer;

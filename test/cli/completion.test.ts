@@ -1,11 +1,11 @@
+// @tiers ci
 // @runtimes bun
+// @needs script zsh fish
 
-import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
-import { installPackages } from "../support/install-packages.ts";
-import { HAS_TERMINAL, Terminal, writeProgram } from "./support/terminal.ts";
+import { Terminal, writeProgram } from "./support/terminal.ts";
 
 // Goal: the completion works in shells as people have them. Method: type in a real pseudo-terminal, and press Tab.
 let dir = "";
@@ -34,15 +34,8 @@ const SHELLS = [
   ["fish", "fish --no-config -i", "proglog completion fish | source"],
 ] as const;
 
-function hasShell(name: string): boolean {
-  return spawnSync(name, ["--version"]).status === 0;
-}
-
 for (const [name, command, load] of SHELLS) {
-  test(`${name} loads the completion, and completes verbs, topics and flags`, async (t) => {
-    installPackages(["zsh", "fish"], () => SHELLS.every(([shell]) => hasShell(shell)));
-    if (!HAS_TERMINAL) return t.skip("needs script of util-linux");
-    if (!hasShell(name)) return t.skip(`needs ${name}`);
+  test(`${name} loads the completion, and completes verbs, topics and flags`, async () => {
     const terminal = new Terminal(command, env, 200);
     await terminal.until(/[$#>%] /);
     terminal.type(`${load}; echo rea''dy\n`);

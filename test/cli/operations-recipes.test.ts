@@ -1,4 +1,7 @@
+// @tiers ci release
 // @runtimes bun
+// @needs curl jq
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -7,7 +10,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { freePort } from "../support/free-port.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
-import { FULL_RUN_ONLY } from "../support/test-scope.ts";
+import { fromTier } from "../support/tier.ts";
 import { writeProgram } from "./support/terminal.ts";
 
 // Goal: whoever follows the pages about operations gets what they say. Method: their blocks are run as they stand
@@ -111,7 +114,7 @@ printf X | dd of=$file bs=1 conv=notrunc seek=$(grep -abo second $file | cut -d:
 
 test(
   "damage that is given up, and records that are imported elsewhere",
-  FULL_RUN_ONLY,
+  fromTier("release"),
   async () => {
     // The first three commands say by their exit code that there is damage.
     const repair = recipe("operations/corruption", "repair").replaceAll(
@@ -136,7 +139,7 @@ test(
   },
 );
 
-test("a damaged directory is rescued through a repaired copy", FULL_RUN_ONLY, async () => {
+test("a damaged directory is rescued through a repaired copy", fromTier("release"), async () => {
   const end = "proglog consume default --format '%o %v\\n'";
   const printed = await follow([DAMAGE, recipe("operations/corruption", "rescue"), end].join("\n"));
   assert.match(printed, /^0 first\n2 third$/m);
@@ -144,7 +147,7 @@ test("a damaged directory is rescued through a repaired copy", FULL_RUN_ONLY, as
 
 test(
   "a cluster, a dead server, a full disk, an upgrade and a lost majority",
-  FULL_RUN_ONLY,
+  fromTier("release"),
   async () => {
     const printed = await follow(
       [

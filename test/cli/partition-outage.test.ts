@@ -1,4 +1,6 @@
+// @tiers ci
 // @runtimes bun
+// @schedule real-timers
 
 // Goal: when one partition has no leader, the others keep working, and every command names it.
 // Method: two servers, each with the only replica of one partition. The second is stopped, and started again.

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -14,6 +15,7 @@ import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { type Life, texts } from "../support/simulated/node.ts";
 import { flip, startOn, stoppedNode, withEntries } from "../support/simulated/stopped-node.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { KeyTwin } from "../topics/key-twin.ts";
 import { refused } from "./refusals.ts";
 
@@ -21,7 +23,7 @@ const LIVES = 8;
 /** Some lives have a checkpoint in their middle, and all have entries after it, which the next life applies again. */
 const SETTINGS = { checkpointBytes: 48 * 1_024 };
 
-const seeds = seedsFromEnv(15);
+const seeds = seedsFromEnv(isAtLeast("release") ? 15 : 5);
 const counts = new Map<string, number>();
 
 // Goal: a condition over keys comes out as the topic's history says, whatever the replica has in memory. Method:

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // Errors of the disk that put nothing at risk that was promised: a server goes on, and does later what it could not.
 import assert from "node:assert/strict";

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,9 +9,12 @@ import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { texts } from "../support/simulated/node.ts";
-import { FAULT_STRIDE } from "../support/test-scope.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { Client } from "./client.ts";
 import { NodeModel, TopicModel } from "./node-model.ts";
+
+/** The number of operations from one injected fault to the next. */
+const STRIDE = isAtLeast("release") ? 1 : 3;
 
 /** What the node does to change the disk. */
 const CHANGES = ["write", "open", "truncate", "rename", "remove", "removeDir", "makeDir"] as const;
@@ -75,7 +79,7 @@ async function runWithFault({ op, at, seed }: Place, code: string): Promise<bool
 async function runAll(ops: readonly SimOperation[], code: string): Promise<void> {
   for (const op of ops) {
     let at = 1;
-    while (at <= 90 && (await isReached(op, at, code))) at += FAULT_STRIDE * (at < 25 ? 1 : 5);
+    while (at <= 90 && (await isReached(op, at, code))) at += STRIDE * (at < 25 ? 1 : 5);
     assert.ok(at > 1, `no ${op} was ever done`);
   }
 }

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

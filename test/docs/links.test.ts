@@ -1,4 +1,6 @@
+// @tiers ci
 // @runtimes node
+// @needs git
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

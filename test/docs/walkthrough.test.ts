@@ -1,9 +1,11 @@
+// @tiers ci
 // @runtimes node
+// @needs curl jq
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { Walkthrough } from "./walkthrough.ts";
 
 // Goal: the commands of the README and the tutorial work, and print what those pages show.
@@ -22,7 +24,7 @@ test("the README's flow and example print what it shows", async (t) => {
   assert.ok(readme.includes(`It prints \`${printed}\`.`), printed);
 });
 
-test("the tutorial works from the first append to the failover", FULL_RUN_ONLY, async (t) => {
+test("the tutorial works from the first append to the failover", async (t) => {
   const shell = await Walkthrough.start();
   t.after(() => shell.close());
   await shell.follow(readFileSync("docs/start/tutorial.md", "utf8"));

@@ -1,4 +1,6 @@
+// @tiers fast ci
 // @runtimes bun node
+// @needs root ip
 
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
@@ -9,7 +11,8 @@ import { AbortSource } from "../../src/base/abortable.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { dial, resolveAddress } from "../../src/http/client.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
-import { readFileWithoutNames, whyNoNames } from "../support/silent-names.ts";
+import { readFileWithoutNames } from "../support/silent-names.ts";
+import { fromTier } from "../support/tier.ts";
 
 async function openServer(t: TestContext, host: string): Promise<number> {
   const server = net.createServer((socket) => socket.on("error", () => {}));
@@ -99,7 +102,7 @@ test("a name of SRV records leads to their endpoints, by priority, and the first
 
 const DIAL = JSON.stringify(new URL("../../src/http/client.ts", import.meta.url).href);
 
-test("a name server that does not answer does not stop the disk", { skip: whyNoNames }, () => {
+test("a name server that does not answer does not stop the disk", fromTier("ci"), () => {
   const outcome = readFileWithoutNames(`
     const { resolveAddress } = await import(${DIAL});
     for (let n = 0; n < 8; n++) {

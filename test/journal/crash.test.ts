@@ -1,10 +1,12 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Journal } from "../../src/journal/journal.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { isAtLeast } from "../support/tier.ts";
 import type { Operation } from "./crash-model.ts";
 import { CrashWorkload } from "./crash-workload.ts";
 import { openJournal } from "./journal-harness.ts";
@@ -88,11 +90,11 @@ async function run(seed: number, sync: Sync): Promise<void> {
   }
 }
 
-for (const seed of seedsFromEnv(30)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 30 : 10)) {
   test(`what was acknowledged survives crashes (seed ${seed})`, () => run(seed, "always"));
 }
 
-for (const seed of seedsFromEnv(30)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 30 : 10)) {
   test(`with sync none, replicas and votes survive crashes (seed ${seed})`, () =>
     run(seed, "none"));
 }

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,7 +8,7 @@ import { type SimClock, settle } from "../../src/testing/sim-clock.ts";
 import type { SimOperation } from "../../src/testing/sim-faults.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom, seedsFromEnv } from "../support/prng.ts";
-import { IS_SHORT_RUN } from "../support/test-scope.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { CrashWorkload } from "./crash-workload.ts";
 import {
   append,
@@ -184,7 +185,7 @@ async function failAt(seed: number, op: SimOperation, after: number): Promise<bo
   return isHit;
 }
 
-for (const seed of seedsFromEnv(IS_SHORT_RUN ? 1 : 2)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 2 : 1)) {
   for (const { op } of KINDS) {
     test(`nothing acknowledged is lost by a failed ${op}, whichever it is (seed ${seed})`, async () => {
       let hits = 0;

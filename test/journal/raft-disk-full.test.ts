@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,6 +8,7 @@ import type { Journal } from "../../src/journal/journal.ts";
 import type { RaftWrite } from "../../src/journal/types.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { isAtLeast } from "../support/tier.ts";
 import {
   appendRaft,
   entriesOf,
@@ -263,7 +265,7 @@ async function run(seed: number): Promise<number> {
   return owners.reduce((sum, { refusals }) => sum + refusals, 0);
 }
 
-for (const seed of seedsFromEnv(40)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 40 : 14)) {
   test(`refused writes that are handed in again keep their order (seed ${seed})`, async () => {
     await run(seed);
   });

@@ -1,3 +1,6 @@
+// @tiers ci
+// @needs systemd-analyze
+
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -59,9 +62,7 @@ test("every alert is about metrics that exist, and says what to do", () => {
   }
 });
 
-test("systemd accepts the unit", {
-  skip: spawnSync("systemd-analyze", ["--version"]).status !== 0 && "there is no systemd-analyze",
-}, (t) => {
+test("systemd accepts the unit", (t) => {
   const dir = mkdtempSync(join(tmpdir(), "proglog-unit-"));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
   const unit = readFileSync("deploy/systemd/proglog.service", "utf8");

@@ -1,4 +1,6 @@
+// @tiers fast ci
 // @runtimes bun node
+// @needs root ip
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +14,8 @@ import { resolveSettings } from "../../src/server/load-settings.ts";
 import { Server } from "../../src/server/server.ts";
 import { eventually } from "../support/eventually.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
-import { readFileWithoutNames, whyNoNames } from "../support/silent-names.ts";
+import { readFileWithoutNames } from "../support/silent-names.ts";
+import { fromTier } from "../support/tier.ts";
 import { Collector, type SentSpan } from "./collector.ts";
 
 process.env["OTEL_EXPORTER_OTLP_PROTOCOL"] = "http/json";
@@ -147,7 +150,7 @@ const SENDER = JSON.stringify(
   new URL("../../src/observability/exporters.ts", import.meta.url).href,
 );
 
-test("a collector whose name is not found does not stop the disk", { skip: whyNoNames }, () => {
+test("a collector whose name is not found does not stop the disk", fromTier("ci"), () => {
   const outcome = readFileWithoutNames(`
     const { openOtlpSender } = await import(${SENDER});
     const logger = { warn() {}, error() {}, info() {} };

@@ -1,4 +1,5 @@
-// @runtimes bun node own-process
+// @runtimes bun node
+// @schedule own-process
 
 // The part of the contract that needs a real disk: modes, large files, system errors, descriptors and memory maps.
 import assert from "node:assert/strict";

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 import { test } from "node:test";
 import { messageType } from "../../src/raft/core-messages.ts";

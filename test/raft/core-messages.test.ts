@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

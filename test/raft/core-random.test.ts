@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,11 +10,12 @@ import { messageTo } from "../../src/raft/core-messages.ts";
 import { WasmCore } from "../../src/raft/wasm-core.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { RAFT_MODULE } from "../support/raft-core.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { confOf } from "./core-cluster.ts";
 import { CoreReplica, ELECTION_TICKS } from "./core-replica.ts";
 import { seededWorld } from "./core-world.ts";
 
-const SEEDS = 12;
+const SEEDS = isAtLeast("release") ? 12 : 4;
 const STEPS = 3000;
 const IDS = [1, 2, 3, 4, 5];
 /** In the beginning the others are not members. */

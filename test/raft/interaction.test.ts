@@ -1,4 +1,6 @@
-// @runtimes node
+// @tiers ci
+// @runtimes bun node
+// @needs go
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -10,12 +12,7 @@ import { TestCore } from "./interaction/test-core.ts";
 /** None is left out: all of etcd's scripts of v3.7.0 pass. */
 const SCRIPTS_MIN = 28;
 
-const loaded = loadInteraction();
-if (typeof loaded === "string") {
-  test("etcd's interaction scripts, through WebAssembly", { skip: loaded }, () => {});
-} else {
-  describe("etcd's interaction scripts, through WebAssembly", () => runScripts(loaded));
-}
+describe("etcd's interaction scripts, through WebAssembly", () => runScripts(loadInteraction()));
 
 function runScripts({ module, scripts }: InteractionModule): void {
   test("they are all there", () => {

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,6 +10,7 @@ import {
   ProposalBudget,
 } from "../../src/raft/proposal-budget.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { isAtLeast } from "../support/tier.ts";
 
 const LIMITS = { bytesMax: 100, partitionBytesMax: 40, waitingBytesMax: 60, waitingCountMax: 5 };
 
@@ -141,7 +143,7 @@ test("thousands who leave as soon as they are started need no deep stack", () =>
 });
 
 // Goal: limits hold and nobody is forgotten. Method: random requests, leaves and withdrawals on some partitions.
-for (const seed of seedsFromEnv(50)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 50 : 17)) {
   test(`limits hold, partitions are in order, and all get their turn (seed ${seed})`, () => {
     const random = makeRandom(seed);
     const proposalBudget = new ProposalBudget({

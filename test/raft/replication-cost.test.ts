@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // What a leader spends on replication, in entries and messages. All times are those of the simulated clock.
 

@@ -1,3 +1,4 @@
+// @tiers ci release
 // @runtimes bun
 
 import assert from "node:assert/strict";
@@ -18,7 +19,7 @@ import { runCli } from "../support/in-process/cli.ts";
 import { connect2 } from "../support/in-process/ports.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { callOn, envelope, type RawAnswer } from "../support/raw-calls.ts";
-import { IS_SHORT_RUN } from "../support/test-scope.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { proveServer } from "./peer/prove-server.ts";
 import { casesOf, type RequestCase, type Samples } from "./request-cases.ts";
 
@@ -178,7 +179,7 @@ async function tryCase(
   const fitting = others.filter(({ isJson }) => isJson !== true || tried.json !== undefined);
   // A short run leaves out every second way for a valid request.
   const isTried = (_: unknown, at: number) =>
-    !IS_SHORT_RUN || tried.isBeyond || (at + index) % 2 === 0;
+    isAtLeast("release") || tried.isBeyond || (at + index) % 2 === 0;
   // Servers speak one way only, and do not forward.
   const usable = isPeers ? framings.slice(0, 1) : [inTurn, ...fitting.filter(isTried)];
   const where = `${tried.method.parent.typeName}/${tried.method.name} with ${tried.name}`;

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes node
 
 import assert from "node:assert/strict";
@@ -5,7 +6,6 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
-import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { examplesOf, runUntilPrinted } from "./examples.ts";
 import { ServerForTests } from "./support.ts";
 
@@ -50,7 +50,7 @@ test("the examples run", () => {
   assert.deepEqual(lines.slice(3), ["true", "10000 10001"]);
 });
 
-test("the examples of job queues run", FULL_RUN_ONLY, async (t) => {
+test("the examples of job queues run", async (t) => {
   const server = await ServerForTests.start();
   t.after(() => server.stop());
   const env = { PROGLOG_BIN: "bin/proglog", ...process.env, PROGLOG_SERVER: server.address };
@@ -58,7 +58,7 @@ test("the examples of job queues run", FULL_RUN_ONLY, async (t) => {
   await runUntilPrinted([jobs], { env }, expected);
 });
 
-test("the tests with a simulated cluster pass", FULL_RUN_ONLY, () => {
+test("the tests with a simulated cluster pass", () => {
   const env = { ...process.env };
   // Else it would report to the runner of this test.
   delete env["NODE_TEST_CONTEXT"];

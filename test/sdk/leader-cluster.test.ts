@@ -1,4 +1,6 @@
+// @tiers ci release
 // @runtimes bun
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -9,7 +11,7 @@ import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
-import { IS_SHORT_RUN } from "../support/test-scope.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 // Goal: both clients reach the leader of a real cluster, and append every record once and in order while it changes.
@@ -236,7 +238,7 @@ test("produce moves its stream to the leader in order, even without a producer",
 });
 
 for (const signal of ["SIGKILL", "SIGSTOP"] as const) {
-  if (IS_SHORT_RUN && signal === "SIGSTOP") continue;
+  if (!isAtLeast("release") && signal === "SIGSTOP") continue;
   test(`produce appends each record once when its leader gets ${signal}`, async () => {
     const { leader, follower, offset } = await roles();
     const { feed, finish, texts } = await produceAt(follower, ["--producer-id=p"]);

@@ -1,3 +1,5 @@
+// @tiers ci
+
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,6 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @schedule own-process
 
 // Goal: a limit reaches the user by its name, and not as a timeout. Method: a real server, and tokens that need hours to pay
 // for what they have used.

@@ -1,4 +1,6 @@
+// @tiers ci
 // @runtimes bun
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { join } from "node:path";

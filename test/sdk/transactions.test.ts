@@ -1,3 +1,4 @@
+// @tiers fast ci
 // @runtimes bun
 
 // Goal: a transaction takes effect once or not at all, and its errors never claim more than is known. What all libraries
@@ -27,7 +28,7 @@ import {
 } from "../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { connect as connectWith } from "../../src/sdk/index.ts";
 import { LogError, toReport } from "../../src/sdk/log-error.ts";
-import { FULL_RUN_ONLY } from "../support/test-scope.ts";
+import { fromTier } from "../support/tier.ts";
 import { textsOf, useServer } from "./support.ts";
 
 let log: Log;
@@ -94,7 +95,7 @@ async function attemptsOf(client: Log, name: string, count: number, handle: Tran
 
 test(
   "concurrent transfers across partitions keep the total in every snapshot",
-  FULL_RUN_ONLY,
+  fromTier("ci"),
   async () => {
     await log.createTopic("accounts", { partitions: 3 });
     const accounts = log.topic("accounts", NUMBERS);
@@ -204,7 +205,7 @@ test("a test job shows what its handler has staged", async () => {
 
 test(
   "a worker commits only the outputs of calls that succeed in time, in the order of their key",
-  FULL_RUN_ONLY,
+  fromTier("ci"),
   () =>
     simulate({ servers: 1 }, async (simulation) => {
       const logged: string[] = [];
@@ -288,7 +289,7 @@ test("a handler that uses no transaction can be called without one, and its JSON
   assert.equal(batch([job], job), batch([{ record, ...delivery, fail }], { signal }));
 });
 
-test("handlers that contend for a key leave it to each other", FULL_RUN_ONLY, () =>
+test("handlers that contend for a key leave it to each other", fromTier("ci"), () =>
   simulate({ servers: 1, seed: 1 }, async (simulation) => {
     const client = simulation.connect();
     const input = await client.createQueue("in", "g");

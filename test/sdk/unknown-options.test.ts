@@ -1,4 +1,6 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @schedule own-process
 
 // Goal: no option of a JavaScript program is ignored silently. The process is its own, because each warning comes once.
 

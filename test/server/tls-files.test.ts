@@ -1,4 +1,6 @@
+// @tiers fast ci
 // @runtimes bun node
+// @needs openssl
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -9,6 +11,7 @@ import { after, before, test } from "node:test";
 import { resolveSettings, SettingError } from "../../src/server/load-settings.ts";
 import { readTlsFiles, warnOfDates, warnOfUsage } from "../../src/server/tls-files.ts";
 import { type Certificates, makeCertificates } from "../support/certificates.ts";
+import { fromTier } from "../support/tier.ts";
 
 // Goal: files as people save them are used whole or refused with the cause, never in part.
 
@@ -81,7 +84,7 @@ test("one damaged certificate of a bundle is named, and not those behind it drop
   );
 });
 
-test("a file of another kind is refused with what it is", async () => {
+test("a file of another kind is refused with what it is", fromTier("ci"), async () => {
   const openssl = (...args: string[]) => execFileSync("openssl", args, { cwd: dir, stdio: "pipe" });
   put("empty.pem", "");
   put("words.pem", "no certificate");
@@ -154,25 +157,37 @@ test("certificates that are not valid now are warned of, and used", async () => 
   assert.match(early ?? "", /^The certificate of --tls-cert is not valid before 20[-T:\d]+Z: /);
 });
 
-test("a certificate that is not valid for client authentication is warned of where other servers see it", () => {
-  const certOf = (usage: string) => {
-    const options = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];
-    const usages = usage === "" ? [] : ["-addext", `extendedKeyUsage=${usage}`];
-    const args = ["req", "-x509", ...options, "-subj", "/CN=x", "-keyout", join(dir, "usage.key")];
-    const cert = execFileSync("openssl", [...args, ...usages], { stdio: "pipe" }).toString();
-    return { cert, key: "", clientCa: made.ca };
-  };
-  assert.deepEqual(warnOfUsage(certOf(""), true), [], "it is good for everything");
-  assert.deepEqual(warnOfUsage(certOf("serverAuth,clientAuth"), true), []);
-  const [warning, ...others] = warnOfUsage(certOf("serverAuth"), true);
-  assert.match(
-    warning ?? "",
-    /^The certificate of --tls-cert is not valid for client authentication \(no clientAuth\)/,
-  );
-  assert.deepEqual(others, []);
-  assert.deepEqual(warnOfUsage(certOf("serverAuth"), false), [], "no other server sees it");
-  assert.equal(warnOfUsage(certOf("clientAuth"), true).length, 1);
-});
+test(
+  "a certificate that is not valid for client authentication is warned of where other servers see it",
+  fromTier("ci"),
+  () => {
+    const certOf = (usage: string) => {
+      const options = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];
+      const usages = usage === "" ? [] : ["-addext", `extendedKeyUsage=${usage}`];
+      const args = [
+        "req",
+        "-x509",
+        ...options,
+        "-subj",
+        "/CN=x",
+        "-keyout",
+        join(dir, "usage.key"),
+      ];
+      const cert = execFileSync("openssl", [...args, ...usages], { stdio: "pipe" }).toString();
+      return { cert, key: "", clientCa: made.ca };
+    };
+    assert.deepEqual(warnOfUsage(certOf(""), true), [], "it is good for everything");
+    assert.deepEqual(warnOfUsage(certOf("serverAuth,clientAuth"), true), []);
+    const [warning, ...others] = warnOfUsage(certOf("serverAuth"), true);
+    assert.match(
+      warning ?? "",
+      /^The certificate of --tls-cert is not valid for client authentication \(no clientAuth\)/,
+    );
+    assert.deepEqual(others, []);
+    assert.deepEqual(warnOfUsage(certOf("serverAuth"), false), [], "no other server sees it");
+    assert.equal(warnOfUsage(certOf("clientAuth"), true).length, 1);
+  },
+);
 
 test("a key that is not the certificate's, and a chain in the wrong order, are told apart", async () => {
   put("other.key", made.client.key);

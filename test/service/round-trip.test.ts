@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: whatever a read returns, every append path accepts, and none stores a header of the server that it was sent.

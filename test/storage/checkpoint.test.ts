@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,6 +19,7 @@ import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import fc from "../support/fast-check.ts";
 import { runGolden } from "../support/golden.ts";
 import { makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { hex, onDisks, readFile, utf8, writeFile } from "./fixture.ts";
 
 const DIR = "topics/7";
@@ -158,7 +160,7 @@ test("no space leaves the checkpoint before valid; any other error is the disk's
 });
 
 // Goal: after a power cut there is a whole checkpoint: the last that was written or the one after it.
-for (const seed of seedsFromEnv(50)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 50 : 17)) {
   test(`a checkpoint is never torn by a power cut (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     let fs = new SimFileSystem(random);

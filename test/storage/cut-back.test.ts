@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -22,6 +23,7 @@ import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { newLog } from "../support/raw-log.ts";
+import { isAtLeast } from "../support/tier.ts";
 import {
   appendBodies,
   BATCHES,
@@ -471,7 +473,7 @@ async function run(seed: number, source: Log): Promise<number> {
   return follower.next;
 }
 
-for (const seed of seedsFromEnv(40)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 40 : 14)) {
   test(`a replica that takes snapshots is always where one left it (seed ${seed})`, async () => {
     await run(seed, await sourceOnce());
   });

@@ -1,7 +1,9 @@
+// @tiers fast ci
 // @runtimes bun node
+// @needs root
 
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdir, mkdtemp, rm, symlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -12,6 +14,7 @@ import { isAlive, processIdentity } from "../../src/platform/process.ts";
 import { lockByName, lockFolder } from "../../src/storage/folder-lock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../support/prng.ts";
+import { fromTier } from "../support/tier.ts";
 import { onDisks } from "./fixture.ts";
 
 const nobodyIsAlive = () => false;
@@ -111,25 +114,18 @@ test("a process that is killed gives the folder free, and another path is the sa
   }));
 
 const CONTAINER = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"];
-const [unshare = "", ...unshareArgs] = CONTAINER;
-const hasContainers = spawnSync(unshare, [...unshareArgs, "true"]).status === 0;
 
-test(
-  "a process in another container keeps the folder",
-  {
-    skip: hasContainers ? false : "needs unshare(1) and user namespaces",
-  },
-  () =>
-    inFolder(async (root) => {
-      const child = holder(root, [...CONTAINER, "--mount-proc"]);
-      const ended = once(child, "exit");
-      try {
-        assert.ok(child.stdout !== null);
-        await once(child.stdout, "data");
-        await assert.rejects(take(root), { reason: "DATA_DIR_LOCKED", metadata: { pid: "1" } });
-      } finally {
-        child.kill("SIGKILL");
-        await ended;
-      }
-    }),
+test("a process in another container keeps the folder", fromTier("ci"), () =>
+  inFolder(async (root) => {
+    const child = holder(root, [...CONTAINER, "--mount-proc"]);
+    const ended = once(child, "exit");
+    try {
+      assert.ok(child.stdout !== null);
+      await once(child.stdout, "data");
+      await assert.rejects(take(root), { reason: "DATA_DIR_LOCKED", metadata: { pid: "1" } });
+    } finally {
+      child.kill("SIGKILL");
+      await ended;
+    }
+  }),
 );

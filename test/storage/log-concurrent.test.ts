@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 // What concurrent-callers.ts does, on a disk that is full now and then.
 // Replay one run: SEED=17 node --test test/storage/log-concurrent.test.ts
@@ -9,10 +10,11 @@ import { Log } from "../../src/storage/log.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { openRandom, Twin } from "./concurrent-callers.ts";
 import { DIR } from "./fixture.ts";
 
-for (const seed of seedsFromEnv(40)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 40 : 14)) {
   test(`concurrent callers see one array (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const fs = new SimFileSystem(random);

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // Goal: after a power cut at any moment a log holds what its last checkpoint says is synced, dense, in
 // order and unchanged, and nothing else. Method: lives of random appends, rolls, syncs, trims and reads on

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // A full disk is waited for.
 import assert from "node:assert/strict";

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // What opening and trimming must have made durable before they go on: random power cuts
 // meet these moments too rarely.

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // Other write errors than a full disk, and every sync error, are final.
 import assert from "node:assert/strict";

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // Folders as proglog-rs leaves them when it is killed: it writes through memory-mapped files that it extends
 // with zeros.

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // What opening makes of a folder that a crash or a bad disk left: the newest segment.
 import assert from "node:assert/strict";

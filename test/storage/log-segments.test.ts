@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci
+// @runtimes bun node
 
 // Rotation, loading, gaps and damage of closed segments.
 import assert from "node:assert/strict";

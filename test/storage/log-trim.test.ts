@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // Opening at a synced extent, and dropping old segments.
 import assert from "node:assert/strict";

@@ -1,3 +1,4 @@
+// @tiers fast release
 // @runtimes bun node
 
 import assert from "node:assert/strict";
@@ -9,6 +10,7 @@ import { lockByName, type NamedLock } from "../../src/storage/folder-lock.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { isAtLeast } from "../support/tier.ts";
 import { onDisks, readFile, text, utf8, writeFile } from "./fixture.ts";
 
 /** Start times have spaces and colons on some systems. */
@@ -136,7 +138,7 @@ for (const op of ["write", "sync", "list", "rename"] as const) {
 // Goal: two never have the folder, however they interleave, over a dead one's lock or none,
 // and nobody is locked out by what dead ones left. Method: several try at once, some die at a
 // random step; those that won are counted; afterwards one more tries alone.
-for (const seed of seedsFromEnv(60)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 60 : 20)) {
   test(`at most one process has the folder (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const machine = new Machine();
@@ -171,7 +173,7 @@ for (const seed of seedsFromEnv(60)) {
   });
 }
 
-for (const seed of seedsFromEnv(60)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 60 : 20)) {
   test(`nobody is locked out by one that died while locking (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const machine = new Machine();

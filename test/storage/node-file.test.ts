@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { readNodeFile, writeNodeFile } from "../../src/storage/node-file.ts";

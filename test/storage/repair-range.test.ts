@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,6 +13,7 @@ import { settle } from "../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { newLog } from "../support/raw-log.ts";
+import { isAtLeast } from "../support/tier.ts";
 import {
   allData,
   appendBodies,
@@ -306,6 +308,6 @@ async function run(seed: number): Promise<void> {
   assert.equal(data.length, 40);
 }
 
-for (const seed of seedsFromEnv(60)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 60 : 20)) {
   test(`what rots is repaired from a peer, also after a crash (seed ${seed})`, () => run(seed));
 }

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // The system may fail to write back what it took, long after the write, and tells only who has had the file open
 // since. Whoever closes it before is never told.

@@ -4,10 +4,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
-import { findProgram, installProgram } from "./conda-forge.ts";
 import { freePort } from "./free-port.ts";
 
-const GARAGE = { name: "garage", version: "2.2", check: "--version" };
 const START_MS_MAX = 30_000;
 
 export interface Key {
@@ -21,27 +19,18 @@ export class Garage {
   readonly bucket = "backups";
   /** Of the owner of the bucket. */
   readonly key: Key;
-  readonly #program: string;
   readonly #dir: string;
   readonly #process: ChildProcess;
   readonly port: number;
 
-  private constructor(program: string, dir: string, port: number, process: ChildProcess, key: Key) {
-    this.#program = program;
+  private constructor(dir: string, port: number, process: ChildProcess, key: Key) {
     this.#dir = dir;
     this.port = port;
     this.#process = process;
     this.key = key;
   }
 
-  /** Installs Garage where it is missing. @returns why there is none */
-  static whyNot(): string | undefined {
-    return installProgram(GARAGE);
-  }
-
   static async start(): Promise<Garage> {
-    const program = findProgram(GARAGE);
-    if (program === undefined) throw new Error("Call whyNot() first");
     const dir = mkdtempSync(join(tmpdir(), "proglog-garage-"));
     const [port, rpcPort] = [await freePort(), await freePort()];
     const config = join(dir, "garage.toml");
@@ -61,8 +50,8 @@ export class Garage {
         `api_bind_addr = "127.0.0.1:${port}"`,
       ].join("\n"),
     );
-    const child = spawn(program, ["-c", config, "server"], { stdio: "ignore" });
-    const garage = new Garage(program, dir, port, child, newKey());
+    const child = spawn("garage", ["-c", config, "server"], { stdio: "ignore" });
+    const garage = new Garage(dir, port, child, newKey());
     try {
       await garage.#prepare();
       return garage;
@@ -136,7 +125,7 @@ export class Garage {
 
   #run(...args: string[]): string {
     const flags = ["-c", join(this.#dir, "garage.toml")];
-    return execFileSync(this.#program, [...flags, ...args], {
+    return execFileSync("garage", [...flags, ...args], {
       encoding: "utf8",
       stdio: ["ignore", "pipe", "pipe"],
     });

@@ -5,10 +5,6 @@ import { join } from "node:path";
 
 const ISOLATED = ["--mount", "--net"] as const;
 
-/** Why a program cannot be run with a name server of its own; false when it can. */
-export const whyNoNames =
-  spawnSync("unshare", [...ISOLATED, "true"]).status !== 0 && "namespaces need root";
-
 const BEFORE = `
 import { createSocket } from "node:dgram";
 import { writeSync } from "node:fs";

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Topic } from "proglog";
 import { type Simulation, simulate } from "proglog/testing";
-import { FULL_RUN_OR_BUN } from "../support/test-scope.ts";
 
 // Goal: people can test their consumers against fail-overs, lost answers and leases that run out. Method: write such
 // tests, and look at what they see.
@@ -121,7 +120,7 @@ async function disturbedRun(simulation: Simulation): Promise<readonly string[]> 
   return [...handled, simulation.now().toISOString()];
 }
 
-test("the same seed gives the same run, whatever breaks in it", FULL_RUN_OR_BUN, async () => {
+test("the same seed gives the same run, whatever breaks in it", async () => {
   const first = await simulate({ seed: 1 }, disturbedRun);
   assert.deepEqual(await simulate({ seed: 1 }, disturbedRun), first);
   assert.notDeepEqual(await simulate({ seed: 2, servers: 1 }, disturbedRun), first);

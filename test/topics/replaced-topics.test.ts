@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // Goal: what a client keeps of a topic (epochs, delivery ids, offsets) is never mistaken in another topic of that name.
 // Method: nodes in this process whose clocks stand still unless a test moves them, with an archive in memory.

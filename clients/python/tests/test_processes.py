@@ -10,9 +10,6 @@ from test_lifecycle import start
 
 from proglog import Topic, connect
 
-FULL_RUN_ONLY = pytest.mark.skipif(
-    os.environ.get("TEST_SCOPE") == "short", reason="runs in npm run test:release"
-)
 PATCH = "from gevent import monkey; monkey.patch_all()\n"
 FORK = """
 import os, proglog
@@ -44,9 +41,7 @@ with proglog.connect(URL) as one, proglog.connect(URL) as other:
 """
 
 
-@pytest.mark.parametrize(
-    "patch", ["", pytest.param(PATCH, marks=FULL_RUN_ONLY)], ids=["threads", "gevent"]
-)
+@pytest.mark.parametrize("patch", ["", PATCH], ids=["threads", "gevent"])
 def test_a_client_works_after_a_fork(topic: Topic, patch: str) -> None:
     _, errors = start(patch + FORK, topic).communicate(timeout=60)
     expected = ["unused", "staged", "parent", "used", "staged", "parent"]

@@ -5,7 +5,7 @@ import { FORWARDED_HEADER, PARTITION_HEADER } from "../../../src/frontend/http-o
 import { AccessService } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { proveServer } from "../../rpc/peer/prove-server.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { type Credential, KINDS, type Kind, TOPIC_ACTIONS } from "./callers.ts";
 import { CLUSTER_SECRET, GuardedCluster } from "./cluster.ts";
 import { type Encoded, type Entrance, hasSecret } from "./entrances.ts";
@@ -31,7 +31,7 @@ const ABOUT_PARTITIONS = /partition/i;
 const MISSING_PARTITION = 999;
 
 /** In a short run, the two servers take turns from one encoding to the next. */
-const SERVERS_PER_ENCODING = IS_SHORT_RUN ? 1 : 2;
+const SERVERS_PER_ENCODING = isAtLeast("release") ? 2 : 1;
 
 /** A caller, and the outcome that it must get. */
 type Column = readonly [Credential, RegExp];

@@ -8,7 +8,6 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
-import { FULL_RUN_OR_BUN } from "../../support/test-scope.ts";
 import { writeProgram } from "../support/terminal.ts";
 
 // Goal: what a shell passes to the program and takes from it stays the same bytes. Method: files and pipes of bash.
@@ -35,7 +34,7 @@ async function shell(line: string): Promise<Buffer> {
   return (await promisify(execFile)("bash", ["-c", `set -o pipefail; ${line}`], options)).stdout;
 }
 
-test("a file of every byte goes in and comes out identical", FULL_RUN_OR_BUN, async () => {
+test("a file of every byte goes in and comes out identical", async () => {
   await server.run(["topic", "create", "bytes"]);
   // Many lengths, some of them longer than what is read at once.
   const parts = Array.from({ length: 400 }, (_, place) => randomBytes((place * 97) % 3000));

@@ -1,9 +1,12 @@
+// @tiers ci
+// @needs script
+
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
-import { HAS_TERMINAL, Terminal, writeProgram } from "../support/terminal.ts";
+import { Terminal, writeProgram } from "../support/terminal.ts";
 
 // Goal: what people see. Method: the program in a real pseudo-terminal.
 let dir = "";
@@ -27,9 +30,7 @@ after(async () => {
   removeFolder(dir);
 });
 
-const skip = HAS_TERMINAL ? false : "needs script of util-linux";
-
-test("topic list shows records, size and age within the width", { skip }, async () => {
+test("topic list shows records, size and age within the width", async () => {
   const terminal = new Terminal("proglog topic list", env, 50);
   assert.equal(await terminal.end(), 0);
   const [head, , orders = ""] = terminal.screen.trim().split("\r\n");
@@ -42,7 +43,7 @@ test("topic list shows records, size and age within the width", { skip }, async 
   assert.match(stdout.toString(), row);
 });
 
-test("a terminal shows control characters of records, and a pipe gets them", { skip }, async () => {
+test("a terminal shows control characters of records, and a pipe gets them", async () => {
   await server.run(["topic", "create", "hostile"]);
   const { stderr } = await server.run([
     "produce",
@@ -60,7 +61,7 @@ test("a terminal shows control characters of records, and a pipe gets them", { s
   assert.equal(stdout.toString(), "\u001b]0;gone\u0007;b\nc;");
 });
 
-test("produce says that it waits for typed lines", { skip }, async () => {
+test("produce says that it waits for typed lines", async () => {
   await server.run(["topic", "create", "typed"]);
   const terminal = new Terminal("proglog produce typed", env);
   await terminal.until(/Type one record per line\. To finish, press Ctrl-D at the start of a line/);
@@ -71,9 +72,7 @@ test("produce says that it waits for typed lines", { skip }, async () => {
   assert.match(terminal.screen, /Produced 1 record to typed, offset 0/);
 });
 
-test("a question is answered by Ctrl-C as by a signal, and by Ctrl-D with no", {
-  skip,
-}, async () => {
+test("a question is answered by Ctrl-C as by a signal, and by Ctrl-D with no", async () => {
   const topic = "orders-of-the-whole-northern-hemisphere";
   for (const [key, code] of [
     ["\u0003", 130],
@@ -87,7 +86,7 @@ test("a question is answered by Ctrl-C as by a signal, and by Ctrl-D with no", {
   }
 });
 
-test("long work says on one line how far it is, which is gone at the end", { skip }, async () => {
+test("long work says on one line how far it is, which is gone at the end", async () => {
   await server.run(["topic", "create", "long"]);
   const pipe = join(dir, "pipe");
   // It waits for the other end of the pipe for as long as this test wants.

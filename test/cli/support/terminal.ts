@@ -1,13 +1,9 @@
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PROGLOG } from "../../support/child-process/cli.ts";
 
 const PATIENCE_MS = 20_000;
-
-/** Programs run in a pseudo-terminal by `script` of util-linux; that of other systems takes other flags. */
-export const HAS_TERMINAL =
-  process.platform === "linux" && spawnSync("script", ["--version"]).status === 0;
 
 /** Writes a program `proglog` into a folder, which runs {@link PROGLOG}. */
 export function writeProgram(dir: string): void {

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast ci
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +13,7 @@ import { Several } from "../../support/simulated/cluster.ts";
 import { appendAborted, appendOpen } from "../../support/simulated/held-transactions.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { startOn } from "../../support/simulated/stopped-node.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
+import { fromTier } from "../../support/tier.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
 import { applyCommand } from "../../topics/apply-command.ts";
 import { toBody, toText } from "../../topics/compaction/mirror.ts";
@@ -119,7 +120,7 @@ test("an erasure reaches into compressed segments, and leaves the end of the con
 
 test(
   "ranges stay until every replica has erased their records, and no repair brings one back",
-  FULL_RUN_ONLY,
+  fromTier("ci"),
   async (t) => {
     const cluster = await Several.three(1, SHORT);
     t.after(() => cluster.closeAll());
@@ -157,7 +158,7 @@ test(
 
 test(
   "a replica erases what it has copied before an erasure interrupted its snapshot",
-  FULL_RUN_ONLY,
+  fromTier("ci"),
   async (t) => {
     const cluster = await Several.three(1, { settings: SETTINGS });
     t.after(() => cluster.closeAll());

@@ -1,11 +1,12 @@
-// @runtimes node
+// @tiers ci release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll } from "../../support/simulated/node.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 
 /** Nothing is answered from memory. */
 const NO_TAIL = { recentBytesMax: 0, topicRecentBytesMax: 0 };
@@ -153,7 +154,7 @@ test("Damage in the segment that is written to is made good, too", async () => {
 
 // Goal: whatever is damaged, as long as each record is whole somewhere, every replica comes to be what it was, and
 // no read gives anything else. Method: each store is damaged at random on up to two of three servers.
-for (const seed of seedsFromEnv(IS_SHORT_RUN ? 3 : 8)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 8 : 3)) {
   test(`Random damage is made good wherever one replica is whole (seed ${seed})`, async () => {
     const cluster = await three(seed);
     const random = makeRandom(seed);

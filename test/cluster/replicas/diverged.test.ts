@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,7 +16,6 @@ import { makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendAborted } from "../../support/simulated/held-transactions.ts";
 import { readAll, textOf, texts } from "../../support/simulated/node.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 
 // Server `a` is put back to a snapshot, and forms a majority with `b`, which has missed what `a` and `c` acknowledged.
 
@@ -319,7 +319,7 @@ for (const [how, termsAhead, others] of [
   });
 }
 
-test("the kept directory shows which of the lost records were aborted", FULL_RUN_ONLY, async () => {
+test("the kept directory shows which of the lost records were aborted", async () => {
   const lose = async (cluster: Several) =>
     cluster.run(appendAborted((await cluster.leads("t")).node, "t", texts("aborted")));
   const { cluster } = await diverge({ lose, laterCount: 0 });

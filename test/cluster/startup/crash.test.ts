@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,9 +10,12 @@ import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { liveThrough, tryToStart } from "../../support/simulated/crashes.ts";
 import { type Life, readAll, startNode, texts } from "../../support/simulated/node.ts";
-import { FAULT_STRIDE } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { Client } from "../client.ts";
 import { NodeModel, TopicModel } from "../node-model.ts";
+
+/** The number of operations from one injected fault to the next. */
+const STRIDE = isAtLeast("release") ? 1 : 3;
 
 const LIVES = 5;
 const CLIENTS = 5;
@@ -20,7 +24,7 @@ const CLIENTS = 5;
 // apply, rotation, checkpoint, trim, retention, creation or deletion of a topic, recovery itself. Method: several
 // clients on a simulated disk that keeps any subset of unsynced writes; the machine stops at a random step; an
 // oracle compares what is there afterwards with what the clients were told. Replay one: SEED=17 node --test FILE
-for (const seed of seedsFromEnv(25)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 25 : 9)) {
   test(`what clients were told holds after crashes (seed ${seed})`, async () => {
     await runLives(seed);
   });
@@ -37,7 +41,7 @@ for (const first of ["a power cut", "the end of the process"] as const) {
 }
 
 async function stopEverywhere(isPowerCut: boolean): Promise<number> {
-  for (let stop = 1; ; stop += FAULT_STRIDE) {
+  for (let stop = 1; ; stop += STRIDE) {
     const random = makeRandom(stop);
     const world = new NodeModel();
     world.topics.set("default", new TopicModel("default", 1, {}));
@@ -131,7 +135,7 @@ for (const ending of ["a power cut", "the end of the process"] as const) {
 
 // With `--sync none` the end of the process loses nothing. A power cut may, but never so that a start is refused
 // or a batch is torn.
-for (const seed of seedsFromEnv(20)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 20 : 7)) {
   test(`with --sync none what is there is whole (seed ${seed})`, async () => {
     const random = makeRandom(seed * 104_729);
     let fs = new SimFileSystem(random);
@@ -161,7 +165,7 @@ for (const seed of seedsFromEnv(20)) {
 // The same by exhaustion: a power cut after each sync of a run of everything takes all that was not synced.
 test("with --sync none what is there is whole wherever only what was synced is left", async () => {
   const settings = { sync: "none" } as const;
-  for (let stop = 1; ; stop += FAULT_STRIDE) {
+  for (let stop = 1; ; stop += STRIDE) {
     const fs = new SimFileSystem(makeRandom(stop));
     let syncs = 0;
     fs.onStep((_step, operation) => {

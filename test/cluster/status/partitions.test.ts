@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // Goal: the status, the load and the metrics show a partitioned topic as one, and name a partition that has a problem.
 import assert from "node:assert/strict";

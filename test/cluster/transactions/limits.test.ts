@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";

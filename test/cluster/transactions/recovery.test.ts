@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast ci
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
@@ -8,7 +9,7 @@ import { propose } from "../../../src/cluster/transactions/propose.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendOpen } from "../../support/simulated/held-transactions.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
+import { fromTier } from "../../support/tier.ts";
 import { commitOf } from "../../topics/transactions/machine.ts";
 import { commit } from "./native-commit.ts";
 
@@ -102,7 +103,7 @@ for (const [when, slowUs, stepUs] of [
 ] as const) {
   test(
     `a retry whose ID is forgotten is not committed again after ${when}`,
-    FULL_RUN_ONLY,
+    fromTier("ci"),
     async (t) => {
       const cluster = await Several.three();
       t.after(() => cluster.closeAll());

@@ -1,4 +1,6 @@
-// @runtimes bun node own-process
+// @tiers ci
+// @runtimes bun node
+// @schedule own-process
 
 /** Fills the budget with groups of each shape, and compares what the coordinator counts with what the runtime retains. */
 import assert from "node:assert/strict";

@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -17,33 +17,29 @@ export interface InteractionModule {
 /**
  * The scripts are etcd's and lie in Go's module cache; the module is built out of the product's
  * sources once, with a tag, and kept.
- *
- * @returns why it is not to be had where there is no Go
  */
-export function loadInteraction(): InteractionModule | string {
-  const version = spawnSync("go", ["env", "GOVERSION"], { encoding: "utf8" });
-  if (version.status !== 0) return "there is no Go";
-  const dir = moduleDir();
-  if (dir === undefined) return `Go cannot get ${RAFT_MODULE}`;
-  const testdata = join(dir, "testdata");
+export function loadInteraction(): InteractionModule {
+  const version = execFileSync("go", ["env", "GOVERSION"], { encoding: "utf8" });
+  const testdata = join(downloadModules(), "testdata");
   const names = readdirSync(testdata).filter((name) => name.endsWith(".txt"));
   const scripts = names.map((name) => ({ name, text: readFileSync(join(testdata, name), "utf8") }));
-  const bytes = readFileSync(build(version.stdout.trim()));
+  const bytes = readFileSync(build(version.trim()));
   return { module: new WebAssembly.Module(bytes), scripts };
 }
 
-/** Gets all modules that are needed. @returns where the library is; undefined when one cannot be had */
-function moduleDir(): string | undefined {
+/** @returns the directory of the Raft library */
+function downloadModules(): string {
   const required = readFileSync(join(SOURCES, "go.mod"), "utf8").matchAll(/^\t(\S+) (v\S+)$/gm);
   const wanted = [...required].map(([, path, version]) => `${path}@${version}`);
   const options = { encoding: "utf8", timeout: SECONDS_MAX * 1000 } as const;
-  const { status, stdout } = spawnSync("go", ["mod", "download", "-json", ...wanted], options);
-  if (status !== 0) return undefined;
+  const stdout = execFileSync("go", ["mod", "download", "-json", ...wanted], options);
   const found = JSON.parse(`[${stdout.replaceAll("}\n{", "},{")}]`) as readonly {
     readonly Path: string;
     readonly Dir: string;
   }[];
-  return found.find(({ Path }) => Path === RAFT_MODULE)?.Dir;
+  const library = found.find(({ Path }) => Path === RAFT_MODULE);
+  if (library === undefined) throw new Error(`go.mod does not require ${RAFT_MODULE}`);
+  return library.Dir;
 }
 
 function build(version: string): string {

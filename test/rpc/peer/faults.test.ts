@@ -1,4 +1,5 @@
-// @runtimes bun node own-process
+// @runtimes bun node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import net from "node:net";

@@ -1,5 +1,3 @@
-// @runtimes node
-
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
@@ -7,18 +5,40 @@ import { parseTestFile } from "../../../scripts/test/files.ts";
 
 const parse = (text: string) => parseTestFile("a.test.ts", text);
 
-test("the first line declares the runtimes, and a file without a declaration is portable", () => {
-  for (const [line, runtimes, needsOwnProcess] of [
-    ["// @runtimes bun node", ["bun", "node"], false],
-    ["// @runtimes bun", ["bun"], false],
-    ["// @runtimes node", ["node"], false],
-    ["// @runtimes bun own-process", ["bun"], true],
-    ["// @runtimes node own-process", ["node"], true],
-    ["// @runtimes bun node own-process", ["bun", "node"], true],
-  ] as const) {
-    assert.deepEqual(parse(`${line}\n\ncode`), { path: "a.test.ts", runtimes, needsOwnProcess });
+const runsOf = (...header: string[]) =>
+  parse([...header, "", "code"].join("\n")).runs.map(({ tier, runtime }) => `${tier} ${runtime}`);
+
+test("a file without a header runs on Bun in the fast tier, and on Node.js before a release", () => {
+  assert.deepEqual(runsOf("// Runs a server."), ["fast bun", "release node"]);
+});
+
+test("the first runtime runs in every declared tier, and the second one once after the fast tier", () => {
+  const both = "// @runtimes bun node";
+  assert.deepEqual(runsOf("// @runtimes node"), ["fast node"]);
+  assert.deepEqual(runsOf(both), ["fast bun", "ci node"]);
+  assert.deepEqual(runsOf("// @tiers ci release", both), ["ci bun", "ci node", "release bun"]);
+  assert.deepEqual(runsOf("// @tiers release", both), ["release bun", "release node"]);
+});
+
+test("the header declares programs and the schedule, also with Windows line endings", () => {
+  const { needs, schedule } = parse(
+    "// @tiers ci\r\n// @needs go java\r\n// @schedule alone\r\n\r\ncode",
+  );
+  assert.deepEqual([needs, schedule], [["go", "java"], "alone"]);
+});
+
+test("a system test without a tier is an error", () => {
+  assert.throws(() => parseTestFile("test/system/a.test.ts", "code"), /must declare its tier/);
+});
+
+test("a test that is reserved for a tier in which its file does not run is an error", () => {
+  for (const helper of ["fromTier", "isAtLeast"]) {
+    assert.throws(() => parse(`// @tiers ci\n\n${helper}("release")`), /must include release/);
   }
-  assert.equal(parse("// Runs a server.\n\ncode").isPortable, true);
+});
+
+test("a file of the fast tier alone cannot need a program", () => {
+  assert.throws(() => parse("// @needs go\n\ncode"), /fast tier has no other programs/);
 });
 
 test("a malformed declaration is an error", () => {
@@ -26,6 +46,11 @@ test("a malformed declaration is an error", () => {
     "// @runtimes",
     "// @runtime node",
     "// @runtimes deno",
+    "// @runtimes bun bun",
+    "// @tier ci",
+    "// @tiers nightly",
+    "// @needs golang",
+    "// @schedule alone shared",
     "// @runtimes own-process",
     "// @own-process",
     "//@Runtimes node",
@@ -41,7 +66,7 @@ test("a declaration that is misplaced, repeated or not followed by an empty line
     "// @runtimes bun\n\n// @runtimes node\n\ncode",
     "// @runtimes node\ncode",
   ]) {
-    assert.throws(() => parse(text), /must be the first line/, text);
+    assert.throws(() => parse(text), /must begin on the first line/, text);
   }
 });
 

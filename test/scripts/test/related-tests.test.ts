@@ -7,7 +7,7 @@ import { relatedTests } from "../../../scripts/test/related-tests.ts";
 
 const TEXTS: Record<string, string> = {
   "test/architecture.test.ts": "",
-  "test/cluster/importer.test.ts": 'import { A } from "../../../src/topics/groups/dispatcher.ts";',
+  "test/cluster/importer.test.ts": 'import { A } from "../../src/topics/groups/dispatcher.ts";',
   "test/rpc/dispatcher.test.ts": 'import { A } from "../../src/rpc/dispatcher.ts";',
   "test/scripts/test/steps.test.ts": "",
   "test/topics/keys/sibling.test.ts": "",

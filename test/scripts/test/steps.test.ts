@@ -1,11 +1,13 @@
-// @runtimes node
-
 import assert from "node:assert/strict";
 import { existsSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 import { parseTestFile, readTestFile } from "../../../scripts/test/files.ts";
-import { ALL_STEPS } from "../../../scripts/test/steps.ts";
-import { SUITE_PATHS, suiteRuns } from "../../../scripts/test/suites.ts";
+import { stepsOf } from "../../../scripts/test/steps.ts";
+import { fileSteps, SUITES } from "../../../scripts/test/suites.ts";
+import { TIERS } from "../../support/tier.ts";
+import { KAFKA_SUITES } from "../../system/clients/kafka/suites.ts";
+
+const STEPS = TIERS.flatMap((tier) => stepsOf(tier).map((step) => ({ ...step, tier })));
 
 /** Walks a directory without the code under test, so that a file that the steps overlook is noticed. */
 function testFilesIn(directory: string): string[] {
@@ -16,48 +18,61 @@ function testFilesIn(directory: string): string[] {
   });
 }
 
-test("every test file is in exactly one step for each of its runtimes, and in no other step", () => {
+test("every test file is in exactly the steps that its header asks for", () => {
   const paths = ["bench", "examples", "npm", "scripts", "src", "test"].flatMap(testFilesIn);
   assert.ok(paths.includes("test/scripts/test/steps.test.ts"));
   for (const path of paths) {
-    const programs = ALL_STEPS.filter(
+    const scheduled = STEPS.filter(
       ({ command }) => command.includes(path) || command.includes(`./${path}`),
-    ).map(({ command }) => command[0]);
-    assert.deepEqual(programs.toSorted(), readTestFile(path).runtimes, path);
+    ).map(({ tier, command }) => `${tier} ${command[0]}`);
+    const declared = readTestFile(path).runs.map(({ tier, runtime }) => `${tier} ${runtime}`);
+    assert.notEqual(scheduled.length, 0, path);
+    assert.deepEqual(scheduled.toSorted(), declared.toSorted(), path);
   }
 });
 
-test("every path of a suite exists", () => {
+test("every suite that is a script, and every Kafka suite, belongs to a tier", () => {
+  const scripts = readdirSync("scripts/suites").filter((name) => name !== "suite.ts");
+  const suites = [...scripts, ...KAFKA_SUITES.map(({ name }) => `kafka.ts ${name}`)];
+  const isScheduled = (suite: string) =>
+    STEPS.some(({ command }) => `${command.join(" ")} `.includes(`scripts/suites/${suite} `));
   assert.deepEqual(
-    SUITE_PATHS.filter(({ path }) => !existsSync(path)),
+    suites.filter((suite) => !isScheduled(suite)),
     [],
   );
 });
 
-test("a portable file runs on Node.js only before a release", () => {
-  const runs = suiteRuns("rpc", [parseTestFile("test/rpc/a.test.ts", "")]);
+test("the steps of a tier have different names", () => {
+  const names = STEPS.map(({ tier, name }) => `${tier} ${name.replaceAll(":", "-")}`);
+  assert.deepEqual(names, [...new Set(names)]);
+});
+
+test("no step of the fast tier needs a program", () => {
   assert.deepEqual(
-    runs.map(({ name, isReleaseOnly }) => [name, isReleaseOnly]),
-    [
-      ["node:rpc:portable", true],
-      ["bun:rpc", undefined],
-    ],
+    STEPS.filter(({ tier, needs }) => tier === "fast" && needs.length > 0),
+    [],
   );
 });
 
-test("a file that needs its own process is kept out of the shared process", () => {
-  const runs = suiteRuns("rpc", [
-    { path: "test/rpc/a.test.ts", runtimes: ["bun", "node"], needsOwnProcess: false },
-    { path: "test/rpc/b.test.ts", runtimes: ["bun", "node"], needsOwnProcess: true },
-    { path: "test/cli/c.test.ts", runtimes: ["bun", "node"], needsOwnProcess: false },
-  ]);
+test("every directory of a suite exists", () => {
+  const directories = SUITES.flatMap(({ directories }) => directories);
   assert.deepEqual(
-    runs.map(({ name, command }) => [name, ...command.filter((arg) => /^[\w.].*\.ts$/.test(arg))]),
+    directories.filter((directory) => !existsSync(`test/${directory}`)),
+    [],
+  );
+});
+
+test("a file that needs a program or its own process has its own step", () => {
+  const headers = { a: "", b: "// @schedule own-process\n", c: "// @needs go\n", d: "" };
+  const files = Object.entries(headers).map(([name, header]) =>
+    parseTestFile(`test/rpc/${name}.test.ts`, `// @tiers ci\n${header}\n`),
+  );
+  assert.deepEqual(
+    fileSteps("ci", files).map(({ name, command, needs }) => [name, ...command.slice(3), ...needs]),
     [
-      ["node:rpc", "test/support/one-process.ts", "test/rpc/a.test.ts"],
-      ["node:rpc:own-process", "test/rpc/b.test.ts"],
-      ["bun:rpc", "./test/rpc/a.test.ts"],
-      ["bun:rpc:own-process", "./test/rpc/b.test.ts"],
+      ["bun:rpc", "./test/rpc/a.test.ts", "./test/rpc/d.test.ts"],
+      ["bun:rpc:b", "./test/rpc/b.test.ts"],
+      ["bun:rpc:c", "./test/rpc/c.test.ts", "go"],
     ],
   );
 });

@@ -1,3 +1,5 @@
+// @tiers ci
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { request as httpRequest } from "node:http";

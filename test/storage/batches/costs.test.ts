@@ -1,4 +1,5 @@
-// @runtimes bun own-process
+// @runtimes bun
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";

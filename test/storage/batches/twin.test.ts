@@ -1,3 +1,5 @@
+// @tiers fast release
+
 // Goal: a log returns the same frames and records whichever of them it stores in batch frames.
 // Method: random appends of both forms, compressions, compactions, restarts and copies are compared with a list of frames.
 
@@ -22,6 +24,7 @@ import { encodeRecords } from "../../../src/topics/record.ts";
 import { collect } from "../../support/in-process/api.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { keptBatch } from "../../support/stored-batches.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import {
   allData,
   appendBodies,
@@ -239,7 +242,7 @@ class Twin {
   }
 }
 
-for (const seed of seedsFromEnv(12)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 12 : 4)) {
   test(`a log with batch frames reads like one without (seed ${seed})`, async () => {
     const twin = new Twin(seed);
     await twin.run();

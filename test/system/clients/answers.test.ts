@@ -1,10 +1,12 @@
+// @tiers release
 // @runtimes node
+// @needs chromium
 
 import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
@@ -14,7 +16,7 @@ import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { EXECUTABLE, makeFolder, removeFolder } from "../../support/child-process/server.ts";
 import { freePort } from "../../support/free-port.ts";
 import { collect } from "../sim/product/collect.ts";
-import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { withChromium } from "./browser/chromium.ts";
 import {
   type ChatUser,
   checkBackend,
@@ -113,9 +115,7 @@ async function checkChat({ page, name, answer }: ChatUser): Promise<void> {
   assert.deepEqual(messages, [`Who is ${name}?`, answer]);
 }
 
-test("two users resume their answers through a leader kill, and neither can reach the other's", {
-  skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}, not on this machine`,
-}, async (t) => {
+test("two users resume their answers through a leader kill, and neither can reach the other's", async (t) => {
   const { cluster, origin, releaseAnswers } = await startExample(t);
   await withChromium(async (browser) => {
     const users = await Promise.all([

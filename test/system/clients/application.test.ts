@@ -1,8 +1,11 @@
+// @tiers ci
 // @runtimes node
+// @needs chromium
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import type { BrowserContext } from "playwright-core";
@@ -11,7 +14,7 @@ import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { lastingAddress } from "../../support/free-port.ts";
-import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
 // Goal: applications get each record once, whatever happens to servers. Method: the package's own client, in a page on
@@ -22,9 +25,7 @@ const CALLS_MS_MAX = 30_000;
 const dir = makeFolder("application");
 after(() => removeFolder(dir));
 
-test("on plain HTTP a page appends, follows and works, also after the server was killed, and eight tabs follow at once", {
-  skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}`,
-}, async (t) => {
+test("on plain HTTP a page appends, follows and works, also after the server was killed, and eight tabs follow at once", async (t) => {
   const outdir = resolve("dist/clients/browser");
   mkdirSync(outdir, { recursive: true });
   const page = "test/system/clients/browser/application.html";

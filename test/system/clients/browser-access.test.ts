@@ -1,8 +1,11 @@
+// @tiers ci
 // @runtimes node
+// @needs chromium
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import {
@@ -12,7 +15,7 @@ import {
   ServerProcess,
 } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
-import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
 // Goal: a tab has an identity of its own, and loses it when somebody says so anywhere in the cluster. Method: two
@@ -49,9 +52,7 @@ function proglog(server: ServerProcess, dataDir: string, args: readonly string[]
   }).toString();
 }
 
-test("a tab tails with a token, and its streams end when that is revoked on another server", {
-  skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}, not on this machine`,
-}, async (t) => {
+test("a tab tails with a token, and its streams end when that is revoked on another server", async (t) => {
   const dir = makeFolder("browser-access");
   const pages = await servePages({ "/": "test/system/clients/browser/page.html" });
   const secret = join(dir, "secret");

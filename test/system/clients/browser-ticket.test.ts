@@ -1,7 +1,9 @@
+// @tiers ci
 // @runtimes node
+// @needs chromium
 
 import assert from "node:assert/strict";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ownKeys, Provider, writeIssuers } from "../../access/issuers.ts";
@@ -10,8 +12,7 @@ import { RealServer } from "../../support/child-process/serve.ts";
 import { eventually } from "../../support/eventually.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
-import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
 // Goal: a ticket works on every server, also when the server that signed it is gone. Method: a page gets a ticket from
@@ -22,7 +23,6 @@ interface Following {
 }
 
 test("EventSource follows a stream with a ticket through the death of the leader that signed it", {
-  skip: FULL_RUN_ONLY.skip || (!existsSync(CHROMIUM) && `needs ${CHROMIUM}, not on this machine`),
   timeout: 120_000,
 }, async (t) => {
   const dir = makeFolder();

@@ -1,13 +1,16 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @needs chromium
+// @schedule own-process
 
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { after, type TestContext, test } from "node:test";
 import type { BrowserContext } from "playwright-core";
 import { makeCertificates } from "../../support/certificates.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { lastingAddress } from "../../support/free-port.ts";
-import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { withChromium } from "./browser/chromium.ts";
 import { checkOrigins, openClients } from "./browser/client.ts";
 import { servePages } from "./browser/page-server.ts";
 import { WAYS } from "./browser/ways.ts";
@@ -20,12 +23,6 @@ import { runBuildStep } from "./support/test-client.ts";
 
 const DIR = "dist/clients/browser";
 const PAGE = "test/system/clients/browser/page";
-
-if (!existsSync(CHROMIUM)) {
-  console.log(
-    `No ${CHROMIUM}: install it, as root with PROGLOG_INSTALL_PACKAGES=1, or set CHROMIUM`,
-  );
-}
 
 const pages = await servePages({
   "/": `${PAGE}.html`,
@@ -57,9 +54,7 @@ async function checkWays(t: TestContext, browser: BrowserContext, isHttp2: boole
   });
 }
 
-test("Chromium", {
-  skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}, not on this machine`,
-}, async (t) => {
+test("Chromium", async (t) => {
   const bundle = ["build", "--target=browser", `--outfile=${DIR}/page.js`, `${PAGE}.ts`];
   await runBuildStep(["node_modules/.bin/bun", ...bundle]);
   await withChromium(async (browser) => {

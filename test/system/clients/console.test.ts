@@ -1,8 +1,11 @@
+// @tiers ci
 // @runtimes node
+// @needs chromium kcat
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync } from "node:fs";
+import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
 import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
@@ -38,8 +41,7 @@ import {
   ServerProcess,
 } from "../../support/child-process/server.ts";
 import { FakeRegistry, serialized } from "../../support/fake-registry.ts";
-import { CHROMIUM, withChromium } from "./browser/chromium.ts";
-import { skipWithout } from "./support/test-client.ts";
+import { withChromium } from "./browser/chromium.ts";
 
 // Goal: a person finds, appends and rewinds in the console, by its texts and labels alone. Method: one browser and one
 // server; the tests follow each other as a visit does. `SCREENSHOTS=docs/images` keeps the pictures of docs/guides/console.md.
@@ -53,7 +55,7 @@ const HOSTILE = `<img src=x onerror="document.title='run'">`;
 const ITEMS = ["apple", "pear", "plum"];
 const RECORDS = 20_000;
 
-describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, () => {
+describe("the console", () => {
   const dir = makeFolder("console");
   const registry = new FakeRegistry();
   let server: ServerProcess;
@@ -183,9 +185,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     assert.equal(await page.locator("main img").count(), 0);
   });
 
-  test("a record from kcat appears live, and the client library reads it by its key", {
-    skip: skipWithout(["kcat"]),
-  }, async (t) => {
+  test("a record from kcat appears live, and the client library reads it by its key", async (t) => {
     const log = connect(`http://${server.address}`);
     const payments = await log.createTopic("payments");
     t.after(async () => {

@@ -1,4 +1,7 @@
-// @runtimes node own-process
+// @tiers release
+// @runtimes node
+// @needs go
+// @schedule own-process
 
 // Goal: the Go guide to job queues, the test helpers and the OpenTelemetry module work. They are tested apart from the
 // library, because OpenTelemetry takes long to compile.
@@ -13,9 +16,9 @@ import { test } from "node:test";
 import { EXECUTABLE, removeFolder } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { codeBlocks, installScript, MODULE_DIR, startServer } from "./support/go-module.ts";
-import { runBuildStep, skipWithout } from "./support/test-client.ts";
+import { runBuildStep } from "./support/test-client.ts";
 
-const OPTIONS = { skip: skipWithout(["go"]), timeout: 900_000 };
+const OPTIONS = { timeout: 900_000 };
 const TRACING_DIR = join(MODULE_DIR, "otelproglog");
 const IMPORTS = ["errors", "example.com/proglog/cron", "example.com/proglog/otelproglog"];
 /** The server of a test would not start if it got the second variable. */

@@ -1,4 +1,7 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @needs go
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -9,9 +12,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { removeFolder, runCommand } from "../../support/child-process/server.ts";
 import { codeBlocks, installScript, MODULE_DIR, startServer } from "./support/go-module.ts";
-import { runBuildStep, skipWithout } from "./support/test-client.ts";
+import { runBuildStep } from "./support/test-client.ts";
 
-const OPTIONS = { skip: skipWithout(["go"]), timeout: 600_000 };
+const OPTIONS = { timeout: 600_000 };
 
 /** What the guide's program prints, after the lines of its other examples. */
 const PRINTED = [

@@ -1,4 +1,7 @@
-// @runtimes node own-process
+// @tiers release
+// @runtimes node
+// @needs go
+// @schedule own-process
 
 // Goal: stock grpc-go works with our HTTP/2 engine. The scenarios do not show it, because the Go library uses connect-go.
 
@@ -21,6 +24,6 @@ async function build(): Promise<void> {
   await runBuildStep([...GO_BUILD, PROGRAMS, "./grpc"], { cwd: SOURCE });
 }
 
-testClients({ tools: ["go"], build, timeoutMs: 180_000 }, [
+testClients({ build, timeoutMs: 180_000 }, [
   { title: "grpc-go", command: [join(PROGRAMS, "grpc")], checks: [...CHECKS, "catch-up"] },
 ]);

@@ -1,4 +1,7 @@
-// @runtimes node own-process
+// @tiers release
+// @runtimes node
+// @needs java
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -8,7 +11,7 @@ import { test } from "node:test";
 import { PARTITION_COUNT_MAX, partitionOfKey } from "../../../src/base/partitions.ts";
 import { integerFrom, makeRandom } from "../../../src/testing/random.ts";
 import { checkDocumentProgram, documentProgram } from "./support/document-program.ts";
-import { runBuildStep, skipWithout, testClients } from "./support/test-client.ts";
+import { runBuildStep, testClients } from "./support/test-client.ts";
 
 const SOURCE = join(import.meta.dirname, "java");
 // Where pom.xml puts what it builds.
@@ -20,7 +23,6 @@ const QUICK = [
   ...["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"],
 ] as const;
 const JAVA = ["java", ...QUICK, "-cp", CLASS_PATH] as const;
-const TOOLS = ["java", "mvn"];
 
 let built: Promise<void> | undefined;
 
@@ -31,11 +33,11 @@ function build(): Promise<void> {
   return built;
 }
 
-testClients({ tools: TOOLS, build, timeoutMs: 120_000 }, [
+testClients({ build, timeoutMs: 120_000 }, [
   { title: "grpc-java", command: [...JAVA, "proglog.checks.Main"] },
 ]);
 
-test("the Java program of the documentation works", { skip: skipWithout(TOOLS) }, async () => {
+test("the Java program of the documentation works", async () => {
   await build();
   await checkDocumentProgram(async (address) => {
     const program = join(BUILT, "Example.java");
@@ -44,9 +46,7 @@ test("the Java program of the documentation works", { skip: skipWithout(TOOLS) }
   });
 });
 
-test("a key has the partition that Kafka's Java client selects", {
-  skip: skipWithout(TOOLS),
-}, async () => {
+test("a key has the partition that Kafka's Java client selects", async () => {
   await build();
   const random = makeRandom(1);
   const cases = Array.from({ length: 20_000 }, (_, at) => ({
@@ -66,8 +66,6 @@ test("a key has the partition that Kafka's Java client selects", {
   );
 });
 
-test("the tables of Kafka's messages are those of its jar", {
-  skip: skipWithout(TOOLS),
-}, async () => {
+test("the tables of Kafka's messages are those of its jar", async () => {
   await runBuildStep([process.execPath, "scripts/generate/kafka.ts", "--check"], { cwd: "." });
 });

@@ -1,8 +1,11 @@
+// @tiers ci
 // @runtimes node
+// @needs chromium
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import type { Page } from "playwright-core";
@@ -10,13 +13,11 @@ import { connect } from "proglog";
 import { examplesOf } from "../../sdk/examples.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { lastingAddress } from "../../support/free-port.ts";
-import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
 // Goal: what a page appends is in the log once and in order, whatever happens to the network, the page and the server.
 // Method: two tabs with one outbox in Chromium, on plain HTTP, where a page has fewer functions of the browser.
-
-const NO_CHROMIUM = !existsSync(CHROMIUM) && `needs ${CHROMIUM}`;
 
 const outdir = resolve("dist/clients/browser");
 
@@ -28,9 +29,7 @@ function build(entry: string, name: string): string {
   return outfile;
 }
 
-test("an outbox appends once and in order, and says in words what it cannot do", {
-  skip: NO_CHROMIUM,
-}, async (t) => {
+test("an outbox appends once and in order, and says in words what it cannot do", async (t) => {
   const dir = makeFolder("outbox");
   t.after(() => removeFolder(dir));
   const page = "test/system/clients/browser/application.html";

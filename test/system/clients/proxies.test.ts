@@ -1,25 +1,20 @@
-// @runtimes node own-process
+// @tiers release
+// @runtimes node
+// @needs nginx haproxy python
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
-import { IS_CI, installPackages } from "../../support/install-packages.ts";
 import { nginx, PROXIES, startProxy } from "./proxies/proxy.ts";
 import { type Client, SharedServer } from "./support/shared-server.ts";
-import { skipWithout } from "./support/test-client.ts";
 import { typeScriptClient } from "./typescript/client.ts";
 import { WAYS } from "./typescript/transports.ts";
 
 // Goal: the settings of docs/operations/proxies.md are all that a proxy needs. The same client programs
 // as without one, through each proxy, in each protocol.
-
-const PACKAGES = ["nginx", "haproxy"];
-installPackages(PACKAGES, () => skipWithout(PACKAGES) === false);
-
-/** In CI a proxy that is missing is a failure. */
-const toolsFor = (tool: string) => (IS_CI ? [] : [tool]);
 
 const TAIL_MS_MAX = 30_000;
 
@@ -47,11 +42,6 @@ async function checkThroughProxies(
   const server = await SharedServer.start(t, flags);
   const clients: Client[] = [];
   for (const { name, isHttp2, ways } of runs) {
-    const skip = skipWithout(toolsFor(PROXIES[name].tool));
-    if (skip !== false) {
-      await t.test(name, { skip }, () => {});
-      continue;
-    }
     const proxy = await startProxy(PROXIES[name], { server: server.address, isHttp2 });
     t.after(() => proxy.stop());
     for (const way of ways) {
@@ -72,9 +62,7 @@ test("nginx lets the answers of the library's path through", async (t) => {
 });
 
 // The shortest settings that people find: HTTP/1.0 to the server, and answers kept back.
-test("nginx with a plain proxy_pass: tails are live, and gRPC is refused, not half done", {
-  skip: skipWithout(toolsFor("nginx")),
-}, async (t) => {
+test("nginx with a plain proxy_pass: tails are live, and gRPC is refused, not half done", async (t) => {
   const dir = makeFolder("plain-proxy");
   const server = await ServerProcess.start(dir);
   t.after(async () => {

@@ -1,15 +1,15 @@
+// @tiers release
 // @runtimes node
+// @needs python git
 
 import { cpSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { checkGuide, install } from "./support/python-guide.ts";
-import { runBuildStep, skipWithout } from "./support/test-client.ts";
+import { runBuildStep } from "./support/test-client.ts";
 
-const skip = skipWithout(["python3", "git"]);
-
-test("an installation of the Python library from a git URL runs the guide", { skip }, async (t) => {
+test("an installation of the Python library from a git URL runs the guide", async (t) => {
   const place = await install(t, async (dir) => {
     // A repository of its own has the uncommitted changes too, and is quick to clone.
     const cwd = join(dir, "repository");

@@ -1,4 +1,7 @@
+// @tiers release
 // @runtimes node
+// @needs python
+// @schedule real-timers
 
 /** Runs the recipes of docs/guides/python-hosts.md in the real hosts. */
 import assert from "node:assert/strict";
@@ -11,11 +14,11 @@ import { makeFolder, removeFolder } from "../../support/child-process/server.ts"
 import { eventually } from "../../support/eventually.ts";
 import { blocksOf, startServer } from "./support/python-guide.ts";
 import { installCheckers, installPython, libraryEnvironment } from "./support/python-packages.ts";
-import { runBuildStep, skipWithout } from "./support/test-client.ts";
+import { runBuildStep } from "./support/test-client.ts";
 
 const GUIDE = readFileSync("docs/guides/python-hosts.md", "utf8");
 const HOSTS = resolve("dist/clients/python-hosts");
-const options = { skip: skipWithout(["python3"]), timeout: 600_000 };
+const options = { timeout: 600_000 };
 
 /** What a project has besides the recipes. Like there, the first line names the file. */
 const PROJECT = [

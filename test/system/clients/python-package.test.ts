@@ -1,4 +1,7 @@
+// @tiers ci
 // @runtimes node
+// @needs python
+// @schedule real-timers
 
 /** The Python library as a package: its checks, its wheel and its guide. The scenarios test its behaviour. */
 import assert from "node:assert/strict";
@@ -10,11 +13,10 @@ import { EXECUTABLE } from "../../support/child-process/server.ts";
 import { checksums, RELEASE } from "../install/release-folder.ts";
 import { checkGuide, GUIDE, install, startServer } from "./support/python-guide.ts";
 import { installCheckers, libraryEnvironment } from "./support/python-packages.ts";
-import { runBuildStep, skipWithout } from "./support/test-client.ts";
+import { runBuildStep } from "./support/test-client.ts";
 
 const SOURCE = resolve("clients/python");
 const WHEEL = `proglog_client-${VERSION}-py3-none-any.whl`;
-const skip = skipWithout(["python3"]);
 
 test("the library has the version and the license of the project", () => {
   const manifest = readFileSync(join(SOURCE, "pyproject.toml"), "utf8");
@@ -23,11 +25,11 @@ test("the library has the version and the license of the project", () => {
   assert.equal(readFileSync(join(SOURCE, "LICENSE"), "utf8"), readFileSync("LICENSE", "utf8"));
 });
 
-test("the generated code is current", { skip }, async () => {
+test("the generated code is current", async () => {
   await runBuildStep(["node", "scripts/generate/python.ts", "--check"]);
 });
 
-test("ruff, mypy and pytest pass", { skip }, async (t) => {
+test("ruff, mypy and pytest pass", async (t) => {
   const { address } = await startServer(t);
   const checkers = await installCheckers();
   const env = {
@@ -45,7 +47,7 @@ test("ruff, mypy and pytest pass", { skip }, async (t) => {
   }
 });
 
-test("the wheel of the release runs the guide", { skip }, async (t) => {
+test("the wheel of the release runs the guide", async (t) => {
   assert.ok(checksums().has(WHEEL));
   await checkGuide(t, await install(t, async () => join(RELEASE, WHEEL)));
 });

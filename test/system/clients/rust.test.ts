@@ -1,4 +1,7 @@
-// @runtimes node own-process
+// @tiers release
+// @runtimes node
+// @needs cargo cc
+// @schedule own-process
 
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -6,13 +9,12 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { checkDocumentProgram, documentProgram } from "./support/document-program.ts";
-import { runBuildStep, skipWithout, testClients } from "./support/test-client.ts";
+import { runBuildStep, testClients } from "./support/test-client.ts";
 
 const SOURCE = join(import.meta.dirname, "rust");
 const PROGRAM = "client-checks";
 /** Where Cargo.toml has the program of the documentation. */
 const DOCUMENT = "dist/clients/rust-document.rs";
-const TOOLS = ["cargo"];
 const PROTOS = ["log/v1/log", "proglog/v1/log_service", "proglog/v1/topic_service"].map(
   (name) => `--path=proto/${name}.proto`,
 );
@@ -40,11 +42,11 @@ async function buildChecks(): Promise<void> {
   );
 }
 
-testClients({ tools: TOOLS, build: buildChecks, timeoutMs: 120_000 }, [
+testClients({ build: buildChecks, timeoutMs: 120_000 }, [
   { title: "tonic", command: [programOf(PROGRAM)] },
 ]);
 
-test("the Rust program of the documentation works", { skip: skipWithout(TOOLS) }, async () => {
+test("the Rust program of the documentation works", async () => {
   await checkDocumentProgram(async (address) => {
     // The other flavour would have all libraries built once more.
     const main = '#[tokio::main(flavor = "current_thread")]';

@@ -1,13 +1,16 @@
-// @runtimes node own-process
+// @tiers ci release
+// @runtimes node
+// @needs go python
+// @schedule real-timers
 
 // Goal: the TypeScript, Python and Go libraries behave alike. Method: see scenarios/README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { SCENARIOS } from "./scenarios/cases/all.ts";
 import type { DriverProcess } from "./scenarios/driver-process.ts";
-import { skipLanguage, startDriver } from "./scenarios/drivers.ts";
+import { startDriver } from "./scenarios/drivers.ts";
 import { runScenario } from "./scenarios/runner.ts";
 import { LANGUAGES, type Language, type Scenario, sharesFault } from "./scenarios/scenario.ts";
 import { Party, Servers } from "./scenarios/servers.ts";
@@ -15,7 +18,7 @@ import { Party, Servers } from "./scenarios/servers.ts";
 /** In each language. Most of a scenario's time is spent waiting. */
 const SCENARIOS_AT_ONCE = 4;
 
-const selected = (process.env["LANGUAGES"]?.split(",") ?? LANGUAGES) as readonly Language[];
+const languages = (process.env["LANGUAGES"]?.split(",") ?? LANGUAGES) as readonly Language[];
 const pattern = new RegExp(process.env["SCENARIOS"] ?? "");
 const scenarios = SCENARIOS.filter(({ name }) => pattern.test(name));
 
@@ -38,18 +41,14 @@ function setupOf(scenario: Scenario): Setup {
   return scenario.isClustered || sharesFault(scenario, "kill") ? CLUSTER : SERVER;
 }
 
-/** Both of Python's APIs wrap the same implementation, so they take turns in `npm test`. */
+/** Both of Python's APIs wrap the same implementation, so they take turns in CI. */
 function runsIn(scenario: Scenario, language: Language): boolean {
   const omitted = SCENARIOS.indexOf(scenario) % 2 === 0 ? "asyncio" : "python";
-  return !IS_SHORT_RUN || (language !== omitted && !scenario.isFullRunOnly);
+  return isAtLeast("release") || language !== omitted;
 }
 
 test("the client libraries", { concurrency: true }, async (t) => {
-  for (const language of selected) assert.ok(LANGUAGES.includes(language), `No ${language}`);
-  const languages = selected.filter((language) => !skipLanguage(language));
-  for (const language of selected.filter((one) => !languages.includes(one))) {
-    await t.test(language, { skip: skipLanguage(language) });
-  }
+  for (const language of languages) assert.ok(LANGUAGES.includes(language), `No ${language}`);
   // TypeScript is also the peer of the other languages.
   const drivers = new Map<Language, DriverProcess>();
   t.after(() => {

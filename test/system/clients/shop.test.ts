@@ -1,4 +1,7 @@
+// @tiers release
 // @runtimes node
+// @needs go python
+// @schedule real-timers
 
 // Goal: a small shop in each language loses no job, and makes no dead letter, through an outage of its mailer, a deployment
 // and kill -9 of the server. Method: examples/shop/LANGUAGE is copied out of the checkout, and the library is installed there.
@@ -19,12 +22,11 @@ import { createAdmin } from "proglog/admin";
 import { EXECUTABLE, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { installScript, MODULE_DIR } from "./support/go-module.ts";
-import { runBuildStep, skipWithout } from "./support/test-client.ts";
+import { runBuildStep } from "./support/test-client.ts";
 
 interface Shop {
   /** The name of its directory in examples/shop. */
   readonly language: string;
-  readonly tools: readonly string[];
   /** The file of the program, which may have `LINES_MAX` lines that are not blank. */
   readonly source: string;
   /** A part of the program that is exempt from that limit. */
@@ -36,7 +38,6 @@ interface Shop {
 const SHOPS: readonly Shop[] = [
   {
     language: "typescript",
-    tools: ["npm"],
     source: "shop.ts",
     async install(cwd) {
       const script = [
@@ -49,7 +50,6 @@ const SHOPS: readonly Shop[] = [
   },
   {
     language: "python",
-    tools: ["python3"],
     source: "shop.py",
     async install(cwd) {
       const site = join(cwd, "../site");
@@ -62,7 +62,6 @@ const SHOPS: readonly Shop[] = [
   },
   {
     language: "go",
-    tools: ["go"],
     source: "main.go",
     // gofmt puts each import on a line of its own.
     uncounted: /^import \(.*?^\)/ms,
@@ -182,6 +181,6 @@ async function checkShop(t: TestContext, shop: Shop): Promise<void> {
 }
 
 for (const shop of SHOPS) {
-  const options = { skip: skipWithout(shop.tools), timeout: 900_000 };
+  const options = { timeout: 900_000 };
   test(`the shop in ${shop.language} loses no job`, options, (t) => checkShop(t, shop));
 }

@@ -1,4 +1,6 @@
+// @tiers release
 // @runtimes node
+// @needs go python
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -7,7 +9,7 @@ import { test } from "node:test";
 import { makeFolder, removeFolder, runCommand } from "../../support/child-process/server.ts";
 import { codeBlocks, MODULE_DIR, startServer } from "./support/go-module.ts";
 import { libraryEnvironment } from "./support/python-packages.ts";
-import { runBuildStep, skipWithout } from "./support/test-client.ts";
+import { runBuildStep } from "./support/test-client.ts";
 
 const GUIDE = readFileSync("docs/guides/transactions.md", "utf8");
 
@@ -16,7 +18,7 @@ for (const [language, tool] of [
   ["python", "python3"],
   ["go", "go"],
 ] as const) {
-  test(`the guide to transactions runs with ${tool}`, { skip: skipWithout([tool]) }, async (t) => {
+  test(`the guide to transactions runs with ${tool}`, async (t) => {
     // Within the checkout, where "proglog" is this package.
     const dir = makeFolder("transactions-guide");
     t.after(() => removeFolder(dir));

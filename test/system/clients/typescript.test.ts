@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes node
 
 import assert from "node:assert/strict";
@@ -5,7 +6,6 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 import { checkDocumentProgram, documentProgram } from "./support/document-program.ts";
 import { SharedServer } from "./support/shared-server.ts";
 import { typeScriptClient } from "./typescript/client.ts";
@@ -14,7 +14,7 @@ import { WAYS } from "./typescript/transports.ts";
 // Goal: the clients that JavaScript programs use, against the executable. They run
 // from the sources and the generated code of this repository, on this runtime.
 
-test("TypeScript", FULL_RUN_ONLY, async (t) => {
+test("TypeScript", async (t) => {
   const server = await SharedServer.start(t);
   const clients = Object.keys(WAYS).map((way) => typeScriptClient(way, server.address));
   await server.check(t, clients);

@@ -1,4 +1,7 @@
+// @tiers ci release
 // @runtimes node
+// @needs root ip
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -10,9 +13,9 @@ import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import { makeFolder, removeFolder, runCommand } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
+import { fromTier } from "../../support/tier.ts";
 import { CHECKED_TOPICS, Checker } from "./checker.ts";
-import { ALL_FAULTS, runFaults, whyNot } from "./faults-run.ts";
+import { ALL_FAULTS, runFaults } from "./faults-run.ts";
 
 // Goal: three executables are one log that keeps what it acknowledged. Method: steady load from
 // producers and readers of all kinds while servers are killed, stopped and cut off; `npm run
@@ -38,13 +41,8 @@ before(() => {
 after(() => removeFolder(dir));
 
 test(`nothing acknowledged is lost, doubled or moved by faults (seed ${SEED})`, async (context) => {
-  const named = ALL_FAULTS.filter(({ name }) => SMOKE.includes(name));
-  assert.equal(named.length, SMOKE.length);
-  const faults = named.filter((fault) => {
-    const why = whyNot(fault, dir);
-    if (why !== undefined) context.diagnostic(`left out: ${fault.name}: ${why}`);
-    return why === undefined;
-  });
+  const faults = ALL_FAULTS.filter(({ name }) => SMOKE.includes(name));
+  assert.equal(faults.length, SMOKE.length);
   const run = await runFaults({
     dir: join(dir, "faults"),
     size: 3,
@@ -62,7 +60,7 @@ test(`nothing acknowledged is lost, doubled or moved by faults (seed ${SEED})`, 
   assert.deepEqual([run.tally.lost, run.tally.duplicated, run.tally.reordered], [0, 0, 0]);
 });
 
-test("the checker finds out servers that are no cluster", FULL_RUN_ONLY, async () => {
+test("the checker finds out servers that are no cluster", fromTier("release"), async () => {
   const lone = await Promise.all(
     ["a", "b"].map((name) => ClusterProcesses.start({ dir: join(dir, name), size: 1 })),
   );
@@ -84,7 +82,7 @@ test("the checker finds out servers that are no cluster", FULL_RUN_ONLY, async (
 });
 
 test("a server on a copy of another one's data folder is kept out, and ends", {
-  ...FULL_RUN_ONLY,
+  ...fromTier("release"),
   timeout: 120_000,
 }, async () => {
   const cluster = await ClusterProcesses.start({ dir: join(dir, "copied") });
@@ -127,10 +125,10 @@ test("a server on a copy of another one's data folder is kept out, and ends", {
 
 test(
   "scripts/cluster starts three servers that are one, stops them, and goes on with their data",
-  FULL_RUN_ONLY,
+  fromTier("release"),
   async () => {
     const data = join(dir, "script");
-    const port = 30_100 + (process.pid % 300) * 3;
+    const port = await freePort(3);
     const addresses = [0, 1, 2].map((place) => `127.0.0.1:${port + place}`);
     const [first = "", second = "", third = ""] = addresses;
     await whileClusterRuns({ data, port }, async () => {

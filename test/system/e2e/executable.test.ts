@@ -1,4 +1,6 @@
+// @tiers fast ci
 // @runtimes node
+// @needs root curl grpcurl
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -16,12 +18,10 @@ import {
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
-import { findProgram, installProgram } from "../../support/conda-forge.ts";
 import { eventually } from "../../support/eventually.ts";
-import { skipWithout } from "../clients/support/test-client.ts";
+import { fromTier } from "../../support/tier.ts";
 
 const ROOM_MS_MAX = 60_000;
-const GRPCURL = { name: "grpcurl", version: "1.9", check: "-version" };
 
 // Goal: what a person downloads works, alone, in a folder of its own.
 let dir = "";
@@ -154,17 +154,9 @@ function writeJsonLines(file: string, sizeBytes: number): void {
   }
 }
 
-test("a full disk refuses writes, keeps reads, and goes on by itself", async (context) => {
+test("a full disk refuses writes, keeps reads, and goes on by itself", fromTier("ci"), async () => {
   const mount = makeFolder("small-disk");
-  try {
-    execFileSync("mount", ["-t", "tmpfs", "-o", "size=24m,mode=0700", "tmpfs", mount], {
-      stdio: "ignore",
-    });
-  } catch {
-    removeFolder(mount);
-    context.skip("needs the right to mount a small file system");
-    return;
-  }
+  execFileSync("mount", ["-t", "tmpfs", "-o", "size=24m,mode=0700", "tmpfs", mount]);
   try {
     const flags = ["--journal-file-bytes", "1MiB", "--checkpoint-bytes", "2MiB"];
     const data = join(mount, "data");
@@ -234,7 +226,7 @@ test("metrics are there, though nothing of them is loaded before", async () => {
   assert.equal(await server.stop(), 0, server.errors);
 });
 
-test("curl gets JSON answers as the README shows", { skip: skipWithout(["curl"]) }, async () => {
+test("curl gets JSON answers as the README shows", fromTier("ci"), async () => {
   const server = await ServerProcess.start(join(dir, "curl"));
   try {
     const call = async (method: string, body: unknown): Promise<unknown> => {
@@ -260,49 +252,47 @@ test("curl gets JSON answers as the README shows", { skip: skipWithout(["curl"])
   }
 });
 
-test("grpcurl needs no proto files: reflection, unary, error details, streams", async (context) => {
-  const why = installProgram(GRPCURL);
-  const grpcurl = findProgram(GRPCURL);
-  if (why !== undefined || grpcurl === undefined) {
-    context.skip(why);
-    return;
-  }
-  const server = await ServerProcess.start(join(dir, "grpcurl"));
-  try {
-    const call = (...args: string[]): ReturnType<typeof runCommand> =>
-      runCommand(["-plaintext", ...args], { command: grpcurl });
-    const list = await call(server.address, "list");
-    for (const name of ["proglog.v1.LogService", "proglog.v1.TopicService", "log.v1.Log"]) {
-      assert.ok(list.stdout.toString().includes(name), `no ${name} in ${list.stdout.toString()}`);
+test(
+  "grpcurl needs no proto files: reflection, unary, error details, streams",
+  fromTier("ci"),
+  async () => {
+    const server = await ServerProcess.start(join(dir, "grpcurl"));
+    try {
+      const call = (...args: string[]): ReturnType<typeof runCommand> =>
+        runCommand(["-plaintext", ...args], { command: "grpcurl" });
+      const list = await call(server.address, "list");
+      for (const name of ["proglog.v1.LogService", "proglog.v1.TopicService", "log.v1.Log"]) {
+        assert.ok(list.stdout.toString().includes(name), `no ${name} in ${list.stdout.toString()}`);
+      }
+      const described = await call(server.address, "describe", "proglog.v1.ProduceRequest");
+      assert.match(described.stdout.toString(), /expected_next_offset/);
+      const produced = await call(
+        "-d",
+        '{"topic":"default","records":[{"value":"aGVsbG8="},{"value":"d29ybGQ="}]}',
+        server.address,
+        "proglog.v1.LogService/Produce",
+      );
+      assert.equal(produced.code, 0, produced.stderr);
+      assert.match(produced.stdout.toString(), /"lastOffset": "1"/);
+      const refused = await call(
+        "-d",
+        '{"topic":"nowhere","records":[{}]}',
+        server.address,
+        "proglog.v1.LogService/Produce",
+      );
+      assert.match(refused.stderr, /NotFound/);
+      assert.match(refused.stderr, /TOPIC_NOT_FOUND/);
+      const stream = await call(
+        "-d",
+        '{"topic":"default","endOffset":2}',
+        server.address,
+        "proglog.v1.LogService/ConsumeStream",
+      );
+      assert.match(stream.stdout.toString(), /d29ybGQ=/);
+      const health = await call(server.address, "grpc.health.v1.Health/Check");
+      assert.match(health.stdout.toString(), /SERVING/);
+    } finally {
+      assert.equal(await server.stop(), 0, server.errors);
     }
-    const described = await call(server.address, "describe", "proglog.v1.ProduceRequest");
-    assert.match(described.stdout.toString(), /expected_next_offset/);
-    const produced = await call(
-      "-d",
-      '{"topic":"default","records":[{"value":"aGVsbG8="},{"value":"d29ybGQ="}]}',
-      server.address,
-      "proglog.v1.LogService/Produce",
-    );
-    assert.equal(produced.code, 0, produced.stderr);
-    assert.match(produced.stdout.toString(), /"lastOffset": "1"/);
-    const refused = await call(
-      "-d",
-      '{"topic":"nowhere","records":[{}]}',
-      server.address,
-      "proglog.v1.LogService/Produce",
-    );
-    assert.match(refused.stderr, /NotFound/);
-    assert.match(refused.stderr, /TOPIC_NOT_FOUND/);
-    const stream = await call(
-      "-d",
-      '{"topic":"default","endOffset":2}',
-      server.address,
-      "proglog.v1.LogService/ConsumeStream",
-    );
-    assert.match(stream.stdout.toString(), /d29ybGQ=/);
-    const health = await call(server.address, "grpc.health.v1.Health/Check");
-    assert.match(health.stdout.toString(), /SERVING/);
-  } finally {
-    assert.equal(await server.stop(), 0, server.errors);
-  }
-});
+  },
+);

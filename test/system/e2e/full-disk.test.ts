@@ -1,4 +1,6 @@
+// @tiers ci
 // @runtimes node
+// @needs root mkfs
 
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readlinkSync } from "node:fs";
@@ -8,12 +10,6 @@ import { ConnectError } from "@connectrpc/connect";
 import { DISK_KINDS, type DiskKind, SmallDisk } from "../../support/child-process/cluster-disk.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
-import { installPackages } from "../../support/install-packages.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
-
-installPackages(["btrfs-progs", "xfsprogs"], () =>
-  ["/usr/sbin/mkfs.btrfs", "/usr/sbin/mkfs.xfs"].every((path) => existsSync(path)),
-);
 
 const FLAGS = ["--journal-file-bytes", "4MiB", "--checkpoint-bytes", "4MiB"];
 const TOPIC = { maxSegmentBytes: 1_048_576 };
@@ -34,12 +30,8 @@ async function fill({ log }: Clients, topic: string): Promise<number> {
 }
 
 for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
-  if (IS_SHORT_RUN && kind !== "ext4") continue;
   const dir = makeFolder(`full-${kind}`);
-  const skip = SmallDisk.whyNot(dir, kind) ?? false;
-  test(`a full ${kind} loses nothing, starts again, and has room after a trim or a deletion`, {
-    skip,
-  }, async () => {
+  test(`a full ${kind} loses nothing, starts again, and has room after a trim or a deletion`, async () => {
     const disk = SmallDisk.make(join(dir, "disk"), Math.max(160, DISK_KINDS[kind]), kind);
     let server = await ServerProcess.start(join(disk.dir, "data"), { flags: FLAGS });
     try {
@@ -82,10 +74,7 @@ for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
 }
 
 const dir = makeFolder("full-defaults");
-const skip = SmallDisk.whyNot(dir) ?? false;
-test("with the default settings a trim to the end makes room, and a deletion gives all of it back", {
-  skip,
-}, async () => {
+test("with the default settings a trim to the end makes room, and a deletion gives all of it back", async () => {
   const disk = SmallDisk.make(join(dir, "disk"), 150);
   const server = await ServerProcess.start(join(disk.dir, "data"));
   try {

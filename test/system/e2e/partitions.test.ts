@@ -1,4 +1,6 @@
+// @tiers release
 // @runtimes node
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -7,13 +9,12 @@ import { connect } from "proglog";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 import { KeyedFlow } from "./keyed-flow.ts";
 
 // Goal: keyed records pass through a partitioned topic and a consumer group while the cluster changes: none is lost,
 // duplicated in the log, or out of order for its key. Method: applications use the TypeScript client, while leaders are
 // killed, a server is added, and another one is drained and removed. RECORDS=1000000 sets the number of records.
-const RECORDS = Number(process.env["RECORDS"] ?? (IS_SHORT_RUN ? 2_000 : 10_000));
+const RECORDS = Number(process.env["RECORDS"] ?? 10_000);
 /** Before the cluster changes. One more leader is killed during the drain. */
 const KILLS = RECORDS < 100_000 ? 1 : 3;
 const PARTITIONS = 12;

@@ -8,12 +8,11 @@ const BUILD_SCRIPT_UNTIL_0_12 = "scripts/build.ts";
 
 /**
  * The executable of a released revision, built from the history with the packages of this checkout, once.
- * @returns its path; undefined when the history does not reach so far
+ * @returns its path
  */
-export function releasedExecutable(revision: string): string | undefined {
+export function releasedExecutable(revision: string): string {
   const path = join(FOLDER, `proglog-${revision}`);
   if (existsSync(path)) return path;
-  if (!hasCommit(revision)) return undefined;
   mkdirSync(FOLDER, { recursive: true });
   const source = mkdtempSync(join(FOLDER, `${revision}-`));
   try {
@@ -32,13 +31,4 @@ export function releasedExecutable(revision: string): string | undefined {
     rmSync(source, { recursive: true, force: true });
   }
   return path;
-}
-
-function hasCommit(revision: string): boolean {
-  try {
-    execFileSync("git", ["cat-file", "-e", `${revision}^{commit}`], { stdio: "ignore" });
-    return true;
-  } catch {
-    return false;
-  }
 }

@@ -1,3 +1,4 @@
+// @tiers ci release
 // @runtimes node
 
 import assert from "node:assert/strict";
@@ -11,7 +12,7 @@ import {
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import * as AT_3AEF8F58 from "../released/3aef8f58/checks.ts";
 import * as AT_4B74C3E2 from "../released/4b74c3e2/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
@@ -66,7 +67,7 @@ for (const release of RELEASES) {
   ]) {
     const isBackup = file === "crash.tar.gz" && checks === RESTORED_CHECKS;
     // The other two cases cover both formats. `npm run test:release` also combines them for the older releases.
-    if (isBackup && version !== RELEASES.at(-1)?.version && IS_SHORT_RUN) continue;
+    if (isBackup && version !== RELEASES.at(-1)?.version && !isAtLeast("release")) continue;
     test(`${name} of release ${version}`, async (t) => {
       const dir = makeFolder("released");
       t.after(() => removeFolder(dir));

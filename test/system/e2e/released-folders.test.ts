@@ -1,3 +1,4 @@
+// @tiers ci release
 // @runtimes node
 
 import assert from "node:assert/strict";
@@ -11,7 +12,7 @@ import {
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { compactOn, goOn, openTransport, readBack, readOn } from "../released/read-back.ts";
 import { FOLDERS } from "../released/releases.ts";
 
@@ -28,7 +29,7 @@ const NOT_RESTARTED = ["0486b7d, clean stop", "0486b7d, killed", "b5c9747, clean
 
 for (const folder of FOLDERS) {
   // A killed server leaves both checkpoints and a journal. `open-folders.test.ts` verifies every directory offline.
-  if (IS_SHORT_RUN && !folder.name.endsWith("killed")) continue;
+  if (!isAtLeast("release") && !folder.name.endsWith("killed")) continue;
   test(`the executable opens a folder of ${folder.name}, and goes on`, async (t) => {
     const dir = makeFolder("released");
     t.after(() => removeFolder(dir));

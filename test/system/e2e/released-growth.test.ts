@@ -1,4 +1,7 @@
+// @tiers ci
 // @runtimes node
+// @needs git
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -21,14 +24,12 @@ import { releasedExecutable } from "./released-executable.ts";
 
 /** The last release in which topics cannot grow, 0.9.0. */
 const RELEASE = "4b74c3e2";
-const NO_HISTORY = `the history has no ${RELEASE}: fetch it whole (git fetch --unshallow)`;
 
 for (const count of [1, 2]) {
   test(`the command line of ${RELEASE} works or fails when a topic grows from ${count}`, {
     timeout: 600_000,
   }, async (t) => {
     const released = releasedExecutable(RELEASE);
-    if (released === undefined) return t.skip(NO_HISTORY);
     const cwd = makeFolder("released-growth");
     t.after(() => removeFolder(cwd));
     const server = await ServerProcess.start(join(cwd, "data"));
@@ -103,7 +104,6 @@ test(`a topic of ${RELEASE} grows once the feature level is raised`, {
   timeout: 600_000,
 }, async (t) => {
   const executable = releasedExecutable(RELEASE);
-  if (executable === undefined) return t.skip(NO_HISTORY);
   const dir = makeFolder("released-growth");
   t.after(() => removeFolder(dir));
   const cluster = await ClusterProcesses.start({ dir, size: 1, executable, hasPings: false });

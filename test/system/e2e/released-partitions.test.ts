@@ -1,8 +1,10 @@
+// @tiers ci
 // @runtimes node
+// @needs git
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
@@ -34,19 +36,11 @@ const COMMANDS = {
   ],
 };
 
-function released(t: TestContext, revision: string): string | undefined {
-  const path = releasedExecutable(revision);
-  if (path === undefined)
-    t.skip(`the history has no ${revision}: fetch it whole (git fetch --unshallow)`);
-  return path;
-}
-
 for (const [revision, commands] of Object.entries(COMMANDS)) {
   test(`the command line of ${revision} is refused on a partitioned topic`, {
     timeout: 600_000,
   }, async (t) => {
-    const command = released(t, revision);
-    if (command === undefined) return;
+    const command = releasedExecutable(revision);
     const cwd = makeFolder("released-partitions");
     t.after(() => removeFolder(cwd));
     const server = await ServerProcess.start(join(cwd, "data"));
@@ -94,8 +88,7 @@ for (const [revision, commands] of Object.entries(COMMANDS)) {
 test("a cluster below feature level 9 refuses partitions and wide names", {
   timeout: 600_000,
 }, async (t) => {
-  const executable = released(t, LAST);
-  if (executable === undefined) return;
+  const executable = releasedExecutable(LAST);
   const dir = makeFolder("released-partitions");
   t.after(() => removeFolder(dir));
   const cluster = await ClusterProcesses.start({ dir, size: 1, executable, hasPings: false });

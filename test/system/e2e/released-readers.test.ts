@@ -1,4 +1,6 @@
+// @tiers ci
 // @runtimes node
+// @needs git
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,8 +15,6 @@ test(`the command lines of ${RELEASE} and of today print only committed records`
   timeout: 600_000,
 }, async (t) => {
   const released = releasedExecutable(RELEASE);
-  if (released === undefined)
-    return t.skip(`the history has no ${RELEASE}: fetch it whole (git fetch --unshallow)`);
   const { address, create, open } = await serveTopics(t);
   const run = (command: string, line: string) =>
     runCommand(line.split(" "), { command, env: { PROGLOG_SERVER: address } });

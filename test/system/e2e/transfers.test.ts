@@ -1,4 +1,6 @@
+// @tiers release
 // @runtimes node
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { join } from "node:path";

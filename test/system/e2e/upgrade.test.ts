@@ -1,4 +1,7 @@
+// @tiers ci
 // @runtimes node
+// @needs git
+// @schedule real-timers
 
 import { testUpgrade } from "./upgrade.ts";
 

@@ -33,10 +33,6 @@ export function testUpgrade(release: Release): void {
 
 async function upgrade(t: TestContext, release: Release): Promise<void> {
   const released = releasedExecutable(release.revision);
-  if (released === undefined) {
-    t.skip(`the history has no ${release.revision}: fetch it whole (git fetch --unshallow)`);
-    return;
-  }
   const dir = makeFolder("upgrade");
   t.after(() => removeFolder(dir));
   const cluster = await ClusterProcesses.start({

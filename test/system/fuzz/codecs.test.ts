@@ -1,3 +1,4 @@
+// @tiers fast
 // @runtimes bun node
 
 import assert from "node:assert/strict";

@@ -1,3 +1,4 @@
+// @tiers fast
 // @runtimes node
 
 // Goal: the console's form for records reads back exactly the bytes that it shows, even after a browser has normalized the field.

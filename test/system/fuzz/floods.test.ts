@@ -1,11 +1,12 @@
-// @runtimes bun node own-process
+// @tiers ci
+// @runtimes bun node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import net from "node:net";
 import { test } from "node:test";
 import { MIB } from "../../../src/base/units.ts";
 import { collectGarbage } from "../../support/garbage.ts";
-import { FULL_RUN_OR_BUN } from "../../support/test-scope.ts";
 import { FLOODS, type Flood } from "./support/floods.ts";
 import { Target } from "./support/target.ts";
 
@@ -89,7 +90,7 @@ function memory(): Memory {
 // Goal: nothing that a client sends makes the server hold more than it may. Method: clients
 // send for ever and never read; the server must close, stop reading, or drop what it reads.
 for (const flood of FLOODS) {
-  test(`memory stays bounded. ${flood.name}`, FULL_RUN_OR_BUN, async (t) => {
+  test(`memory stays bounded. ${flood.name}`, async (t) => {
     const target = await Target.start(t);
     // Records in the topic are to be kept, but not counted here: so none gets in.
     const topic = target.api.topics.topic("default");

@@ -1,3 +1,4 @@
+// @tiers fast
 // @runtimes bun
 
 import assert from "node:assert/strict";

@@ -1,3 +1,5 @@
+// @tiers fast
+
 import net from "node:net";
 import { test } from "node:test";
 import tls from "node:tls";

@@ -1,12 +1,13 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @needs helm kubeconform root ip curl
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
-import { helm, kubeconform } from "./chart-tools.ts";
 import { outside } from "./first-record.ts";
 
 const CHART = "deploy/helm/proglog";
@@ -15,17 +16,13 @@ const SECRETS = "tls.secretName=certificates,clusterSecretName=cluster";
 const PROGRAM = resolve("dist/proglog");
 const DOMAIN = "log-proglog.default.svc.cluster.local";
 
-const [helmProgram, checker] = [helm() ?? "", kubeconform() ?? ""];
-const skip =
-  (helmProgram === "" || checker === "") && "neither Helm and kubeconform nor Go are installed";
-
 function render(...values: readonly string[]): string {
   const set = ["--set", [IMAGE, ...values].join(",")];
-  return execFileSync(helmProgram, ["template", "log", CHART, ...set], { encoding: "utf8" });
+  return execFileSync("helm", ["template", "log", CHART, ...set], { encoding: "utf8" });
 }
 
-test("what the chart makes is valid for Kubernetes", { skip }, () => {
-  execFileSync(helmProgram, ["lint", "--strict", CHART, "--set", IMAGE]);
+test("what the chart makes is valid for Kubernetes", () => {
+  execFileSync("helm", ["lint", "--strict", CHART, "--set", IMAGE]);
   const schemas = "test/system/install/kubernetes/{{.ResourceKind}}{{.KindSuffix}}.json";
   const variants = [
     [],
@@ -38,7 +35,7 @@ test("what the chart makes is valid for Kubernetes", { skip }, () => {
     // One server has no majority to keep, and so no hook.
     const count = values[0]?.startsWith("replicas=1") ? 4 : 5;
     const { stdout, status } = spawnSync(
-      checker,
+      "kubeconform",
       ["-strict", "-summary", "-schema-location", schemas],
       {
         encoding: "utf8",
@@ -50,7 +47,7 @@ test("what the chart makes is valid for Kubernetes", { skip }, () => {
   }
 });
 
-test("values become settings, and wrong ones are refused with their names", { skip }, () => {
+test("values become settings, and wrong ones are refused with their names", () => {
   const settings =
     "settings.topics-max=5000000,settings.reflection=false,settings.topic-retention-age=7d";
   const rendered = render(settings);
@@ -70,15 +67,13 @@ test("values become settings, and wrong ones are refused with their names", { sk
     [`${IMAGE},replica=3`, /replica/],
     [`${IMAGE},tls.secretName=a,tls.clientAuth=request`, /requires clusterSecretName/],
   ] as const) {
-    const refused = spawnSync(helmProgram, ["template", CHART, "--set", set], { encoding: "utf8" });
+    const refused = spawnSync("helm", ["template", CHART, "--set", set], { encoding: "utf8" });
     assert.notEqual(refused.status, 0);
     assert.match(refused.stderr, fault);
   }
 });
 
-test("resources of the user replace the default ones, and are not merged with them", {
-  skip,
-}, () => {
+test("resources of the user replace the default ones, and are not merged with them", () => {
   const resourcesOf = (rendered: string) =>
     /^ {10}resources:\n((?: {12}.*\n)+)/m.exec(rendered)?.[1]?.replace(/\s+/g, " ").trim();
   assert.equal(resourcesOf(render()), "requests: cpu: 250m memory: 1Gi limits: memory: 1Gi");
@@ -119,7 +114,7 @@ function writeSecrets(dir: string): void {
   }
 }
 
-test("a server takes the arguments of every variant", { skip }, (t) => {
+test("a server takes the arguments of every variant", (t) => {
   const dir = outside(t);
   writeSecrets(dir);
   for (const values of [
@@ -136,11 +131,8 @@ test("a server takes the arguments of every variant", { skip }, (t) => {
 });
 
 const ISOLATED = ["--mount", "--net", "--pid", "--fork", "--kill-child"] as const;
-const canIsolate = spawnSync("unshare", [...ISOLATED, "true"]).status === 0;
 
-test("the servers of the chart become a cluster with mutual TLS, and their probes answer", {
-  skip: FULL_RUN_ONLY.skip || skip || (!canIsolate && "namespaces need root"),
-}, (t) => {
+test("the servers of the chart become a cluster with mutual TLS, and their probes answer", (t) => {
   const dir = outside(t);
   writeSecrets(dir);
   const pods = [0, 1, 2, 3];

@@ -1,4 +1,7 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @needs root ip
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -6,7 +9,7 @@ import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { outside } from "./first-record.ts";
-import { checksums, RELEASE, whyNotHere } from "./release-folder.ts";
+import { checksums, RELEASE } from "./release-folder.ts";
 
 // Goal: the image works: its files are where its commands look for them, and its health check needs no
 // shell. Method: the instructions of the container file, carried out in a root folder that has nothing but
@@ -53,10 +56,8 @@ wait $server
 
 /** All processes in it end with the first. */
 const ISOLATED = ["--mount", "--net", "--pid", "--fork", "--kill-child"] as const;
-const canIsolate = spawnSync("unshare", [...ISOLATED, "true"]).status === 0;
-const skip = whyNotHere() || (!canIsolate && "namespaces need root");
 
-test("the container's command serves, and its health check needs no shell", { skip }, (t) => {
+test("the container's command serves, and its health check needs no shell", (t) => {
   const root = outside(t);
   const name = [...checksums().keys()].find((file) => file.endsWith(".deb")) ?? "";
   execFileSync("dpkg-deb", ["-x", join(RELEASE, name), root]);

@@ -1,7 +1,10 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @needs dpkg root
+// @schedule own-process
 
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -18,10 +21,6 @@ case "$*" in
   "is-active --quiet proglog.service") test -e "$STATE/running" ;;
 esac
 `;
-const canMount = spawnSync("unshare", ["--mount", "true"]).status === 0;
-const skip =
-  (spawnSync("dpkg", ["--version"]).status !== 0 && "there is no dpkg") ||
-  (!canMount && "namespaces need root");
 
 async function makePackage(dir: string): Promise<string> {
   const unpacked = join(dir, "unpacked");
@@ -59,7 +58,7 @@ function makeDpkg(t: TestContext): (...args: readonly string[]) => string {
   };
 }
 
-test("the server runs through an upgrade, and ends with its package", { skip }, async (t) => {
+test("the server runs through an upgrade, and ends with its package", async (t) => {
   const file = await makePackage(outside(t));
   const dpkg = makeDpkg(t);
   assert.equal(dpkg("--install", file), "daemon-reload\nthe server runs");
@@ -75,7 +74,7 @@ test("the server runs through an upgrade, and ends with its package", { skip }, 
   assert.match(dpkg("--purge", "proglog"), /\ndaemon-reload\nthe server is stopped$/);
 });
 
-test("the package says how much room it takes", { skip }, async (t) => {
+test("the package says how much room it takes", async (t) => {
   const size = execFileSync("dpkg-deb", [
     "--field",
     await makePackage(outside(t)),

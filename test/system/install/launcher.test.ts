@@ -1,4 +1,6 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";

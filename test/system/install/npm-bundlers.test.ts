@@ -1,23 +1,24 @@
-// @runtimes node own-process
+// @tiers release
+// @runtimes node
+// @needs chromium
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, before, test } from "node:test";
 import { connect } from "proglog";
 import { runUntilPrinted } from "../../sdk/examples.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
-import { CHROMIUM, withChromium } from "../clients/browser/chromium.ts";
+import { withChromium } from "../clients/browser/chromium.ts";
 import { servePages } from "../clients/browser/page-server.ts";
 import { ClientProject } from "./client-project.ts";
 
 // Goal: the client works with Vite and Next.js.
 // Method: put it into the project in bundlers/ as an installation from git does, build that, and run what was built.
-
-const skip = !existsSync(CHROMIUM) && `needs ${CHROMIUM}`;
 
 const NEXT = "node_modules/next/dist/bin/next";
 
@@ -35,9 +36,7 @@ after(async () => {
   removeFolder(dir);
 });
 
-test("a page of Vite follows through the documented SharedWorker, and without it if it fails", {
-  skip,
-}, async (t) => {
+test("a page of Vite follows through the documented SharedWorker, and without it if it fails", async (t) => {
   const document = readFileSync("docs/guides/browsers.md", "utf8");
   const [worker = "", page = ""] = [...document.matchAll(/^```js\n(.*?)^```$/gms)].map(
     ([, script = ""]) => script,
@@ -82,9 +81,7 @@ window.workerFailed = new Promise((resolve) => worker.addEventListener("error", 
   await log.close();
 });
 
-test("a route of Next.js appends and reads, its page follows, and the recipe for jobs works", {
-  skip,
-}, async (t) => {
+test("a route of Next.js appends and reads, its page follows, and the recipe for jobs works", async (t) => {
   const guide = readFileSync("docs/guides/typescript-jobs.md", "utf8");
   for (const [, name = "", text = ""] of guide.matchAll(/^```js file=(\S+)\n(.*?)^```$/gms)) {
     const file = join(project.dir, "next", name);

@@ -1,4 +1,6 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { cpSync, mkdtempSync, readdirSync, realpathSync, writeFileSync } from "node:fs";
@@ -12,7 +14,6 @@ import {
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 import { ClientProject } from "./client-project.ts";
 import { checksums, RELEASE } from "./release-folder.ts";
 
@@ -48,37 +49,32 @@ test("the client runs on Node.js 20, as installed and as bundled by Bun", async 
   }
 });
 
-test(
-  "the client-only package installs on Node.js 20 without warnings or other packages",
-  FULL_RUN_ONLY,
-  async (t) => {
-    const cwd = realpathSync(mkdtempSync(join(tmpdir(), "proglog-client-")));
-    const server = await ServerProcess.start(join(cwd, "data"));
-    t.after(() => server.kill().then(() => removeFolder(cwd)));
-    const name =
-      [...checksums().keys()].find((file) => /^proglog-client-.*\.tgz$/.test(file)) ?? "";
-    writeFileSync(join(cwd, "package.json"), '{ "type": "module" }');
-    const node = oldestNode();
-    // With these flags, a warning about engines is an error, and so is a download.
-    const flags = ["--engine-strict", "--offline", "--no-audit", `--cache=${join(cwd, "cache")}`];
-    const env = { PATH: `${dirname(node)}${delimiter}${process.env["PATH"]}` };
-    const { code, stderr } = await runCommand(["install", ...flags, join(RELEASE, name)], {
-      command: "npm",
-      cwd,
-      env,
-    });
-    assert.equal(code, 0, stderr);
-    assert.deepEqual(readdirSync(join(cwd, "node_modules")).sort(), [
-      ".package-lock.json",
-      "proglog",
-    ]);
-    cpSync(join(project.dir, "client.js"), join(cwd, "client.js"));
-    assert.equal(
-      await project.run(node, join(cwd, "client.js"), `http://${server.address}`, "alone"),
-      PRINTED,
-    );
-  },
-);
+test("the client-only package installs on Node.js 20 without warnings or other packages", async (t) => {
+  const cwd = realpathSync(mkdtempSync(join(tmpdir(), "proglog-client-")));
+  const server = await ServerProcess.start(join(cwd, "data"));
+  t.after(() => server.kill().then(() => removeFolder(cwd)));
+  const name = [...checksums().keys()].find((file) => /^proglog-client-.*\.tgz$/.test(file)) ?? "";
+  writeFileSync(join(cwd, "package.json"), '{ "type": "module" }');
+  const node = oldestNode();
+  // With these flags, a warning about engines is an error, and so is a download.
+  const flags = ["--engine-strict", "--offline", "--no-audit", `--cache=${join(cwd, "cache")}`];
+  const env = { PATH: `${dirname(node)}${delimiter}${process.env["PATH"]}` };
+  const { code, stderr } = await runCommand(["install", ...flags, join(RELEASE, name)], {
+    command: "npm",
+    cwd,
+    env,
+  });
+  assert.equal(code, 0, stderr);
+  assert.deepEqual(readdirSync(join(cwd, "node_modules")).sort(), [
+    ".package-lock.json",
+    "proglog",
+  ]);
+  cpSync(join(project.dir, "client.js"), join(cwd, "client.js"));
+  assert.equal(
+    await project.run(node, join(cwd, "client.js"), `http://${server.address}`, "alone"),
+    PRINTED,
+  );
+});
 
 test("the declarations have every released type, and records fit the types of the DOM", async () => {
   const compilerOptions = {

@@ -1,15 +1,18 @@
-// @runtimes node own-process
+// @tiers ci release
+// @runtimes node
+// @needs git
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { existsSync, mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { extract, list } from "tar";
-import { fetchRuntime } from "../../../scripts/build/compile.ts";
-import { FULL_RUN_ONLY, IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { fromTier, isAtLeast } from "../../support/tier.ts";
+import { OLDEST_NODE, oldestNode } from "../runtime/oldest-node.ts";
 import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
 import { checksums, RELEASE } from "./release-folder.ts";
@@ -19,14 +22,10 @@ import { checksums, RELEASE } from "./release-folder.ts";
 
 const execute = promisify(execFile);
 
-const OLDEST_NODE = "22.18.0";
 const PACKED_BYTES_MAX = 5_000_000;
 
 /** Somebody's project. */
 const PROJECT = '{ "name": "somebody", "type": "module" }\n';
-/** The program of the oldest Node.js that is supported. */
-const oldestNode = () =>
-  fetchRuntime(`node-${process.platform}-${process.arch}`, OLDEST_NODE, "bin/node");
 
 /** The command of the package that is installed in a folder, on a program of Node.js. */
 function commandOn(node: string, dir: string): Installed {
@@ -47,7 +46,6 @@ async function tryBun(dir: string, source: string): Promise<void> {
 describe("the npm package", { concurrency: true }, () => {
   const name = [...checksums().keys()].find((file) => /^proglog-\d.*\.tgz$/.test(file)) ?? "";
   const tarball = join(RELEASE, name);
-  const skip = FULL_RUN_ONLY.skip || (!existsSync(".git") && "this is no git checkout");
 
   test("is small, and has only what runs, with the licences of what is in it", async () => {
     assert.ok(statSync(tarball).size < PACKED_BYTES_MAX);
@@ -78,7 +76,7 @@ describe("the npm package", { concurrency: true }, () => {
     writeFileSync(join(dir, "package.json"), PROJECT);
     await execute("npm", ["install", "--no-audit", "--no-fund", tarball], { cwd: dir });
     // The unit tests also run the package on the current version.
-    for (const node of [oldestNode(), ...(IS_SHORT_RUN ? [] : [process.execPath])]) {
+    for (const node of [oldestNode(), ...(isAtLeast("release") ? [process.execPath] : [])]) {
       const version = (await execute(node, ["--version"])).stdout.trim().slice(1);
       await tailFirstRecord(commandOn(node, dir), `Node.js ${version}`);
       await runFirstApplication(dir, [node]);
@@ -87,7 +85,7 @@ describe("the npm package", { concurrency: true }, () => {
     await runFirstApplication(dir, [deno, "run", "-A", "--node-modules-dir=manual"]);
   });
   test("runs on Bun from its tarball", (t) => tryBun(outside(t), tarball));
-  test("runs on Bun and Node.js from a git URL", { skip }, async (t) => {
+  test("runs on Bun and Node.js from a git URL", fromTier("release"), async (t) => {
     const dir = outside(t);
     // Each installer copies the whole history otherwise.
     const clone = join(outside(t), "proglog.git");

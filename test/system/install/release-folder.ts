@@ -4,11 +4,6 @@ import { resolve } from "node:path";
 /** What `npm run release` made. Its archives are for Linux with glibc, as far as tests need them. */
 export const RELEASE = resolve("dist/release");
 
-/** @returns why the release cannot be tried here; false when it can */
-export function whyNotHere(): string | false {
-  return process.platform !== "linux" && "the tests install the archives for Linux";
-}
-
 /** Checksums of the release, by the names of its files. */
 export function checksums(): ReadonlyMap<string, string> {
   let text: string;

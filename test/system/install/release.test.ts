@@ -1,7 +1,10 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @needs dpkg curl
+// @schedule own-process
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
 import {
@@ -19,9 +22,7 @@ import { type TestContext, test } from "node:test";
 import { unzipSync } from "fflate";
 import { homebrewFormula, writeArchive } from "../../../scripts/release/archives.ts";
 import { outside, tailFirstRecord } from "./first-record.ts";
-import { checksums, RELEASE, whyNotHere } from "./release-folder.ts";
-
-const skip = whyNotHere();
+import { checksums, RELEASE } from "./release-folder.ts";
 
 /** Serves the release folder on loopback, as a host of downloads would. @returns its URL */
 async function serveRelease(t: TestContext, replaced: ReadonlyMap<string, string> = new Map()) {
@@ -50,7 +51,7 @@ async function install(...args: readonly string[]) {
   return { code, said };
 }
 
-test("install.sh installs the archive for this machine", { skip }, async (t) => {
+test("install.sh installs the archive for this machine", async (t) => {
   const dir = outside(t);
   const { code, said } = await install("--from", await serveRelease(t), "--to", join(dir, "bin"));
   assert.equal(code, 0, said);
@@ -58,7 +59,7 @@ test("install.sh installs the archive for this machine", { skip }, async (t) => 
 });
 
 // The release for tests is not compressed.
-test("archives are compressed, and install.sh unpacks them", { skip }, async (t) => {
+test("archives are compressed, and install.sh unpacks them", async (t) => {
   const dir = outside(t);
   const archive = [...checksums().keys()].find((name) => name.endsWith("-gnu.tar.gz")) ?? "";
   const unpacked = join(dir, archive.replace(".tar.gz", ""));
@@ -81,7 +82,7 @@ test("archives are compressed, and install.sh unpacks them", { skip }, async (t)
   assert.equal(Buffer.from(Object.values(files)[0] ?? []).toString(), program);
 });
 
-test("install.sh installs nothing when something is wrong, and says what", { skip }, async (t) => {
+test("install.sh installs nothing when something is wrong, and says what", async (t) => {
   const dir = outside(t);
   const archive = [...checksums().keys()].find((name) => name.endsWith("-gnu.tar.gz")) ?? "";
   const changed = await serveRelease(t, new Map([[archive, "another program"]]));
@@ -107,9 +108,7 @@ test("install.sh installs nothing when something is wrong, and says what", { ski
   }
 });
 
-test("the Debian package installs and removes with dpkg", {
-  skip: skip || (spawnSync("dpkg", ["--version"]).status !== 0 && "there is no dpkg"),
-}, async (t) => {
+test("the Debian package installs and removes with dpkg", async (t) => {
   const root = outside(t);
   for (const dir of ["info", "updates"])
     mkdirSync(join(root, "var/lib/dpkg", dir), { recursive: true });
@@ -135,7 +134,7 @@ test("the Debian package installs and removes with dpkg", {
   assert.equal(existsSync(join(root, "etc/proglog")), false);
 });
 
-test("the release names its changes, its parts and the checksum of each file", { skip }, () => {
+test("the release names its changes, its parts and the checksum of each file", () => {
   const sums = checksums();
   for (const [name, sum] of sums) {
     const found = createHash("sha256").update(readFileSync(join(RELEASE, name)));

@@ -1,4 +1,6 @@
-// @runtimes node own-process
+// @tiers release
+// @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";

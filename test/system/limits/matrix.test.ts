@@ -1,10 +1,12 @@
+// @tiers ci release
 // @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { ACCESS_RULES } from "../../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../../src/streams/stream-server.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
+import { fromTier } from "../../support/tier.ts";
 import { Accounting, ROWS_WITH_ALL_CALLERS } from "./matrix/accounting.ts";
 import { OMISSIONS, type Omission } from "./matrix/omissions.ts";
 import { ProbedServer } from "./matrix/probed-server.ts";
@@ -40,15 +42,19 @@ for (const row of SELECTED_ROWS) {
 for (const [omission, { row: name, manner, fault }] of Object.entries(OMISSIONS)) {
   const row = SELECTED_ROWS.find((one) => one.name === name);
   if (row === undefined) continue;
-  test(`the matrix fails if the server does not count ${omission}`, FULL_RUN_ONLY, async (t) => {
-    await server.omit(omission as Omission);
-    t.after(() => server.omit(null));
-    const many = { ...row, count: 3 * (row.count ?? 1) };
-    // On a busy machine, a measurement can come before the server has read the requests.
-    for (let attempt = 1; ; attempt += 1) {
-      const faults = await new Accounting(server, 100 * attempt ** 2, 0).check(many, [manner]);
-      if (faults.some((one) => fault.test(one))) return;
-      assert.ok(attempt < 10, `found only: ${faults}`);
-    }
-  });
+  test(
+    `the matrix fails if the server does not count ${omission}`,
+    fromTier("release"),
+    async (t) => {
+      await server.omit(omission as Omission);
+      t.after(() => server.omit(null));
+      const many = { ...row, count: 3 * (row.count ?? 1) };
+      // On a busy machine, a measurement can come before the server has read the requests.
+      for (let attempt = 1; ; attempt += 1) {
+        const faults = await new Accounting(server, 100 * attempt ** 2, 0).check(many, [manner]);
+        if (faults.some((one) => fault.test(one))) return;
+        assert.ok(attempt < 10, `found only: ${faults}`);
+      }
+    },
+  );
 }

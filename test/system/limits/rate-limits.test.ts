@@ -1,3 +1,4 @@
+// @tiers fast
 // @runtimes node
 
 import assert from "node:assert/strict";

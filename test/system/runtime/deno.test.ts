@@ -1,7 +1,9 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -17,8 +19,6 @@ import { RawConnection, request } from "../../support/in-process/ports.ts";
 // Goal: the server answers on Deno as it does on Bun and Node. Method: the same
 // calls against a server that Deno runs; the clients run where the test does.
 
-const isMissing = spawnSync("deno", ["--version"]).status !== 0;
-const skip = isMissing ? "deno is not installed" : false;
 const SERVER = fileURLToPath(new URL("deno-server.ts", import.meta.url));
 const TOPIC = { topic: "default" };
 
@@ -34,7 +34,7 @@ async function startDeno(t: TestContext, ...args: string[]): Promise<number> {
   });
 }
 
-test("Deno serves every protocol", { skip }, async (t) => {
+test("Deno serves every protocol", async (t) => {
   const port = await startDeno(t);
   assert.equal((await request(port, "/livez")).body, "ok\n");
   for (const way of WAYS) {
@@ -53,7 +53,7 @@ test("Deno serves every protocol", { skip }, async (t) => {
   }
 });
 
-test("Deno serves batches in both directions, and large ones", { skip }, async (t) => {
+test("Deno serves batches in both directions, and large ones", async (t) => {
   const port = await startDeno(t);
   const { log } = clientsOf(port);
   async function* requests() {
@@ -69,7 +69,7 @@ test("Deno serves batches in both directions, and large ones", { skip }, async (
   }
 });
 
-test("Deno finds the protocol byte by byte, and serves TLS", { skip }, async (t) => {
+test("Deno finds the protocol byte by byte, and serves TLS", async (t) => {
   const plain = await startDeno(t);
   const connection = await RawConnection.open(t, plain);
   await connection.writeSlowly("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n");

@@ -1,10 +1,14 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { test } from "node:test";
+import { outside, tailFirstRecord } from "../install/first-record.ts";
+import { OLDEST_NODE, oldestNode } from "./oldest-node.ts";
 
 /** Syntax that Node 22, the oldest that we promise, cannot read, though the newer ones can. */
 const TOO_NEW: readonly (readonly [RegExp, string])[] = [
@@ -13,8 +17,7 @@ const TOO_NEW: readonly (readonly [RegExp, string])[] = [
   [/\(\?[ims]+(?:-[ims]*)?:/, "modifiers within a regular expression"],
 ];
 
-// Goal: sources run unbuilt on the oldest Node that README promises. The tests themselves run on a
-// newer one, so its syntax is looked for; NODE_OLDEST names an executable to try it for real.
+// The other tests run on a newer version, and the next test loads only a part of the sources.
 test("no source uses syntax that Node 22 does not know", () => {
   const faults: string[] = [];
   for (const name of readdirSync("src", { recursive: true }).map(String)) {
@@ -27,12 +30,9 @@ test("no source uses syntax that Node 22 does not know", () => {
   assert.deepEqual(faults, []);
 });
 
-const oldest = process.env["NODE_OLDEST"];
-test("the oldest Node runs the program", {
-  skip: oldest === undefined && "NODE_OLDEST names no executable",
-}, () => {
-  const said = execFileSync(oldest ?? "", ["src/main.ts", "version"], { encoding: "utf8" });
-  assert.match(said, /Node\.js v?22\./);
+test("the oldest supported Node.js serves from the sources", async (t) => {
+  const command = [oldestNode(), resolve("src/main.ts")] as const;
+  await tailFirstRecord({ command, cwd: outside(t) }, `Node.js ${OLDEST_NODE}`);
 });
 
 test("Node runs the sources when it is told to read no types", () => {

@@ -1,4 +1,6 @@
-// @runtimes node own-process
+// @tiers ci
+// @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

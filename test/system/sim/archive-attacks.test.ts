@@ -1,16 +1,17 @@
+// @tiers release
 // @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 import { archiveAttacks } from "./product/actors/archive-attacks.ts";
 import { ATTACKS } from "./product/archive/attacks.ts";
 import { runProduct, serverCountOf } from "./product/run.ts";
 
 const ALL = Object.keys(ATTACKS);
 
-/** `npm test -- archive-attacks` has one run, which chooses among the attacks that reach the most code. */
+/** These attacks reach the most code. */
 const FEW = ["damaged-copy", "damaged-archive", "wrong-clock", "cut-off-leader"];
 
 /** Runs with these attacks are added until every kind of damage and of restore has happened. */
@@ -36,10 +37,10 @@ for (const seed of seedsFromEnv([2])) {
   });
 }
 
-const isShort = IS_SHORT_RUN || process.env["SEED"] !== undefined;
+const isReplay = process.env["SEED"] !== undefined;
 
 test("every attack on the archive and every kind of restore has happened", {
-  skip: isShort && "npm run test:release runs it",
+  skip: isReplay,
 }, async () => {
   const declared = archiveAttacks(ALL).counts;
   const reached = new Set<string>();
@@ -55,7 +56,7 @@ test("every attack on the archive and every kind of restore has happened", {
 });
 
 test("a run that attacks the archive is a function of its seed", {
-  skip: isShort && "npm run test:release runs it",
+  skip: isReplay,
 }, async () => {
   assert.deepEqual(await run(1, FEW), await run(1, FEW));
 });

@@ -1,9 +1,11 @@
+// @tiers ci release
 // @runtimes node
+// @needs go
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
-import { FULL_RUN_ONLY, IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { fromTier, isAtLeast } from "../../support/tier.ts";
 import { describeScenario, scenarioOf } from "./scenario.ts";
 import { runSeed, type SeedResult } from "./sim.ts";
 
@@ -11,7 +13,7 @@ import { runSeed, type SeedResult } from "./sim.ts";
  * Some seconds on one core: short runs with few calls, in which each fault and each change comes at least four times.
  * `npm test` runs five of them, and `npm run sim` runs as many others as one likes.
  */
-const SEEDS = [9, 12, 199, 1574, 2267, ...(IS_SHORT_RUN ? [] : [11, 18, 24, 1142])];
+const SEEDS = [9, 12, 199, 1574, 2267, ...(isAtLeast("release") ? [11, 18, 24, 1142] : [])];
 
 /** Of them those that are run twice. */
 const REPEATED = [9, 2267];
@@ -32,7 +34,7 @@ for (const seed of seedsFromEnv(SEEDS)) {
   });
 }
 
-test("a run is a function of its seed", FULL_RUN_ONLY, async () => {
+test("a run is a function of its seed", fromTier("release"), async () => {
   // Together they have nearly all kinds of faults, all changes, and workers.
   for (const seed of seedsFromEnv(REPEATED).slice(0, REPEATED.length)) {
     const { summary, digest } = runs.get(seed) ?? (await runSeed(seed));

@@ -1,12 +1,12 @@
+// @tiers ci
 // @runtimes bun
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 import { simulated } from "./partitioned-clients.ts";
 import { runProduct } from "./product/run.ts";
 
-test("clients and the archive follow topics that grow under faults", FULL_RUN_ONLY, async () => {
+test("clients and the archive follow topics that grow under faults", async () => {
   const { violations, counts } = await runProduct(2, { isGrowthOnly: true });
   assert.deepEqual(violations, [], "To repeat the run: npm run sim -- --growth --seed 2");
   assert.ok(counts.has("topic grown") && counts.has("grown topic restored"));

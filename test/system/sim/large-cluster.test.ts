@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes node
 
 import { test } from "node:test";

@@ -1,8 +1,9 @@
+// @tiers release
 // @runtimes node
+// @needs go
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 import { MUTANTS } from "./mutants.ts";
 import type { Scenario } from "./scenario.ts";
 import { runSeed } from "./sim.ts";
@@ -25,7 +26,7 @@ const SEEDS = Array.from({ length: 12 }, (_, at) => at + 3);
 
 // A check that cannot fail is a defect: servers that break a rule must be found out.
 for (const [name, mutate] of Object.entries(MUTANTS)) {
-  test(`a server that ${name} is found`, FULL_RUN_ONLY, async () => {
+  test(`a server that ${name} is found`, async () => {
     for (const seed of SEEDS) {
       const { violations } = await runSeed(seed, { mutate, scenario: HARSH });
       if (violations.length > 0) return;

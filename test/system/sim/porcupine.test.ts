@@ -1,11 +1,12 @@
+// @tiers ci
 // @runtimes node
+// @needs go
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Completion, History, type Invocation, type Operation } from "./history.ts";
-import { checkLinearizable, withoutGo } from "./porcupine.ts";
-
-const skip = withoutGo();
+import { checkLinearizable } from "./porcupine.ts";
+import { judge } from "./sim.ts";
 
 /** Writes a history by hand, one topic unless it is said. */
 class Script {
@@ -41,7 +42,7 @@ class Script {
 }
 
 function good(title: string, write: (script: Script) => void): void {
-  test(`is in order: ${title}`, { skip }, () => {
+  test(`is in order: ${title}`, () => {
     const script = new Script();
     write(script);
     const { verdict, text } = checkLinearizable(script.lines, 10);
@@ -50,7 +51,7 @@ function good(title: string, write: (script: Script) => void): void {
 }
 
 function bad(title: string, write: (script: Script) => void): void {
-  test(`is found: ${title}`, { skip }, () => {
+  test(`is found: ${title}`, () => {
     const script = new Script();
     write(script);
     const { verdict, text } = checkLinearizable(script.lines, 10);
@@ -229,7 +230,7 @@ bad("a batch without an answer that was seen before it was sent", (script) => {
   script.begin({ op: "produce", batch: 1, count: 1 });
 });
 
-test("topics are judged by themselves, and all that went wrong is named", { skip }, () => {
+test("topics are judged by themselves, and all that went wrong is named", () => {
   const script = new Script();
   script.do({ op: "end", topic: "a" }, { start: 0, next: 1 });
   script.do({ op: "end", topic: "b" }, { start: 0, next: 0 });
@@ -240,13 +241,13 @@ test("topics are judged by themselves, and all that went wrong is named", { skip
   assert.doesNotMatch(text, /violation in b/);
 });
 
-test("a history that cannot be read is a failure", { skip }, () => {
+test("a history that cannot be read is a failure", () => {
   for (const line of ["{", '{"event":"return","id":1}', '{"event":"what"}']) {
     assert.throws(() => checkLinearizable([line], 10), /ended with 2: unreadable: line 1/);
   }
 });
 
-test("a check that takes too long says so", { skip }, () => {
+test("a check that takes too long fails the run", () => {
   const script = new Script();
   const begun = Array.from({ length: 40 }, (_, at) => {
     return script.begin({ op: "trim", before: 41 - at });
@@ -255,4 +256,8 @@ test("a check that takes too long says so", { skip }, () => {
   for (const operation of begun) script.end(operation, { outcome: "unknown" });
   script.final([]);
   assert.equal(checkLinearizable(script.lines, 0.1).verdict, "time limit");
+  assert.match(
+    judge({ violations: [], history: script.lines }, 0.1).join(),
+    /^The history was not checked/,
+  );
 });

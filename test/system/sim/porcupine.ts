@@ -1,28 +1,27 @@
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdirSync } from "node:fs";
+import { mkdirSync, renameSync } from "node:fs";
 import { resolve } from "node:path";
+import { findMissing, TEST_PATH } from "../../../scripts/test/programs.ts";
 
 const SOURCE = resolve(import.meta.dirname, "porcupine");
 const PROGRAM = resolve("dist/sim/porcupine");
-
-let hasGo: boolean | undefined;
-
-/** Why histories cannot be checked here, or false. */
-export function withoutGo(): string | false {
-  hasGo ??= spawnSync("go", ["version"]).status === 0;
-  return !hasGo && "needs go, not on this machine's PATH";
-}
 
 let isBuilt = false;
 
 function build(): void {
   if (isBuilt) return;
   mkdirSync(resolve("dist/sim"), { recursive: true });
-  // Go's own cache makes it fast when nothing has changed.
-  execFileSync("go", ["build", "-o", PROGRAM, "."], {
+  if (findMissing(["go"]).length > 0) {
+    throw new Error('Histories cannot be checked without Go. Run "npm run test:setup -- go".');
+  }
+  // Other processes may be running the program. Go's cache makes the build fast when nothing has changed.
+  const draft = `${PROGRAM}.${process.pid}`;
+  execFileSync("go", ["build", "-buildvcs=false", "-o", draft, "."], {
     cwd: SOURCE,
+    env: { ...process.env, PATH: TEST_PATH },
     stdio: ["ignore", "ignore", "inherit"],
   });
+  renameSync(draft, PROGRAM);
   isBuilt = true;
 }
 

@@ -1,14 +1,16 @@
+// @tiers fast release
 // @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
-import { FULL_RUN_ONLY, IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { fromTier, isAtLeast } from "../../support/tier.ts";
 import { FEATURES, KAFKA_FEATURES } from "./product/features.ts";
 import { type ProductResult, runProduct, serverCountOf } from "./product/run.ts";
 
 /** Odd seeds have one server, even ones three. */
-const SEEDS = IS_SHORT_RUN ? [2] : [1, 2];
+const SEEDS = isAtLeast("release") ? [1, 2] : [2];
 
 /** Every change of the product changes all runs. These seeds run only as long as a rare operation has not happened. */
 const SPARE_SEEDS = [3, 5, 7, 9, 11, 13, 15, 17, 19, 21];
@@ -42,7 +44,7 @@ for (const seed of seedsFromEnv(SEEDS)) {
 for (const seed of seedsFromEnv(KAFKA_SEEDS)) {
   test(
     `Kafka's clients see no anomaly under frequent faults (seed ${seed})`,
-    FULL_RUN_ONLY,
+    fromTier("release"),
     async () => {
       await resultOf(seed, true);
     },
@@ -50,7 +52,7 @@ for (const seed of seedsFromEnv(KAFKA_SEEDS)) {
 }
 
 test("every operation and every fault of the model has happened", {
-  skip: FULL_RUN_ONLY.skip || process.env["SEED"] !== undefined,
+  skip: !isAtLeast("release") || process.env["SEED"] !== undefined,
 }, async () => {
   const declared = [...new Set([...FEATURES, ...KAFKA_FEATURES])].flatMap(({ counts }) => counts);
   const reached = new Set<string>();
@@ -67,7 +69,7 @@ test("every operation and every fault of the model has happened", {
   assert.deepEqual([...reached].sort(), declared.sort());
 });
 
-test("a run of the product is a function of its seed", FULL_RUN_ONLY, async () => {
+test("a run of the product is a function of its seed", fromTier("release"), async () => {
   const [seed = 1] = seedsFromEnv(SEEDS);
   assert.deepEqual(await runProduct(seed), await resultOf(seed));
 });

@@ -2,12 +2,12 @@ import type { Logger } from "../../../src/base/environment.ts";
 import { seededCore } from "../../../src/testing/open-server.ts";
 import type { ServerParts } from "../../../src/testing/sim-machine.ts";
 import { openNode } from "./node-server.ts";
-import { checkLinearizable, withoutGo } from "./porcupine.ts";
+import { checkLinearizable } from "./porcupine.ts";
 import { type Scenario, scenarioOf } from "./scenario.ts";
 import { type RunResult, simulate } from "./simulation.ts";
 
-/** Of Porcupine, for each topic. */
-const CHECK_SECONDS_MAX = 20;
+/** How long Porcupine may take for each topic. */
+const CHECK_SECONDS_MAX = 120;
 
 export interface SeedOptions {
   /** Parts of the seed's scenario to be set otherwise. */
@@ -19,8 +19,6 @@ export interface SeedOptions {
 
 export interface SeedResult extends RunResult {
   readonly scenario: Scenario;
-  /** What could not be judged, for people; undefined when all was. */
-  readonly unjudged: string | undefined;
 }
 
 /** Runs what a seed stands for, and judges it by all checks. */
@@ -33,17 +31,17 @@ export async function runSeed(seed: number, options: SeedOptions = {}): Promise<
     core: await seededCore(seed),
     ...rest,
   });
-  return { ...result, scenario, ...judge(result) };
+  return { ...result, scenario, violations: judge(result) };
 }
 
-function judge(result: RunResult): Pick<SeedResult, "violations" | "unjudged"> {
-  const { violations, history } = result;
-  const nothing = { violations, unjudged: undefined };
-  // What was found says more than that clients noticed.
-  if (violations.length > 0) return nothing;
-  const lack = withoutGo();
-  if (lack !== false) return { violations, unjudged: `linearizability: ${lack}` };
-  const { verdict, text } = checkLinearizable(history, CHECK_SECONDS_MAX);
-  if (verdict === "violation") return { ...nothing, violations: [text] };
-  return verdict === "ok" ? nothing : { violations, unjudged: text };
+/** Returns the violations of a run. A history that Porcupine cannot check in time is one of them. */
+export function judge(
+  { violations, history }: Pick<RunResult, "violations" | "history">,
+  secondsMax = CHECK_SECONDS_MAX,
+): readonly string[] {
+  // A violated invariant explains more than its effect on the clients does.
+  if (violations.length > 0) return violations;
+  const { verdict, text } = checkLinearizable(history, secondsMax);
+  if (verdict === "ok") return [];
+  return [verdict === "violation" ? text : `The history was not checked: ${text}`];
 }

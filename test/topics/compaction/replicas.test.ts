@@ -1,10 +1,12 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
 import { SimCrash } from "../../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { History, leftOf, Mirror, shortSpill, type Written } from "./mirror.ts";
 
 const KEYS = ["", "a", "a", "b", "c", "d", "e"];
@@ -147,7 +149,7 @@ class Group {
   }
 }
 
-for (const seed of seedsFromEnv(40)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 40 : 14)) {
   test(`replicas end with the same records, whatever happens while they compact (seed ${seed})`, async () => {
     const group = new Group(makeRandom(seed));
     const { history, mirrors } = group;

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,7 +8,7 @@ import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SimCrash } from "../../../src/testing/sim-file-system.ts";
 import { seededHash } from "../../../src/topics/compaction/entries.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { History, leftOf, Mirror, shortSpill, type Written } from "./mirror.ts";
 
 const SMALL = { segmentBytesMax: 1_000, segmentRecordsMax: 20 };
@@ -48,7 +49,7 @@ for (const copies of [1, 2]) {
   }
 }
 
-for (const seed of seedsFromEnv(IS_SHORT_RUN ? 4 : 10)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 10 : 4)) {
   test(`memory and room to spill have no effect on which records stay (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const upTo = (max: number) => integerFrom(random, 0, max);

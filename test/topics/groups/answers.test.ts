@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,7 +9,7 @@ import { OUTCOME_DONE, type Settlement } from "../../../src/topics/groups/comman
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { type Server, Several } from "../../support/simulated/cluster.ts";
 import { texts } from "../../support/simulated/node.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 
 const GROUP = "workers";
 const NOT_DRAINING = new AbortController().signal;
@@ -80,7 +81,7 @@ async function transfer(cluster: Several, random: () => number): Promise<void> {
   await leader.node.cluster.transferLeadership("default", target.id, {}).catch(() => {});
 }
 
-for (const seed of seedsFromEnv(IS_SHORT_RUN ? 1 : 2)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 2 : 1)) {
   test(`every call of a member is answered while the topic's leader changes (seed ${seed})`, async () => {
     const cluster = await Several.three(seed);
     const random = makeRandom(seed);

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // Keys whose first record is set aside while a run of them is with a member.
 import assert from "node:assert/strict";

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci
+// @runtimes bun node
 
 // A group whose keys are behind its position: what it reads to catch up, and the lag that it reports.
 import assert from "node:assert/strict";

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci
+// @runtimes bun node
 
 // How often a group delivers while small appends come without a pause.
 import assert from "node:assert/strict";

@@ -1,11 +1,13 @@
-// @runtimes node
+// @tiers ci release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { counts, GroupWorld } from "./group-world.ts";
 
-const seeds = seedsFromEnv(100);
+const seeds = seedsFromEnv(isAtLeast("release") ? 100 : 34);
 
 for (const seed of seeds) {
   test(`a group keeps its promises, whatever fails: seed ${seed}`, () =>

@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // The leader's assertions reject each kind of wrong delivery, and a rejection stops only its consumer group.
 // `group-world.ts` checks the opposite: that they accept all deliveries of the picker.

@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers ci
+// @runtimes bun node
 
 // A topic with more consumer groups than it can reserve state for.
 import assert from "node:assert/strict";

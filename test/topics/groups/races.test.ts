@@ -1,4 +1,4 @@
-// @runtimes node
+// @runtimes bun node
 
 // What a group does when something else happens between the picking of records and their delivery.
 import assert from "node:assert/strict";

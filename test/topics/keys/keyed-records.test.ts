@@ -1,4 +1,5 @@
-// @runtimes node
+// @tiers fast release
+// @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,6 +9,7 @@ import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { KeyedRecords, ReadLimits } from "../../../src/topics/topics.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { KeyedTopic } from "./keyed-topic.ts";
 import { integersFrom } from "./support.ts";
 
@@ -37,7 +39,7 @@ async function readBack(records: KeyedRecords, before: number, limits = MANY) {
   return found;
 }
 
-for (const seed of seedsFromEnv(20)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 20 : 7)) {
   test(`reads by key return what a search of all records does (SEED=${seed})`, async () => {
     const random = integersFrom(seed);
     let fs = new SimFileSystem(makeRandom(seed));

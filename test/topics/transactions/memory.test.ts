@@ -1,11 +1,12 @@
-// @runtimes bun node own-process
+// @tiers ci
+// @runtimes bun node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TopicState } from "../../../src/topics/topic-state.ts";
 import { TRANSACTIONAL_ID_LENGTH_MAX } from "../../../src/topics/transactions/transactional-ids.ts";
 import { retainedBytes } from "../../support/retained.ts";
-import { FULL_RUN_ONLY } from "../../support/test-scope.ts";
 import { commitOf, enlistment, initOf, Machine } from "./machine.ts";
 
 const ADD: Readonly<Record<string, (machine: Machine, at: number) => void>> = {
@@ -19,7 +20,7 @@ const ADD: Readonly<Record<string, (machine: Machine, at: number) => void>> = {
 };
 
 for (const [name, add] of Object.entries(ADD)) {
-  test(`${name} use no more memory than is counted`, FULL_RUN_ONLY, async () => {
+  test(`${name} use no more memory than is counted`, async () => {
     const machine = new Machine(false);
     for (let at = 0; at < 2_000; at += 1) add(machine, at);
     const bytes = machine.state.encode();

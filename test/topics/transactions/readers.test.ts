@@ -1,3 +1,4 @@
+// @tiers fast release
 // @runtimes bun
 
 import assert from "node:assert/strict";
@@ -16,7 +17,7 @@ import { eventually } from "../../support/eventually.ts";
 import { collect, failsWith } from "../../support/in-process/api.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { keptBatch } from "../../support/stored-batches.ts";
-import { IS_SHORT_RUN } from "../../support/test-scope.ts";
+import { isAtLeast } from "../../support/tier.ts";
 import { offsetsOf, serveTopics } from "./served-topic.ts";
 
 // Goal: every kind of reader gets exactly the committed records below the stable offset. Method: random transactions
@@ -200,7 +201,7 @@ function follow({ transport }: Served, signal: AbortSignal) {
   return tails;
 }
 
-for (const seed of seedsFromEnv(IS_SHORT_RUN ? [3] : 6)) {
+for (const seed of seedsFromEnv(isAtLeast("release") ? 6 : [3])) {
   test(`all readers see exactly the committed records, seed ${seed}`, async (t) => {
     const random = makeRandom(seed);
     const below: Below = (end) => Math.floor(random() * end);

@@ -1,17 +1,5 @@
-import { existsSync } from "node:fs";
 import { type BrowserContext, chromium } from "playwright-core";
-import { installPackages } from "../../../support/install-packages.ts";
-
-/** Chromium without its user interface, which needs about a fifth less CPU time in these tests. */
-const HEADLESS_SHELL = "/usr/bin/chromium-headless-shell";
-
-/** The browser under test; set CHROMIUM to use another one. */
-export const CHROMIUM = process.env["CHROMIUM"] ?? findChromium();
-
-function findChromium(): string {
-  installPackages(["chromium-headless-shell"], () => existsSync(HEADLESS_SHELL));
-  return existsSync(HEADLESS_SHELL) ? HEADLESS_SHELL : "/usr/bin/chromium";
-}
+import { findChromium } from "../../../../scripts/test/programs.ts";
 
 const FLAGS = [
   "--no-sandbox",
@@ -33,7 +21,10 @@ export async function withChromium<T>(
   flags: readonly string[] = [],
 ): Promise<T> {
   const args = [...FLAGS, ...flags];
-  const browser = await chromium.launch({ executablePath: CHROMIUM, headless: true, args });
+  const executablePath = findChromium();
+  if (executablePath === undefined)
+    throw new Error('Chromium is missing. Run "npm run test:setup -- chromium".');
+  const browser = await chromium.launch({ executablePath, headless: true, args });
   try {
     return await use(await browser.newContext());
   } finally {

@@ -22,8 +22,6 @@ export interface Ends {
 }
 
 export interface Proxy {
-  /** What must be on the PATH. */
-  readonly tool: string;
   /** @param dir a folder of its own. @returns the command */
   readonly prepare: (ends: Ends, dir: string) => Promise<readonly string[]>;
 }
@@ -31,7 +29,6 @@ export interface Proxy {
 /** The documentation's settings, with other addresses and without certificates. */
 export const PROXIES = {
   nginx: {
-    tool: "nginx",
     prepare: async (ends, dir) => {
       const { port, isHttp2 } = ends;
       const site = documentBlock("nginx", ends)
@@ -41,7 +38,6 @@ export const PROXIES = {
     },
   },
   HAProxy: {
-    tool: "haproxy",
     prepare: async (ends, dir) => {
       const block = documentBlock("haproxy", ends);
       const config = block.replace(/bind .*/, `bind 127.0.0.1:${ends.port}`);
@@ -49,7 +45,6 @@ export const PROXIES = {
     },
   },
   Envoy: {
-    tool: "python3",
     prepare: async (ends, dir) => {
       const packages = resolve("dist/clients/envoy");
       await installPython(packages, join(import.meta.dirname, "requirements.txt"));

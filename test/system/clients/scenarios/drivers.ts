@@ -1,18 +1,11 @@
 /** Builds and starts the driver of each library. */
 import { join, resolve } from "node:path";
 import { libraryEnvironment } from "../support/python-packages.ts";
-import { runBuildStep, skipWithout } from "../support/test-client.ts";
+import { runBuildStep } from "../support/test-client.ts";
 import { DriverProcess } from "./driver-process.ts";
 import type { Language } from "./scenario.ts";
 
 const BUILT = resolve("dist/clients/scenarios");
-
-const TOOLS = { typescript: [], python: ["python3"], asyncio: ["python3"], go: ["go"] };
-
-/** @returns why the language cannot be tested on this machine, or false */
-export function skipLanguage(language: Language): string | false {
-  return skipWithout(TOOLS[language]);
-}
 
 export async function startDriver(language: Language): Promise<DriverProcess> {
   if (language === "go") return await startGo();

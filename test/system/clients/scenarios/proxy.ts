@@ -2,11 +2,6 @@ import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { freePort } from "../../../support/free-port.ts";
 
-/** The scenarios need hundreds of ports. In the usual range, one could be that of another test's server while it is down. */
-const PORT_MIN = 10_000;
-
-export const unusedPort = () => freePort(PORT_MIN);
-
 const SEEN_BYTES_MAX = 2 ** 16;
 
 /** Relays TCP connections to the servers of a cluster, with one port for each, so it serves every protocol. */
@@ -24,7 +19,7 @@ export class Proxies {
     const proxies = new Proxies();
     for (const [at, address] of addresses.entries()) {
       const relay = (client: Socket) => proxies.#relay(client, address, at);
-      proxies.#listeners.set(await unusedPort(), createServer({ noDelay: true }, relay));
+      proxies.#listeners.set(await freePort(), createServer({ noDelay: true }, relay));
       proxies.#allowedBytes.push(0);
       proxies.#seen.push("");
     }

@@ -4,10 +4,11 @@ import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
 import type { AnyRecord } from "proglog";
 import { eventually } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/free-port.ts";
 import type { DriverProcess } from "./driver-process.ts";
 import { byKey, checkRecords, Handlings, Operation } from "./operation.ts";
 import { assertMatch, show, substitute } from "./patterns.ts";
-import { Proxies, unusedPort } from "./proxy.ts";
+import { Proxies } from "./proxy.ts";
 import type { Fields, Language, NewRecord, Outcome, Request, Scenario, Step } from "./scenario.ts";
 import { BATCH_RECORDS_MAX, PATIENCE_MS, sharesFault, valuesOf } from "./scenario.ts";
 import { type Party, PUBLIC_PREFIX, type Servers } from "./servers.ts";
@@ -224,7 +225,7 @@ class Run {
       const follower = urls[await this.#servers.followerOf(this.#topic)];
       return via === "follower" ? [follower] : [...new Set([follower, ...urls])];
     }
-    return via === "dead-first" ? [`http://127.0.0.1:${await unusedPort()}`, ...urls] : urls;
+    return via === "dead-first" ? [`http://127.0.0.1:${await freePort()}`, ...urls] : urls;
   }
 
   #named(name: string): Operation {

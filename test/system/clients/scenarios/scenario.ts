@@ -41,8 +41,6 @@ export interface Scenario {
   readonly isMixed?: true;
   /** It fails if calls take seconds, so no other scenario uses the server and the drivers meanwhile. */
   readonly isTimed?: true;
-  /** `npm test` leaves it out. */
-  readonly isFullRunOnly?: true;
   readonly steps: readonly Step[];
 }
 

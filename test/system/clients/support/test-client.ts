@@ -1,6 +1,3 @@
-import { spawnSync } from "node:child_process";
-import { accessSync, constants } from "node:fs";
-import { delimiter, join } from "node:path";
 import { test } from "node:test";
 import { runCommand } from "../../../support/child-process/server.ts";
 import {
@@ -12,8 +9,6 @@ import {
 
 /** Client programs that are built together, and share a server. */
 export interface ClientTests extends ClientProgramOptions {
-  /** Executables that building and running need. Without one of them the tests are skipped. */
-  readonly tools: readonly string[];
   /** Makes the programs, under dist/clients, from what is cached there. */
   readonly build: () => Promise<void>;
 }
@@ -37,7 +32,7 @@ export function testClients(options: ClientTests, clients: readonly ClientTest[]
   };
   let running: ReturnType<typeof runAll> | undefined;
   for (const [at, { title, checks = CHECKS }] of clients.entries()) {
-    test(title, { skip: skipWithout(options.tools) }, async (context) => {
+    test(title, async (context) => {
       running ??= runAll();
       const results = (await running)[at] ?? [];
       const expected = [...checks, "exit-code", "server"];
@@ -66,25 +61,4 @@ export async function runBuildStep(
   const { code, stdout, stderr } = await runCommand(args, { command, ...options });
   if (code === 0) return;
   throw new Error(`${[command, ...args].join(" ")} ended with ${code}: ${stdout}${stderr}`);
-}
-
-/** @returns why a test that needs these executables is skipped, or false when all are there. */
-export function skipWithout(tools: readonly string[]): string | false {
-  const missing = tools.filter((name) => !isOnPath(name));
-  if (missing.length > 0) return `needs ${missing.join(", ")}, not on this machine's PATH`;
-  // The tests install Python packages, and Debian's python3 comes without pip.
-  const lacksPip =
-    tools.includes("python3") && spawnSync("python3", ["-c", "import pip"]).status !== 0;
-  return lacksPip && "needs pip for python3";
-}
-
-function isOnPath(name: string): boolean {
-  return (process.env["PATH"] ?? "").split(delimiter).some((dir) => {
-    try {
-      accessSync(join(dir, name), constants.X_OK);
-      return true;
-    } catch {
-      return false;
-    }
-  });
 }

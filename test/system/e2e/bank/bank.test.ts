@@ -1,4 +1,7 @@
+// @tiers ci
 // @runtimes node
+// @needs python
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,7 +12,6 @@ import { makeFolder, removeFolder } from "../../../support/child-process/server.
 import { eventually } from "../../../support/eventually.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../../support/prng.ts";
 import { confluentPackages } from "../../clients/kafka/clients.ts";
-import { skipWithout } from "../../clients/support/test-client.ts";
 import { Bookkeeper } from "./bookkeeper.ts";
 import { Links } from "./links.ts";
 import { GROUP, TOPICS, WAIT_MS_MAX, Workload } from "./workload.ts";
@@ -64,11 +66,7 @@ function faultsOf(
   };
 }
 
-const skip = process.platform === "linux" ? skipWithout(["python3"]) : "needs Linux";
-
-test("a bank makes and books each transfer exactly once under kill -9 and network partitions", {
-  skip,
-}, async (context) => {
+test("a bank makes and books each transfer exactly once under kill -9 and network partitions", async (context) => {
   const counts: Record<string, number> = {};
   const count = (what: string) => {
     counts[what] = (counts[what] ?? 0) + 1;

@@ -3,26 +3,12 @@ import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { findProgram, installProgram, type Program } from "../../../support/conda-forge.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
 
-const ETCD: Program = { name: "etcd", version: "3.4.16", check: "--version" };
-const API_SERVER: Program = {
-  name: "kube-apiserver",
-  packageName: "kubernetes-server",
-  version: "1.34.3",
-  check: "--version",
-};
-
 const START_MS_MAX = 120_000;
-
-/** @returns why there is no control plane on this machine */
-export function installControlPlane(): string | undefined {
-  return installProgram(ETCD) ?? installProgram(API_SERVER);
-}
 
 /** Starts a program with only these variables, and appends its output to a file. */
 export function startLogged(
@@ -94,7 +80,7 @@ export class ControlPlane {
     const dir = this.#dir;
     const etcd = `http://127.0.0.1:${await freePort()}`;
     const peer = `http://127.0.0.1:${await freePort()}`;
-    this.#start(findProgram(ETCD) ?? "", "etcd", [
+    this.#start("etcd", [
       `--data-dir=${dir}/etcd`,
       ...[`--listen-client-urls=${etcd}`, `--advertise-client-urls=${etcd}`],
       ...[`--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`],
@@ -111,8 +97,7 @@ export class ControlPlane {
     );
     const port = await freePort();
     this.#url = `https://127.0.0.1:${port}`;
-    const apiServer = findProgram(API_SERVER) ?? "";
-    this.#start(apiServer, "kube-apiserver", [
+    this.#start("kube-apiserver", [
       ...[`--etcd-servers=${etcd}`, `--cert-dir=${dir}`, `--token-auth-file=${dir}/tokens.csv`],
       ...["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", `--secure-port=${port}`],
       "--service-account-issuer=https://kubernetes.default.svc",
@@ -131,8 +116,7 @@ export class ControlPlane {
 
     this.#writeConfig(this.kubeconfig, this.#token);
     this.#writeConfig(`${dir}/controller.json`, controllerToken);
-    const manager = join(dirname(apiServer), "kube-controller-manager");
-    this.#start(manager, "kube-controller-manager", [
+    this.#start("kube-controller-manager", [
       `--kubeconfig=${dir}/controller.json`,
       "--controllers=statefulset,serviceaccount",
       ...["--leader-elect=false", "--secure-port=0"],
@@ -167,8 +151,8 @@ export class ControlPlane {
     });
   }
 
-  #start(program: string, name: string, args: readonly string[]): void {
-    const log = join(this.#dir, `${name}.log`);
+  #start(program: string, args: readonly string[]): void {
+    const log = join(this.#dir, `${program}.log`);
     this.#children.push(startLogged(program, args, log, { GOGC: "400" }));
   }
 

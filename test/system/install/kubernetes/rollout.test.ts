@@ -1,4 +1,7 @@
-// @runtimes node own-process
+// @tiers release
+// @runtimes node
+// @needs helm etcd kubernetes
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { join, resolve } from "node:path";
@@ -6,8 +9,7 @@ import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { makeFolder, removeFolder } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { helm } from "../chart-tools.ts";
-import { ControlPlane, installControlPlane, run } from "./control-plane.ts";
+import { ControlPlane, run } from "./control-plane.ts";
 import { Kubelet, PODS } from "./kubelet.ts";
 
 // Goal: no rollout stops a server that the majority needs, and the cluster still starts and upgrades. Method: Helm, the
@@ -27,10 +29,7 @@ const WAIT_MS_MAX = 90_000;
 /** Longer than `minReadySeconds`: a rollout that is not held continues within this time. */
 const HELD_MS = 6_000;
 
-const helmProgram = helm();
-const skip = helmProgram === undefined ? "needs Helm" : (installControlPlane() ?? false);
-
-test("the chart in Kubernetes", { skip }, async (t) => {
+test("the chart in Kubernetes", async (t) => {
   const dir = makeFolder("kubernetes");
   const plane = new ControlPlane(dir);
   const programOf = (image: string) => (image.endsWith(":0.2.0") ? OLD_PROGRAM : PROGRAM);
@@ -44,7 +43,7 @@ test("the chart in Kubernetes", { skip }, async (t) => {
   await kubelet.start(ALL);
 
   const tryHelm = (...args: readonly string[]) =>
-    run(helmProgram ?? "", args, { HOME: join(dir, "home"), KUBECONFIG: plane.kubeconfig });
+    run("helm", args, { HOME: join(dir, "home"), KUBECONFIG: plane.kubeconfig });
   const runHelm = async (...args: readonly string[]) => {
     const { isOk, stderr } = await tryHelm(...args);
     assert.ok(isOk, `${stderr}${kubelet.hookErrors}`);

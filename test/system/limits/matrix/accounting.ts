@@ -2,7 +2,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { KIB, MIB, printSize } from "../../../../src/base/units.ts";
 import { isPublic } from "../../../../src/service/access/rules.ts";
 import type { BudgetUse } from "../../../../src/service/admission/budget-use.ts";
-import { IS_SHORT_RUN } from "../../../support/test-scope.ts";
+import { isAtLeast } from "../../../support/tier.ts";
 import { faultsOfOutcomes, isServed } from "./outcomes.ts";
 import type { Measurement } from "./probe.ts";
 import type { ProbedServer } from "./probed-server.ts";
@@ -112,7 +112,7 @@ export class Accounting {
   async check(row: Row, manners: readonly Manner[] = MANNERS): Promise<string[]> {
     const { scene } = this.#server;
     const sender = await row.prepare(scene);
-    const hasAllCallers = !IS_SHORT_RUN || ROWS_WITH_ALL_CALLERS.includes(row.name);
+    const hasAllCallers = isAtLeast("release") || ROWS_WITH_ALL_CALLERS.includes(row.name);
     const callers = (await scene.callers()).filter(({ name }) => hasAllCallers || name === "token");
     const cells = cellsOf(row, sender, callers, manners);
     // Rows alternate between both orders, which halves the changes of access.

@@ -138,7 +138,6 @@ export const TRANSACTIONS: readonly Scenario[] = [
   },
   {
     name: "transactions: a function reads across partitions, sees its outputs, and runs again after a conflict",
-    isFullRunOnly: true,
     output: { partitions: 3 },
     steps: [
       { op: "transaction", start: "write" },
@@ -169,7 +168,6 @@ export const TRANSACTIONS: readonly Scenario[] = [
   },
   {
     name: "transactions: a batch with a failed record is run again without it",
-    isFullRunOnly: true,
     output: {},
     group: { lease: "1h", retryDelay: "10m" },
     connect: { middleware: ["a"] },
@@ -203,7 +201,6 @@ export const TRANSACTIONS: readonly Scenario[] = [
   },
   {
     name: "transactions: a refusal after a lost response leaves the outcome unknown",
-    isFullRunOnly: true,
     connect: { direct: false },
     steps: [
       { op: "getTopic" },
@@ -222,7 +219,6 @@ export const TRANSACTIONS: readonly Scenario[] = [
   },
   {
     name: "transactions: a zombie appends nothing, and continues with its key",
-    isFullRunOnly: true,
     output: {},
     group: { lease: "3s", retryDelay: 0, maxAttempts: 100 },
     connect: { direct: false },
@@ -247,7 +243,6 @@ export const TRANSACTIONS: readonly Scenario[] = [
   },
   {
     name: "transactions: a shutdown discards the outputs of its handler, and a growth does not",
-    isFullRunOnly: true,
     output: {},
     group: UNTIMED,
     steps: [
@@ -272,7 +267,6 @@ export const TRANSACTIONS: readonly Scenario[] = [
   },
   {
     name: "transactions: a worker whose leader is killed before it responds appends once",
-    isFullRunOnly: true,
     output: {},
     group: UNTIMED,
     connect: { direct: false },

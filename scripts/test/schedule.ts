@@ -1,0 +1,31 @@
+/** Decides which steps run at the same time. */
+import type { Step } from "./step.ts";
+
+/** More steps than this gain little, because the longest one then decides the duration. */
+const CONCURRENCY_MAX = 6;
+
+/**
+ * Runs the builds, the busy steps, the steps with real timers, and the steps that run alone. Each of these phases begins
+ * when the previous one has ended. Nothing runs after a failed build.
+ * @param run resolves to whether the step has passed
+ */
+export async function runInPhases(
+  steps: readonly Step[],
+  cores: number,
+  run: (step: Step) => Promise<boolean>,
+): Promise<void> {
+  let hasFailed = false;
+  const runPhase = async (concurrency: number, ...schedules: Step["schedule"][]) => {
+    const queue = steps.filter(({ schedule }) => schedules.includes(schedule)).values();
+    const work = async () => {
+      for (const step of queue) if (!(await run(step))) hasFailed = true;
+    };
+    await Promise.all(Array.from({ length: Math.min(concurrency, CONCURRENCY_MAX) }, work));
+  };
+  await runPhase(cores, "build");
+  if (hasFailed) return;
+  // These steps also wait for disks and child processes, so one for each core would leave cores idle.
+  await runPhase(cores + 2, "shared", "own-process");
+  await runPhase(cores, "real-timers");
+  await runPhase(1, "alone");
+}
