@@ -15,7 +15,7 @@ import { STRANGER } from "./matrix/scene.ts";
 // The rows of the limits matrix at their full size, against the executable with `--memory-limit 256MiB`. Each row gets a
 // new server, and all callers with grants send together.
 
-/** Each caller sends this many times the requests of `npm test`, and at least the number below. */
+/** Each caller sends this many times the requests of CI, and at least the number below. */
 const COUNT_FACTOR = 10;
 const COUNT_MIN = 200;
 

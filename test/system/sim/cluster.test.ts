@@ -11,7 +11,7 @@ import { runSeed, type SeedResult } from "./sim.ts";
 
 /**
  * Some seconds on one core: short runs with few calls, in which each fault and each change comes at least four times.
- * `npm test` runs five of them, and `npm run sim` runs as many others as one likes.
+ * CI runs five of them, and `npm run sim` runs as many others as one likes.
  */
 const SEEDS = [9, 12, 199, 1574, 2267, ...(isAtLeast("release") ? [11, 18, 24, 1142] : [])];
 

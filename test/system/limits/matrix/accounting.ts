@@ -30,7 +30,7 @@ const RETAINS = /the server retains/;
 const PATIENCE_MS = 30_000;
 
 /**
- * Anonymous callers and end users are charged by the same code as a token, but to other budgets. In `npm test` they send
+ * Anonymous callers and end users are charged by the same code as a token, but to other budgets. In CI they send
  * only these rows, which cover the requests and responses of each protocol. A stranger and a token send every row.
  */
 export const ROWS_WITH_ALL_CALLERS = [

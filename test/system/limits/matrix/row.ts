@@ -28,7 +28,7 @@ export interface Row {
   /** The keys of `ACCESS_RULES` that the row covers. */
   readonly entrances: readonly string[];
   /**
-   * How many requests each caller sends in `npm test`: enough to hold several megabytes if they were not counted. Each
+   * How many requests each caller sends in CI: enough to hold several megabytes if they were not counted. Each
    * caller is then measured by itself. Without it the request is cheap, so all callers send a few together.
    */
   readonly count?: number | undefined;

@@ -16,7 +16,7 @@ import { batchOf, produce } from "../../../kafka/support/batches.ts";
 import { WireClient } from "../../../kafka/support/wire-client.ts";
 import type { Caller } from "./row.ts";
 
-/** The sizes that differ between `npm test` and the release step. */
+/** The sizes that differ between CI and the release step. */
 export interface Scale {
   /** The server's `--request-bytes-max` and `--batch-bytes-max`. */
   readonly requestBytes: number;

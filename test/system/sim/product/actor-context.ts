@@ -28,7 +28,7 @@ export interface Actor {
 }
 
 export interface Feature {
-  /** What its actor passes to `ActorContext.count`. The seeds of `npm test` must reach all of it. */
+  /** What its actor passes to `ActorContext.count`. The seeds of the release tier must reach all of it. */
   readonly counts: readonly string[];
   create(world: ActorContext): Actor;
 }
