@@ -25,8 +25,6 @@ export type Feature =
   | "transactions"
   /** The application decides when and how a transaction ends. */
   | "aborts"
-  /** It keeps trying while the coordinator moves or is slow. */
-  | "transaction retries"
   /** A group commits its position, which lies past a transaction marker, and not the offset after its last record. */
   | "commits past markers"
   | "snappy"
@@ -111,15 +109,7 @@ export const CLIENTS: readonly Client[] = [
   {
     name: "kcat",
     // Debian's kcat can send only unsigned JWTs with OAUTHBEARER.
-    lacks: [
-      "create",
-      "timestamps",
-      "aborts",
-      "transaction retries",
-      "KIP-848",
-      "share groups",
-      "OAUTHBEARER",
-    ],
+    lacks: ["create", "timestamps", "aborts", "KIP-848", "share groups", "OAUTHBEARER"],
     prepare: async () => new KcatDriver(),
   },
   {
@@ -162,15 +152,7 @@ export const CLIENTS: readonly Client[] = [
   },
   {
     name: "kafkajs",
-    lacks: [
-      "null headers",
-      "transaction retries",
-      "snappy",
-      "lz4",
-      "zstd",
-      "KIP-848",
-      "share groups",
-    ],
+    lacks: ["null headers", "snappy", "lz4", "zstd", "KIP-848", "share groups"],
     prepare: () => javaScriptDriver("kafkajs.js"),
   },
   {

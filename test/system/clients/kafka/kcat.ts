@@ -47,7 +47,14 @@ export class KcatDriver implements Driver {
       case "produce": {
         const offsets: number[] = [];
         for (const run of splitByFlags(request.records)) {
-          const args = ["-P", "-vv", "-t", topic, ...run.flags, ...producerFlags(request)];
+          const args = [
+            "-P",
+            "-vv",
+            "-t",
+            topic,
+            ...run.flags,
+            ...producerFlags(request, run.lines.length),
+          ];
           const { stderr } = await this.#run(request, args, run.lines.join(""));
           offsets.push(Number(/delivered to partition \d+ \(offset (\d+)\)/.exec(stderr)?.[1]));
         }
@@ -100,7 +107,8 @@ export class KcatDriver implements Driver {
       killSignal: "SIGKILL",
       maxBuffer: 2 ** 26,
     } as const;
-    const allArgs = [...connectionFlags(request), ...args];
+    // By default, kcat waits only five seconds for offsets, and for the start of a transaction.
+    const allArgs = [...connectionFlags(request), "-m", `${RESPONSE_MS_MAX / 1_000}`, ...args];
     return new Promise((resolve, reject) => {
       this.#child = execFile("kcat", allArgs, options, (error, stdout, stderr) => {
         const log = stderr.slice(-2_000);
@@ -137,14 +145,17 @@ function connectionFlags({ brokers, clientId, security }: Request): string[] {
   );
 }
 
-function producerFlags({ compression, idempotent, batching }: ProduceOptions): string[] {
+function producerFlags(
+  { compression, idempotent, batching }: ProduceOptions,
+  recordCount: number,
+): string[] {
   return [
     ...settings({ "compression.codec": compression }),
     // Without -E, kcat exits when its only connection closes, instead of retrying.
     ...(idempotent ? ["-E", ...settings({ "enable.idempotence": "true" })] : []),
     ...(batching === "small" ? settings({ "batch.num.messages": 50 }) : []),
     ...(batching === "single"
-      ? settings({ "batch.num.messages": 100_000, "linger.ms": 2_000 })
+      ? settings({ "batch.num.messages": recordCount, "linger.ms": 30_000 })
       : []),
   ];
 }

@@ -9,7 +9,7 @@ import {
 import { decompress } from "../../../../src/platform/codecs/decompress.ts";
 import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../../support/child-process/cluster-node.ts";
-import { eventually } from "../../../support/eventually.ts";
+import { eventually, succeeds } from "../../../support/eventually.ts";
 import { runBuildStep } from "../support/test-client.ts";
 import {
   type Codec,
@@ -22,7 +22,7 @@ import {
 import type { Relays } from "./relay.ts";
 import { SHARE_STEP } from "./share-steps.ts";
 import { plainRecord, type Session, type Step } from "./step.ts";
-import { committedOffsets } from "./tools/requests.ts";
+import { committedOffsets, findLeaders } from "./tools/requests.ts";
 
 type NativeRecord = MessageInitShape<typeof RecordSchema>;
 
@@ -45,6 +45,33 @@ export class Servers {
     await this.node.calls.topics.createTopic({ topic, settings });
     // A new topic needs an election, and some clients report a partition without a leader as an error.
     await this.cluster.whenSettled();
+    if (this.cluster.nodes.length === 1) return;
+    await eventually(
+      `the lasting leaders of ${topic}`,
+      succeeds(() => this.#settleLeaders(topic)),
+    );
+  }
+
+  /**
+   * The cluster would move a new topic to its preferred leader within ten seconds, and several clients do not repeat a
+   * request that meets this move. So the move is made before they start.
+   * @throws until no move is left, and all servers name the same leaders
+   */
+  async #settleLeaders(topic: string): Promise<void> {
+    const views = await Promise.all(
+      this.cluster.nodes.map(
+        async ({ address }) => (await findLeaders(address, [topic])).partitions,
+      ),
+    );
+    for (const leaders of views) {
+      assert.ok(leaders.length > 0 && !leaders.includes(undefined), "A leader is unknown");
+      assert.deepEqual(leaders, views[0]);
+    }
+    const { cluster } = this.node.calls;
+    const { transfers } = await cluster.rebalance({ validateOnly: true });
+    const own = transfers.filter((transfer) => transfer.topic.split("~")[0] === topic);
+    for (const transfer of own) await cluster.transferLeadership(transfer);
+    assert.deepEqual(own, []);
   }
 
   async append(topic: string, records: readonly NativeRecord[]): Promise<void> {
@@ -411,21 +438,14 @@ async function readRecordOfCurl(session: Session, servers: Servers): Promise<voi
   );
 }
 
-/** A stalled machine can cause an election, so a client that fails after one gets a second attempt. */
-async function transact(session: Session, servers: Servers): Promise<void> {
-  await endTransactions(session, servers, session.name).catch((error: unknown) => {
-    if (session.has("transaction retries")) throw error;
-    return endTransactions(session, servers, `${session.name}-again`);
-  });
-}
-
 /** The fenced producer leaves its transaction open, so the last record is visible only if its successor has aborted that. */
-async function endTransactions(session: Session, servers: Servers, topic: string): Promise<void> {
+async function transact(session: Session, servers: Servers): Promise<void> {
+  const topic = session.name;
   await servers.create(topic);
   const endings: Ending[] = session.has("aborts")
     ? ["commit", "abort", "commit", "fence"]
     : ["commit"];
-  const transactions = { operation: "transaction", topic, endings } as const;
+  const transactions = { operation: "transaction", endings } as const;
   if (session.has("aborts"))
     await session.expectError(transactions, /fenced|old epoch|newer producer/i);
   else await session.perform(transactions);
@@ -441,7 +461,6 @@ async function endTransactions(session: Session, servers: Servers, topic: string
   const count = expected.length;
   const { records } = await session.perform({
     operation: "assign",
-    topic,
     offset: 0,
     count,
     committed: true,

@@ -1,9 +1,6 @@
 /** The driver for kafkajs. */
-import { setTimeout as pause } from "node:timers/promises";
 import kafkajs from "kafkajs";
 import { batchesOf, serve, tlsOptions, toText } from "./serve.js";
-
-const LEADER_MOVE_MS = 3_000;
 
 function connect({ brokers, clientId, security }) {
   const sasl = {
@@ -16,7 +13,9 @@ function connect({ brokers, clientId, security }) {
   // The default logger writes to standard output.
   const logCreator = () => (entry) => console.error(JSON.stringify(entry.log));
   const ssl = security && tlsOptions(security);
-  return new kafkajs.Kafka({ brokers, clientId, ssl, sasl, logCreator });
+  // The default of one second includes the TLS handshake, and is too short for a busy machine.
+  const connectionTimeout = 30_000;
+  return new kafkajs.Kafka({ brokers, clientId, ssl, sasl, logCreator, connectionTimeout });
 }
 
 /** Connects a producer, consumer or admin client for the duration of `use`. */
@@ -87,16 +86,7 @@ function recordOf(partition, { offset, key, value, headers, timestamp }) {
   };
 }
 
-/** The admin client of kafkajs does not retry when a leader moves, as that of a new topic may do once. */
 function time(request) {
-  return findOffset(request).catch(async (error) => {
-    if (error.type !== "NOT_LEADER_FOR_PARTITION") throw error;
-    await pause(LEADER_MOVE_MS);
-    return await findOffset(request);
-  });
-}
-
-function findOffset(request) {
   return using(connect(request).admin(), async (admin) => {
     const [{ offset }] = await admin.fetchTopicOffsetsByTimestamp(request.topic, request.timestamp);
     return { offset: Number(offset) };

@@ -16,11 +16,6 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from serve import consumed_record, headers_of, serve, to_bytes
 
-BATCHING = {
-    "small": {"batch.num.messages": 50},
-    "single": {"batch.num.messages": 100_000, "linger.ms": 2_000},
-}
-
 
 def raise_authentication_error(error):
     """librdkafka reports a rejected token only to this callback, and keeps reconnecting."""
@@ -57,7 +52,11 @@ def create(request):
 
 
 def produce(request):
-    config = connection_config(request) | BATCHING.get(request.get("batching"), {})
+    batching = {
+        "small": {"batch.num.messages": 50},
+        "single": {"batch.num.messages": len(request["records"]), "linger.ms": 30_000},
+    }
+    config = connection_config(request) | batching.get(request.get("batching"), {})
     if "compression" in request:
         config["compression.type"] = request["compression"]
     if "idempotent" in request:
