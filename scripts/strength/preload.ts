@@ -5,7 +5,10 @@ declare const Bun: {
   plugin(plugin: { name: string; setup(build: PluginBuilder): void }): void;
 };
 interface PluginBuilder {
-  onLoad(options: { filter: RegExp }, load: () => { contents: string; loader: "ts" }): void;
+  onLoad(
+    options: { filter: RegExp },
+    load: (file: { path: string }) => { contents: string; loader: "ts" },
+  ): void;
 }
 
 const { STRENGTH_TEXTS: textsPath = "", STRENGTH_LOG: logPath = "" } = process.env;
@@ -22,6 +25,11 @@ Object.assign(globalThis, { reachSite });
 Bun.plugin({
   name: "replace sources",
   setup(build) {
+    // Tests that import "proglog" would otherwise get the compiled library, which has no mutant.
+    build.onLoad({ filter: /\/npm\/gen\/sdk\/.*\.js$/ }, ({ path }) => {
+      const source = path.replace("/npm/gen/", "/src/").replace(/js$/, "ts");
+      return { contents: `export * from ${JSON.stringify(source)};`, loader: "ts" };
+    });
     for (const [path, contents] of texts) {
       const filter = new RegExp(`^${path.replace(/[$()*+.?[\\\]^{|}]/g, "\\$&")}$`);
       build.onLoad({ filter }, () => ({ contents, loader: "ts" }));
