@@ -11,7 +11,7 @@
  * | 6 | `completer.ts` | The partitions apply the decision, and the producer gets the response. |
  */
 import type { Abortable } from "../../base/abortable.ts";
-import { hasReason, ProglogError } from "../../base/errors.ts";
+import { assert, hasReason, ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { KEPT_FENCES_LEVEL, needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
@@ -141,7 +141,8 @@ export class KafkaCoordinator implements KafkaTransactions {
   async add(request: Asked<"add-partitions">, caller: Abortable): Promise<number> {
     const command = { kind: "add-partitions", ...request, ...this.#supplies() } as const;
     const { id } = await propose(this.#led(), command, "transactional-id", caller);
-    return id.open?.number ?? 0;
+    assert(id.open !== undefined, "Partitions were added, but no transaction is open");
+    return id.open.number;
   }
 
   async end(

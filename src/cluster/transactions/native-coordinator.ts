@@ -14,7 +14,7 @@
  * not know the transaction, and abort it (`sweeper.ts`).
  */
 import type { Abortable } from "../../base/abortable.ts";
-import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
 import { KEPT_COMMIT_IDS_LEVEL } from "../../metadata/feature-levels.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
 import { findLost } from "../../topics/groups/strict-settlement.ts";
@@ -129,6 +129,7 @@ export class NativeCoordinator {
     const committed = new Map(
       await allEnded(parts.filter(({ records }) => records.length > 0).map(append)),
     );
+    assert(committed.size === used.length, "A transaction has appended twice to one partition");
     const validate = ({ partitionId, readOnly }: TransactionPart) =>
       this.#calls.call(partitionId, "validate", { conditions: readOnly });
     // The only append has checked all conditions of its partition at once.
@@ -169,6 +170,7 @@ export class NativeCoordinator {
     transaction: NativeTransaction,
     { key, used }: Attempt,
   ): Promise<number | undefined> {
+    assert(!this.isRunning(key), "An attempt is aborted while it may still propose its commit");
     await barrier(coordinator).catch((error: unknown) => {
       throw error instanceof ProglogError ? withOutcome(error, "unknown") : error;
     });

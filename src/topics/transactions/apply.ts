@@ -1,4 +1,6 @@
 /* Applies the commands of transactions to a topic's state. Like all of `TopicState.apply`, this is deterministic. */
+
+import { assert } from "../../base/errors.ts";
 import { type Refusal, refuse } from "../errors.ts";
 import type { KafkaOffsetVerdict } from "../kafka-offsets.ts";
 import { removableEndOf, type TopicData } from "../topic-data.ts";
@@ -108,6 +110,11 @@ function forgetAborted({ transactions }: TopicData, endOffset: number): Transact
   if (endOffset > transactions.erasedEnd)
     return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
   transactions.forgottenEnd = Math.max(transactions.forgottenEnd, endOffset);
+  assert(
+    transactions.forgottenEnd <= transactions.erasedEnd,
+    "Aborted records are forgotten up to offset %s before they are erased",
+    transactions.forgottenEnd,
+  );
   transactions.forgetAborted(endOffset);
   return DONE;
 }

@@ -1,5 +1,6 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
+import { assert } from "../../base/errors.ts";
 import type { Refusal } from "../errors.ts";
 import { exceeded } from "./errors.ts";
 
@@ -139,7 +140,8 @@ export class DecisionTable {
 
   #forgetOldest(): void {
     const [oldest] = this.#commits.values();
-    if (oldest !== undefined) this.#forget(oldest);
+    assert(oldest !== undefined, "A table without commits has reached its limit");
+    this.#forget(oldest);
   }
 
   #forget({ id, timeUs }: Decoded<typeof COMMIT>): void {

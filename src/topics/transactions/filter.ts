@@ -1,4 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
+import { assert } from "../../base/errors.ts";
 import { DECODED_RECORD_BYTES } from "../../storage/batches/stored-batch.ts";
 import { HIDDEN, packed, select } from "../runs.ts";
 import type { RecordRun } from "../topics.ts";
@@ -31,6 +33,7 @@ export class AbortedFilter {
   ) {
     this.endOffset = end;
     for (const range of aborted.between(from, end)) {
+      assert(range[0] > from, "A read begins at the aborted offset %s", from);
       const isLast = this.#ranges.push(range) >= Math.min(recordsMax, RANGES_MAX);
       if (!isLast && range[1] - range[0] < LONG_RANGE_OFFSETS) continue;
       this.endOffset = range[0];

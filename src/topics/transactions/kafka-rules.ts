@@ -3,6 +3,8 @@
  * applied. A transaction is open, then decided, and complete when all participants have applied the decision. Its
  * producer can begin the next one only then.
  */
+
+import { assert } from "../../base/errors.ts";
 import { type Refusal, refuse } from "../errors.ts";
 import type {
   ProducerEpoch,
@@ -88,6 +90,7 @@ export function addPartitions(
     beginUs: id.open?.beginUs ?? clockUs,
     partitionIds: [...new Set([...(id.open?.partitionIds ?? []), ...command.partitionIds])],
   };
+  assert(open.number > (id.last?.number ?? 0), "The transaction number %s is reused", open.number);
   const forgetsTopics = id.open === undefined && id.topics.length > REMEMBERED_TOPICS_MAX;
   const topics = withTopics(forgetsTopics ? [] : id.topics, command.topics);
   const revision = id.revision + Number(topics !== id.topics);
@@ -165,12 +168,14 @@ export function invalid({ name }: TransactionalId, why: string): Refusal {
 function decided({ decisions }: CoordinatorState, id: TransactionalId, isCommitted: boolean) {
   if (id.open === undefined) return id;
   const { number, partitionIds } = id.open;
+  assert(!decisions.pending.has(number), "Transaction %s is decided twice", number);
   decisions.add({ number, isCommitted, partitionIds });
   return { ...id, open: undefined, last: { number, isCommitted, isOfThisEpoch: true } };
 }
 
 /** @param cause undefined fences the present epoch permanently */
 function raised(id: TransactionalId, spareProducerId: number, cause: Cause | undefined) {
+  assert(id.open === undefined, "An epoch ends before its transaction is decided");
   const { producerId, epoch } = id;
   const next = epoch < EPOCH_MAX ? { epoch: epoch + 1 } : { producerId: spareProducerId, epoch: 0 };
   const last = id.last && { ...id.last, isOfThisEpoch: false };

@@ -208,6 +208,7 @@ export class TransactionTable {
     records.push(firstOffset, endOffset);
     this.#openRangeCount += records.rangeCount;
     this.#firstOpenOffset = Math.min(this.#firstOpenOffset, firstOffset);
+    this.#checkTotals();
   }
 
   /** Adds an offset to a transaction that {@link refusalOf} has accepted, unless that has a later one of the group. */
@@ -248,6 +249,7 @@ export class TransactionTable {
     this.#offsetBytes -= bytesOfOffsets(offsets);
     this.lastUseUs = clockUs;
     if (records.nextFrom(0) === this.#firstOpenOffset) this.#findFirstOpen();
+    this.#checkTotals();
     if (isCommitted) return offsets;
     this.#aborted.addAll(records);
     return [];
@@ -316,6 +318,35 @@ export class TransactionTable {
   #setOffsets(open: OpenTransaction, offsets: readonly PendingOffset[]): void {
     this.#offsetBytes += bytesOfOffsets(offsets) - bytesOfOffsets(open.offsets);
     open.offsets = offsets;
+    this.#checkTotals();
+  }
+
+  /** A restart computes the totals again. If they drifted, replicas would refuse different commands. */
+  #checkTotals(): void {
+    const openCount = this.#open.size;
+    const writingCount = this.#writing.size;
+    assert(
+      writingCount <= openCount && this.#byProducer.size <= openCount,
+      "A transaction that has ended is still indexed",
+    );
+    assert(
+      writingCount === 0 ? this.#openRangeCount === 0 : this.#openRangeCount >= writingCount,
+      "%s open transactions with records have %s ranges",
+      writingCount,
+      this.#openRangeCount,
+    );
+    assert(
+      openCount === 0 ? this.#offsetBytes === 0 : this.#offsetBytes >= 0,
+      "%s open transactions have %s bytes of offsets",
+      openCount,
+      this.#offsetBytes,
+    );
+    assert(
+      Number.isFinite(this.#firstOpenOffset) === writingCount > 0,
+      "%s open transactions with records hold back readers at offset %s",
+      writingCount,
+      this.#firstOpenOffset,
+    );
   }
 
   #findFirstOpen(): void {

@@ -9,6 +9,7 @@ import {
   TEXT,
   wordOf,
 } from "../../base/codec.ts";
+import { assert } from "../../base/errors.ts";
 import { DAY_MS } from "../../base/units.ts";
 import type { Refusal } from "../errors.ts";
 import { USED_TOPIC } from "./commands.ts";
@@ -143,6 +144,7 @@ export class TransactionalIdTable {
     while (this.#bytes + growth > keptMax || this.#all.size > countMax || exceedsShare()) {
       const victim = this.#victimFor(id, usedUsMax, mayEvict);
       if (victim === undefined) return exceeded("bytes of transactional IDs", bytesMax);
+      assert(victim.open === undefined, "An ID with an open transaction is evicted");
       this.delete(victim.name);
       if (keepsFences) this.#evictedUs = Math.max(this.#evictedUs, victim.usedUs);
     }
@@ -193,6 +195,13 @@ export class TransactionalIdTable {
     this.#bytes += bytes;
     use.bytes += bytes;
     if (id.open !== undefined) use.openBytes += bytes;
+    assert(
+      use.openBytes >= 0 && use.openBytes <= use.bytes && use.bytes <= this.#bytes,
+      "One caller has %s bytes of open IDs and %s bytes of IDs, of %s in total",
+      use.openBytes,
+      use.bytes,
+      this.#bytes,
+    );
     if (use.bytes === 0) this.#owners.delete(id.owner);
     else this.#owners.set(id.owner, use);
     return use;
