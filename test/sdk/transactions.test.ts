@@ -318,3 +318,84 @@ test("a timeout does not hide why a transaction was held up", () => {
   );
   assert.deepEqual([reason, mayBeDone], ["TRANSACTION_PENDING", true]);
 });
+
+test("invalid arguments of a transaction are explained", async () => {
+  const topic = await log.createTopic("arguments");
+  const cases: [(transaction: Transaction) => unknown, RegExp][] = [
+    ["work" as never, /a transaction.*a function/],
+    [(one) => one.append(topic, { value: "x", id: "1" } as never), /Cannot use id, delay/],
+    [(one) => one.latest(topic, Array(1_001).fill("k")), /an array of up to 1000/],
+  ];
+  for (const [work, message] of cases) await assert.rejects(log.transaction(work), message);
+});
+
+test("a transaction reads its own outputs, and keys of several partitions", async () => {
+  const topic = await log.createTopic("spread", { partitions: 3 });
+  const keys = [..."abcdef"];
+  await topic.appendAll(keys.map((key) => ({ key, value: key })));
+  const records = await log.transaction((transaction) => {
+    transaction.append(topic, { key: "a", value: "staged" });
+    return transaction.latest(topic, keys);
+  });
+  assert.deepEqual(
+    records.map((record) => record?.text()),
+    ["staged", ..."bcdef"],
+  );
+});
+
+test("a read needs a partition if clients choose the partitions of the topic", async () => {
+  const topic = await log.createTopic("chosen", { partitions: 2, partitioning: "client" });
+  await assert.rejects(
+    log.transaction((one) => one.latest(topic, ["k"])),
+    /read these keys in a transaction/,
+  );
+});
+
+for (const ending of ["returns", "throws"])
+  test(`a function that ${ending} after reading an outdated value runs again`, async () => {
+    const topic = await log.createTopic(ending);
+    await log.transaction(async (transaction) => {
+      const [found] = await transaction.latest(topic, ["k"]);
+      transaction.append(topic, `saw ${found?.text()}`);
+      if (found !== undefined) return;
+      await topic.append({ key: "k", value: "new" });
+      if (ending === "throws") throw new Error("The key is missing");
+    });
+    assert.deepEqual(await textsOf(topic.read()), ["new", "saw new"]);
+  });
+
+test("no commit is sent for a single read, for an error without reads, or after close()", async () => {
+  const { client, commits } = faulty();
+  const topic = await client.createTopic("unsent");
+  await client.transaction((one) => one.latest(topic, ["k"]));
+  await assert.rejects(
+    client.transaction(() => Promise.reject(new Error("failed"))),
+    /failed/,
+  );
+  const closed = client.transaction(async (transaction) => {
+    transaction.append(topic, "late");
+    await client.close();
+  });
+  await assert.rejects(closed, { code: "canceled", mayBeDone: false });
+  assert.deepEqual(commits, []);
+});
+
+test("a topic with one partition accepts outputs for partition 0 only", async () => {
+  const topic = await log.createTopic("single");
+  const appendTo = (partition: number) =>
+    log.transaction((one) => one.append(topic, `${partition}`, { partition }));
+  await appendTo(0);
+  await assert.rejects(appendTo(1), { reason: "TOPIC_NOT_FOUND" });
+  assert.deepEqual(await textsOf(topic.read()), ["0"]);
+});
+
+test("a conflict proves that an earlier attempt with an unknown outcome had no effect", async () => {
+  const { client } = faulty(
+    refusal("unavailable", "TRANSACTION_PENDING", "unknown"),
+    refusal("aborted", "KEY_CHANGED"),
+  );
+  const topic = await client.createTopic("concluded");
+  let runs = 0;
+  await client.transaction((one) => one.append(topic, `run ${++runs}`));
+  assert.deepEqual(await textsOf(topic.read()), ["run 2"]);
+});

@@ -129,3 +129,21 @@ test("a native transaction appends nothing while one of its partitions is down",
   });
   assert.equal(node.topics.topic("up").status().logEndOffset, 0);
 });
+
+test("transactions cannot commit the offsets of more groups than the topic has memory for", async (t) => {
+  const { cluster, node, start } = await begin(t);
+  const { claim, commit } = await start("app");
+  const verdicts: string[] = [];
+  // Each offset takes an eighth of the memory, of which one topic may use half.
+  for (const [sequence, group] of [..."abcda"].entries()) {
+    const pending = { group, term: 1, sequence, offset: 0, metadata: "m".repeat(4 * KIB) };
+    const staged = node.cluster.transactions.call(cluster.topicId("t"), "stageOffset", {
+      claim,
+      pending,
+    });
+    verdicts.push(await cluster.run(staged));
+    await cluster.run(commit());
+    await cluster.clock.advance(1_000);
+  }
+  assert.deepEqual(verdicts, ["done", "done", "done", "full", "done"]);
+});

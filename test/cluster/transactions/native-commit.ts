@@ -5,13 +5,14 @@ import { texts } from "../../support/simulated/node.ts";
 interface Options {
   readonly topics?: readonly [string, ...string[]];
   readonly firstAttemptMs?: number;
+  readonly caller?: AbortSource;
 }
 
 /** Runs a native transaction that appends its ID to the topics. The first of them coordinates it. */
 export async function commit(
   cluster: Several,
   id: string,
-  { topics = ["t"], firstAttemptMs }: Options = {},
+  { topics = ["t"], firstAttemptMs, caller = new AbortSource() }: Options = {},
 ) {
   const { node } = await cluster.leads(topics[0]);
   const plan = async () =>
@@ -23,6 +24,6 @@ export async function commit(
     }));
   const transaction = { id, firstAttemptMs, writer: undefined, settlement: undefined, plan };
   await cluster.run(
-    node.cluster.transactions.commit(cluster.topicId(topics[0]), transaction, new AbortSource()),
+    node.cluster.transactions.commit(cluster.topicId(topics[0]), transaction, caller),
   );
 }

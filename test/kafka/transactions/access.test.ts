@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DESCRIBE_PRODUCERS } from "../../../src/kafka/gen/messages.ts";
+import { DESCRIBE_PRODUCERS, DESCRIBE_TRANSACTIONS } from "../../../src/kafka/gen/messages.ts";
 import { nameOfCode, startProducer, WireProducer } from "../support/transactions.ts";
 import { gets, startScene } from "./scene.ts";
 
@@ -52,6 +52,17 @@ test("with access control", async (t) => {
       await gets(init(await as("everywhere", ["*"]), "id"));
     },
   );
+
+  await t.test("a caller gets descriptions of only those IDs that it may use", async () => {
+    for (const id of ["first", "second"]) await gets(init(app, id));
+    await gets(init(stranger, "own"));
+    const transactionalIds = ["first", "own", "second"];
+    const { transactionStates } = await stranger.call(DESCRIBE_TRANSACTIONS, { transactionalIds });
+    assert.deepEqual(
+      transactionStates.map(({ errorCode }) => nameOfCode(errorCode)),
+      [DENIED, "NONE", DENIED],
+    );
+  });
 
   await t.test("no writer can use up the sequence numbers of another producer", async () => {
     const name = await createTopic("app-shared");

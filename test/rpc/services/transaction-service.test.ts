@@ -9,6 +9,7 @@ import { GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
+import { SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../../../src/service/limits.ts";
 import { failsWith, GRPC } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";
 
@@ -127,4 +128,45 @@ test("an invalid transaction names its cause and appends nothing", async (t) => 
     await failsWith(commit({ id: "1", appends: [valid, { ...valid, ...change }] }), reason);
   }
   assert.deepEqual(await keysIn("left"), []);
+});
+
+test("invalid conditions and settlements are refused with their cause", async (t) => {
+  const { commit, unchanged } = await begin(t);
+  const condition = await unchanged("left", "a");
+  const most = { ...condition, keys: Array(UNCHANGED_KEYS_MAX).fill(encodeText("a")) };
+  const delivery = { deliveryId: 1n, offsets: [0n] };
+  const settling = (...deliveries: object[]) => ({ settlement: { ...GROUP, deliveries } });
+  const cases: [object, RegExp][] = [
+    [{ conditions: [{ ...condition, keys: [] }] }, /a key is required/],
+    [{ conditions: [{ ...condition, keys: [new Uint8Array()] }] }, /must not be empty/],
+    [{ conditions: [{ ...condition, topicId: 0n }] }, /pass the topic_id/],
+    [{ conditions: [most, condition] }, /keys in total/],
+    [settling(), /at least one delivery/],
+    [settling({ ...delivery, offsets: [] }), /at least one offset/],
+    [
+      settling({ ...delivery, earlierOffsets: Array(SETTLED_OFFSETS_MAX).fill(0n) }),
+      /offsets in total/,
+    ],
+    [settling(delivery, delivery), /more than once/],
+  ];
+  for (const [request, cause] of cases)
+    await assert.rejects(commit({ id: "1", ...request }), cause);
+  await failsWith(commit({ id: "1", ...settling(delivery) }), "GROUP_NOT_FOUND");
+});
+
+test("a transaction whose lease is already lost writes no record", async (t) => {
+  const { commit, groups } = await begin(t);
+  await groups.createGroup(GROUP);
+  const appends = [{ topic: "left", records: recordsOf("a") }];
+  const settlement = { ...GROUP, deliveries: [{ deliveryId: 1n, offsets: [0n] }] };
+  await failsWith(commit({ id: "1", appends, settlement }), "LEASE_LOST");
+  assert.equal((await commit({ id: "2", appends })).ranges[0]?.firstOffset, 0n);
+});
+
+test("a condition on a partitioned topic is checked in the partition of its key", async (t) => {
+  const { commit, topics, unchanged } = await begin(t);
+  await topics.createTopic({ topic: "wide", settings: { partitions: 3 } });
+  const conditions = [await unchanged("wide", "k")];
+  await commit({ id: "1", conditions, appends: [{ topic: "wide", records: recordsOf("k") }] });
+  await failsWith(commit({ id: "2", conditions }), "KEY_CHANGED");
 });
