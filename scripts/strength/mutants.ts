@@ -5,6 +5,9 @@ import { disable } from "./rewrite.ts";
 import { runTest, runUnmutated } from "./run-test.ts";
 import type { Site, Source } from "./sources.ts";
 
+/** One test may wait for a result that another checks at once, so a timeout does not end the search. */
+const TIMEOUTS_MAX = 3;
+
 export interface Mutant {
   readonly source: Source;
   readonly site: Site;
@@ -42,19 +45,22 @@ export class MutantRunner {
   }
 
   /**
-   * Runs the tests in which the condition is ever true, fastest first, until one does not pass.
+   * Runs the tests in which the condition is ever true, fastest first, until one fails.
    *
    * @throws if that test does not pass without the mutation either
    */
   run({ source, site }: Mutant): Verdict {
     const reaches = this.#reaches.filter(({ sites }) => sites.has(site));
     const mutated = { path: source.path, text: disable(source, site) };
+    const timedOut: string[] = [];
     for (const { test, durationMs } of reaches) {
       const { outcome } = runTest(test, [mutated], this.#timeoutMsOf(durationMs));
       if (outcome === "passed") continue;
       if (this.#unverified.delete(test)) runUnmutated(test);
-      return { outcome: outcome === "failed" ? "caught" : outcome, test };
+      if (outcome === "failed") return { outcome: "caught", test };
+      if (timedOut.push(test) === TIMEOUTS_MAX) break;
     }
+    if (timedOut[0] !== undefined) return { outcome: "timed out", test: timedOut[0] };
     return { outcome: reaches.length === 0 ? "never true" : "survived" };
   }
 }
