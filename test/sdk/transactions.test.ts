@@ -399,3 +399,13 @@ test("a conflict proves that an earlier attempt with an unknown outcome had no e
   await client.transaction((one) => one.append(topic, `run ${++runs}`));
   assert.deepEqual(await textsOf(topic.read()), ["run 2"]);
 });
+
+test("outputs keep their order whether they name the partition or only its topic", async () => {
+  const topic = await log.createTopic("ordered");
+  await log.transaction((transaction) => {
+    transaction.append(topic, "a");
+    transaction.append(topic, "b", { partition: 0 });
+    transaction.append(topic, "c");
+  });
+  assert.deepEqual(await textsOf(topic.read()), ["a", "b", "c"]);
+});

@@ -295,3 +295,59 @@ test("a coordinator that gets a leader within the time of an election is not del
   t.mock.method(node.work.directory, "isUp", () => cluster.clock.monotonicMs() >= upMs);
   await assert.rejects(cluster.run(transactions.kafka.deleteLost(caller)), /it has a leader/);
 });
+
+test("a coordinator is not deleted for a caller that has given up", async (t) => {
+  const { cluster, node, transactions } = await begin(t);
+  await cluster.run(transactions.kafka.find());
+  t.mock.method(node.work.directory, "isUp", () => false);
+  const gone = new AbortSource();
+  gone.abort(UNAVAILABLE);
+  await assert.rejects(cluster.run(transactions.kafka.deleteLost(gone)), /It is unavailable/);
+  await cluster.clock.advance(100);
+  assert.notEqual(transactions.partitionIdOf(TRANSACTIONS_TOPIC_NAME), undefined);
+});
+
+test("a server whose catalogue lags waits for it instead of reporting that something is missing", async (t) => {
+  const { cluster, node, transactions } = await begin(t);
+  const producer = await cluster.run(startProducer(node, "app"));
+  const { replica, state } = node.work.catalogue;
+  const [get, partitionsOf] = [state.get.bind(state), state.partitionsOf.bind(state)];
+  const readIndex = replica.raft.readIndex.bind(replica.raft);
+  let unknown = "";
+  t.mock.method(state, "get", (name: string) => (name === unknown ? undefined : get(name)));
+  t.mock.method(state, "partitionsOf", (name: string) =>
+    name === unknown ? [] : partitionsOf(name),
+  );
+  t.mock.method(replica.raft, "readIndex", () => {
+    unknown = "";
+    return readIndex();
+  });
+  unknown = TRANSACTIONS_TOPIC_NAME;
+  await cluster.run(producer.append("t"));
+  unknown = TRANSACTIONS_TOPIC_NAME;
+  assert.equal(
+    (await cluster.run(transactions.kafka.readForList(caller)))?.transactionalIds.open.size,
+    1,
+  );
+  unknown = "t";
+  assert.equal(
+    (await cluster.run(transactions.administration.list("t", 9, caller))).transactions.length,
+    1,
+  );
+});
+
+test("a partition without a leader is woken only if it has a transaction to finish", async (t) => {
+  const { cluster, node, open } = await begin(t);
+  await open();
+  const wakes = ["t", "other"].map((name) => {
+    const { raft } = node.work.replicas.find(name).partition;
+    t.mock.getter(raft, "isLeaderReady", () => false);
+    raft.leaderReplicaId = undefined;
+    return t.mock.method(raft, "wake", () => {}).mock;
+  });
+  await cluster.clock.advance(1_000);
+  assert.deepEqual(
+    wakes.map((wake) => wake.callCount()),
+    [0, 1],
+  );
+});

@@ -8,7 +8,7 @@ import { nameOfCode, startProducer } from "../support/transactions.ts";
 import { gets, startScene } from "./scene.ts";
 
 test("offsets in transactions", async (t) => {
-  const { call, client, createTopic } = await startScene(t);
+  const { call, client, createTopic, lines } = await startScene(t);
   await createTopic("input", 2);
   /** The offset or the error of partition 0, which must be the same whether or not the request names it. */
   const stable = async (groupId: string) => {
@@ -102,6 +102,15 @@ test("offsets in transactions", async (t) => {
     );
     await gets(producer.end(true));
     assert.equal(await stable("modern"), 2);
+  });
+
+  await t.test("are in the audit log if no member of the group has sent them", async () => {
+    const producer = await startProducer(client, "outsider");
+    await gets(producer.commitOffset({ groupId: "audited" }, "input", 1));
+    assert.deepEqual(
+      lines.filter((line) => line["group"] === "audited").map((line) => line["method"]),
+      ["kafka/TxnOffsetCommit"],
+    );
   });
 
   await t.test("cannot be deleted or reset while they are pending", async () => {

@@ -69,6 +69,8 @@ test("a transactional producer", async (t) => {
       await gets(request, "PRODUCER_FENCED");
     const { errorCode } = await client.call(APIS.END_TXN, zombie.identity, 1);
     assert.equal(nameOfCode(errorCode), "INVALID_PRODUCER_EPOCH");
+    zombie.protocol = 1;
+    await gets(zombie.produce("default", ["zombie"]), "INVALID_PRODUCER_EPOCH");
     await gets(successor.end(true));
     assert.deepEqual(await read(topic), ["successor"]);
   });
