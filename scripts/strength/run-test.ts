@@ -31,7 +31,6 @@ export function runTest(test: string, replacements: Replacements, timeoutMs: num
     const options = ["--bail", `--timeout=${2 * timeoutMs}`, `--preload=${PRELOAD}`];
     const { status, error, stderr } = spawnSync(BUN, ["test", ...options, resolve(test)], {
       env: {
-        TEST_SCOPE: "short",
         TEST_TIER: "ci",
         ...process.env,
         STRENGTH_TEXTS: textsPath,
