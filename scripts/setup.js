@@ -1,29 +1,35 @@
 // @ts-check
-// Installs the packages of package-lock.json, among them Bun and a current Node.js, unless they are installed.
+// Installs the server's packages or all packages of package-lock.json, unless they are installed.
 // This file and those that import it run on Node.js 20 without any package, so they are JavaScript.
 import { spawn } from "node:child_process";
 import {
   appendFileSync,
   closeSync,
+  copyFileSync,
   existsSync,
+  lstatSync,
   mkdirSync,
   openSync,
+  readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
   writeFileSync,
 } from "node:fs";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
-import { exitAs, versionOf, waitFor } from "../npm/launcher.js";
+import { exitAs, waitFor } from "../npm/launcher.js";
+import { findProblem, hasDevelopmentPackages, INSTALLED, manifestsOf, ROOT } from "./packages.js";
 
-export const ROOT = fileURLToPath(new URL("..", import.meta.url));
-export const BUN = join(ROOT, "node_modules/bun/bin/bun.exe");
-export const NODE = join(ROOT, "node_modules/node/bin/node");
+/** @typedef {import("./packages.js").Scope} Scope */
 
-/** npm writes this list of the installed packages as the last step of an installation. */
-const INSTALLED = join(ROOT, "node_modules/.package-lock.json");
+const MODULES = join(ROOT, "node_modules");
+/**
+ * npm runs here, because `npm ci` cannot install a selection of the development packages, and
+ * begins by deleting the packages that a running server may still have to load.
+ */
+const STAGING = join(MODULES, ".staging-area");
 const LOG = join(ROOT, "dist/setup.log");
 /** Lists the processes that are installing, one process ID a line. */
 const LOCK = join(ROOT, "dist/setup.lock");
@@ -32,13 +38,17 @@ const LOCK_POLL_MS = 200;
 const LOCK_AGE_MS_MAX = 30 * 60_000;
 const LOG_LINES_SHOWN = 20;
 
-/** Resolves when the packages are installed. Exits the process if they cannot be. */
-export async function setUp() {
-  if (findProblem() === undefined) return;
+/**
+ * Resolves when the packages are installed. Exits the process if they cannot be.
+ *
+ * @param {Scope} scope
+ */
+export async function setUp(scope) {
+  if (findProblem(scope) === undefined) return;
   try {
     mkdirSync(join(ROOT, "dist"), { recursive: true });
     await lock();
-    const status = await installUnlessCurrent().finally(() => rmSync(LOCK, { force: true }));
+    const status = await installUnlessCurrent(scope).finally(() => rmSync(LOCK, { force: true }));
     if (status !== undefined) exitAs(status);
   } catch (error) {
     say(`Cannot install the packages: ${error instanceof Error ? error.message : error}`);
@@ -46,13 +56,26 @@ export async function setUp() {
   }
 }
 
-/** @returns how to exit if a signal interrupted the installation */
-async function installUnlessCurrent() {
-  const problem = findProblem();
+/**
+ * @param {Scope} needed
+ * @returns how to exit if a signal interrupted the installation
+ */
+async function installUnlessCurrent(needed) {
+  const problem = findProblem(needed);
   if (problem === undefined) return undefined;
-  say(`Running "npm ci", because ${problem}. This can take a few minutes.`);
-  // If npm is interrupted, the list must not describe the previous installation.
-  rmSync(INSTALLED, { force: true });
+  // An update for `npm start` must not remove a developer's tools.
+  const wasComplete = hasDevelopmentPackages();
+  const scope = wasComplete ? "all" : needed;
+  const isAddition = !wasComplete && findProblem("server") === undefined;
+  const reason = isAddition ? "only the server's are installed" : problem;
+  say(
+    scope === "all"
+      ? `Running "npm ci" for all packages, because ${reason}. This can take a few minutes.`
+      : `Running "npm ci" for the server's packages, because ${reason}.`,
+  );
+  const manifests = manifestsOf(scope);
+  if (!isAddition) removePackages();
+  prepareStaging(manifests);
   const { code, signal, received } = await runNpm();
   if (received !== undefined) return { code: null, signal: received };
   if (code !== 0) {
@@ -61,7 +84,8 @@ async function installUnlessCurrent() {
       `"npm ci" exited with ${code ?? signal}. These are the last lines of ${LOG}:\n\n${lines.join("\n")}`,
     );
   }
-  const remaining = findProblem();
+  moveStagedPackages();
+  const remaining = findProblem(scope);
   if (remaining === undefined) return undefined;
   throw new Error(
     `"npm ci" succeeded, but ${remaining}. ` +
@@ -69,12 +93,50 @@ async function installUnlessCurrent() {
   );
 }
 
+/** Keeps the directory itself, which may be a mount point. */
+function removePackages() {
+  // After an interruption, the list must not describe the previous installation.
+  rmSync(join(ROOT, INSTALLED), { force: true });
+  mkdirSync(MODULES, { recursive: true });
+  for (const name of readdirSync(MODULES)) {
+    rmSync(join(MODULES, name), { recursive: true, force: true });
+  }
+}
+
+/** @param {Record<string, unknown>} manifests */
+function prepareStaging(manifests) {
+  rmSync(STAGING, { recursive: true, force: true });
+  mkdirSync(STAGING);
+  if (existsSync(join(ROOT, ".npmrc"))) copyFileSync(join(ROOT, ".npmrc"), join(STAGING, ".npmrc"));
+  for (const [name, json] of Object.entries(manifests)) {
+    writeFileSync(join(STAGING, name), JSON.stringify(json));
+  }
+}
+
+/** Writes the list of the packages last, so that an interrupted move counts as no installation. */
+function moveStagedPackages() {
+  const list = readFileSync(join(STAGING, INSTALLED));
+  for (const directory of [STAGING, ROOT]) rmSync(join(directory, INSTALLED), { force: true });
+  moveMissing(join(STAGING, "node_modules"), MODULES);
+  rmSync(STAGING, { recursive: true });
+  writeFileSync(join(ROOT, INSTALLED), list);
+}
+
+/**
+ * Merges one directory into another, and replaces no file.
+ *
+ * @param {string} from
+ * @param {string} to
+ */
+function moveMissing(from, to) {
+  for (const name of readdirSync(from)) {
+    const existing = lstatSync(join(to, name), { throwIfNoEntry: false });
+    if (existing === undefined) renameSync(join(from, name), join(to, name));
+    else if (existing.isDirectory()) moveMissing(join(from, name), join(to, name));
+  }
+}
+
 async function runNpm() {
-  // npm must not run on the Node.js in node_modules, which it is about to delete.
-  const PATH = (process.env["PATH"] ?? "")
-    .split(delimiter)
-    .filter((directory) => directory !== join(ROOT, "node_modules/.bin"))
-    .join(delimiter);
   // The engine warnings are about the Node.js that runs npm. The packages run on the one that it installs.
   const flags = [
     "--include=dev",
@@ -84,7 +146,8 @@ async function runNpm() {
   ];
   const log = openSync(LOG, "w");
   const npm = spawn("npm", ["ci", ...flags], {
-    ...{ cwd: ROOT, env: { ...process.env, PATH }, shell: process.platform === "win32" },
+    cwd: STAGING,
+    shell: process.platform === "win32",
     stdio: ["ignore", log, log],
   });
   closeSync(log);
@@ -100,44 +163,7 @@ async function runNpm() {
   return { ...status, received };
 }
 
-/** @typedef {{ version?: string, integrity?: string, optional?: boolean }} LockedPackage */
-
-/** @returns {string | undefined} why an installation is needed */
-function findProblem() {
-  const installed = readPackages(INSTALLED);
-  if (installed === undefined) return "the packages are not installed";
-  const locked = readPackages(join(ROOT, "package-lock.json"));
-  if (locked === undefined) return "package-lock.json cannot be read";
-  for (const [path, { version, integrity, optional }] of Object.entries(locked)) {
-    const found = installed[path];
-    // Optional packages are those of other platforms.
-    if (path === "" || (found === undefined && optional === true)) continue;
-    if (found === undefined || !existsSync(join(ROOT, path, "package.json"))) {
-      return `${path} is missing`;
-    }
-    if (found.version !== version || (integrity !== undefined && found.integrity !== integrity)) {
-      return `${path} differs from package-lock.json`;
-    }
-  }
-  const extra = Object.keys(installed).find((path) => locked[path] === undefined);
-  if (extra !== undefined) return `${extra} is not in package-lock.json`;
-  const broken = [BUN, NODE].find((runtime) => versionOf(runtime) === undefined);
-  return broken === undefined ? undefined : `${broken} does not run`;
-}
-
-/**
- * @param {string} lockFile
- * @returns {Record<string, LockedPackage> | undefined} by their paths; undefined if the file is missing or invalid
- */
-function readPackages(lockFile) {
-  try {
-    return JSON.parse(readFileSync(lockFile, "utf8")).packages;
-  } catch {
-    return undefined;
-  }
-}
-
-/** Waits for an installation in another terminal, because `npm ci` begins by deleting node_modules. */
+/** Waits for an installation in another terminal, which uses the same directories. */
 async function lock() {
   for (let hasWaited = false; ; hasWaited = true) {
     try {

@@ -2,7 +2,8 @@
 // `npm start`. package.json runs it with `exec`, because a shell in between would not forward npm's signals.
 import { join } from "node:path";
 import { runOnBun } from "../npm/launcher.js";
-import { BUN, ROOT, setUp } from "./setup.js";
+import { BUN, ROOT } from "./packages.js";
+import { setUp } from "./setup.js";
 
 const PARENT_POLL_MS = 100;
 
@@ -16,5 +17,5 @@ if (process.env["npm_lifecycle_event"] === "start") {
   }, PARENT_POLL_MS).unref();
 }
 
-await setUp();
+await setUp("server");
 runOnBun(BUN, join(ROOT, "scripts/serve.ts"), process.argv.slice(2));

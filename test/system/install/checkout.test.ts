@@ -3,16 +3,23 @@
 // @schedule own-process
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { createCheckout, INSTALLING, scripts, skip } from "./checkout.ts";
+import {
+  ALL_PACKAGES,
+  createCheckout,
+  INSTALLING,
+  SERVER_PACKAGES,
+  scripts,
+  skip,
+} from "./checkout.ts";
 
 // Goal: `npm start` sets up a fresh checkout on Node.js 20, and serves. Method: the real npm and the real scripts.
 
 describe("a fresh checkout on Node.js 20", { skip, timeout: 600_000 }, () => {
   test("npm start serves ./data, suggests commands that work, and survives kill -9", async (t) => {
-    const { dir, run } = createCheckout(t);
+    const { dir, run, installed } = createCheckout(t);
     const start = async () => {
       const job = run("exec npm start -- --listen 127.0.0.1:0");
       const commands = await job.printed(/^Try this.*:\n\n((?: {2}.*\n)+)\n/m);
@@ -21,11 +28,21 @@ describe("a fresh checkout on Node.js 20", { skip, timeout: 600_000 }, () => {
     };
     const first = await start();
     assert.match(first.job.stderr, INSTALLING);
+    assert.deepEqual(installed(), SERVER_PACKAGES);
     assert.match(await (await fetch(`http://${first.address}/`)).text(), /proglog/);
     assert.equal(await run(`cd /; set -e\n${first.commands}`).output(), "hello\n");
 
+    // The server loads some modules lazily, so `npm test` must not replace its files.
+    const changeTime = () =>
+      statSync(join(dir, "node_modules/@bufbuild/protobuf/package.json")).ctimeMs;
+    const before = changeTime();
+    await run("npm test").output();
+    assert.deepEqual(installed(), ALL_PACKAGES);
+    assert.equal(changeTime(), before);
+
     const second = run(`npm start -- --listen ${first.address} --data-dir other`);
     assert.equal(await second.status, 1);
+    assert.doesNotMatch(second.stderr, INSTALLING);
     assert.match(second.stderr, /the address is already in use\n.*npm start -- --listen/s);
 
     const { pid } = JSON.parse(readFileSync(join(dir, "data/LOCK"), "utf8")) as { pid: number };

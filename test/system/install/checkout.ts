@@ -1,6 +1,14 @@
 import { execFileSync } from "node:child_process";
-import { cpSync, mkdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from "node:fs";
-import { delimiter, join, resolve } from "node:path";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  realpathSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { delimiter, dirname, join, resolve } from "node:path";
 import type { TestContext } from "node:test";
 import { create } from "tar";
 import { shellCommand } from "../../../npm/launcher.js";
@@ -12,9 +20,8 @@ export const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as {
   scripts: Record<string, string>;
 };
 export const INSTALLING = /Running "npm ci"/;
-
-/** The packages, with the paths of their programs. The command looks for the last one. */
-const PACKAGES = { bun: "bin/bun.exe", node: "bin/node", "@bufbuild/protobuf": undefined };
+export const SERVER_PACKAGES = ["@bufbuild/protobuf", "bun"];
+export const ALL_PACKAGES = [...SERVER_PACKAGES, "@bufbuild/buf", "node"];
 
 /** Creates a checkout whose packages are tiny local tarballs. Their runtimes call those of this checkout. */
 export function createCheckout(t: TestContext) {
@@ -38,23 +45,40 @@ export function createCheckout(t: TestContext) {
   };
   /** Writes package.json and the lock file for this version of all packages. */
   const lockVersion = (version: string) => {
-    const devDependencies = Object.fromEntries(
-      Object.entries(PACKAGES).map(([name, program]) => [name, pack(dir, name, version, program)]),
-    );
-    const manifest = { name: "checkout", type: "module", scripts, devDependencies };
+    // The command looks for this package.
+    const dependencies = pack(dir, "@bufbuild/protobuf", version);
+    const devDependencies = {
+      ...pack(dir, "@bufbuild/buf", version),
+      ...pack(dir, "bun", version, "bin/bun.exe"),
+      ...pack(dir, "node", version, "bin/node"),
+    };
+    const manifest = { name: "checkout", type: "module", scripts, dependencies, devDependencies };
     writeFileSync(join(dir, "package.json"), JSON.stringify(manifest));
     // In another directory, because npm would update its list of the installed packages, too.
     const other = join(dir, "../lock");
     cpSync(join(dir, "package.json"), join(other, "package.json"));
     execFileSync("npm", ["install", "--package-lock-only", "--silent"], { cwd: other, env });
-    cpSync(join(other, "package-lock.json"), join(dir, "package-lock.json"));
+    // Like a package in a registry, a tarball must be found from any directory.
+    const lock = readFileSync(join(other, "package-lock.json"), "utf8");
+    writeFileSync(
+      join(dir, "package-lock.json"),
+      lock.replaceAll("file:..", `file:${dirname(dir)}`),
+    );
   };
   lockVersion("1.0.0");
-  return { dir, lockVersion, run: (command: string) => new Job(t, command, { cwd: dir, env }) };
+  /** The names of the packages in node_modules. */
+  const installed = () =>
+    ALL_PACKAGES.filter((name) => existsSync(join(dir, "node_modules", name)));
+  return {
+    dir,
+    lockVersion,
+    installed,
+    run: (command: string) => new Job(t, command, { cwd: dir, env }),
+  };
 }
 
 /** @returns the dependency on the new tarball */
-function pack(checkout: string, name: string, version: string, program?: string): string {
+function pack(checkout: string, name: string, version: string, program?: string) {
   const file = `../${name.replace("/", "-")}-${version}.tgz`;
   const cwd = join(checkout, `${file}.d`);
   mkdirSync(join(cwd, "package/bin"), { recursive: true });
@@ -70,5 +94,5 @@ function pack(checkout: string, name: string, version: string, program?: string)
     writeFileSync(join(cwd, "package", program), `#!/bin/sh\nexec ${real} "$@"\n`, { mode: 0o755 });
   }
   create({ file: join(checkout, file), cwd, gzip: true, sync: true }, ["package"]);
-  return `file:${file}`;
+  return { [name]: `file:${join(checkout, file)}` };
 }
