@@ -327,7 +327,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#unquiesce();
     // Messages that have arrived may have ended this replica's leadership.
     this.#processReady();
-    const isAccepted = this.#isAccepted(payload.length);
+    const isAccepted = this.#tryPropose(payload.length);
     // One pass over the payload serves the journal and the messages to all followers.
     const crc = this.isSole ? undefined : crc32(payload);
     if (isAccepted) this.#accepted.push({ payload, crc, buffer, batch, makesRoom });
@@ -336,9 +336,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   }
 
   /**
-   * Proposes an entry to the core, which sees only the length of the payload. @returns false when it was not accepted
+   * Proposes an entry to the core, which sees only the length of the payload.
+   * @returns false if the core did not accept it
    */
-  #isAccepted(payloadBytes: number): boolean {
+  #tryPropose(payloadBytes: number): boolean {
     const core = this.#slot.liveCore;
     if (core === undefined) return false;
     try {
@@ -466,11 +467,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /**
    * While the replica has diverged, only a snapshot beyond its commit index can replace its log.
-   * @returns true if the leader has committed that far
+   * Records how many entries the leader must still commit before it can send one.
    */
-  #isOvertaken(divergence: Divergence, leaderCommit: number): boolean {
+  #updateMissingEntries(divergence: Divergence, leaderCommit: number): void {
     divergence.missingEntries = Math.max(0, this.hardState.commit + 1 - leaderCommit);
-    return divergence.missingEntries === 0;
   }
 
   #receiveAppend(fromNode: string, envelope: RaftEnvelope): void {
@@ -482,7 +482,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       this.#checkLeaderEntry(fromNode, message, index, term);
     }
     if (this.divergence !== undefined && messageTerm(message) >= this.term) {
-      const isReady = this.#isOvertaken(this.divergence, messageCommit(message));
+      this.#updateMissingEntries(this.divergence, messageCommit(message));
+      const isReady = this.divergence.missingEntries === 0;
       if (isReady && !this.#installer.isBusy) this.#sender.post(rejectionOf(message));
       return;
     }
@@ -915,7 +916,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const { index, term, conf } = snapshot;
     this.#checkLeaderEntry(fromNode, message, index, term);
     const isCurrent = messageTerm(message) >= this.term;
-    if (this.divergence && isCurrent && !this.#isOvertaken(this.divergence, index)) return;
+    if (this.divergence && isCurrent) {
+      this.#updateMissingEntries(this.divergence, index);
+      if (this.divergence.missingEntries > 0) return;
+    }
     const isNews =
       index > this.hardState.commit &&
       isCurrent &&

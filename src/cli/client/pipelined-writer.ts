@@ -45,7 +45,7 @@ export interface PipelinedWriterOptions extends WriteAddress {
   readonly reopen?: () => Promise<WriteTarget | undefined>;
   /** Called when the topic has grown. Returns the partition's present name and route, or undefined if writing must fail. */
   readonly onGrown?: (layout: PartitionLayout) => WriteAddress | undefined;
-  /** Condition of every batch: for a writer of one. */
+  /** Keys that must be unchanged. Every batch has this condition, so use it for a single batch. */
   readonly unchanged?: UnchangedKeys | undefined;
   /** Longest wait for the answer to a batch, besides the time of its bytes on a slow line; 0: for ever. */
   readonly answerMs: number;

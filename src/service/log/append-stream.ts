@@ -114,8 +114,9 @@ export class AppendPipeline {
   }
 
   /**
-   * Answers to the next batches, as many as are due; undefined at the end.
-   * @throws what the first batch was refused with that has no answer, and how the stream ends
+   * Waits for the next acknowledgements, in the order of the batches. Returns undefined at the end.
+   * @throws the error of a refused batch, after all earlier batches have been acknowledged
+   * @throws the reason why the stream ended early: an abort, a drain or an error of the input
    */
   async next(): Promise<readonly Acknowledgement[] | undefined> {
     for (;;) {
@@ -182,7 +183,7 @@ export class AppendPipeline {
             await meter.whenFreeOrThrow(this.#context);
           }
           const itemBytes = ENTRY_BYTES + itemBytesOf(batch);
-          while (!this.#isStopped && !(this.#hasRoom() && this.#retains(itemBytes)))
+          while (!this.#isStopped && !(this.#hasRoom() && this.#tryRetain(itemBytes)))
             await this.#room.wait();
           if (this.#isStopped) return;
           this.#start(batch, itemBytes);
@@ -213,8 +214,12 @@ export class AppendPipeline {
     return server.guard?.turns.isContended(caller) !== true;
   }
 
-  /** @returns false if the batch must wait for earlier ones @throws RATE_LIMITED if there are none */
-  #retains(itemBytes: number): boolean {
+  /**
+   * Reserves memory for a batch.
+   * @returns false if the batch must wait until earlier ones release theirs
+   * @throws RATE_LIMITED if there is neither enough memory nor an earlier batch
+   */
+  #tryRetain(itemBytes: number): boolean {
     const refusal = this.#context.retain(itemBytes);
     if (refusal !== undefined && this.#entries.length === 0)
       throw numbered(refusal, this.#answered);
