@@ -1,4 +1,7 @@
-"""PROGLOG_URL names the server for these tests. test/system/clients/python-package.test.ts starts one."""
+"""PROGLOG_URL names the server for these tests.
+
+test/system/clients/python-package.test.ts starts one.
+"""
 
 import os
 import uuid

@@ -1,4 +1,6 @@
-"""The driver for the shared scenarios. test/system/clients/scenarios/README.md describes its protocol.
+"""The driver for the shared scenarios.
+
+test/system/clients/scenarios/README.md describes its protocol.
 
 With the argument `sync`, each request has a thread, on which its coroutine never suspends. With
 `asyncio`, all requests share one event loop.
