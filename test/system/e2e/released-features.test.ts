@@ -19,6 +19,7 @@ import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
 import * as AT_926748B2 from "../released/926748b2/checks.ts";
 import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
+import * as AT_E32A5704 from "../released/e32a5704/checks.ts";
 import * as AT_ED8A2095 from "../released/ed8a2095/checks.ts";
 import * as AT_F699ABC4 from "../released/f699abc4/checks.ts";
 import { Session } from "../released/session.ts";
@@ -35,6 +36,7 @@ const RELEASES = [
   { version: "0.9.0", revision: "4b74c3e2", ...AT_4B74C3E2 },
   { version: "0.10.0", revision: "926748b2", ...AT_926748B2 },
   { version: "0.11.0", revision: "3aef8f58", ...AT_3AEF8F58 },
+  { version: "0.12.0", revision: "e32a5704", ...AT_E32A5704 },
 ];
 
 /** Returns the lines of each check, by its title. */
