@@ -1,7 +1,6 @@
 """Forks, gevent, and clients that the program drops."""
 
 import gc
-import os
 import threading
 
 import pytest
