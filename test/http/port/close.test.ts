@@ -106,7 +106,7 @@ for (const protocol of ["http/1.1", "h2", "none"]) {
   });
 }
 
-test("while calls are under way, close() lets others ask how it is, and then no more", async (t) => {
+test("close() serves readiness checks until the last call in flight has ended", async (t) => {
   const calls = new OpenRequests();
   const listener = await openPort(t, (stream) => {
     if (stream.target === "/readyz") answer(stream, "draining");
