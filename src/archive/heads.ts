@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { ByteReader, ByteWriter, concat, MalformedBytesError } from "../base/bytes.ts";
-import { hasReason, madeByNewer } from "../base/errors.ts";
+import { elementAt, hasReason, madeByNewer } from "../base/errors.ts";
 import type { Generations } from "../base/generations.ts";
 import { HOUR_MS, MIB } from "../base/units.ts";
 import type { CapturedTransactions } from "../storage/record-block.ts";
@@ -354,8 +354,7 @@ export class Heads<T extends object> {
     /** The hour of the objects whose first one has a credible time. The others of that hour need not be read. */
     let credibleHour: number | undefined;
     for (const [at, object] of found.slice(0, -KEPT_MIN).entries()) {
-      const next = found[at + 1];
-      if (next === undefined) break;
+      const next = elementAt(found, at + 1);
       if (spared.includes(sequenceOf(object))) continue;
       const hour = hourOf(object.modifiedMs);
       if (next.modifiedMs < storeMs - keepMs) {

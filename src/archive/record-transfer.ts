@@ -257,9 +257,7 @@ export class RecordTransfer {
     const sent: { readonly block: SentBlock; readonly taken: Promise<RestoreProgress> }[] = [];
     /** @returns false when the oldest block was not the next one: one before it came later */
     const settleOldest = async (): Promise<boolean> => {
-      const [oldest] = sent.splice(0, 1);
-      if (oldest === undefined) return true;
-      const { block, taken } = oldest;
+      const { block, taken } = elementAt(sent.splice(0, 1), 0);
       this.#nextOffset = Math.max(this.#nextOffset, (await taken).nextOffset);
       if (this.#nextOffset < block.endOffset) return false;
       this.#restoredRecords += block.count;

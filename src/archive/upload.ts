@@ -1,5 +1,5 @@
 import { bytesEqual } from "../base/bytes.ts";
-import { hasReason, messageOf, ProglogError } from "../base/errors.ts";
+import { elementAt, hasReason, messageOf, ProglogError } from "../base/errors.ts";
 import { DAY_MS } from "../base/units.ts";
 import {
   BLOCK_BYTES_MAX,
@@ -446,8 +446,7 @@ async function mergedParts(
   let bytes = 0;
   let after = from;
   for (; after < parts.length && bytes < PART_BYTES; after += 1) {
-    const part = parts[after];
-    if (part === undefined) break;
+    const part = elementAt(parts, after);
     try {
       for (const block of await archive.readPart(part)) blocks.push(block);
     } catch (error) {
