@@ -165,12 +165,7 @@ export async function failsWith(
   return metadata;
 }
 
-/** Reads a stream to its end. */
-export async function collect<T>(stream: AsyncIterable<T>): Promise<T[]> {
-  const items: T[] = [];
-  for await (const item of stream) items.push(item);
-  return items;
-}
+export { collect } from "../collect.ts";
 
 export const text = (value: string): Uint8Array => new TextEncoder().encode(value);
 
