@@ -42,5 +42,7 @@ test("servers that do not know each other's administrator tokens yet forward sta
   // The leader cannot see the certificate of a forwarded caller.
   const claim = { "proglog-forwarded-by": "a-server", "proglog-writer": "certificate%3Aann" };
   const refusals = [await produce(leader, claim), await produce(other, claim)];
-  assert.match(refusals.join(), /cannot verify the caller/);
+  // Placement may have moved the topic. Whichever server does not lead it must not forward again.
+  const reasons = refusals.map((body) => JSON.parse(body).details?.[0].debug.reason);
+  assert.deepEqual(reasons.sort(), ["NOT_LEADER", "WRITER_UNKNOWN"]);
 });

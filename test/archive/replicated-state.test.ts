@@ -329,9 +329,13 @@ test("the list of topics is repaired when another writer has replaced it", async
   const cluster = await alone(using(store));
   await cluster.clock.advance(2 * INTERVAL_MS);
   const clusterId = clusterIdOf(cluster);
+  const listed = async () =>
+    (await archivedCluster(store, clusterId))?.topics.map(({ name }) => name);
+  assert.deepEqual(await listed(), ["default"]);
   await backUpCluster(store, clusterId, 0, async () => ({ clusterId, timeUs: 1, topics: [] }));
+  assert.deepEqual(await listed(), []);
   await cluster.clock.advance(2 * INTERVAL_MS);
-  assert.equal((await archivedCluster(store, clusterId))?.topics.length, 1);
+  assert.deepEqual(await listed(), ["default"]);
   await cluster.closeAll();
 });
 

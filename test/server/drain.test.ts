@@ -8,12 +8,12 @@ import {
   Health,
   HealthCheckResponse_ServingStatus as Status,
 } from "../../src/gen/health/v1/health_pb.ts";
+import { settle } from "../../src/testing/sim-clock.ts";
 import { eventually } from "../support/eventually.ts";
+import { FOR_EVER_MS } from "../support/for-ever.ts";
 import { clientsOf, collect, failsWith, GRPC, startApi, WAYS } from "../support/in-process/api.ts";
 import { connect2, request, request2 } from "../support/in-process/ports.ts";
 
-/** Long enough that a test fails by it, not by chance. */
-const FOR_EVER_MS = 60_000;
 const TOPIC = { topic: "default" };
 
 // Goal: a drain ends by itself, however many clients would stay for ever. Method:
@@ -64,6 +64,8 @@ test("nothing that lasts holds up a drain, and nothing is cut off", async (t) =>
 
   state.drain();
   const closed = listener.close(FOR_EVER_MS);
+  await settle();
+  assert.equal(topic.openWaits, 0, "the drain ends the waits before they expire");
   assert.equal((await poll).records.length, 0);
   release();
   assert.equal((await write).duplicate, false);

@@ -8,6 +8,7 @@ import tls from "node:tls";
 import type { HttpStream, StreamHandler } from "../../../src/http/stream.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";
+import { FOR_EVER_MS } from "../../support/for-ever.ts";
 import {
   answer,
   connect2,
@@ -17,8 +18,15 @@ import {
   request2,
 } from "../../support/in-process/ports.ts";
 
-/** Long enough that a test fails by it, not by chance. */
-const FOR_EVER_MS = 60_000;
+/** Only `close()` ends the idle connections of such a port. */
+const NO_TIMEOUTS = {
+  limits: {
+    headerTimeoutMs: FOR_EVER_MS,
+    keepAliveTimeoutMs: FOR_EVER_MS,
+    pingTimeoutMs: FOR_EVER_MS,
+    bodyTimeoutMs: FOR_EVER_MS,
+  },
+};
 
 const sayHi: StreamHandler = (stream) => answer(stream, "hi");
 
@@ -61,7 +69,7 @@ class KeptOpen {
 }
 
 test("close() ends idle connections and refuses new ones", async (t) => {
-  const listener = await openPort(t, sayHi);
+  const listener = await openPort(t, sayHi, NO_TIMEOUTS);
   const idle = await RawConnection.open(t, listener.port);
   idle.socket.write("GET / HTTP/1.1\r\nHost: x\r\n\r\n");
   await idle.receives("hi");
@@ -77,7 +85,7 @@ test("close() ends idle connections and refuses new ones", async (t) => {
 });
 
 test("close() does not wait for idle clients that keep their side open", async (t) => {
-  const listener = await openPort(t, sayHi);
+  const listener = await openPort(t, sayHi, NO_TIMEOUTS);
   const one = await KeptOpen.open(t, listener.port, "GET / HTTP/1.1\r\nHost: x\r\n\r\n");
   const two = await KeptOpen.open(t, listener.port, HTTP2_HELLO);
   const half = await KeptOpen.open(t, listener.port, "GET / HTTP/1.1\r\nHos", false);
@@ -90,7 +98,7 @@ test("close() does not wait for idle clients that keep their side open", async (
 for (const protocol of ["http/1.1", "h2", "none"]) {
   test(`close() does not wait for idle TLS clients (${protocol})`, async (t) => {
     const { ca, server } = makeCertificates();
-    const listener = await openPort(t, sayHi, { tls: server });
+    const listener = await openPort(t, sayHi, { ...NO_TIMEOUTS, tls: server });
     const options = { host: "127.0.0.1", port: listener.port, allowHalfOpen: true };
     const bare = net.connect(options);
     t.after(() => bare.destroy());
@@ -108,10 +116,14 @@ for (const protocol of ["http/1.1", "h2", "none"]) {
 
 test("close() serves readiness checks until the last call in flight has ended", async (t) => {
   const calls = new OpenRequests();
-  const listener = await openPort(t, (stream) => {
-    if (stream.target === "/readyz") answer(stream, "draining");
-    else calls.handler(stream);
-  });
+  const listener = await openPort(
+    t,
+    (stream) => {
+      if (stream.target === "/readyz") answer(stream, "draining");
+      else calls.handler(stream);
+    },
+    NO_TIMEOUTS,
+  );
   const { port } = listener;
   const call = request(port, "/");
   await calls.arrived(1);
@@ -141,7 +153,7 @@ test("close() serves readiness checks until the last call in flight has ended", 
 
 test("close() lets calls under way finish, and tells HTTP/2 clients to go", async (t) => {
   const calls = new OpenRequests();
-  const listener = await openPort(t, calls.handler);
+  const listener = await openPort(t, calls.handler, NO_TIMEOUTS);
   const session = await connect2(t, listener.port);
   const goaway = new Promise((resolve) => session.once("goaway", resolve));
   const one = request(listener.port, "/");
@@ -157,7 +169,7 @@ test("close() lets calls under way finish, and tells HTTP/2 clients to go", asyn
 
 test("close() ends what is still open after the grace", async (t) => {
   const calls = new OpenRequests();
-  const listener = await openPort(t, calls.handler);
+  const listener = await openPort(t, calls.handler, NO_TIMEOUTS);
   const session = await connect2(t, listener.port);
   const one = request(listener.port, "/");
   const two = request2(session, { ":path": "/" });

@@ -9,6 +9,7 @@ import tls from "node:tls";
 import { FieldSection, type StreamHandler } from "../../../src/http/stream.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";
+import { FOR_EVER_MS } from "../../support/for-ever.ts";
 import {
   answer,
   bodyOf,
@@ -23,8 +24,6 @@ import {
 const PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const EMPTY_SETTINGS = "\x00\x00\x00\x04\x00\x00\x00\x00\x00";
 const SETTINGS_ACK = "\x00\x00\x00\x04\x01\x00\x00\x00\x00";
-/** Long enough that a test fails by it, not by chance. */
-const FOR_EVER_MS = 60_000;
 
 /** Reads the whole request, then says what it was. */
 const echo: StreamHandler = async (stream) => {

@@ -10,6 +10,7 @@ import type { Guard, RequestContext } from "../../../src/service/context.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";
+import { FOR_EVER_MS } from "../../support/for-ever.ts";
 import { text } from "../../support/in-process/api.ts";
 import { connect2 } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
@@ -229,7 +230,7 @@ for (const { name, direct } of WAYS) {
     session.on("goaway", () => {
       isTold = true;
     });
-    const closed = served.listener.close(60_000).then(() => {
+    const closed = served.listener.close(FOR_EVER_MS).then(() => {
       isClosed = true;
     });
     await eventually("the notification", () => isTold);

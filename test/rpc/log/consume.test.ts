@@ -13,7 +13,7 @@ import { Call } from "../../../src/rpc/calls/call.ts";
 import { measureConsumed } from "../../../src/rpc/log/responses.ts";
 import { longPoll } from "../../../src/service/log/long-poll.ts";
 import { NodeSource, type ServedNode } from "../../../src/service/node-source.ts";
-import { SimClock } from "../../../src/testing/sim-clock.ts";
+import { SimClock, settle } from "../../../src/testing/sim-clock.ts";
 import { recordOfValue } from "../../../src/topics/record.ts";
 import { eventually } from "../../support/eventually.ts";
 import { FakeCall } from "../../support/fake-call.ts";
@@ -229,6 +229,8 @@ test("a long poll ends at a drain, with an answer", async (t) => {
   const poll = log.consume({ ...TOPIC, wait: { seconds: 60n } });
   await eventually("one reader to wait", () => topics.topic("default").openWaits, { is: 1 });
   state.drain();
+  await settle();
+  assert.equal(topics.topic("default").openWaits, 0, "the wait ends before it expires");
   assert.equal((await poll).records.length, 0);
   await failsWith(log.consume(TOPIC), "DRAINING");
 });

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
+import { FOR_EVER_MS } from "../../support/for-ever.ts";
 import { append, heartbeat, PeerWorld } from "./peer-world.ts";
 
 // A server that stops hands its leaderships over meanwhile: its streams, and those to it, must live on.
@@ -15,7 +16,7 @@ test("streams between servers outlive the stop of the port, until the network is
   await two.host.until(() => two.host.received.length === 2);
   await one.host.until(() => one.host.received.length === 1);
   let isClosed = false;
-  const closed = two.listener.close(30_000).then(() => {
+  const closed = two.listener.close(FOR_EVER_MS).then(() => {
     isClosed = true;
   });
   for (let index = 2; index < 12; index += 1) {
