@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { findList } from "../../src/archive/cluster-archive.ts";
 import { wholeTopics } from "../../src/archive/partitioned-topics.ts";
 import { archivedTopics } from "../../src/archive/restore.ts";
+import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
 import { ownIdOf } from "../../src/base/generations.ts";
 import type { CapturedTopic } from "../../src/storage/record-block.ts";
@@ -98,3 +99,20 @@ for (const [what, grownUs, savedUs, partitionCount] of [
       [partitionCount, partitionCount],
     );
   });
+
+test("a topic that is not partitioned has no partitions", async () => {
+  assert.equal((await choiceOf([old(1)])).topicsNamed("t")[0]?.newestPartition, undefined);
+});
+
+test("the archive of a topic is read once, and not at all if only that topic can be meant", async (t) => {
+  const choice = await choiceOf([old(1)]);
+  const openings = t.mock.method(TopicArchive, "openToRestore");
+  for (const [isOneOfAll, count] of [
+    [false, 0],
+    [true, 1],
+    [true, 1],
+  ] as const) {
+    await choice.topicNamed("t", isOneOfAll);
+    assert.equal(openings.mock.callCount(), count);
+  }
+});

@@ -69,3 +69,15 @@ test("a damaged list of topics is replaced by the next backup", async () => {
   await save(3);
   assert.equal((await archivedCluster(store, "c"))?.timeUs, 3);
 });
+
+test("a list is captured again after a conflict, ten times at most", async () => {
+  const store = new MemoryStore();
+  let count = 0;
+  const overtaken = async () => {
+    count += 1;
+    await backUpCluster(store, "c", 0, async () => clusterOf(count, `other${count}`));
+    return clusterOf(count, "own");
+  };
+  await assert.rejects(backUpCluster(store, "c", 0, overtaken), /every attempt conflicted/);
+  assert.equal(count, 10);
+});

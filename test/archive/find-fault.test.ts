@@ -102,3 +102,9 @@ test("a lost end is left to a writer that was faster", async () => {
   await faultOf(topic.with({ nextOffset: 2 }));
   assert.equal(await findFault(slow, topic), undefined);
 });
+
+test("an archive that fits its topic gets no new head", async () => {
+  const topic = await savedTopic(2);
+  await faultOf(topic);
+  assert.equal(topic.keys("heads").length, 2);
+});

@@ -52,3 +52,10 @@ test("a shallow listing has a directory once", async (t) => {
     ["a/"],
   );
 });
+
+test("only the first write looks for the leftovers of a crash", async (t) => {
+  const store = await start(t);
+  const listings = t.mock.method(NodeFileSystem.prototype, "list");
+  await store.putIfAbsent("a/c", EMPTY_BYTES);
+  assert.equal(listings.mock.callCount(), 0);
+});

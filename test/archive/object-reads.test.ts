@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isUnreadable, readObject } from "../../src/archive/damaged-objects.ts";
-import { putHashed, readHashed, readRanges } from "../../src/archive/hashed-objects.ts";
+import {
+  fromAnyCopy,
+  putHashed,
+  readHashed,
+  readRanges,
+} from "../../src/archive/hashed-objects.ts";
 import { hashInSteps } from "../../src/archive/hashing.ts";
 import { hashOf, padded } from "../../src/archive/heads.ts";
 import { putVersion } from "../../src/archive/status-objects.ts";
@@ -125,4 +130,11 @@ test("hashing a large object lets other work run", async (t) => {
   setImmediate(other);
   await hashInSteps([new Uint8Array(MIB)]);
   assert.equal(other.mock.callCount(), 1);
+});
+
+test("an outage does not make a reader turn to a copy", async () => {
+  const store = await storeWith([], [KEY, `${KEY}-1`]);
+  const read = async (key: string) =>
+    key !== KEY || Promise.reject(new ProglogError("ARCHIVE_UNAVAILABLE", "Failed"));
+  await assert.rejects(fromAnyCopy(store, KEY, read), OUTAGE);
 });

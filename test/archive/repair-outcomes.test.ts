@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { toStored } from "../../src/archive/part-lists.ts";
 import { repairParts } from "../../src/archive/repair.ts";
 import { ProglogError } from "../../src/base/errors.ts";
-import { MIB } from "../../src/base/units.ts";
-import { rangesOf, type ScriptedTopic, savedTopic } from "./scripted-topic.ts";
+import { KIB, MIB } from "../../src/base/units.ts";
+import { rangesOf, ScriptedTopic, savedTopic } from "./scripted-topic.ts";
 
 /** Loses the part of the offsets 0 to 3, lets the topic change, and repairs the part. */
 async function repair(
@@ -115,3 +115,11 @@ for (const [reason, startOffset] of [
     };
     await assert.rejects(repair({}, failOnce), { reason });
   });
+
+test("a part that was written uncompressed is rebuilt with the same bytes after compression began", async () => {
+  const topic = await new ScriptedTopic().with({ value: "x".repeat(KIB) }).save(4);
+  const { parts } = await (await topic.amend({ compressed: true })).head();
+  const keys = topic.keys("");
+  await repairParts(await topic.lose("parts").open(), topic, parts, { bytesMax: MIB });
+  assert.deepEqual(topic.keys(""), keys);
+});

@@ -4,7 +4,7 @@ import { toStored } from "../../src/archive/part-lists.ts";
 import type { Creation } from "../../src/archive/restore-plan.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { findFault } from "../../src/archive/upload.ts";
-import { NO_TRANSACTION_OPEN, ScriptedTopic, savedTopic } from "./scripted-topic.ts";
+import { NO_TRANSACTION_OPEN, rangesOf, ScriptedTopic, savedTopic } from "./scripted-topic.ts";
 
 /** The offsets of the plan, followed by its flaw and its notes. */
 async function planOf(topic: ScriptedTopic, untilUs?: number, passesDamage = false) {
@@ -177,3 +177,36 @@ for (const [evidence, fields, creation] of CREATIONS)
     const topic = await topicWith({ startOffset: 4, ...fields }).save(6);
     assert.equal(await (await topic.planner()).creationAt(20), creation);
   });
+
+test("all records of a backup are restored if its last one is of that time, even if that was removed", async () => {
+  assert.equal(await planOf(await topicWith({ removed: [3] }).save(4), 32), "0-4; exact");
+});
+
+test("records that were never compacted come from the present parts, and not from replaced ones", async () => {
+  const topic = await savedTopic(2, 4);
+  const earlier = [
+    {
+      parts: [toStored(await topic.putPart(0, 4))],
+      marksBefore: 0,
+      compacted: [],
+      nextOffset: 4,
+      timeUs: 35,
+    },
+  ];
+  const { slices } = await (await (await topic.amend({ earlier })).planner()).plan(20);
+  assert.equal(rangesOf(slices), "0-2 2-4");
+});
+
+test("the plan of the last backup reads no object", async () => {
+  const topic = await savedTopic(2, 4);
+  const planner = await topic.planner();
+  topic.store.get = (key) => assert.fail(`${key} was read`);
+  for (const untilUs of [undefined, 99]) assert.equal((await planner.plan(untilUs)).endOffset, 4);
+});
+
+test("a time after the last backup has its records, also if a clock was ahead", async () => {
+  assert.match(
+    await planOf(await topicWith({ timesUs: { 1: 999 }, timeResets: [2] }).save(4), 99),
+    /^0-4; exact; has records before offset 2/,
+  );
+});

@@ -145,3 +145,12 @@ for (const [fields, reason, text] of FAILURES)
     assert.equal(error.reason, reason);
     assert.ok(error.message.startsWith(`Cannot read a: ${text}`), error.message);
   });
+
+test("a missing key is not requested again because the service's clock differs", async (t) => {
+  const { bucket, store, takeMethods } = await start(t, 2);
+  bucket.always = (_, response, serve) => {
+    response.setHeader("date", "Sat, 01 Jan 2000 00:00:00 GMT");
+    return serve();
+  };
+  assert.deepEqual([await store.get("a"), takeMethods()], [undefined, "GET"]);
+});

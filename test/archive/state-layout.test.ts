@@ -69,9 +69,11 @@ test("only a new writer reads the previous state, and a failure of that read is 
     startOffset: 0,
     nextOffset: 0,
     topicsMade: 1,
-    bytes: new Uint8Array(65 * KIB),
+    bytes: new SeededRandom(1).bytes(65 * KIB),
   };
   const saved = await states.save(state, undefined);
+  assert.deepEqual(await states.load(saved), state);
+  store.objects.clear();
   store.get = () => Promise.reject(new Error("Canceled"));
   assert.deepEqual(await states.save(state, saved), saved);
   await assert.rejects(new StateObjects(store, "states/").save(state, saved), /Canceled/);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { type ArchivedPart, hashOf } from "../../src/archive/heads.ts";
 import { encodeList, findEntries } from "../../src/archive/part-lists.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
-import { EMPTY_BYTES } from "../../src/base/bytes.ts";
+import { EMPTY_BYTES, encodeText } from "../../src/base/bytes.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import { rangesOf, type ScriptedTopic, savedTopic } from "./scripted-topic.ts";
 
@@ -135,4 +135,17 @@ test("a cleanup reads no more heads for state objects than it must", async (t) =
   await topic.moveStateToObject();
   await states.tidy(heads, 1);
   assert.equal(reads.mock.callCount(), 1);
+});
+
+test("a truncated part counts as missing, and an object of another kind as damaged", async () => {
+  const topic = await savedTopic(2);
+  const [archive, { parts }, body] = [await topic.open(), await topic.head(), encodeText("other")];
+  await topic.store.put(topic.keys("parts")[0] ?? "", body);
+  assert.deepEqual(await archive.findMissing(parts), parts);
+  const other = { first: 2, end: 4, bytes: body.length, sha256: hashOf([body]) };
+  await topic.store.put(archive.keyOf(other), body);
+  await assert.rejects(archive.readPart(other), {
+    reason: "ARCHIVE_DAMAGED",
+    message: /not part of an archived topic/,
+  });
 });

@@ -148,3 +148,18 @@ test("a renewal of an incomplete first backup keeps no earlier generation", asyn
   });
   assert.deepEqual((await (await topic.save(4)).head()).earlier, []);
 });
+
+test("a backup renews compacted records, and reports the orphans of a lost head", async () => {
+  const topic = await savedTopic(2);
+  await backUpTopic(
+    topic.store,
+    topic.with({ compactedTo: 2, captured: { timeUs: 1_000 * DAY_MS } }),
+    DAY_MS,
+  );
+  assert.equal((await topic.head()).read?.cleanOffset, 2);
+  const { damage } = await backUpTopic(topic.store, topic.lose("heads"), DAY_MS);
+  assert.deepEqual(
+    damage.map(({ kind }) => kind),
+    ["orphans"],
+  );
+});

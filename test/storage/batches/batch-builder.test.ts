@@ -2,7 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB, toOffset } from "../../../src/base/units.ts";
 import { BatchBuilder } from "../../../src/storage/batches/batch-builder.ts";
-import { batchFrameOf, decodeBatchFrame } from "../../../src/storage/batches/batch-frame.ts";
+import {
+  batchFrameOf,
+  decodeBatchFrame,
+  expandBatch,
+} from "../../../src/storage/batches/batch-frame.ts";
 import { KEPT_BYTES_MAX } from "../../../src/storage/batches/stored-batch.ts";
 import {
   encodeBatch,
@@ -84,5 +88,14 @@ test("the records of one entry share a span", () => {
   assert.deepEqual(
     spans.map(({ count }) => count),
     [2, 1],
+  );
+});
+
+test("a batch expands to the frames from which it was built", () => {
+  const [{ bytes } = assert.fail()] = build([record(), removed(5), record(2 * KIB)]);
+  const expanded = expandBatch(decodeBatchFrame(batchFrameOf(bytes, 0) ?? assert.fail()));
+  assert.deepEqual(
+    Buffer.from(expanded.bytes),
+    Buffer.concat([record()(0), removed(5)(1), record(2 * KIB)(6)]),
   );
 });

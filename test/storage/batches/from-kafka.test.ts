@@ -104,3 +104,14 @@ for (const [what, body, hex] of STORED)
   test(`a record with ${what} has one stored form`, () => {
     assert.equal(Buffer.from(convert(body, { baseTimeMs: -1 }).records.bytes).toString("hex"), hex);
   });
+
+test("records that fit are converted into the given memory", () => {
+  const memory = new Uint8Array(100);
+  const { records } = convertRecords(
+    { baseTimeMs: 1, count: 1 },
+    Uint8Array.from(EMPTY),
+    MIB,
+    () => memory,
+  );
+  assert.equal(records.bytes.buffer, memory.buffer);
+});

@@ -79,6 +79,7 @@ test("a member calls again soon for topics that were not prepared, or not in tim
 
 const REFUSED: [what: string, fields: Partial<Arguments[1]>, code: string][] = [
   ["an unknown group", { group: "other", epoch: 1 }, "UNKNOWN_MEMBER_ID"],
+  ["an unknown group and an invalid epoch", { group: "other", epoch: -2 }, "UNKNOWN_MEMBER_ID"],
   ["an unknown member", { memberId: "other", epoch: 1 }, "UNKNOWN_MEMBER_ID"],
   ["an invalid group ID", { group: "a b" }, "INVALID_GROUP_ID"],
   ["an invalid member ID", { memberId: "a b" }, "INVALID_REQUEST"],
