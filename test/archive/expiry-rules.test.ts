@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { needsRenewal } from "../../src/archive/expiry.ts";
+import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import { decodeBlock } from "../../src/storage/record-block.ts";
 import { rangesOf, ScriptedTopic, savedTopic } from "./scripted-topic.ts";
@@ -50,4 +51,11 @@ for (const [what, head, isNeeded] of RENEWALS)
 test("a trim does not renew a topic that is not compacted", async () => {
   const topic = await (await savedTopic(2)).with({ startOffset: 1 }).save(4);
   assert.equal(needsRenewal(await topic.open(), 0), false);
+});
+
+test("an upload reads no part unless some of its records expire", async (t) => {
+  const topic = await savedTopic(2);
+  const reads = t.mock.method(TopicArchive.prototype, "readPart");
+  await topic.save(4);
+  assert.equal(reads.mock.callCount(), 0);
 });
