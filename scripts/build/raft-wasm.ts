@@ -18,8 +18,8 @@ const SOURCES = "src/raft/wasm";
 const MODULE = join(SOURCES, "raft.wasm");
 const BUILD_INFO = join(SOURCES, "BUILD_INFO.txt");
 
-/** Without paths, revisions and symbols: the same sources give the same bytes in every folder. */
-const BUILD = ["build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-buildmode=c-shared"];
+/** Without paths and symbols: the same sources give the same bytes in every folder. */
+const BUILD = ["build", "-trimpath", "-ldflags=-s -w", "-buildmode=c-shared"];
 
 const isCheck = process.argv.includes("--check");
 const RECORDED = readFileSync(BUILD_INFO, "utf8");
@@ -29,7 +29,7 @@ const ENV = {
   GOOS: "wasip1",
   GOARCH: "wasm",
   GOWASM: "",
-  GOFLAGS: "-mod=readonly",
+  GOFLAGS: "-mod=readonly -buildvcs=false",
   GOWORK: "off",
   GOEXPERIMENT: "",
   GOTOOLCHAIN: isCheck ? `go${/^go (\S+)$/m.exec(RECORDED)?.[1]}` : "local",

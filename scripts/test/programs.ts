@@ -89,7 +89,6 @@ const TABLE = {
     isUsable: () => succeeds("sh", "-c", 'test -x "$(pg_config --bindir)/pg_ctl"'),
     source: debian("postgresql"),
   },
-  postgres: { commands: ["pg_config", "psql"], source: debian("postgresql") },
   promtool: { source: { unpack: "prometheus" } },
   python: {
     commands: ["python3"],

@@ -1,6 +1,6 @@
 // @tiers ci
 // @runtimes bun
-// @needs curl jq
+// @needs curl jq openssl
 
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
