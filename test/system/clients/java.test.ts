@@ -11,6 +11,7 @@ import { test } from "node:test";
 import { PARTITION_COUNT_MAX, partitionOfKey } from "../../../src/base/partitions.ts";
 import { integerFrom, makeRandom } from "../../../src/testing/random.ts";
 import { checkDocumentProgram, documentProgram } from "./support/document-program.ts";
+import { MAVEN_LOCK, withLock } from "./support/install-once.ts";
 import { runBuildStep, testClients } from "./support/test-client.ts";
 
 const SOURCE = join(import.meta.dirname, "java");
@@ -29,7 +30,9 @@ let built: Promise<void> | undefined;
 /** Builds the program once. Maven takes seconds to see that nothing has changed. */
 function build(): Promise<void> {
   const env = { MAVEN_OPTS: [process.env["MAVEN_OPTS"], ...QUICK].join(" ") };
-  built ??= runBuildStep(["mvn", "--batch-mode", "--quiet", "compile"], { cwd: SOURCE, env });
+  built ??= withLock(MAVEN_LOCK, () =>
+    runBuildStep(["mvn", "--batch-mode", "--quiet", "compile"], { cwd: SOURCE, env }),
+  );
   return built;
 }
 
@@ -67,5 +70,7 @@ test("a key has the partition that Kafka's Java client selects", async () => {
 });
 
 test("the tables of Kafka's messages are those of its jar", async () => {
-  await runBuildStep([process.execPath, "scripts/generate/kafka.ts", "--check"], { cwd: "." });
+  await withLock(MAVEN_LOCK, () =>
+    runBuildStep([process.execPath, "scripts/generate/kafka.ts", "--check"], { cwd: "." }),
+  );
 });
