@@ -1,6 +1,6 @@
 // @tiers ci
 // @runtimes node
-// @needs chromium kcat
+// @needs chromium curl kcat
 // @schedule real-timers
 
 import assert from "node:assert/strict";
