@@ -3,13 +3,22 @@
  * `npm run test:one -- test/storage/frame.test.ts`. Options such as `--test-name-pattern=TEXT` are passed to both runners.
  */
 import { spawnSync } from "node:child_process";
+import { statSync } from "node:fs";
 import { RUNTIMES, readTestFile } from "./files.ts";
 import { findMissing, TEST_PATH } from "./programs.ts";
 import { testCommand } from "./suites.ts";
 
 const args = process.argv.slice(2);
 const options = args.filter((arg) => arg.startsWith("-"));
-const files = args.filter((arg) => !arg.startsWith("-")).map(readTestFile);
+const names = args.filter((arg) => !arg.startsWith("-"));
+const unknown = names.find((name) => !statSync(name, { throwIfNoEntry: false })?.isFile());
+if (unknown !== undefined) {
+  process.stderr.write(
+    `"${unknown}" is not a file. Name test files, and write options as in --test-name-pattern=TEXT.\n`,
+  );
+  process.exit(2);
+}
+const files = names.map(readTestFile);
 if (files.length === 0) {
   process.stderr.write("Name at least one test file, such as test/storage/frame.test.ts\n");
   process.exit(2);
