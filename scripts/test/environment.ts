@@ -22,6 +22,18 @@ const LATE_COMPILATION = {
   BUN_JSC_thresholdForOMGOptimizeSoon: "10000",
 };
 
+/** These variables make tests run other cases, check less, or use another executable. */
+const OVERRIDES = [
+  ...["ONLY", "LANGUAGES", "SCENARIOS", "SEED", "SEEDS"],
+  ...["FUZZ_RUNS", "KILLS", "MINUTES", "RECORDS", "ROUNDTRIP_BYTES", "TRANSFERS"],
+  ...["UNCAPPED", "UPDATE_GOLDEN", "PROGLOG_BIN", "PROGLOG_LEAN_PATH", "PROGLOG_TEST_LEAN"],
+];
+
+/** Returns the names of the variables that are set, and that change what a passing step proves. */
+export function findOverrides(): string[] {
+  return OVERRIDES.filter((name) => process.env[name] !== undefined);
+}
+
 export function environmentOf(tier: Tier): NodeJS.ProcessEnv {
   return {
     ...(tier !== "release" && LATE_COMPILATION),

@@ -16,6 +16,8 @@ export function findRevision(cwd = "."): string | undefined {
   const git = (...args: string[]) =>
     execFileSync("git", args, { cwd, encoding: "utf8", stdio: "pipe", maxBuffer: 2 ** 30 });
   try {
+    // A source archive may have been unpacked inside another repository.
+    if (git("rev-parse", "--show-prefix").trim() !== "") return undefined;
     const commit = git("rev-parse", "--short=8", "HEAD").trim();
     const changes = git("diff", "--binary", "HEAD");
     const added = git("ls-files", "-z", "--others", "--exclude-standard").split("\0").slice(0, -1);
@@ -33,11 +35,16 @@ export function findRevision(cwd = "."): string | undefined {
 export class History {
   readonly #file: string;
   readonly #revision: string | undefined;
+  readonly #findCurrent: () => string | undefined;
 
-  /** @param revision what is being tested; if it is unknown, nothing is recorded and no step counts as passed */
-  constructor(file: string, revision: string | undefined) {
+  /**
+   * @param revision what is being tested; if it is unknown, nothing is recorded and no step counts as passed
+   * @param findCurrent returns the revision of the files, which may be edited during a run
+   */
+  constructor(file: string, revision: string | undefined, findCurrent = () => revision) {
     this.#file = file;
     this.#revision = revision;
+    this.#findCurrent = findCurrent;
   }
 
   /** Whether the latest run of the step passed, and tested this revision. */
@@ -53,8 +60,9 @@ export class History {
   }
 
   record(step: string, hasPassed: boolean): void {
-    const revision = this.#revision;
-    if (revision === undefined) return;
+    if (this.#revision === undefined) return;
+    const isUnchanged = this.#findCurrent() === this.#revision;
+    const revision = isUnchanged ? this.#revision : `${this.#revision} with changes during the run`;
     const entries = this.#read();
     entries[step] = hasPassed ? { passedAt: revision } : { ...entries[step], failedAt: revision };
     mkdirSync(dirname(this.#file), { recursive: true });

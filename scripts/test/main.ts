@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { parseTier, TIERS } from "../../test/support/tier.ts";
+import { findOverrides } from "./environment.ts";
 import { findRevision, History } from "./history.ts";
 import { findMissing } from "./programs.ts";
 import { runTier } from "./run-tier.ts";
@@ -46,9 +47,11 @@ function parseCommandLine() {
 
 const { tier, words, ...options } = parseCommandLine();
 const outputDir = join("dist/test-output", tier);
-// The files in dist/ may come from any revision.
-const revision = options["no-build"] ? undefined : findRevision();
-const history = new History(join(outputDir, "history.json"), revision);
+const overrides = findOverrides();
+// Without a build, the files in dist/ may come from any revision.
+const isRecorded = !options["no-build"] && overrides.length === 0;
+const revision = isRecorded || options.status ? findRevision() : undefined;
+const history = new History(join(outputDir, "history.json"), revision, findRevision);
 
 const isNamed = (step: Step, word: string) => `:${step.name}:`.includes(`:${word}:`);
 
@@ -84,6 +87,7 @@ function run(all: readonly Step[]): Promise<number> {
   const [unnamed, resumed] = [tests.length - named.length, named.length - due.length];
   if (unnamed > 0) leftOut.push(`${unnamed} steps that were not named`);
   if (resumed > 0) leftOut.push(`${resumed} steps that have already passed at ${revision}`);
+  for (const name of overrides) leftOut.push(`what ${name} overrides, so no result was recorded`);
 
   const interruption = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
