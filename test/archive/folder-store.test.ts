@@ -24,7 +24,7 @@ import { fromTier } from "../support/tier.ts";
 const root = mkdtempSync(join(tmpdir(), "proglog-archive-"));
 const newFolder = (): string => join(root, randomUUID());
 
-const isRoot = process.getuid?.() === 0;
+const NOBODY = 65_534;
 
 function refusedAs(reason: Reason, message: RegExp): (error: unknown) => boolean {
   return (error) => {
@@ -113,18 +113,24 @@ test("a file in the place of a folder, and a circle of links, are named", async 
   );
 });
 
-test("missing rights are named", {
-  skip: isRoot ? "root may write everywhere" : false,
-}, async () => {
-  const dir = newFolder();
-  const store = new FolderStore(dir);
-  await store.putIfAbsent("a/b", text("x"));
-  await chmod(join(dir, "a"), 0o500);
-  await assert.rejects(
-    store.putIfAbsent("a/c", text("x")),
-    refusedAs("ARCHIVE_REFUSED", /^Cannot write .*\/a\/c: permission denied$/),
+test("missing rights are named", async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "proglog-rights-"));
+  t.after(() => rm(dir, { recursive: true }));
+  await chmod(dir, 0o755);
+  await mkdir(join(dir, "a"), 0o555);
+  // Root may write everywhere, so a child process gives up that privilege.
+  const program = join(dir, "write.mjs");
+  await writeFile(
+    program,
+    `import { FolderStore } from "${import.meta.resolve("../../src/archive/folder-store.ts")}";
+    if (process.getuid() === 0) process.setuid(${NOBODY});
+    await new FolderStore(process.argv[2]).putIfAbsent("a/c", new Uint8Array(1))
+      .catch((error) => console.log(error.reason, error.message));`,
   );
-  await chmod(join(dir, "a"), 0o700);
+  assert.match(
+    execFileSync(process.execPath, [program, dir], { encoding: "utf8" }),
+    /^ARCHIVE_REFUSED Cannot write .*\/a\/c: permission denied\n$/,
+  );
 });
 
 after(() => rm(root, { recursive: true, force: true }));

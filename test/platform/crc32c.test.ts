@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync } from "node:fs";
 import { test } from "node:test";
 import { crc32c, crc32cByTables } from "../../src/platform/crc32c.ts";
 import { loadCrcAddon } from "../../src/platform/crc32c-addon.ts";
@@ -15,10 +14,7 @@ test("CRC-32C has the check values of RFC 3720", () => {
   assert.equal(crc32c(rising, 0, 32), 0x46dd794e);
 });
 
-const skip =
-  !existsSync("node_modules/@node-rs/crc32") && "needs the optional package @node-rs/crc32";
-
-test("the addon agrees with the tables at every alignment", { skip }, () => {
+test("the addon agrees with the tables at every alignment", () => {
   assert.ok(loadCrcAddon());
   const bytes = createHash("shake128", { outputLength: 70_000 }).digest().subarray(3);
   for (let start = 0; start < 16; start += 1) {
