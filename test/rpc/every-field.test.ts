@@ -177,7 +177,7 @@ async function tryCase(
   const isPeers = tried.method.parent === PeerService;
   const inTurn = framings[index % framings.length] ?? assert.fail();
   const fitting = others.filter(({ isJson }) => isJson !== true || tried.json !== undefined);
-  // A short run leaves out every second way for a valid request.
+  // Before the release tier, a valid request uses only every second way.
   const isTried = (_: unknown, at: number) =>
     isAtLeast("release") || tried.isBeyond || (at + index) % 2 === 0;
   // Servers speak one way only, and do not forward.

@@ -30,7 +30,7 @@ const ABOUT_PARTITIONS = /partition/i;
 /** A partition that no topic of the matrix has. */
 const MISSING_PARTITION = 999;
 
-/** In a short run, the two servers take turns from one encoding to the next. */
+/** In the CI tier, the two servers take turns from one encoding to the next. */
 const SERVERS_PER_ENCODING = isAtLeast("release") ? 2 : 1;
 
 /** A caller, and the outcome that it must get. */

@@ -11,7 +11,7 @@ import { fromTier } from "../../support/tier.ts";
 import { goTest, MODULE_DIR } from "./support/go-module.ts";
 import { runBuildStep } from "./support/test-client.ts";
 
-// The race detector needs a C compiler and cgo, which scripts/test/main.ts turns off for the other steps.
+// The race detector needs a C compiler and cgo, which scripts/test/environment.ts turns off for the other steps.
 process.env["CGO_ENABLED"] = "1";
 const OPTIONS = { timeout: 900_000 };
 const IN_RELEASE = { ...OPTIONS, ...fromTier("release") };
