@@ -44,8 +44,6 @@ export class Servers {
   ): Promise<void> {
     await this.node.calls.topics.createTopic({ topic, settings });
     // A new topic needs an election, and some clients report a partition without a leader as an error.
-    await this.cluster.whenSettled();
-    if (this.cluster.nodes.length === 1) return;
     await eventually(
       `the lasting leaders of ${topic}`,
       succeeds(() => this.#settleLeaders(topic)),
