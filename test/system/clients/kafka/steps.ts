@@ -113,7 +113,6 @@ const PARTITIONS = [0, 1, 2];
 const CODECS: readonly Codec[] = ["gzip", "snappy", "lz4", "zstd"];
 
 export const STEPS: readonly Step<Servers>[] = [
-  { name: "create", needs: "create", run: createAndProduce },
   { name: "produce", run: produceEdgeCases },
   ...CODECS.map((codec) => ({
     name: `codec ${codec}`,
@@ -135,6 +134,8 @@ export const STEPS: readonly Step<Servers>[] = [
   { name: "curl", run: readRecordOfCurl },
   { name: "transaction", needs: "transactions", run: transact },
   SHARE_STEP,
+  // This step needs a prompt election, so it must not run while all drivers start.
+  { name: "create", needs: "create", run: createAndProduce },
 ];
 
 /** The client produces at once, when the partitions may not have leaders yet. */

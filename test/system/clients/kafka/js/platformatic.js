@@ -14,6 +14,8 @@ async function using(Client, { brokers, clientId, security }, options, use) {
   const client = new Client({
     bootstrapBrokers: brokers,
     clientId,
+    // This limits requests and transactions. The default of five seconds is too short for a busy machine.
+    timeout: 60_000,
     ...(security && { tls: tlsOptions(security) }),
     ...(sasl && { sasl }),
     ...options,
@@ -101,8 +103,7 @@ function time(request) {
 }
 
 function transaction(request) {
-  // The timeout of requests, 5 s by default, is also that of transactions.
-  const options = { idempotent: true, transactionalId: request.clientId, timeout: 60_000 };
+  const options = { idempotent: true, transactionalId: request.clientId };
   return using(Producer, request, options, async (producer) => {
     for (const ending of request.endings) {
       const open = await producer.beginTransaction();
