@@ -108,6 +108,8 @@ const numbers = (count: number, first = 0): string[] =>
 
 const TIME_IN_2009 = 1_234_567_890_123;
 const TIME_IN_2025 = 1_750_000_000_456;
+/** A server compacts the topics of the ten clients one after another. */
+const COMPACTION_MS_MAX = 300_000;
 const PARTITIONS = [0, 1, 2];
 /** In the order of their numbers in a batch header, which start at 1. */
 const CODECS: readonly Codec[] = ["gzip", "snappy", "lz4", "zstd"];
@@ -341,7 +343,7 @@ async function readCompactedTopic(session: Session, servers: Servers): Promise<v
         const removed = Number(status?.compaction?.removedRecords);
         return removed === appended.length - offsets.length ? true : undefined;
       },
-      { deadlineMs: RESPONSE_MS_MAX },
+      { deadlineMs: COMPACTION_MS_MAX },
     );
   }
 
