@@ -1,14 +1,19 @@
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { type Logger, SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { resolveSettings } from "../../../src/server/load-settings.ts";
 import { Server } from "../../../src/server/server.ts";
 import { TestedServer } from "../tested-server.ts";
 
-/** A fresh folder on the disk of the checkout: a RAM disk would hide what syncs do. */
+/**
+ * Makes a folder on the disk of the checkout, because a RAM disk would hide what syncs do. Tests put its path unquoted
+ * into command lines, so a checkout whose path has a space uses the temporary directory.
+ */
 export function makeFolder(): string {
-  return mkdtempSync(join(resolve("node_modules"), ".proglog-test-"));
+  const parent = process.cwd().includes(" ") ? tmpdir() : resolve("node_modules");
+  return mkdtempSync(join(parent, ".proglog-test-"));
 }
 
 export function removeFolder(dir: string): void {

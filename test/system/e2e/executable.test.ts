@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { createHash, randomBytes } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -123,7 +123,6 @@ test("a file goes in through a pipe and comes out identical", async () => {
   const sizeBytes = Number(process.env["ROUNDTRIP_BYTES"] ?? 16 * 2 ** 20);
   const file = join(dir, "input.jsonl");
   writeJsonLines(file, sizeBytes);
-  const want = createHash("sha256").update(execFileSync("cat", [file], { maxBuffer: 2 ** 32 }));
   try {
     const shell = (line: string): string =>
       execFileSync("bash", ["-c", `set -o pipefail; ${line}`], {
@@ -131,8 +130,7 @@ test("a file goes in through a pipe and comes out identical", async () => {
         env: { ...process.env, PROGLOG_SERVER: server.address },
       });
     shell(`'${EXECUTABLE}' produce default < '${file}'`);
-    const got = shell(`'${EXECUTABLE}' consume default | sha256sum`).slice(0, 64);
-    assert.equal(got, want.digest("hex"));
+    assert.equal(shell(`'${EXECUTABLE}' consume default | cmp - '${file}'`), "");
   } finally {
     assert.equal(await server.stop(), 0, server.errors);
   }
