@@ -59,7 +59,8 @@ class Shell {
   async run(t: TestContext, { language, code }: Block, before = ""): Promise<string> {
     if (language === "js") {
       const file = join(this.#dir, "backend.mjs");
-      writeFileSync(file, code);
+      // The folder may be outside the checkout.
+      writeFileSync(file, code.replace('"jose"', JSON.stringify(import.meta.resolve("jose"))));
       return (await run(process.execPath, [file], { cwd: this.#dir })).stdout;
     }
     const text = code.replaceAll(":8400", `:${this.#port}`);
