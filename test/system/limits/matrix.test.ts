@@ -1,6 +1,6 @@
 // @tiers ci release
 // @runtimes node
-// @schedule own-process
+// @schedule real-timers
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

@@ -1,5 +1,6 @@
 // @tiers release
 // @runtimes node
+// @needs root
 // @schedule real-timers
 
 import assert from "node:assert/strict";
@@ -77,6 +78,8 @@ for (const row of SELECTED_ROWS) {
         : `WITHOUT a cap (${whyUncapped}), so only the peak RSS is checked`;
     t.diagnostic(`${peak} ${cap}; another caller waited up to ${Math.round(bystanderMs)} ms`);
     assert.deepEqual(faults, []);
+    // The release tier does not accept the weaker check.
+    if (process.env["TEST_TIER"] !== undefined) assert.equal(whyUncapped, undefined);
     // Under a cap, the kernel may count pages of the executable for another group, so survival is the test there.
     assert.ok(whyUncapped === undefined || peakBytes <= LIMIT_BYTES, peak);
   });

@@ -114,6 +114,7 @@ export const APPENDS: readonly Scenario[] = [
   },
   {
     name: "an append that reaches no server is not done, and a bulk append takes only what it can hold",
+    isTimed: true,
     connect: { timeoutMs: 1_500 },
     steps: [
       { proxy: "refuse" },
@@ -322,6 +323,7 @@ export const APPENDS: readonly Scenario[] = [
   },
   {
     name: "a producer is reopened as often as the topic forgets it",
+    isTimed: true,
     connect: { direct: false },
     steps: [
       warmUp("first"),

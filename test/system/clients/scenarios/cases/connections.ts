@@ -82,6 +82,7 @@ export const CONNECTIONS: readonly Scenario[] = [
   },
   {
     name: "calls that stay over a rate limit fail with its name",
+    isTimed: true,
     connect: { token: null },
     steps: [
       { createToken: { ...MAY_USE, limits: { recordsPerSecond: 1 } }, as: "token" },
