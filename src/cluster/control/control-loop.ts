@@ -31,6 +31,7 @@
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
+import { countTopics } from "../../base/partitions.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import {
   FIRST_GUARDED_LEVEL,
@@ -120,8 +121,8 @@ export class ControlLoop {
   #ledAt = -1;
   /** {@link #changeCount}, and which members were up, when no leadership had to be transferred. */
   #balancedAt = "";
-  /** Topics had no leader at the last look. */
-  #wasLeaderless = false;
+  /** The partitions that had no leader at the previous check. */
+  #previouslyLeaderless = new Set<string>();
   #isLeaderlessLogged = false;
   #isLeaving = false;
   #savedLevel = FIRST_GUARDED_LEVEL - 1;
@@ -301,14 +302,16 @@ export class ControlLoop {
     const { logger } = this.#node;
     const isDamaged = this.#node.replicas.damagedReplicas().length > 0;
     if (this.#ledAt === this.#changeCount && !isDamaged) return;
-    const topics = this.#view.leaderlessCount();
+    const leaderless = this.#view.leaderless();
+    const topics = countTopics(leaderless);
     this.#ledAt = topics === 0 ? this.#changeCount : -1;
     if (topics === 0 && this.#isLeaderlessLogged) {
       logger.info("All topics with a replica on this server have a leader again");
       this.#isLeaderlessLogged = false;
     }
-    // Twice in turn: not one that is being elected.
-    if (topics > 0 && this.#wasLeaderless && !this.#isLeaderlessLogged) {
+    // A partition that has no leader at only one check is probably electing one.
+    const isLasting = leaderless.some(({ name }) => this.#previouslyLeaderless.has(name));
+    if (isLasting && !this.#isLeaderlessLogged) {
       this.#isLeaderlessLogged = true;
       const down = this.#view.members().filter(({ isUp }) => isUp === false);
       const names = down.map(({ nodeId, address }) => `${nodeId} at ${address}`);
@@ -319,7 +322,7 @@ export class ControlLoop {
         { topics, serversDown: names.join(", ") || "none" },
       );
     }
-    this.#wasLeaderless = topics > 0;
+    this.#previouslyLeaderless = new Set(leaderless.map(({ name }) => name));
   }
 
   /** Proposes the first command of a new cluster. Repeated if a crash came before it. */

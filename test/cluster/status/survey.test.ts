@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import type { ClusterStatus, MemberInfo, ServerReport } from "../../../src/cluster/cluster-view.ts";
+import type { NodeView } from "../../../src/cluster/node-view.ts";
 import { type Answer, problemsOf } from "../../../src/cluster/status/problems.ts";
+import type { CatalogueEntry } from "../../../src/metadata/catalogue-topics.ts";
 import { OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { REPORT } from "../../rpc/peer/peer-world.ts";
 import { memberAt } from "../../support/fake-cluster.ts";
@@ -201,4 +203,19 @@ test("a lost majority is one warning with the number of topics, and one line whe
   await cluster.start("b");
   await cluster.clock.advance(20_000);
   assert.match(said().at(-1) ?? "", /have a leader again/);
+});
+
+test("topics that elect their leaders one after another cause no warning", async () => {
+  const cluster = await Several.three();
+  const view = cluster.node("a").cluster as NodeView;
+  const names = ["first", "second", "third"];
+  // Each check sees a different topic in its election.
+  view.leaderless = () => {
+    const name = names[Math.floor(cluster.clock.monotonicMs() / 5_000) % names.length];
+    return [{ name } as CatalogueEntry];
+  };
+  await cluster.create("events");
+  await cluster.clock.advance(30_000);
+  const warnings = cluster.server("a").lines.filter((line) => line.includes("have no leader"));
+  assert.deepEqual(warnings, []);
 });
