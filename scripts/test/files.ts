@@ -76,9 +76,11 @@ export function parseTestFile(path: string, text: string): TestFile {
 function runsOf(tiers: readonly Tier[], runtimes: Header["runtimes"]): TestFile["runs"] {
   const [first = "bun", second] = runtimes ?? RUNTIMES;
   const secondTier = runtimes === undefined || tiers.join() === "release" ? "release" : "ci";
+  const runsSecond = (tier: Tier) =>
+    tier === secondTier || (tier === "release" && tiers.includes(tier));
   return TIERS.flatMap((tier) => [
     ...(tiers.includes(tier) ? [{ tier, runtime: first }] : []),
-    ...(second !== undefined && tier === secondTier ? [{ tier, runtime: second }] : []),
+    ...(second !== undefined && runsSecond(tier) ? [{ tier, runtime: second }] : []),
   ]);
 }
 

@@ -12,11 +12,16 @@ test("a file without a header runs on Bun in the fast tier, and on Node.js befor
   assert.deepEqual(runsOf("// Runs a server."), ["fast bun", "release node"]);
 });
 
-test("the first runtime runs in every declared tier, and the second one once after the fast tier", () => {
+test("the first runtime runs in every declared tier, and the second one only after the fast tier", () => {
   const both = "// @runtimes bun node";
   assert.deepEqual(runsOf("// @runtimes node"), ["fast node"]);
   assert.deepEqual(runsOf(both), ["fast bun", "ci node"]);
-  assert.deepEqual(runsOf("// @tiers ci release", both), ["ci bun", "ci node", "release bun"]);
+  assert.deepEqual(runsOf("// @tiers ci release", both), [
+    "ci bun",
+    "ci node",
+    "release bun",
+    "release node",
+  ]);
   assert.deepEqual(runsOf("// @tiers release", both), ["release bun", "release node"]);
 });
 
