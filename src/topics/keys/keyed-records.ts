@@ -14,6 +14,7 @@
 
 import type { Clock } from "../../base/environment.ts";
 import { elementAt, hasReason } from "../../base/errors.ts";
+import { pause } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
 import type { TopicReader } from "../reader.ts";
 import type {
@@ -37,6 +38,12 @@ const SEARCH_MS_MAX = 1_000;
 
 /** Records of one read. */
 const RECORDS_MAX = 1_000;
+
+/**
+ * A read of this many records ends in a later turn of the event loop. Records in memory need no I/O, so readers that catch
+ * up would otherwise keep all other work waiting.
+ */
+const TURN_RECORDS = 256;
 
 /** Records that lie closer together are read together. */
 const GAP_MAX = 16;
@@ -183,7 +190,9 @@ export class TopicKeyedRecords implements KeyedRecords {
       this.status(); // throws when the topic was deleted
       throw error;
     }
-    return result.finish(at);
+    const run = result.finish(at);
+    if (run.count >= TURN_RECORDS) await pause(this.#clock, 0);
+    return run;
   }
 
   /** @returns undefined when it takes too long: it continues, and the next call gets what it has found */

@@ -3,8 +3,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { toPosition } from "../../../src/base/units.ts";
 import { splitFrames } from "../../../src/storage/stored-runs.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { KeyedRecords, ReadLimits } from "../../../src/topics/topics.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
@@ -253,5 +255,22 @@ test("records that compaction has removed are not looked for one after the other
   });
   assert.deepEqual(await readOn(records, 0, 20_001), [19_999]);
   assert.ok(reads < 20, `${reads} reads`);
+  await topic.replica.close();
+});
+
+test("a read of many records lets other work run before it returns, and a read of few does not wait", async () => {
+  const clock = new SimClock();
+  const topic = await KeyedTopic.open(new SimFileSystem(makeRandom(1)), {
+    fileRecords: 300,
+    clock,
+  });
+  topic.append(Array(300).fill("a"));
+  await topic.replica.written();
+  const records = topic.ofKey("a");
+  assert.equal((await records.readRun(0, { ...MANY, recordsMax: 10 })).count, 10);
+  const reading = records.readRun(0, MANY);
+  assert.equal(await Promise.race([reading, setImmediate("other work")]), "other work");
+  await clock.advance(0);
+  assert.equal((await reading).count, 300);
   await topic.replica.close();
 });

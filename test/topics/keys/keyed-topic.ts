@@ -49,6 +49,15 @@ interface KeyedTopicOptions {
   readonly openSegmentsMax?: number;
 }
 
+/** Its time does not pass, but the next turn of the event loop comes. */
+class StoppedClock extends SimClock {
+  override schedule(delayMs: number, callback: () => void): () => void {
+    if (delayMs > 0) return super.schedule(delayMs, callback);
+    const immediate = setImmediate(callback);
+    return () => clearImmediate(immediate);
+  }
+}
+
 /** A topic's replica without Raft. */
 export class KeyedTopic implements RecordSource {
   readonly replica: TopicReplica;
@@ -61,7 +70,7 @@ export class KeyedTopic implements RecordSource {
     const { fileRecords, segmentRecords = 150, keyBytesMax = 0, clock } = options;
     const keyMemory = new KeyMemory(keyBytesMax);
     this.#fs = fs;
-    this.#clock = clock ?? new SimClock();
+    this.#clock = clock ?? new StoppedClock();
     this.replica = new TopicReplica({
       name: "t",
       log,
