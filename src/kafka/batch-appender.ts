@@ -1,7 +1,5 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { KafkaError } from "../base/kafka-errors.ts";
-import { pause } from "../base/pause.ts";
-import { MIB } from "../base/units.ts";
 import type { Decompressed } from "../platform/codecs/decompress.ts";
 import type { GrowthBudget } from "../service/admission/growth-budget.ts";
 import {
@@ -23,9 +21,6 @@ import type { KafkaCall } from "./call.ts";
 import type { FirstBatches } from "./first-batches.ts";
 import { type Batch, readBatch } from "./records/decode-batch.ts";
 import type { Decompressor } from "./records/decompress.ts";
-
-/** After this many decompressed bytes, a request lets other work run. */
-const TURN_BYTES = MIB;
 
 /** The memory that a converted record takes beyond its bytes: its span, and the spare room of its buffer. */
 const RECORD_COST_BYTES = 20;
@@ -61,7 +56,6 @@ interface Converted extends ConvertedRecords {
 export class BatchAppender {
   readonly #call: KafkaCall;
   readonly #shared: AppendState;
-  #turnBytes = 0;
   /** What the batches have counted against the caller's rate limit. */
   meteredBytes = 0;
   /** That of the request; empty if it has none. */
@@ -195,32 +189,24 @@ export class BatchAppender {
     { body: compressed, codec }: Batch,
     use: (body: Decompressed) => T,
   ): Promise<T> {
-    const { access, server } = this.#call;
+    const { access, decompression, server } = this.#call;
     const { batchBytesMax } = server.limits;
-    if (this.#turnBytes > TURN_BYTES) {
-      await pause(server.clock, 0);
-      this.#turnBytes = 0;
-    }
     const anonymousMax = Math.max(
       ANONYMOUS_GROWN_BYTES_MIN,
       ANONYMOUS_GROWTH_MAX * compressed.length,
     );
     const bytesMax = access.isAnonymous ? Math.min(batchBytesMax, anonymousMax) : batchBytesMax;
     let bodyBytes: number | undefined;
+    const decompress = () =>
+      this.#shared.decompressor.decompress(codec, compressed, bytesMax, (body) => {
+        bodyBytes = body.bytes.length;
+        return use(body);
+      });
     try {
-      const result = await this.#shared.decompressor.decompress(
-        codec,
-        compressed,
-        bytesMax,
-        (body) => {
-          bodyBytes = body.bytes.length;
-          return use(body);
-        },
-      );
+      // A batch that fails, or that goes to the thread pool, can cost as much as one of the largest size.
+      const result = await decompression.run(() => bodyBytes ?? bytesMax, decompress);
       if (result !== undefined) return result;
     } finally {
-      // A batch that fails can have cost as much as one of the largest size.
-      this.#turnBytes += bodyBytes ?? bytesMax;
       if (bodyBytes === undefined) this.#meter(bytesMax);
     }
     throw new ProglogError(

@@ -240,6 +240,10 @@ export class KafkaCall extends RequestContext {
     return byteCount > UNPACED_BYTES_MAX ? this.#shared.admission.pacer.take(byteCount) : undefined;
   }
 
+  get decompression(): Admission["decompression"] {
+    return this.#shared.admission.decompression;
+  }
+
   /** Await this before each partition. Most need no I/O, so thousands of them would stall the event loop. */
   pace(): Promise<void> | undefined {
     this.#itemCount += 1;

@@ -92,7 +92,7 @@ export class CallServer {
       const call = new Call(route, protocolOf(stream), stream, this.context, fields);
       call.ownBytes = libraryCallBytes(stream);
       this.admission.enter(call);
-      void serveWithLibrary(call, route, this.#library);
+      void serveWithLibrary(call, route, this.#library, this.admission.decompression);
     } else {
       const call = this.#directCall(route, framing, stream, fields);
       this.admission.enter(call);

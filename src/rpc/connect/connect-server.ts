@@ -20,6 +20,7 @@ import { KIB } from "../../base/units.ts";
 import { DEADLINE_HEADERS } from "../../frontend/deadline-header.ts";
 import { FieldSection, type Fields, type HttpStream, reply } from "../../http/stream.ts";
 import { COMPRESSION_NAMES } from "../../platform/compression.ts";
+import type { Pacer } from "../../service/admission/pacer.ts";
 import { fieldError, tooLargeError } from "../../service/request-errors.ts";
 import { CALL_KEY, type Call, compressedError } from "../calls/call.ts";
 import { COMPRESSED_FLAG, ENVELOPE_HEADER_BYTES } from "../calls/envelope.ts";
@@ -69,11 +70,12 @@ export async function serveWithLibrary(
   call: Call,
   route: Route,
   handlers: ConnectHandlers,
+  decompression: Pacer,
 ): Promise<void> {
   try {
     if (call.admission !== undefined) await call.admission;
     const { stream } = call;
-    const check = new MessageCheck(call, route);
+    const check = new MessageCheck(call, route, decompression);
     await serve(call, route, check, handlers.of(route, check, mayBeCompressed(stream)));
   } catch (thrown) {
     const { server, method, stream } = call;

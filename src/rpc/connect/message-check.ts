@@ -9,6 +9,7 @@ import {
   compress,
   decompress,
 } from "../../platform/compression.ts";
+import type { Pacer } from "../../service/admission/pacer.ts";
 import {
   ANONYMOUS_GROWN_BYTES_MIN,
   ANONYMOUS_GROWTH_MAX,
@@ -35,14 +36,16 @@ export class MessageCheck {
   readonly isJson: boolean;
   readonly size: SizeLimit;
   readonly #call: Call;
+  readonly #decompression: Pacer;
   readonly #hasRecords: boolean;
   readonly #valuesMax: number;
 
-  constructor(call: Call, { desc, size }: Route) {
+  constructor(call: Call, { desc, size }: Route, decompression: Pacer) {
     const { produce, produceStream } = LogService.method;
     this.isJson = isJson(call.stream);
     this.size = this.isJson ? size.json : size.binary;
     this.#call = call;
+    this.#decompression = decompression;
     this.#hasRecords = desc === produce || desc === produceStream;
     const perRecord = this.isJson ? VALUES_PER_RECORD : 1;
     const { batchRecordsMax } = call.server.limits;
@@ -56,7 +59,7 @@ export class MessageCheck {
       compress: (bytes) => compress(name, bytes),
       decompress: (bytes) =>
         this.#encoding(async () => {
-          const message = this.#decompress(name, bytes);
+          const message = await this.#decompressInTurn(name, bytes);
           await this.#call.items.reserve(this.#check(message));
           return message;
         }),
@@ -92,10 +95,27 @@ export class MessageCheck {
     return bytes;
   }
 
-  #decompress(name: CompressionName, bytes: Uint8Array): Uint8Array<ArrayBuffer> {
+  #decompressInTurn(name: CompressionName, bytes: Uint8Array): Promise<Uint8Array<ArrayBuffer>> {
     const grownBytesMax = this.#call.access.isAnonymous
       ? Math.max(ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX * bytes.length)
       : Number.POSITIVE_INFINITY;
+    let cost = 0;
+    const work = () => {
+      if (this.#call.reason !== undefined) throw this.#call.reason;
+      // A message that fails can have cost as much as one of the largest size.
+      cost = Math.min(grownBytesMax, this.size.bytesMax);
+      const message = this.#decompress(name, bytes, grownBytesMax);
+      cost = message.length;
+      return message;
+    };
+    return this.#decompression.run(() => cost, work);
+  }
+
+  #decompress(
+    name: CompressionName,
+    bytes: Uint8Array,
+    grownBytesMax: number,
+  ): Uint8Array<ArrayBuffer> {
     let message: Uint8Array<ArrayBuffer> | undefined;
     try {
       message = decompress(name, bytes, Math.min(grownBytesMax, this.size.bytesMax));

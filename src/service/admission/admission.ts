@@ -1,6 +1,7 @@
 import { onAbort } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { MIB } from "../../base/units.ts";
 import { ACCESS_RULES, isAppend } from "../access/rules.ts";
 import type { Channel, RequestContext, ServerContext } from "../context.ts";
 import {
@@ -28,6 +29,9 @@ import { UnadmittedRequests } from "./unadmitted.ts";
 /** A call is ended this long before its deadline, so that its client still gets the reason. */
 const MARGIN: Margin = { msMax: 50, part: 0.1 };
 
+/** After this many decompressed bytes of all requests together, other work runs and garbage can be collected. */
+const TURN_DECOMPRESSED_BYTES = 2 * MIB;
+
 /**
  * Admits or refuses every request, whatever its protocol: access, limits, deadline, drain and memory budgets.
  *
@@ -38,6 +42,8 @@ const MARGIN: Margin = { msMax: 50, part: 0.1 };
 export class Admission {
   /** For decoding large requests. The cost is their size. */
   readonly pacer: Pacer;
+  /** For decompressing messages and batches. The cost is the size of the result. */
+  readonly decompression: Pacer;
   readonly #server: ServerContext;
   readonly #hook: ((context: RequestContext) => void) | undefined;
   /** The counts include the calls of anonymous callers; the memory budgets do not. */
@@ -60,6 +66,7 @@ export class Admission {
     this.#server = server;
     this.#hook = hook;
     this.pacer = new Pacer(clock, LARGE_MESSAGE_BYTES);
+    this.decompression = new Pacer(clock, TURN_DECOMPRESSED_BYTES);
     this.#singleResponses = new SingleResponses(limits, clock);
     this.#unadmitted = new UnadmittedRequests(limits.unadmittedMax, anonymous.callBytesMax);
     this.#queued = queueBudgets(limits);

@@ -24,3 +24,25 @@ test("work beyond one turn's cost begins in later turns, in order", async () => 
   assert.deepEqual(seen, [[6, 7], [50], [1, 2]]);
   assert.equal(pacer.take(100), undefined);
 });
+
+test("work of unknown cost ends the turn by what it has cost, also if it fails", async () => {
+  const turns: (() => void)[] = [];
+  const schedule = (_delayMs: number, turn: () => void) => void turns.push(turn);
+  const pacer = new Pacer({ schedule } as unknown as Clock, 10);
+  const begun: number[] = [];
+  const results = [0, 6, 7, 50, 1, 2].map((cost) => {
+    const work = () => {
+      begun.push(cost);
+      if (cost === 50) throw new Error("too large");
+      return cost;
+    };
+    return pacer.run(() => begun.at(-1) ?? 0, work).catch(() => "failed");
+  });
+  const seen = [];
+  for (let turn = turns.shift(); turn !== undefined; turn = turns.shift()) {
+    seen.push(begun.splice(0));
+    turn();
+  }
+  assert.deepEqual(seen, [[0, 6, 7], [50], [1, 2]]);
+  assert.deepEqual(await Promise.all(results), [0, 6, 7, "failed", 1, 2]);
+});
