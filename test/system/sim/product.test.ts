@@ -8,6 +8,7 @@ import { seedsFromEnv } from "../../support/prng.ts";
 import { fromTier, isAtLeast } from "../../support/tier.ts";
 import { FEATURES, KAFKA_FEATURES } from "./product/features.ts";
 import { type ProductResult, runProduct, serverCountOf } from "./product/run.ts";
+import { WHOLE_READ } from "./product/transactions/observer.ts";
 
 /** Odd seeds have one server, even ones three. */
 const SEEDS = isAtLeast("release") ? [1, 2] : [2];
@@ -65,6 +66,8 @@ test("every operation and every fault of the model has happened", {
   for (const seed of SPARE_KAFKA_SEEDS)
     if (missing().some((name) => name.startsWith("Kafka:"))) await run(seed, true);
   for (const seed of SPARE_SEEDS) if (missing().length > 0) await run(seed);
+  // These runs reach it only by chance. Those with faults in transactions declare it, and must reach it.
+  reached.delete(WHOLE_READ);
   // This also fails for a count that no feature declares.
   assert.deepEqual([...reached].sort(), declared.sort());
 });
