@@ -27,7 +27,7 @@ import {
   type DescribeConfigsRequest,
   INCREMENTAL_ALTER_CONFIGS,
 } from "../gen/messages.ts";
-import { spannedItems } from "../shares/backing-groups.ts";
+import { spannedItems, spannedItemsOfGroups } from "../shares/backing-groups.ts";
 import { alterGroupConfigs, describeGroupConfigs } from "../shares/group-configs.ts";
 
 const { topic: TOPIC, broker: BROKER, group: GROUP } = RESOURCE_TYPES;
@@ -45,7 +45,8 @@ interface AlterRequest {
 export function configApis(options: AdminOptions): Api[] {
   return [
     api(DESCRIBE_CONFIGS, (request, call) => describeConfigs(request, call, options), {
-      describedItems: ({ resources }) => SETTINGS_ITEMS * resources.length,
+      describedItems: ({ resources }, call) =>
+        SETTINGS_ITEMS * resources.length + spannedItemsOfGroups(call, namesOf(resources, GROUP)),
     }),
     ...[ALTER_CONFIGS, INCREMENTAL_ALTER_CONFIGS].map((spec) =>
       api<AlterRequest, object>(
@@ -57,12 +58,18 @@ export function configApis(options: AdminOptions): Api[] {
   ];
 }
 
-/** A change goes to every partition of its topic. */
+/** A change goes to every partition of its topic, or of its group's topics. */
 function changedItemsOf({ resources }: AlterRequest, call: KafkaCall): number {
-  return spannedItems(
-    call,
-    resources.map(({ resourceName }) => resourceName),
+  return (
+    spannedItems(call, namesOf(resources, TOPIC)) +
+    spannedItemsOfGroups(call, namesOf(resources, GROUP))
   );
+}
+
+function namesOf(resources: readonly Resource[], type: number): string[] {
+  return resources
+    .filter(({ resourceType }) => resourceType === type)
+    .map(({ resourceName }) => resourceName);
 }
 
 function keyOf({ resourceName, resourceType }: Resource): string {

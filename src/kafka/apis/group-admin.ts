@@ -28,7 +28,7 @@ import {
   type ShareGroupDescribeRequest,
 } from "../gen/messages.ts";
 import { allPartitionsOf, reportOfGroup } from "../group-fields.ts";
-import { BackingGroups } from "../shares/backing-groups.ts";
+import { BackingGroups, spannedItemsOfGroups } from "../shares/backing-groups.ts";
 
 /** Earlier versions describe a group that does not exist as `Dead`, without an error. */
 const DESCRIBE_VERSION_WITH_NOT_FOUND = 6;
@@ -56,7 +56,9 @@ export function groupAdminApis(remote: RemoteGroups): Api[] {
     api(SHARE_GROUP_DESCRIBE, describeShareGroups, {
       describedItems: ({ groupIds }) => GROUP_ITEMS * groupIds.length,
     }),
-    api(DELETE_GROUPS, (request, call) => deleteGroups(request, call, remote)),
+    api(DELETE_GROUPS, (request, call) => deleteGroups(request, call, remote), {
+      describedItems: ({ groupsNames }, call) => spannedItemsOfGroups(call, groupsNames),
+    }),
   ];
 }
 

@@ -28,6 +28,12 @@ export function spannedItems({ service }: KafkaCall, topics: readonly string[]):
   return (count * SPANNED_PARTITION_BYTES) / ITEM_BYTES;
 }
 
+/** The same for the topics of those of `groups` that are share groups. */
+export function spannedItemsOfGroups(call: KafkaCall, groups: readonly string[]): number {
+  const topics = [...new Set(groups)].flatMap((group) => call.service.kafka.shareTopics(group));
+  return spannedItems(call, topics);
+}
+
 /**
  * The consumer groups that stand behind one share group, one in each of its topics. Each step is a call of its own, with the
  * access rule and the audit line of the corresponding RPC.

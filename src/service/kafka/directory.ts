@@ -61,10 +61,15 @@ export class KafkaDirectory {
     return id === undefined ? undefined : kafka.producerState(id);
   }
 
+  /** The topics that a share group has read. Any other group has none. */
+  shareTopics(group: string): readonly string[] {
+    return storedShareTopics(this.#node.cluster?.kafka.storedGroup(group));
+  }
+
   /** As `KafkaCluster.backlogProgress`, for all topics of a share group. */
   backlogProgress(group: string, member: string): number {
     const { kafka } = this.#node.view;
-    return storedShareTopics(kafka.storedGroup(group)).reduce(
+    return this.shareTopics(group).reduce(
       (sum, topic) => sum + kafka.backlogProgress(topic, group, member),
       0,
     );

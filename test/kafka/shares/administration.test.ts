@@ -4,11 +4,14 @@ import { ProglogError } from "../../../src/base/errors.ts";
 import { KAFKA_CODES as CODES } from "../../../src/base/kafka-errors.ts";
 import {
   ALTER_SHARE_GROUP_OFFSETS,
+  DELETE_GROUPS,
   DELETE_SHARE_GROUP_OFFSETS,
   DESCRIBE_SHARE_GROUP_OFFSETS,
 } from "../../../src/kafka/gen/messages.ts";
+import { ItemHold } from "../../../src/service/admission/item-hold.ts";
 import { DELETE_GROUP } from "../../../src/service/groups.ts";
 import { GROUP_CHANGES, SUMMARIZE_GROUP } from "../../../src/service/remote-groups.ts";
+import { SPANNED_PARTITION_BYTES } from "../../../src/service/service.ts";
 import { alter, type Configs, createTopic, describe } from "../support/admin.ts";
 import { startKafka } from "../support/server.ts";
 import { GROUP_RESOURCE, ShareMember } from "../support/shares.ts";
@@ -45,6 +48,29 @@ test("the administration of share groups", async (t) => {
     );
   };
   await createTopic(client, "wide", { numPartitions: 2 });
+
+  await t.test(
+    "a request about a group reserves memory for the partitions of its topics",
+    async (t) => {
+      const numPartitions = 10;
+      await createTopic(client, "counted", { numPartitions });
+      await move("counting", "counted");
+      const reserve = t.mock.method(ItemHold.prototype, "reserve");
+      for (const [name, request] of Object.entries({
+        describe: () => configsOf("counting"),
+        configure: () => configure("counting", { [ATTEMPTS]: "9" }),
+        delete: () => client.call(DELETE_GROUPS, { groupsNames: ["counting"] }),
+      })) {
+        reserve.mock.resetCalls();
+        await request();
+        const bytes = reserve.mock.calls[0]?.arguments[0] ?? 0;
+        assert.ok(
+          bytes >= numPartitions * SPANNED_PARTITION_BYTES,
+          `${name} reserved ${bytes} bytes`,
+        );
+      }
+    },
+  );
 
   await t.test("a dry run checks configs, and changes nothing", async () => {
     await move("dry", "default");
