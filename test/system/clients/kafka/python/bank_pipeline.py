@@ -4,6 +4,7 @@ It aborts some transactions on purpose, and prints the outcome of each. It exits
 it cannot retry, and is then started again.
 """
 
+import faulthandler
 import random
 import sys
 
@@ -16,6 +17,9 @@ common = {
     "socket.connection.setup.timeout.ms": 3_000,
     "topic.metadata.refresh.interval.ms": 5_000,
     "reconnect.backoff.max.ms": 1_000,
+    # After it has lost all servers, librdkafka 2.16 can otherwise wait forever to send offsets
+    # (confluentinc/librdkafka#5511).
+    "metadata.recovery.strategy": "none",
 }
 producer = Producer({**common, "transactional.id": name, "transaction.timeout.ms": 20_000})
 consumer = Consumer(
@@ -47,7 +51,10 @@ def commit_pending():
     for record in pending:
         for topic in ("debits", "credits"):
             producer.produce(topic, record.value(), record.key(), record.partition())
+    # The same call can hang after its coordinator has failed. The guide advises a restart then.
+    faulthandler.dump_traceback_later(60, exit=True)
     insist(producer.send_offsets_to_transaction, offsets, consumer.consumer_group_metadata())
+    faulthandler.cancel_dump_traceback_later()
     producer.flush()
     if random.random() < 0.1:
         insist(producer.abort_transaction)
