@@ -40,12 +40,15 @@ export interface ClusterAccess {
   readonly state: AccessState;
   /** The feature level in force. It may lag behind the cluster's, but is never ahead of it. */
   readonly featureLevel: number;
-  /** False when this server has not reached a majority for a while: access may have been revoked since. */
+  /** False when this server has not confirmed its state recently, so that it may have missed a revocation. */
   readonly isCurrent: boolean;
-  /** Set after a start: resolves when the state has caught up with the cluster, or after a time limit. */
-  readonly arriving?: Promise<void> | undefined;
-  /** Resolves when the state has what was committed a moment ago. @throws NO_QUORUM */
-  catchUp?(): Promise<void>;
+  /** Soon after a start, it resolves when the state is current or after a time limit. Later it returns undefined. */
+  awaitFirstLease?(): Promise<void> | undefined;
+  /**
+   * Resolves with true when the state has everything that was committed before the call, or with false after a time limit.
+   * Returns undefined if the state cannot be behind.
+   */
+  catchUp?(): Promise<boolean> | undefined;
 }
 
 /** Authentication and authorization that this server's own settings add. */
@@ -132,16 +135,39 @@ export class AccessControl {
   }
 
   /**
-   * The authenticated caller of a request. A promise only when a JWT or a ticket has to be verified, or soon after a start.
+   * The authenticated caller of a request. It is a promise only if a JWT or a ticket has to be verified, if the credentials
+   * may be newer than this server's state, or soon after a start.
    * @throws CREDENTIALS_INVALID, CREDENTIALS_EXPIRED, ACCESS_UNKNOWN, STARTING; synchronously or by the promise
    */
   identify(credentials: Credentials): Caller | Promise<Caller> {
+    try {
+      const caller = this.identifyLocally(credentials);
+      if (!(caller instanceof Promise)) return caller;
+      return caller.catch((error: unknown) => this.#afterCatchingUp(credentials, error));
+    } catch (error) {
+      return this.#afterCatchingUp(credentials, error);
+    }
+  }
+
+  /** Credentials that another server has just created must not be reported as revoked. */
+  #afterCatchingUp(credentials: Credentials, error: unknown): Promise<Caller> {
+    const catchingUp =
+      error instanceof UnrecognizedError ? this.#options.cluster()?.catchUp?.() : undefined;
+    if (catchingUp === undefined) throw error;
+    return catchingUp.then((isCurrent) => {
+      if (!isCurrent) throw unknownAccess();
+      return this.identifyLocally(credentials);
+    });
+  }
+
+  /** As {@link identify}, but it asks no other server. Use it for credentials that this server has accepted before. */
+  identifyLocally(credentials: Credentials): Caller | Promise<Caller> {
     const cluster = this.#options.cluster();
     if (cluster === undefined) {
       throw new ProglogError("STARTING", "Cannot authenticate the caller: the server is starting");
     }
-    const { arriving } = cluster;
-    if (arriving !== undefined) return arriving.then(() => this.identify(credentials));
+    const arriving = cluster.awaitFirstLease?.();
+    if (arriving !== undefined) return arriving.then(() => this.identifyLocally(credentials));
     const version = this.#rulesVersion + cluster.state.version;
     if (this.#version !== version) {
       this.#byHeader.clear();
@@ -239,9 +265,8 @@ export class AccessControl {
     if (isAdministrator) return { ...ADMINISTRATOR };
     const found = cluster.state.tokenOf(hash);
     if (found === undefined) {
-      // The token may be newer than this server's state.
-      if (!cluster.isCurrent) throw unknownAccess();
-      throw invalid(
+      throw unrecognized(
+        cluster,
         "The access token is not recognized: it was revoked or belongs to another cluster",
       );
     }
@@ -306,16 +331,13 @@ export class AccessControl {
   /** The creator of a ticket, with the grants that it has now. */
   async #ofTicket(text: string, cluster: ClusterAccess): Promise<Caller> {
     const { state } = cluster;
-    let ticket = readTicket(text, state.ticketKeys().values());
-    if (ticket === "unknown key") {
-      // The key may be newer than this server's state.
-      if (!cluster.isCurrent) throw unknownAccess();
-      await cluster.catchUp?.();
-      ticket = readTicket(text, state.ticketKeys().values());
-    }
+    const ticket = readTicket(text, state.ticketKeys().values());
     if (ticket === "invalid") throw invalid("The ticket is truncated or has been altered");
     if (ticket === "unknown key") {
-      throw invalid("The ticket is not recognized: no server of this cluster has its signing key");
+      throw unrecognized(
+        cluster,
+        "The ticket is not recognized: no server of this cluster has its signing key",
+      );
     }
     const { jwt: issuers } = this.#rules;
     const { jwt, key, topic } = ticket;
@@ -324,7 +346,10 @@ export class AccessControl {
     if (issuers !== this.#rules.jwt) return await this.#ofTicket(text, cluster);
     const creator = isTrusted ? this.#creatorOf(ticket, cluster) : undefined;
     if (creator === undefined) {
-      throw invalid("The ticket is no longer valid: the credentials that created it were revoked");
+      throw unrecognized(
+        cluster,
+        "The ticket is no longer valid: the credentials that created it were revoked",
+      );
     }
     const expireTimeUs = Math.min(ticket.expireTimeUs, creator.expireTimeUs || ticket.expireTimeUs);
     const caller = { ...creator, expireTimeUs, isOfCluster: true, ticketFor: { topic, key } };
@@ -442,8 +467,15 @@ function isJwt(token: string): boolean {
 export function unknownAccess(): ProglogError {
   return new ProglogError(
     "ACCESS_UNKNOWN",
-    "Cannot authenticate the caller: this server cannot reach a quorum of its cluster, so its copy of the tokens and grants may be out of date",
+    "Cannot authenticate the caller: this server is behind or cannot reach a quorum of its cluster, so its copy of the tokens and grants may be out of date",
   );
+}
+
+/** The credentials are well formed, but this server's state does not have them. They may be newer than that state. */
+class UnrecognizedError extends ProglogError {}
+
+function unrecognized({ isCurrent }: ClusterAccess, message: string): ProglogError {
+  return isCurrent ? new UnrecognizedError("CREDENTIALS_INVALID", message) : unknownAccess();
 }
 
 function invalid(message: string): ProglogError {

@@ -451,8 +451,8 @@ const TABLE = {
   NO_QUORUM: {
     code: "unavailable",
     retry: "after-backoff",
-    when: "The topic has no leader, or its leader cannot reach a quorum (a majority of the voters).",
-    fix: "Retry, and check the replicas with `proglog topic get`. If most servers are permanently lost, stop a surviving server and run `proglog backup TARGET --from-dir DATA-DIR`. See docs/operations/dead-server.md.",
+    when: "The topic has no leader, its leader cannot reach a quorum (a majority of the voters), or this server is stale.",
+    fix: "Retry, if possible at another server, and check the replicas with `proglog topic get`. If most servers are permanently lost, stop a surviving server and run `proglog backup TARGET --from-dir DATA-DIR`. See docs/operations/dead-server.md.",
   },
   CONF_CHANGE_PENDING: {
     code: "unavailable",
@@ -595,7 +595,7 @@ const TABLE = {
   ACCESS_UNKNOWN: {
     code: "unavailable",
     retry: "after-backoff",
-    when: "The server cannot verify access. Either it has not reached a quorum of the cluster for 10 seconds and may have missed a revocation, or it cannot fetch the JWT signing keys.",
+    when: "The server cannot verify access. Either it cannot confirm that its tokens and grants are up to date, or it cannot fetch the JWT signing keys.",
     fix: "Use another server, or retry later. The message says which case applies.",
   },
   SERVER_UNPROVEN: {

@@ -1,6 +1,7 @@
 import type { ClusterAccess } from "../access/access-control.ts";
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import type { Damage } from "../archive/verify.ts";
+import type { Freshness } from "../base/freshness.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { Waiting } from "../topics/topics.ts";
@@ -305,6 +306,8 @@ export interface ClusterView {
   confirmCatalogue(waiting: Waiting): Promise<void>;
   /** Who may do what, as far as it is known here. */
   readonly access: ClusterAccess;
+  /** Whether this server's view of the cluster may be out of date. */
+  readonly freshness: Freshness;
   /** Stores the public key with which this server signs tickets, unless the catalogue has it. @throws NO_QUORUM */
   announceTicketKey(key: Uint8Array): Promise<void>;
   status(): ClusterStatus;

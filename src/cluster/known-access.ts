@@ -2,111 +2,116 @@ import type { ClusterAccess } from "../access/access-control.ts";
 import type { AccessState } from "../access/access-state.ts";
 import type { Clock } from "../base/environment.ts";
 import type { CatalogueState } from "../metadata/catalogue-state.ts";
-import { CATALOGUE_PARTITION_ID } from "../metadata/catalogue-state.ts";
-import type { NodeNetwork } from "./peers/peers.ts";
+
+/** How long after its start a confirmation is valid. Open calls end within 0.5 s more, so a revocation takes under 10 s. */
+const LEASE_MS = 9_000;
+const RENEWAL_MS = 1_000;
+/** The longest time that a call waits for one confirmation. */
+const WAIT_MS_MAX = 2_000;
+
+/** The catalogue's replica on this node. */
+export interface ConfirmedCatalogue {
+  readonly state: Pick<CatalogueState, "access" | "featureLevel">;
+  /** True if no change can be committed without this node. */
+  readonly isOnlyVoter: boolean;
+  readonly isStale: boolean;
+  /** Resolves when everything that was committed before the call is applied here. */
+  confirm(): Promise<void>;
+}
 
 /**
- * How long this node uses its known state after it has lost the majority. The network notices a silent node after 3 s, so
- * together that is 10 s.
- */
-const STALE_MS = 7_000;
-/** How long the first calls after a start wait for the catalogue of the cluster. */
-const ARRIVAL_MS = 2_000;
-/** Time between two checks of the other nodes: not each call makes one. */
-const LOOK_MS = 200;
-
-/**
- * What this node knows of access, and whether that may be out of date. After a start it is: the last entries of the log are
- * applied only when a leader says that they are committed, and others may have come while the node was off.
+ * The tokens and grants as this node knows them, and a lease on using them.
+ *
+ * The lease is renewed by linearizable reads of the catalogue, and counts from the start of each read on the monotonic
+ * clock. So its bound holds whatever has delayed this node: its disk, the network, or a pause of the process. A node that
+ * has just started has no lease.
  */
 export class KnownAccess implements ClusterAccess {
-  readonly #catalogue: CatalogueState;
-  readonly #network: Pick<NodeNetwork, "isUp">;
+  readonly #catalogue: ConfirmedCatalogue;
   readonly #clock: Clock;
-  readonly #confirm: () => Promise<void>;
-  #isConfirmed = false;
-  #confirming: Promise<void> | undefined;
-  #catchingUp: Promise<void> | undefined;
+  /** The start of the latest read that has succeeded. */
+  #confirmedMs: number | undefined;
+  #running: Promise<boolean> | undefined;
+  #queued: Promise<boolean> | undefined;
   #arrival: Promise<void> | undefined;
   #hasArrived = false;
-  #lookedMs = Number.NEGATIVE_INFINITY;
-  #reachedMs = Number.NEGATIVE_INFINITY;
 
-  /** @param confirm resolves when the catalogue here has everything that was committed before the call */
-  constructor(
-    catalogue: CatalogueState,
-    network: Pick<NodeNetwork, "isUp">,
-    clock: Clock,
-    confirm: () => Promise<void>,
-  ) {
+  constructor(catalogue: ConfirmedCatalogue, clock: Clock) {
     this.#catalogue = catalogue;
-    this.#network = network;
     this.#clock = clock;
-    this.#confirm = confirm;
   }
 
   get state(): AccessState {
-    return this.#catalogue.access;
+    return this.#catalogue.state.access;
   }
 
   get featureLevel(): number {
-    return this.#catalogue.featureLevel;
+    return this.#catalogue.state.featureLevel;
   }
 
-  get arriving(): Promise<void> | undefined {
+  get isCurrent(): boolean {
+    return this.#confirmedMs !== undefined && !this.hasExpired;
+  }
+
+  /** True if this node had a lease and could not renew it. */
+  get hasExpired(): boolean {
+    if (this.#confirmedMs === undefined || this.#catalogue.isOnlyVoter) return false;
+    return this.#clock.monotonicMs() - this.#confirmedMs >= LEASE_MS;
+  }
+
+  awaitFirstLease(): Promise<void> | undefined {
     if (this.#hasArrived) return undefined;
-    this.#arrival ??= new Promise((resolve) => {
-      const arrived = () => {
-        this.#hasArrived = true;
-        cancel();
-        resolve();
-      };
-      const cancel = this.#clock.schedule(ARRIVAL_MS, arrived);
-      void this.#confirmOnce().then(() => this.#isConfirmed && arrived());
+    this.#arrival ??= this.#confirm().then(() => {
+      this.#hasArrived = true;
     });
     return this.#arrival;
   }
 
-  /**
-   * False when no majority was reached for {@link STALE_MS}, or earlier when nobody has asked for that long: then
-   * it is not known when contact was lost.
-   */
-  get isCurrent(): boolean {
+  /** Renews the lease if that is due. Call it several times a second. */
+  renew(): void {
     const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#lookedMs >= LOOK_MS) {
-      if (!this.#isConfirmed) void this.#confirmOnce();
-      if (this.#hasMajority()) this.#reachedMs = nowMs;
-      this.#lookedMs = nowMs;
+    // Without tokens and grants nothing can be revoked, and the reads would keep an idle catalogue from quiescing.
+    if (this.#confirmedMs !== undefined && !this.state.isGuarded) {
+      if (!this.#catalogue.isStale) this.#confirmedMs = nowMs;
+      return;
     }
-    return this.#isConfirmed && nowMs - this.#reachedMs < STALE_MS;
+    const isDue = this.#confirmedMs === undefined || nowMs - this.#confirmedMs >= RENEWAL_MS;
+    if (isDue && this.#running === undefined) void this.#confirmShared();
   }
 
-  /** Concurrent callers share one request, because callers without credentials can cause it. */
-  catchUp(): Promise<void> {
-    this.#catchingUp ??= this.#confirm().finally(() => {
-      this.#catchingUp = undefined;
+  catchUp(): Promise<boolean> | undefined {
+    return this.#catalogue.isOnlyVoter ? undefined : this.#confirmShared();
+  }
+
+  /**
+   * Callers without valid credentials can cause reads, so only one runs at a time. A read that is already running may
+   * miss a change that the caller has seen, so such callers share the next one.
+   */
+  #confirmShared(): Promise<boolean> {
+    if (this.#running === undefined) {
+      this.#running = this.#confirm().finally(() => {
+        this.#running = undefined;
+      });
+      return this.#running;
+    }
+    this.#queued ??= this.#running.then(() => {
+      this.#queued = undefined;
+      return this.#confirmShared();
     });
-    return this.#catchingUp;
+    return this.#queued;
   }
 
-  /** Never rejects: the next look tries again. */
-  #confirmOnce(): Promise<void> {
-    this.#confirming ??= this.#confirm().then(
-      () => {
-        this.#isConfirmed = true;
-        this.#reachedMs = this.#clock.monotonicMs();
-      },
-      () => {
-        this.#confirming = undefined;
-      },
-    );
-    return this.#confirming;
-  }
-
-  #hasMajority(): boolean {
-    const { replicas = [] } = this.#catalogue.partition(CATALOGUE_PARTITION_ID) ?? {};
-    const voters = replicas.filter(({ role }) => role === "voter");
-    const up = voters.filter(({ nodeId }) => this.#network.isUp(nodeId) === true);
-    return up.length > voters.length / 2;
+  /** @returns false if the read has failed or is late. A late one still renews the lease. */
+  #confirm(): Promise<boolean> {
+    const startMs = this.#clock.monotonicMs();
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    const cancel = this.#clock.schedule(WAIT_MS_MAX, () => resolve(false));
+    const confirmed = () => {
+      this.#confirmedMs = Math.max(this.#confirmedMs ?? startMs, startMs);
+      this.#hasArrived = true;
+      resolve(true);
+    };
+    this.#catalogue.confirm().then(confirmed, () => resolve(false));
+    return promise.finally(cancel);
   }
 }

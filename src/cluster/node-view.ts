@@ -42,6 +42,7 @@ import type { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { type CataloguePartition, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalNode } from "./replicas/reconciler.ts";
 import type { TopicPartition } from "./replicas/topic-partition.ts";
+import { ServerFreshness } from "./server-freshness.ts";
 import { isRefusedInvitation } from "./startup/bootstrap.ts";
 import { summarize } from "./transactions/descriptions.ts";
 import type { TransactionSummary } from "./transactions/messages.ts";
@@ -65,6 +66,7 @@ export class NodeView implements ClusterView {
   readonly #health: ReplicaHealth;
   readonly #removals = new Serial();
   readonly access: KnownAccess;
+  readonly freshness: ServerFreshness;
   readonly kafka: KafkaView;
   readonly transactions: Transactions;
   /** Concurrent calls share one proposal. */
@@ -83,8 +85,8 @@ export class NodeView implements ClusterView {
     this.#health = health;
     this.kafka = new KafkaView(node);
     this.transactions = new Transactions(node, () => this.layout());
-    const { catalogue, network, clock } = node;
-    this.access = new KnownAccess(catalogue.state, network, clock, () => this.confirmCatalogue({}));
+    this.access = new KnownAccess(node.catalogue, node.clock);
+    this.freshness = new ServerFreshness(node, this.access);
   }
 
   get nodeId(): string {
@@ -151,7 +153,7 @@ export class NodeView implements ClusterView {
   }
 
   confirmCatalogue({ caller }: Waiting): Promise<void> {
-    return this.#node.catalogue.replica.raft.readIndex(caller);
+    return this.#node.catalogue.confirm(caller);
   }
 
   status(): ClusterStatus {
@@ -343,13 +345,14 @@ export class NodeView implements ClusterView {
     // One that is alone answers for itself, also when it cannot lead.
     if (voters.length === 1 && voters[0] === replicaId) return HERE;
     if (raft.isLeaderReady) return { kind: "here", term: raft.term };
-    if (need === "replica" && raft.appliedIndex > 0) return HERE;
     // After a start with many partitions, its election may not have begun yet.
     if (raft.leaderReplicaId === undefined) raft.wake();
+    const isReadable = need === "replica" && raft.appliedIndex > 0;
+    if (isReadable && !raft.freshness.isStale) return HERE;
     const leader = this.#node.directory.leaderOf(partition);
-    return leader === undefined || leader.nodeId === this.nodeId
-      ? UNKNOWN
-      : { kind: "there", leader };
+    // Without a leader, a stale replica still returns the records that it has.
+    if (leader === undefined || leader.nodeId === this.nodeId) return isReadable ? HERE : UNKNOWN;
+    return isReadable && this.isDown(leader.nodeId) ? HERE : { kind: "there", leader };
   }
 
   /** No replica is here: a voter that is up serves the call, or names the leader. The preferred leader is tried first. */

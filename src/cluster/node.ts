@@ -90,6 +90,7 @@ export class Node implements NodeListener {
   readonly #scrubber: Scrubber;
   readonly #kafka: NodeView["kafka"];
   readonly #transactions: NodeView["transactions"];
+  readonly #freshness: NodeView["freshness"];
   readonly #loop: ControlLoop;
   readonly #health: ReplicaHealth;
   #closing: Promise<void> | undefined;
@@ -249,6 +250,7 @@ export class Node implements NodeListener {
     this.work = { ...local, survey, checkpoints, archiver, retention };
     this.cluster = view;
     this.#kafka = view.kafka;
+    this.#freshness = view.freshness;
     this.#transactions = view.transactions;
     this.topics = new TopicRegistry(local, view, archiver);
     // No append is acknowledged any more.
@@ -281,6 +283,7 @@ export class Node implements NodeListener {
     await forEachOf(steps, steps.length, (step) => step());
     await this.#catalogueArrived(signal);
     await this.#loop.start();
+    this.#freshness.start();
     await this.work.reserve.fill();
     if (this.#failure.reason !== undefined) throw this.#failure.error;
     checkpoints.poke();
@@ -375,7 +378,15 @@ export class Node implements NodeListener {
   /** What works by itself, in the order in which it ends. */
   get #background(): readonly { close(): Promise<void> }[] {
     const { archiver, retention, replicas } = this.work;
-    return [this.#loop, this.#transactions, archiver, retention, this.#scrubber, replicas];
+    return [
+      this.#freshness,
+      this.#loop,
+      this.#transactions,
+      archiver,
+      retention,
+      this.#scrubber,
+      replicas,
+    ];
   }
 
   async #release(reason: ProglogError): Promise<void> {

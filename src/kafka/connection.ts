@@ -111,6 +111,7 @@ export class KafkaConnection implements Session {
     this.#closeWhenIdle();
     try {
       await service.kafka.whenServed(this.#closed);
+      this.#closeWhenStale();
       while (!this.#isFinishing && (await this.#serveNext())) {}
     } catch (thrown) {
       this.#host.logClosing(this.socket, server.errors.toProglogError(thrown, "kafka"));
@@ -340,6 +341,17 @@ export class KafkaConnection implements Session {
     this.ending.abort(reason);
     this.#input.end(false);
     this.#sent.wake();
+  }
+
+  /**
+   * A client asks a broker to which it is connected for metadata, and believes the response. Only the end of the
+   * connection makes it ask another one. Requests in flight may never complete here, so they are not awaited.
+   */
+  #closeWhenStale(): void {
+    const { freshness } = this.#host.service.kafka;
+    if (freshness.isStale) this.destroy();
+    else if (this.#closed.reason === undefined)
+      this.#closed.whenAborted(freshness.subscribe(() => this.destroy()));
   }
 
   #closeWhenIdle(): void {

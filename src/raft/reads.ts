@@ -30,6 +30,11 @@ export class Reads {
   #nextContext: number;
   #gathered: Reader[] = [];
   #asked: Asked | undefined;
+  /** Questions that were repeated, oldest first. On a slow network, every answer arrives after the repetition. */
+  #overdue: Asked[] = [];
+  #appliedIndex = 0;
+  /** The tick at which the applied index last rose. */
+  #appliedTick = 0;
   /** Reads that wait until `index` is applied. */
   #confirmed: { readonly index: number; readonly readers: readonly Reader[] }[] = [];
   #isScheduled = false;
@@ -56,7 +61,7 @@ export class Reads {
   }
 
   /**
-   * @throws NO_QUORUM when no leader confirms it for long, or none has at the caller's deadline; otherwise the
+   * @throws NO_QUORUM when no leader confirms it or nothing is applied for long, or none has at the caller's deadline; otherwise the
    *   caller's reason
    */
   wait(caller?: Abortable): Promise<void> {
@@ -88,15 +93,22 @@ export class Reads {
 
   /** The core has answered: the reads wait for `index` to be applied. */
   confirmed(index: number, context: Uint8Array): void {
-    if (this.#asked === undefined || !bytesEqual(this.#asked.context, context)) return;
-    for (const reader of this.#asked.readers) reader.isConfirmed = true;
-    this.#confirmed.push({ index, readers: this.#asked.readers });
+    const asked = [this.#asked, ...this.#overdue].find(
+      (one) => one !== undefined && bytesEqual(one.context, context),
+    );
+    if (asked === undefined) return;
+    for (const reader of asked.readers) reader.isConfirmed = true;
+    this.#confirmed.push({ index, readers: asked.readers });
+    this.#overdue = this.#overdue.filter(({ tick }) => tick > asked.tick);
+    if (asked !== this.#asked) return;
     this.#asked = undefined;
     this.#schedule();
   }
 
   /** Entries up to `index` are applied. */
   applied(index: number): void {
+    if (index > this.#appliedIndex) this.#appliedTick = this.#node.tick;
+    this.#appliedIndex = index;
     if (this.#confirmed.length === 0) return;
     const due = this.#confirmed.filter((waiting) => waiting.index <= index);
     if (due.length === 0) return;
@@ -107,12 +119,16 @@ export class Reads {
   /** Repeats a question without an answer, and rejects reads that wait for too long. */
   tick(): void {
     const now = this.#node.tick;
+    const oldestTick = now - this.#node.limits.readTicksMax;
+    if (this.#confirmed.length > 0 && this.#appliedTick < oldestTick)
+      this.#rejectUnapplied(oldestTick);
+    if ((this.#overdue[0]?.tick ?? now) < oldestTick) this.#overdue.shift();
     if (this.#asked !== undefined && now - this.#asked.tick >= this.#node.limits.readRetryTicks) {
       this.#gathered = [...this.#asked.readers, ...this.#gathered];
+      this.#overdue.push(this.#asked);
       this.#asked = undefined;
     }
     if (this.#asked !== undefined || this.#gathered.length === 0) return;
-    const oldestTick = now - this.#node.limits.readTicksMax;
     for (const reader of this.#gathered) {
       if (reader.beganTick < oldestTick) settle(reader, noQuorum());
     }
@@ -124,8 +140,21 @@ export class Reads {
     const all = [...this.#gathered, ...(this.#asked?.readers ?? []), ...confirmed];
     this.#gathered = [];
     this.#asked = undefined;
+    this.#overdue = [];
     this.#confirmed = [];
     for (const reader of all) settle(reader, reason);
+  }
+
+  /** Rejects the confirmed reads that began before that tick. */
+  #rejectUnapplied(oldestTick: number): void {
+    for (const { readers } of this.#confirmed) {
+      for (const reader of readers) {
+        if (!reader.isSettled && reader.beganTick < oldestTick) settle(reader, notApplied());
+      }
+    }
+    this.#confirmed = this.#confirmed.filter(({ readers }) =>
+      readers.some(({ isSettled }) => !isSettled),
+    );
   }
 
   /** Reads of the same turn of the event loop share a question. */
@@ -159,6 +188,12 @@ function settle(reader: Reader, error?: ProglogError): void {
   reader.leave();
   if (error === undefined) reader.resolve();
   else reader.reject(error);
+}
+
+function notApplied(): ProglogError {
+  const message =
+    "Cannot read the latest state: the replica on this server is behind and is not catching up; use another server";
+  return new ProglogError("NO_QUORUM", message);
 }
 
 function noQuorum(): ProglogError {

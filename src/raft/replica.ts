@@ -60,6 +60,7 @@ import type { RaftNode } from "./raft-node.ts";
 import { Reads } from "./reads.ts";
 import { Reconfiguration } from "./reconfiguration.ts";
 import { Rejoining } from "./rejoining.ts";
+import { ReplicaFreshness } from "./replica-freshness.ts";
 import { type Payloads, RaftSender, type SendingReplica } from "./sender.ts";
 import type { InstallingReplica } from "./snapshot-installer.ts";
 import { SnapshotInstaller } from "./snapshot-installer.ts";
@@ -164,6 +165,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   leaderReplicaId: number | undefined;
   readonly #quiescence = new Quiescence();
   #leaderlessTicks = 0;
+  readonly freshness: ReplicaFreshness = new ReplicaFreshness(this);
 
   #isDraining = false;
   /** Role, term, leader or membership has changed since the last call of `partitionChanged`. */
@@ -429,6 +431,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       void this.#slot.reopenRejoining();
       return;
     }
+    if (this.divergence === undefined) this.freshness.received(type, message, this.#isLeader);
     if (type === CoreMessageType.append) this.#receiveAppend(fromNode, envelope);
     else if (type === CoreMessageType.appendResponse) this.#receiveAppendResponse(message);
     else if (type === CoreMessageType.snapshot) this.#receiveSnapshot(fromNode, envelope);
@@ -740,6 +743,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const keptBytes = this.#isLeader && !this.isSole ? this.#node.limits.keptBytesMax : 0;
     this.#log.dropApplied(this.appliedIndex, keptBytes);
     this.#reads.applied(this.appliedIndex);
+    this.freshness.applied();
     this.#node.options.listener.entriesApplied?.();
     this.#changed();
   }
@@ -809,6 +813,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const { tick, limits } = this.#node;
     if (this.#writer.isHeld && (this.isSole || !this.#journal.isDiskFull)) this.#writer.retry();
     this.#reads.tick();
+    if (this.#isOnlyVoter) this.freshness.confirm();
+    else this.freshness.tick();
     for (const replicaId of this.sentSnapshots.takeSilent()) {
       this.#step((core) => core.reportSnapshot(replicaId, false));
     }
@@ -832,7 +838,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (!this.#isLeader) {
       this.#reconfiguration.resetEviction();
       // A read wakes the leader. Its outcome is of no interest.
-      if (this.#quiescence.missesLeader()) this.readIndex().catch(() => {});
+      if (this.#quiescence.missesLeader() || this.#isForgottenLearner)
+        this.readIndex().catch(() => {});
       return !this.#node.isDiskHung(this.#writer.oldestTick);
     }
     this.#reconfiguration.leaveJoint();
@@ -849,6 +856,12 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       if (isAsked) this.#quiescence.begin(status, this.#log.lastIndex, isDown);
     }
     return true;
+  }
+
+  /** A voter that gets no heartbeats wakes its leader by campaigning. A learner has to ask, or it would become stale. */
+  get #isForgottenLearner(): boolean {
+    const isAskable = this.freshness.isLeaderSilent && this.#reads.isIdle;
+    return isAskable && !this.conf.voters.includes(this.replicaId);
   }
 
   afterTick(): void {
@@ -1177,6 +1190,16 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
    */
   get isLeaderReady(): boolean {
     return this.#isLeader && this.appliedTerm === this.hardState.term;
+  }
+
+  /** True if this replica is the only voter, so that no entry is committed without it. */
+  get isOnlyVoter(): boolean {
+    return this.#isOnlyVoter;
+  }
+
+  /** True if so many voters are on nodes that are known to be down that the others are no majority. */
+  get isIsolated(): boolean {
+    return !isMajority(this.conf, (voter) => !this.#node.isDown(this.partitionId, voter));
   }
 
   /** True while it may lack entries that it had acknowledged: see {@link Rejoining}. */

@@ -236,6 +236,12 @@ function readiness(state: ServingState): Page {
     return { status: 200, text: fault === undefined ? "ready\n" : `ready\n${fault}\n` };
   }
   if (state.isDraining) return { status: 503, text: "draining\n" };
+  if (state.isStale) {
+    return {
+      status: 503,
+      text: "stale: this server is out of date or cannot reach a majority of its cluster\n",
+    };
+  }
   return { status: 503, text: `waiting for: ${state.waitingFor.join(", ")}\n` };
 }
 

@@ -143,6 +143,7 @@ export class ApiServer {
       access && ((connection) => access.trust.introduce(connection)),
     );
     const node = new NodeSource(options.node, clock, limits.startWaitMs);
+    node.whenOpen(({ freshness }) => options.state.follow(freshness));
     const { allowedHosts } = options;
     const hosts =
       allowedHosts && new BrowserHosts(allowedHosts, (origin) => this.#cors.allows(origin));

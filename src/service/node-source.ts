@@ -36,6 +36,11 @@ export class NodeSource {
     else this.#opened = Promise.resolve(open(node));
   }
 
+  /** Calls `listener` when the node has opened, unless that fails. */
+  whenOpen(listener: (cluster: ClusterView) => void): void {
+    void this.#opened.then(() => this.cluster && listener(this.cluster));
+  }
+
   /** As {@link ready}. @throws STARTING when it is undefined */
   get present(): Topics {
     if (this.ready === undefined) throw notReady();

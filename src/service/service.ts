@@ -139,7 +139,7 @@ export class Service {
   /** @throws ACCESS_UNKNOWN if this server's copy of the tokens and grants may be out of date */
   async checkAccessIsCurrent(): Promise<void> {
     const { access } = this.#node.view;
-    await access.arriving;
+    await access.awaitFirstLease?.();
     if (!access.isCurrent) throw unknownAccess();
   }
 

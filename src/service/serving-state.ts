@@ -1,4 +1,5 @@
 import { ProglogError } from "../base/errors.ts";
+import type { Freshness } from "../base/freshness.ts";
 
 /**
  * Whether this server accepts calls: what it waits for after the start, and whether it is draining. The server
@@ -10,6 +11,7 @@ export class ServingState {
   isDraining = false;
   /** A problem that does not prevent calls, in one line; undefined: none is known. */
   fault = (): string | undefined => undefined;
+  #freshness: Freshness | undefined;
   readonly #listeners = new Set<() => void>();
 
   /** What the server waits for before it accepts calls, such as "recovery", the longest wait first. */
@@ -18,7 +20,18 @@ export class ServingState {
   }
 
   get isServing(): boolean {
-    return this.#waits.size === 0 && !this.isDraining;
+    return this.#waits.size === 0 && !this.isDraining && !this.isStale;
+  }
+
+  /** A stale server still accepts calls, but health checks send clients to other servers. */
+  get isStale(): boolean {
+    return this.#freshness?.isStale === true;
+  }
+
+  /** Call it once, when the node is open. */
+  follow(freshness: Freshness): void {
+    this.#freshness = freshness;
+    freshness.subscribe(() => this.#tell());
   }
 
   /** Aborted from the first moment of a drain; the reason is the ProglogError to end calls with. */

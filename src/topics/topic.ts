@@ -3,6 +3,7 @@
 import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
+import type { Freshness } from "../base/freshness.ts";
 import type { Generations } from "../base/generations.ts";
 import { MIB } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
@@ -417,6 +418,10 @@ export class TopicHandle implements Topic {
     if (!hasLevel) return { kind: "open", producerId };
     // With the floor in it, the entry gives the same epoch when it is replayed without a checkpoint.
     return { kind: "open-above", producerId, idBase: Math.max(this.idBase, floor) };
+  }
+
+  get freshness(): Freshness {
+    return this.#raft.freshness;
   }
 
   async confirm({ caller }: Waiting = {}): Promise<void> {

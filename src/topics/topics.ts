@@ -2,6 +2,7 @@ import type { Abortable } from "../base/abortable.ts";
 import type { RecordSpans } from "../base/bytes.ts";
 import type { Span } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
+import type { Freshness } from "../base/freshness.ts";
 import type { CompactedExtent } from "../storage/log-types.ts";
 import type { BatchLimits } from "../storage/read-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
@@ -469,6 +470,8 @@ export interface TopicFilter {
 
 /** A topic with one partition, or one partition of a partitioned topic. After it was deleted everything answers TOPIC_NOT_FOUND. */
 export interface Topic extends TopicView {
+  /** Whether the replica on this server may be missing committed records. */
+  readonly freshness: Freshness;
   /**
    * The topic itself shows only committed records below the stable offset. This view also has the records of open and
    * aborted transactions, and ends where the log does. `test/architecture.test.ts` lists its users.

@@ -2,73 +2,91 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { AccessState } from "../../src/access/access-state.ts";
 import { KnownAccess } from "../../src/cluster/known-access.ts";
-import type { CatalogueState } from "../../src/metadata/catalogue-state.ts";
-import { SimClock } from "../../src/testing/sim-clock.ts";
+import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 
-async function threeServers(confirm = async () => {}) {
+/** A node with access control. The test decides when each read of the catalogue completes. */
+function setUp() {
   const clock = new SimClock();
-  const up = new Map<string, boolean | undefined>([["self", true]]);
-  const replicas = ["self", "b", "c"].map((nodeId) => ({ nodeId, role: "voter" }));
-  const catalogue = { partition: () => ({ replicas }) } as unknown as CatalogueState;
-  const isUp = (nodeId: string) => up.get(nodeId);
-  const known = new KnownAccess(catalogue, { isUp }, clock, confirm);
-  const { arriving } = known;
-  return { clock, up, known, arriving };
+  const reads: PromiseWithResolvers<void>[] = [];
+  const catalogue = {
+    state: {
+      access: Object.assign(new AccessState(), { isGuarded: true as boolean }),
+      featureLevel: 16,
+    },
+    isOnlyVoter: false,
+    isStale: false,
+    confirm() {
+      const read = Promise.withResolvers<void>();
+      reads.push(read);
+      return read.promise;
+    },
+  };
+  const known = new KnownAccess(catalogue, clock);
+  const completeRead = async () => {
+    (reads.shift() ?? assert.fail("No read is running")).resolve();
+    await settle();
+  };
+  return { catalogue, clock, completeRead, known, reads };
 }
 
-test("without a majority what is known of access counts for 7 s, and again with one", async () => {
-  const { clock, up, known, arriving } = await threeServers();
-  await arriving;
-  up.set("b", true);
+test("the lease counts from the start of its read, however late that completes", async () => {
+  const { clock, completeRead, known } = setUp();
+  known.renew();
+  await clock.advance(8_900);
+  await completeRead();
   assert.equal(known.isCurrent, true);
-  up.set("b", false);
-  await clock.advance(6_900);
-  assert.equal(known.isCurrent, true);
-  await clock.advance(200);
+  await clock.advance(100);
   assert.equal(known.isCurrent, false);
-  up.set("c", true);
-  await clock.advance(200);
+  known.renew();
+  await completeRead();
   assert.equal(known.isCurrent, true);
 });
 
-test("a caller that comes once a minute is not taken on trust each time", async () => {
-  const { clock, up, known, arriving } = await threeServers();
-  await arriving;
-  up.set("b", true);
-  assert.equal(known.isCurrent, true);
-  up.set("b", false);
-  for (let minute = 0; minute < 3; minute += 1) {
-    await clock.advance(60_000);
-    assert.equal(known.isCurrent, false);
-  }
-});
-
-test("after a start nothing counts before the catalogue is that of the cluster", async () => {
-  let isReached = false;
-  const { clock, up, known, arriving } = await threeServers(async () => {
-    if (!isReached) throw new Error("no leader");
-  });
-  up.set("b", true);
-  assert.ok(arriving);
+test("after a start, callers wait for the first lease for a limited time", async () => {
+  const { clock, completeRead, known } = setUp();
+  const waiting = known.awaitFirstLease();
+  assert.ok(waiting);
   await clock.advance(2_000);
-  await arriving;
-  assert.equal(known.arriving, undefined, "callers wait no longer");
-  assert.equal(known.isCurrent, false);
-  isReached = true;
-  await clock.advance(400);
-  assert.equal(known.isCurrent, false);
-  await clock.advance(200);
+  await waiting;
+  assert.equal(known.awaitFirstLease(), undefined);
+  assert.deepEqual([known.isCurrent, known.hasExpired], [false, false]);
+  await completeRead();
   assert.equal(known.isCurrent, true);
 });
 
-test("a leader that confirms the catalogue has shown a majority, before the network knows of one", async () => {
-  const confirmed = Promise.withResolvers<void>();
-  const { clock, known, arriving } = await threeServers(() => confirmed.promise);
-  assert.equal(known.isCurrent, false);
-  confirmed.resolve();
-  await arriving;
+test("the lease of an only voter outlasts a pause of its process", async () => {
+  const { catalogue, clock, completeRead, known } = setUp();
+  catalogue.isOnlyVoter = true;
+  known.renew();
+  await completeRead();
+  await clock.advance(3_600_000);
   assert.equal(known.isCurrent, true);
-  await clock.advance(7_000);
-  assert.equal(known.isCurrent, false);
+  assert.equal(known.catchUp(), undefined);
+});
+
+test("without tokens and grants, the lease follows the replica's freshness and causes no reads", async () => {
+  const { catalogue, clock, completeRead, known, reads } = setUp();
+  catalogue.state.access.isGuarded = false;
+  known.renew();
+  await completeRead();
+  for (const isStale of [false, true]) {
+    catalogue.isStale = isStale;
+    await clock.advance(9_000);
+    known.renew();
+    assert.equal(known.isCurrent, !isStale);
+  }
+  assert.equal(reads.length, 0);
+});
+
+test("callers that arrive during a read share the next one", async () => {
+  const { completeRead, known, reads } = setUp();
+  const results: boolean[] = [];
+  for (let caller = 0; caller < 100; caller += 1)
+    void known.catchUp()?.then((result) => results.push(result));
+  await completeRead();
+  assert.deepEqual([results.length, reads.length], [1, 1]);
+  await completeRead();
+  assert.deepEqual([results.filter(Boolean).length, reads.length], [100, 0]);
 });

@@ -52,18 +52,34 @@ test("readers of one turn share a question, later ones have the next one", async
   assert.ok(reads.isIdle);
 });
 
-test("what was not answered is asked again, and an answer to the old question is none", async () => {
+test("a question is repeated, and a late answer confirms only the reads that preceded its question", async () => {
   const { reads, asked, pass, wait } = setUp();
-  const read = wait();
+  const early = wait();
   await settle();
+  const late = wait();
   pass(5);
   assert.equal(asked.length, 2);
   reads.confirmed(9, asked[0] as Uint8Array);
   reads.applied(9);
-  assert.equal(await settled(read), "waits");
+  assert.deepEqual([await settled(early), await settled(late)], ["undefined", "waits"]);
   reads.confirmed(9, asked[1] as Uint8Array);
   reads.applied(9);
-  assert.equal(await settled(read), "undefined");
+  assert.equal(await settled(late), "undefined");
+});
+
+test("a confirmed read waits while the replica catches up, and fails when it stops applying", async () => {
+  const { reads, asked, pass, wait } = setUp();
+  const read = wait();
+  await settle();
+  reads.confirmed(9, asked[0] as Uint8Array);
+  for (let index = 1; index < 5; index += 1) {
+    reads.applied(index);
+    pass(20);
+  }
+  assert.equal(await settled(read), "waits");
+  pass(1);
+  assert.equal(await settled(read), "NO_QUORUM");
+  assert.ok(reads.isIdle);
 });
 
 test("nobody waits for ever for a confirmation", async () => {

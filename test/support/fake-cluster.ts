@@ -4,6 +4,7 @@ import {
   AccessState,
 } from "../../src/access/access-state.ts";
 import { ProglogError } from "../../src/base/errors.ts";
+import { FreshnessState } from "../../src/base/freshness.ts";
 import type {
   ClusterStatus,
   ClusterSurvey,
@@ -28,6 +29,7 @@ const HERE: PartitionRoute = { kind: "here", term: 1 };
 
 /** What a server knows of its cluster, as a test says it. Topics that it says nothing of are here. */
 export class FakeCluster implements ClusterView {
+  readonly freshness = new FreshnessState();
   readonly nodeId: string;
   clusterId = "cluster-1";
   /** How often somebody asked for the newest catalogue. */

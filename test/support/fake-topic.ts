@@ -3,6 +3,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 import type { Abortable } from "../../src/base/abortable.ts";
 import { bytesEqual, concat } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
+import { FreshnessState } from "../../src/base/freshness.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { checkProducerId } from "../../src/topics/names.ts";
 import {
@@ -42,6 +43,7 @@ export function notFound(topic: string): ProglogError {
 
 /** A topic in memory: see fake-topics.ts. */
 export class FakeTopic implements Topic {
+  readonly freshness = new FreshnessState();
   readonly deduplication = undefined;
   info: TopicInfo;
   readonly usage = new TopicUsage();

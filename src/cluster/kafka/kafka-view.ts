@@ -117,9 +117,11 @@ export class KafkaView implements KafkaCluster {
 
   brokers(): readonly KafkaBroker[] {
     const { catalogue, clock } = this.#node;
-    const listsAll =
+    const isFailingOver =
       this.#usesTransactions &&
       (this.controllerId === undefined || clock.monotonicMs() < this.#failOverEndMs);
+    // Clients forget the brokers that are not listed. If this server is cut off, those are the ones that they need.
+    const listsAll = isFailingOver || catalogue.replica.raft.isIsolated;
     const members = catalogue.state
       .members()
       .filter(({ nodeId }) => listsAll || this.#isUp(nodeId));

@@ -187,6 +187,19 @@ export class CatalogueClient {
     return this.#replica?.raft.isLeaderReady === true;
   }
 
+  get isOnlyVoter(): boolean {
+    return this.replica.raft.isOnlyVoter;
+  }
+
+  get isStale(): boolean {
+    return this.replica.raft.freshness.isStale;
+  }
+
+  /** Resolves when everything that was committed before the call is applied here. @throws NO_QUORUM */
+  confirm(caller?: Abortable): Promise<void> {
+    return this.replica.raft.readIndex(caller);
+  }
+
   /**
    * Proposes to the replica here.
    * @param options.topic the one that the command is about, for errors

@@ -74,6 +74,7 @@ function readAll<T, V>(
 
 interface NodeNow extends NodeWork {
   readonly status: ClusterStatus;
+  readonly isStale: boolean;
   readonly verification: Archiver["verification"];
   readonly topics: readonly OpenTopic[];
 }
@@ -273,6 +274,10 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Raft groups with a replica on this server that are active (not quiesced) and exchange heartbeats.",
     ({ raft }) => raft.awakeCount,
   ),
+  proglog_server_stale: gauge(
+    "1 while this server is out of date or cannot reach a majority of its cluster, and is therefore not ready.",
+    ({ isStale }) => Number(isStale),
+  ),
   proglog_disk_full: gauge(
     "1 while this server's disk is full or has no space for another journal file.",
     ({ replicas, survey }) => Number(replicas.isDiskFull || survey.disk?.isFull === true),
@@ -318,6 +323,7 @@ export function nodeMetrics(node: () => MeasuredNode | undefined): MetricSource 
         ...work,
         verification,
         status: cluster.status(),
+        isStale: cluster.freshness.isStale,
         topics: work.replicas.topics().filter(isOfClients),
       };
       return [

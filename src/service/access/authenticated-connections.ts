@@ -82,7 +82,7 @@ export class AuthenticatedConnections {
   async #check(connection: Connection, proof: Proof, stamp: number): Promise<boolean> {
     proof.stamp = stamp;
     try {
-      proof.caller = await this.#control.identify(proof.credentials);
+      proof.caller = await this.#control.identifyLocally(proof.credentials);
       return false;
     } catch (thrown) {
       proof.stamp = undefined;

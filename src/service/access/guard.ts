@@ -277,7 +277,7 @@ export class AccessGuard implements Guard {
   /** The caller, if its credentials are valid and that is known without waiting. */
   #knownCaller(credentials: Credentials): Caller | undefined {
     try {
-      const caller = this.#control.identify(credentials);
+      const caller = this.#control.identifyLocally(credentials);
       if (!(caller instanceof Promise)) return caller;
       caller.catch(() => {});
     } catch (thrown) {
@@ -349,7 +349,7 @@ export class AccessGuard implements Guard {
   /** Repeats the authorization of an open call, and ends the call when it fails for any reason. */
   async #checkAgain(context: RequestContext): Promise<void> {
     try {
-      const caller = await this.#control.identify(context.origin.credentials);
+      const caller = await this.#control.identifyLocally(context.origin.credentials);
       context.access = { ...context.access, caller };
       const { needs, resource, narrowUse } = context.access;
       if (needs === undefined) throw undecided(context.method);

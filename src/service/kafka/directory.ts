@@ -1,4 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
+import type { Freshness } from "../../base/freshness.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
 import { KAFKA_LEVEL, needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
@@ -20,6 +21,11 @@ export class KafkaDirectory {
   /** This server as Kafka's clients see it. @throws STARTING */
   get broker(): KafkaBroker {
     return this.#node.view.kafka.self;
+  }
+
+  /** The freshness of this server. @throws STARTING */
+  get freshness(): Freshness {
+    return this.#node.view.freshness;
   }
 
   /** @throws STARTING */

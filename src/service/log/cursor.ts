@@ -2,10 +2,11 @@ import { onAbort } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import type { ProglogError } from "../../base/errors.ts";
 import { Wakeup } from "../../base/wakeup.ts";
-import type { RecordRun, RecordSource, WaitingReader } from "../../topics/topics.ts";
+import type { RecordRun, RecordSource, Topic, WaitingReader } from "../../topics/topics.ts";
 import type { ResponseShare } from "../admission/response-budget.ts";
 import type { ReadingContext } from "../context.ts";
 import { KEPT_BYTES_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
+import { staleReplica } from "../routing/errors.ts";
 import type { DeletionWatch } from "./deletion-watch.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
 import { emptySlice, sliceOf } from "./slices.ts";
@@ -28,6 +29,8 @@ export interface CursorOptions {
   readonly deletions?: DeletionWatch;
   /** Called when the topic has grown. What it throws ends the tail. */
   readonly checkTopic?: () => void;
+  /** While this replica is stale, the cursor fails at its end instead of waiting or reporting that there are no records. */
+  readonly replica?: Pick<Topic, "freshness" | "info"> | undefined;
   /** Ends the tail when it is aborted, as a drain of the server does. */
   readonly context: ReadingContext;
 }
@@ -42,7 +45,7 @@ export class ReadCursor implements WaitingReader {
   readonly #options: CursorOptions;
   readonly #clock: Clock;
   readonly #wakeup = new Wakeup();
-  readonly #unsubscribe: readonly (() => void)[];
+  readonly #unsubscribe: (() => void)[];
   /** Where the next slice begins. */
   offset: number;
   /** The limits of the last read from disk. They are lower than those of the options while memory is short. */
@@ -65,7 +68,7 @@ export class ReadCursor implements WaitingReader {
     this.#options = options;
     this.offset = options.offset;
     this.reservedLimits = options.limits;
-    const { context } = options;
+    const { context, replica } = options;
     const { clock, draining } = context.server;
     this.#clock = clock;
     this.#dueMs = clock.monotonicMs() + options.firstMs;
@@ -73,11 +76,13 @@ export class ReadCursor implements WaitingReader {
       context.whenAborted(() => this.#stop(context.reason)),
       onAbort(draining, () => this.#stop(draining.reason)),
     ];
+    if (replica !== undefined)
+      this.#unsubscribe.push(replica.freshness.subscribe(this.#wakeup.wake));
   }
 
   /**
    * The next records; an empty slice when there was none for too long; undefined at the end.
-   * @throws OFFSET_OUT_OF_RANGE, STORE_CORRUPT, TOPIC_NOT_FOUND, DRAINING, why the call was aborted
+   * @throws OFFSET_OUT_OF_RANGE, STORE_CORRUPT, TOPIC_NOT_FOUND, NO_QUORUM, DRAINING, why the call was aborted
    */
   next(): RecordSlice | undefined | Promise<RecordSlice | undefined> {
     const { silenceMs, share } = this.#options;
@@ -139,6 +144,7 @@ export class ReadCursor implements WaitingReader {
       const found = this.#readTail() ?? (await this.#read());
       if (found !== undefined) return found;
       const { nextOffset } = this.#topic.status();
+      this.#throwIfStarved();
       if (this.#clock.monotonicMs() >= this.#dueMs) {
         return this.#give(emptySlice(this.offset, nextOffset));
       }
@@ -232,6 +238,12 @@ export class ReadCursor implements WaitingReader {
   #stop(reason: unknown): void {
     this.#failure ??= reason;
     this.#wakeup.wake();
+  }
+
+  #throwIfStarved(): void {
+    const { replica } = this.#options;
+    if (replica?.freshness.isStale !== true || this.#isAtEnd()) return;
+    if (!this.#topic.mayHaveFrom(this.offset)) throw staleReplica(replica.info.name);
   }
 
   #throwIfStopped(): void {

@@ -5,7 +5,7 @@ import { ReadCursor } from "./cursor.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
 import { emptySlice, joinSlices, sliceOf } from "./slices.ts";
 
-interface LongPollOptions extends Pick<CursorOptions, "limits" | "context" | "share"> {
+interface LongPollOptions extends Pick<CursorOptions, "limits" | "context" | "share" | "replica"> {
   /** How long to wait for a first record when there is none. */
   readonly waitMs: number;
   /** The topic is searched for a key, which may take several calls. */

@@ -63,12 +63,14 @@ export const READ: Operation<ReadRequest, ReadResult> = {
     } else {
       const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
       const isSearch = request.key.length > 0;
+      const acceptsStale = waitMs === 0 && (request.consistency === "replica" || need === "leader");
       slice = await longPoll(source, offset, {
         limits,
         waitMs,
         context,
         share: context.responseShare,
         isSearch,
+        replica: acceptsStale ? undefined : topic,
       });
       deletions.check(offset);
     }

@@ -82,6 +82,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       sharesTail: request.isShared,
       keepsLast: request.keepsLast,
       deletions,
+      replica: topic,
       context,
       // A read that began before the growth, and that has an end, misses nothing.
       ...(endOffset === undefined && { checkTopic: () => node.topicOf(address) }),

@@ -3,7 +3,7 @@ import { ProglogError } from "../../base/errors.ts";
 import type { LeaderPlace } from "../../cluster/cluster-view.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
-import { AttemptError, noQuorum } from "../routing/errors.ts";
+import { AttemptError, noQuorum, staleServer } from "../routing/errors.ts";
 import {
   hasGrown,
   nameOf,
@@ -88,7 +88,7 @@ export class PartitionSearch {
     }));
   }
 
-  /** @throws the reason why the call was aborted; DRAINING */
+  /** @throws the reason why the call was aborted; DRAINING; NO_QUORUM if the caller should ask another server */
   async run(): Promise<ReadinessReport> {
     const context = this.#context;
     const { draining } = context.server;
@@ -104,11 +104,18 @@ export class PartitionSearch {
     }
     if (context.reason !== undefined) throw context.reason;
     if (draining.aborted) throw draining.reason;
+    if (this.#isCutOff) throw staleServer(this.#query.topic, this.#elapsedMs, undefined);
     const unavailable = this.#sought.flatMap(({ failure, isKnown, partition, told }) => {
       const error = isKnown ? failure : this.#late(partition);
       return error === undefined ? [] : [{ partition, error, leader: told }];
     });
     return { ready: [...this.#ready].sort((left, right) => left - right), unavailable };
+  }
+
+  /** This server has nothing to offer, and may be the only one to which the partitions are unavailable. */
+  get #isCutOff(): boolean {
+    if (!this.#node.view.freshness.isStale || this.#ready.size > 0) return false;
+    return this.#sought.some(({ failure }) => failure?.reason === "NO_QUORUM");
   }
 
   get #elapsedMs(): number {
@@ -125,7 +132,7 @@ export class PartitionSearch {
   }
 
   #recheck(): void {
-    if (hasGrown(this.#node, this.#query)) this.#done.resolve();
+    if (hasGrown(this.#node, this.#query) || this.#isCutOff) this.#done.resolve();
     this.#route(this.#sought);
     this.#after(RECHECK_MS, () => this.#recheck());
     this.#endIfDone();

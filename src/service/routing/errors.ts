@@ -70,6 +70,24 @@ export function noQuorum(topic: string, waitedMs: number, cause: unknown): Progl
   );
 }
 
+/** This server knows of no leader that it can reach, and would not learn of one. */
+export function staleServer(topic: string, waitedMs: number, cause: unknown): ProglogError {
+  return new ProglogError(
+    "NO_QUORUM",
+    `Cannot serve topic "${topic}": no leader was found, and this server is out of date or cannot reach a majority of its cluster`,
+    { metadata: { topic, waitedMs: Math.round(waitedMs), outcome: "none" }, cause },
+  );
+}
+
+/** A read has reached the end of a stale replica. */
+export function staleReplica(topic: string): ProglogError {
+  return new ProglogError(
+    "NO_QUORUM",
+    `Cannot read further in topic "${topic}": the replica on this server is behind or has no leader, so it may be missing newer records`,
+    { metadata: { topic } },
+  );
+}
+
 /** The error for a client whose call was at another server when the connection broke, or the server fell silent. */
 export function unansweredError(
   { topic, leader, isWrite }: Forwarded,

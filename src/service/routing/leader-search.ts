@@ -19,6 +19,7 @@ import {
   leaderNamedIn,
   noQuorum,
   notLeader,
+  staleServer,
   unansweredError,
 } from "./errors.ts";
 
@@ -127,10 +128,14 @@ export class LeaderSearch {
         await this.#confirm();
         continue;
       }
-      if (this.#isForwarded) throw notLeader(topic, this.need === "leader" ? leader : undefined);
+      // Term 0 stands for a server that only has a replica.
+      const isNamed = this.need === "leader" || leader?.term !== 0;
+      if (this.#isForwarded) throw notLeader(topic, isNamed ? leader : undefined);
       if (leader === undefined) await this.#wait(Number.POSITIVE_INFINITY, undefined);
-      else if (leader.nodeId !== view.nodeId) return leader;
-      else await this.#pause(undefined); // others know of the new leader before this server does
+      // Others may know of this server's election before it does. A call to a silent server would outlast an election.
+      else if (leader.nodeId === view.nodeId || view.isDown(leader.nodeId))
+        await this.#pause(undefined);
+      else return leader;
     }
   }
 
@@ -204,7 +209,7 @@ export class LeaderSearch {
    * Waits for `event`, or else for a change in the cluster, until the time is over, the call is aborted, or the server
    * stops.
    * @returns false when it did not come, and another attempt may be made
-   * @throws NO_QUORUM when there is no time left; the call's reason; DRAINING
+   * @throws NO_QUORUM when there is no time left, or this server is stale; the call's reason; DRAINING
    */
   async #wait(
     timeMs: number,
@@ -215,6 +220,9 @@ export class LeaderSearch {
     const { clock, draining } = this.#context.server;
     const restMs = this.#restMs();
     if (restMs <= 0) throw noQuorum(topic, this.#waitedMs, cause);
+    const { freshness } = this.#view;
+    // The other servers probably have a leader, and the client can try them only after a response.
+    if (freshness.isStale) throw staleServer(topic, this.#waitedMs, cause);
     const startMs = clock.monotonicMs();
     const caller = new AbortSource();
     const end = () =>
@@ -223,6 +231,7 @@ export class LeaderSearch {
       clock.schedule(Math.min(restMs, timeMs), end),
       this.#context.whenAborted(end),
       onAbort(draining, end),
+      freshness.subscribe(end),
     ];
     let isDone = false;
     let failure: unknown;
