@@ -33,6 +33,7 @@ export const RELEASES = [
   { version: "0.10.0", revision: "926748b2", featureLevel: 14 },
   { version: "0.11.0", revision: "3aef8f58", featureLevel: 15 },
   { version: "0.12.0", revision: "e32a5704", featureLevel: 16 },
+  { version: "0.12.1", revision: "7e607f83", featureLevel: 16 },
 ] as const;
 
 /**
