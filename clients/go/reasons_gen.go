@@ -212,7 +212,7 @@ const ReasonNotLeader Reason = "NOT_LEADER"
 // ReasonWrongServer: The request has a `proglog-server-id` header that names a different server.
 const ReasonWrongServer Reason = "WRONG_SERVER"
 
-// ReasonNoQuorum: The topic has no leader, or its leader cannot reach a quorum (a majority of the voters).
+// ReasonNoQuorum: The topic has no leader, its leader cannot reach a quorum (a majority of the voters), or this server is stale.
 const ReasonNoQuorum Reason = "NO_QUORUM"
 
 // ReasonConfChangePending: Another change to the topic's replicas is in progress. Only one change can run at a time.
@@ -287,7 +287,7 @@ const ReasonCredentialsExpired Reason = "CREDENTIALS_EXPIRED"
 // ReasonAccessDenied: The caller is authenticated but does not have the required permission, or has it only on other keys or consumer groups.
 const ReasonAccessDenied Reason = "ACCESS_DENIED"
 
-// ReasonAccessUnknown: The server cannot verify access. Either it has not reached a quorum of the cluster for 10 seconds and may have missed a revocation, or it cannot fetch the JWT signing keys.
+// ReasonAccessUnknown: The server cannot verify access. Either it cannot confirm that its tokens and grants are up to date, or it cannot fetch the JWT signing keys.
 const ReasonAccessUnknown Reason = "ACCESS_UNKNOWN"
 
 // ReasonServerUnproven: A caller used a server-to-server method without authenticating as a server of this cluster.
