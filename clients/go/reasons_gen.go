@@ -639,7 +639,8 @@ func (r Reason) triesNextServer() bool {
 		ReasonDraining,
 		ReasonNotLeader,
 		ReasonNoQuorum,
-		ReasonDiskFailed:
+		ReasonDiskFailed,
+		ReasonAccessUnknown:
 		return true
 	}
 	return false
@@ -655,7 +656,8 @@ func (r Reason) endsDirectCalls() bool {
 		ReasonWrongServer,
 		ReasonCredentialsMissing,
 		ReasonCredentialsInvalid,
-		ReasonAccessDenied:
+		ReasonAccessDenied,
+		ReasonAccessUnknown:
 		return true
 	}
 	return false

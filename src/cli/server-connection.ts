@@ -7,6 +7,7 @@ import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
+import { SystemClock } from "../platform/runtime.ts";
 import { findAdministratorToken, readSecretLines } from "../server/access-files.ts";
 import { isLoopback, loadSettings, SettingError } from "../server/load-settings.ts";
 import { choice } from "../server/setting-types.ts";
@@ -14,6 +15,7 @@ import { type NamedFile, readCertificates, readKeyPair } from "../server/tls-fil
 import type { Place } from "./client/failover.ts";
 import { failover } from "./client/failover.ts";
 import { CONNECTION_LOST, failureOf } from "./client/failure.ts";
+import { healthChecks } from "./client/health-checks.ts";
 import { type LeaderAccess, leaderRouting, type WriteRoute } from "./client/leader-routing.ts";
 import type { TransportTls } from "./client/transport.ts";
 import {
@@ -85,12 +87,15 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
   const onFound = () => {
     hasOwnToken = true;
   };
-  const connect = (url: string) =>
-    context.connect(
-      url,
-      tls,
-      token ?? (urls.includes(url) ? ownToken(url, tls, context, onFound) : undefined),
-    );
+  const { certificate, ...anonymousTls } = tls;
+  // A runtime presents its certificate before it has verified the server.
+  const connectForProbe = (url: string) =>
+    context.connect(url, urls.includes(url) ? tls : anonymousTls);
+  const checks = healthChecks(urls, connectForProbe, new SystemClock());
+  const connect = (url: string) => {
+    const source = token ?? (urls.includes(url) ? ownToken(url, tls, context, onFound) : undefined);
+    return checks.watched(url, context.connect(url, tls, source));
+  };
   const places = urls.map((url, at) => ({
     name: names[at] ?? url,
     connection: connect(url),
@@ -101,7 +106,6 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
   const doubt = tls.certificate === undefined ? "" : "; the server may have rejected --client-cert";
   const lostHint = isTls ? doubt : "; if the server uses TLS, add https:// or --tls-ca";
   const direct = readValue(flagOrEnv("direct", input, context) ?? "on", "--direct", DIRECT);
-  const { certificate, ...anonymousTls } = tls;
   const leaders: LeaderAccess = {
     urls,
     connect,
@@ -109,11 +113,10 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
     isAllowed: () => !hasOwnToken,
     // The system's roots vouch for any host on the internet. The user's own CA vouches for the cluster.
     trusts: () => (isTls ? tls.ca !== undefined : token === undefined),
-    // A runtime presents its certificate before it has verified the server.
-    connectForProbe: (url) => context.connect(url, urls.includes(url) ? tls : anonymousTls),
+    connectForProbe,
   };
   const callOptions = { timeoutMs, signal: context.interrupted };
-  return { places, callOptions, lostHint, leaders: direct === "on" ? leaders : undefined };
+  return { places, checks, callOptions, lostHint, leaders: direct === "on" ? leaders : undefined };
 }
 
 function tokenOf(input: CommandInput, context: CommandContext): TokenSource | undefined {
@@ -263,7 +266,7 @@ export async function withServer<T>(
   context: CommandContext,
   work: (server: ServerConnection) => Promise<T>,
 ): Promise<T> {
-  const { places, callOptions, lostHint, leaders } = await readServerFlags(input, context);
+  const { places, checks, callOptions, lostHint, leaders } = await readServerFlags(input, context);
   const server = serverConnection(places, callOptions, lostHint, leaders);
   try {
     return await work(server);
@@ -275,6 +278,7 @@ export async function withServer<T>(
       : error;
   } finally {
     server.close();
+    checks.close();
   }
 }
 
@@ -364,9 +368,8 @@ export function serverConnection(
     get lostAt(): string | undefined {
       return routing?.lostAt;
     },
-    /** The route of a stream of appends. @param isRepeatable the writer has a producer */
-    toWrite: (topic: string, isRepeatable: boolean): WriteRoute =>
-      routing?.toWrite(topic, isRepeatable) ?? { transport },
+    /** The route of a stream of appends. */
+    toWrite: (topic: string): WriteRoute => routing?.toWrite(topic) ?? { transport },
     /** Further connections to the same servers, for more streams than one can carry. */
     connectAgain(): Transport {
       const again = failover(

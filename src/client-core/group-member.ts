@@ -98,6 +98,8 @@ export interface GroupMemberOptions<R extends Delivered> {
   readonly giveUpMs: number;
   /** If true, the first call is retried like any other. */
   readonly waitsForServer?: boolean;
+  /** Selects the failures of the first call that are retried all the same. */
+  readonly mayBeFailover?: (failure: CallFailure) => boolean;
   readonly signal: AbortSignal;
   /** Told once when the connection is lost, and once when it is back. */
   readonly onLost?: (failure: CallFailure) => void;
@@ -130,8 +132,9 @@ export function retrier(options: Omit<GroupMemberOptions<Delivered>, "groups">) 
         signal.throwIfAborted();
         const failure = options.failureOf(thrown);
         const isLate = lostMs !== undefined && sentMs - lostMs > options.giveUpMs;
-        if (!(state.wasAnswered || options.waitsForServer) || !failure.isRetryable || isLate)
-          throw thrown;
+        const mayRetry =
+          state.wasAnswered || options.waitsForServer || options.mayBeFailover?.(failure);
+        if (!mayRetry || !failure.isRetryable || isLate) throw thrown;
         if (lostMs === undefined) options.onLost?.(failure);
         lostMs ??= sentMs;
       }

@@ -12,7 +12,7 @@
  *        unknown  ----------------------->  sought  ----------------->  found
  *           ^                                 |                           |
  *           +------- no probe has succeeded --+                           |
- *           +------- a call has failed, it is silent, or it was not used -+
+ *           +------- a call has failed, or it was not used ---------------+
  */
 import { Backoff, type JitterSource } from "../base/backoff.ts";
 import type { Clock } from "../base/environment.ts";
@@ -35,22 +35,20 @@ const UNUSED_MS = 60_000;
 const PARTITIONS_MAX = 10_000;
 const SERVERS_MAX = 256;
 
-/** The methods that only a leader serves, with the time without a response after which the leader is probed. */
-const QUIET_MS: Readonly<Record<string, number>> = {
-  "LogService/OpenProducer": 1_000,
-  "LogService/Produce": 1_000,
-  "LogService/ProduceStream": 1_000,
-  "LogService/GetLatest": 1_000,
-  "GroupService/Settle": 1_000,
-  "TransactionService/Commit": 1_000,
-  // A long poll is usually quiet.
-  "GroupService/Receive": 5_000,
-};
+const LEADER_METHODS: ReadonlySet<string> = new Set([
+  "LogService/OpenProducer",
+  "LogService/Produce",
+  "LogService/ProduceStream",
+  "LogService/GetLatest",
+  "GroupService/Receive",
+  "GroupService/Settle",
+  "TransactionService/Commit",
+]);
 
 /** Reasons that concern the server that was called, or the route to it. A proxy may add credentials, for example. */
 export const OF_THE_SERVER: ReadonlySet<string> = new Set([
   ...["STARTING", "DRAINING", "NOT_LEADER", "DISK_FAILED", "WRONG_SERVER"],
-  ...["CREDENTIALS_MISSING", "CREDENTIALS_INVALID", "ACCESS_DENIED"],
+  ...["CREDENTIALS_MISSING", "CREDENTIALS_INVALID", "ACCESS_DENIED", "ACCESS_UNKNOWN"],
 ]);
 /** The same, but the call has used up its time. */
 export const LATE: ReadonlySet<string> = new Set(["NO_QUORUM", "DEADLINE_EXCEEDED"]);
@@ -72,8 +70,6 @@ export interface LeadersOptions {
   /** Makes a health check without a token. @returns the ID of the server, if it is serving; may reject */
   readonly identify: (url: string, signal: AbortSignal) => Promise<string | undefined>;
   readonly failureOf: (thrown: unknown) => CallFailure;
-  /** Makes the retryable error, with an unknown outcome, of a call to a leader that has stopped responding. */
-  readonly silenceOf: (url: string) => Error;
   readonly clock: Clock;
   readonly random: JitterSource;
 }
@@ -82,8 +78,6 @@ export interface LeadersOptions {
 export interface Attempt {
   /** Undefined: the call takes the usual route. */
   readonly leader: Leader | undefined;
-  /** Aborted when the leader has stopped responding; undefined if nothing watches it. */
-  readonly silence: AbortSignal | undefined;
   /**
    * Reports a response, or one message of a stream.
    * @param url of the server that was called
@@ -110,13 +104,11 @@ interface Known {
   isLost?: boolean;
   found: Leader | undefined;
   heardMs: number;
-  /** The probe that checks whether it still responds. */
-  checking: Promise<boolean> | undefined;
 }
 
 /** Whether only a leader serves a method, such as `LogService/Produce`. Other calls always take the usual route. */
 export function needsLeader(method: string): boolean {
-  return method in QUIET_MS;
+  return LEADER_METHODS.has(method);
 }
 
 export class Leaders {
@@ -145,21 +137,16 @@ export class Leaders {
    * call whose outcome is unknown is never repeated here.
    * @param send calls `attempt.leader`, and reports the response to the attempt
    */
-  async call<T>(
-    partition: string,
-    method: string,
-    isRepeatable: boolean,
-    send: (attempt: Attempt) => Promise<T>,
-  ): Promise<T> {
+  async call<T>(partition: string, send: (attempt: Attempt) => Promise<T>): Promise<T> {
     const search = this.#searchFor(partition);
     if (search !== undefined) {
       // The wait counts as a call, so that the probes continue.
-      const waiting = this.begin(partition, method, false, undefined);
+      const waiting = this.begin(partition, undefined);
       await search;
       waiting.end();
     }
     for (let leader = this.leaderOf(partition); ; leader = undefined) {
-      const attempt = this.begin(partition, method, isRepeatable, leader);
+      const attempt = this.begin(partition, leader);
       try {
         return await send(attempt);
       } catch (thrown) {
@@ -170,28 +157,13 @@ export class Leaders {
     }
   }
 
-  /**
-   * @param isRepeatable the caller retries after an unknown outcome. Only then does it help to give up on a silent leader
-   * @param leader from {@link leaderOf}
-   * @param isWaiting returns false while a stream expects no response
-   */
-  begin(
-    partition: string,
-    method: string,
-    isRepeatable: boolean,
-    leader: Leader | undefined,
-    isWaiting = () => true,
-  ): Attempt {
+  /** @param leader from {@link leaderOf} */
+  begin(partition: string, leader: Leader | undefined): Attempt {
     const known = leader && this.#servers.get(leader.id);
-    const watch =
-      leader && known && isRepeatable
-        ? this.#watch(known, leader, QUIET_MS[method] ?? PROBE_MS, isWaiting)
-        : undefined;
     this.#attemptCount += 1;
     this.#cancelLinger?.();
     return {
       leader,
-      silence: watch?.signal,
       answered: (url, hint) => {
         if (known !== undefined) {
           known.heardMs = this.#options.clock.monotonicMs();
@@ -208,7 +180,6 @@ export class Leaders {
         return isOfServer && !mayBeDone;
       },
       end: () => {
-        watch?.stop();
         this.#attemptCount -= 1;
         if (this.#attemptCount > 0 || this.#probes.size === 0) return;
         this.#cancelLinger = this.#options.clock.schedule(LINGER_MS, () => this.endProbes());
@@ -248,7 +219,6 @@ export class Leaders {
       seekMs: Number.NEGATIVE_INFINITY,
       found: undefined,
       heardMs: 0,
-      checking: undefined,
       hint: [address, forwarder],
     };
     known.hint = [address, forwarder];
@@ -305,38 +275,6 @@ export class Leaders {
     this.#probes.delete(probe);
     if (this.#probes.size === 0) this.#cancelLinger?.();
     return found;
-  }
-
-  /**
-   * Probes a leader while a call waits for it, and aborts the signal if it does not respond. A forwarding server does the
-   * same with pings; without it, the call would wait for its whole timeout.
-   */
-  #watch(known: Known, leader: Leader, quietMs: number, isWaiting: () => boolean) {
-    const { clock, silenceOf } = this.#options;
-    const silence = new AbortController();
-    let isOver = false;
-    const check = async () => {
-      const heardMs = known.heardMs;
-      if (isWaiting() && clock.monotonicMs() - heardMs >= quietMs) {
-        known.checking ??= this.#probe(leader.id, [leader.url]).then((url) => {
-          known.checking = undefined;
-          if (url !== undefined) known.heardMs = clock.monotonicMs();
-          return url !== undefined;
-        });
-        const isSilent = !(await known.checking) && known.heardMs === heardMs;
-        if (isOver) return;
-        if (isSilent) return silence.abort(silenceOf(leader.url));
-      }
-      cancel = clock.schedule(quietMs, check);
-    };
-    let cancel = clock.schedule(quietMs, check);
-    return {
-      signal: silence.signal,
-      stop() {
-        isOver = true;
-        cancel();
-      },
-    };
   }
 }
 

@@ -25,7 +25,7 @@ import {
 } from "../gen/fields.ts";
 import type { ReadConsistency, ReadDirection } from "../gen/proglog/v1/record_pb.ts";
 import type { ConsumedRecord } from "./consumed-record.ts";
-import type { CallFailure } from "./servers.ts";
+import { type CallFailure, isStale } from "./servers.ts";
 import type { EncodedField } from "./wire.ts";
 import { encodeDuration } from "./wire.ts";
 
@@ -37,6 +37,8 @@ export interface ReadCalls {
   consumeStream(request: Uint8Array, signal: AbortSignal): AsyncIterable<readonly EncodedField[]>;
   /** Reads what `consumeStream` threw, or what {@link error} made. */
   failureOf(thrown: unknown): CallFailure;
+  /** Told of each failure that is retried, and how many there have been in a row. */
+  readonly onRetry?: ((failure: CallFailure, count: number, topic: string) => void) | undefined;
   /** An error that no server has sent. */
   error(code: "deadline_exceeded" | "unimplemented", message: string): Error;
 }
@@ -160,7 +162,8 @@ export interface Position {
 /**
  * Reads a topic. After a retryable failure, such as a restart of the server, it reconnects with backoff and continues at
  * the last `resume_offset`. A read with an end does so at most `triesMax` times in a row. The first connection must
- * succeed, unless it `waitsForServer`, so that a wrong address fails at once. A read with the newest record first ends after the oldest record.
+ * reach a server, unless it `waitsForServer`, so that a wrong address fails at once.
+ * A read with the newest record first ends after the oldest record.
  *
  * @throws the error of the call when the read cannot continue, or the signal's reason on abort
  */
@@ -178,6 +181,8 @@ export async function* read(options: ReadOptions): AsyncGenerator<ReadMessage> {
     try {
       for await (const message of readOnce(options, position)) {
         const offset = message.resumeOffset;
+        // A stalled server accepts a read with an end again and again, but never completes it.
+        if (!hasEnd || offset !== position.start.offset) tries = 0;
         position.start = { offset };
         message.topicId = position.topicId ||= message.topicId;
         message.cleanOffset = position.cleanOffset = message.cleanOffset || position.cleanOffset;
@@ -187,7 +192,6 @@ export async function* read(options: ReadOptions): AsyncGenerator<ReadMessage> {
         isLost = false;
         mayRetry = true;
         backoff.reset();
-        tries = 0;
         yield message;
         if (isNewestFirst ? offset === 0 : position.end !== undefined && offset >= position.end) {
           return;
@@ -197,10 +201,11 @@ export async function* read(options: ReadOptions): AsyncGenerator<ReadMessage> {
     } catch (thrown) {
       signal.throwIfAborted();
       const failure = calls.failureOf(thrown);
-      mayRetry ||= failure.reason === "TRANSACTION_PENDING";
+      mayRetry ||= failure.reason === "TRANSACTION_PENDING" || (!hasEnd && isStale(failure));
       tries += 1;
       const isOften = hasEnd && tries > (options.triesMax ?? 0);
       if (isOften || !mayRetry || !failure.isRetryable) throw thrown;
+      calls.onRetry?.(failure, tries, options.topic);
       if (!isLost) options.onLost?.(failure);
       isLost = true;
     }
@@ -224,10 +229,14 @@ export async function* readOnce(
   try {
     const { key, isNewestFirst } = options.selection ?? EVERYTHING;
     let isConfirmed = key.length === 0 && !isNewestFirst;
+    let offset: number | undefined;
     for await (const fields of calls.consumeStream(encodeRequest(options, position), signal)) {
+      const message = new ReadMessage(fields);
+      // The records before the end exist, so heartbeats do not extend the wait for them.
+      if (position.end && offset === message.resumeOffset) continue;
+      offset = message.resumeOffset;
       cancel();
       why = "the server stopped responding";
-      const message = new ReadMessage(fields);
       isConfirmed ||= message.isFiltered;
       if (!isConfirmed) throw calls.error("unimplemented", SELECTION_IGNORED);
       yield message;

@@ -26,11 +26,17 @@ export const ELSEWHERE: ReadonlySet<string> = new Set([
   "NOT_LEADER",
   "NO_QUORUM",
   "DISK_FAILED",
+  "ACCESS_UNKNOWN",
 ]);
 
 /** True if the server could not be reached, or could not reach the partition. */
 export function isUnavailable({ isRetryable, reason }: CallFailure): boolean {
   return isRetryable && (reason === undefined || ELSEWHERE.has(reason));
+}
+
+/** True if the server has responded, but is out of date or cannot reach a majority. */
+export function isStale({ reason }: CallFailure): boolean {
+  return reason === "NO_QUORUM" || reason === "ACCESS_UNKNOWN";
 }
 
 /** Several servers, of which one is called: the next one in turn when it cannot be reached or stops. */
@@ -69,7 +75,7 @@ export class Servers<S> {
         return await call(server);
       } catch (thrown) {
         const failure = this.#failureOf(thrown);
-        const mayMove = this.leave(server, failure) && left > 1 && signal?.aborted !== true;
+        const mayMove = this.leave(server, failure, signal) && left > 1 && !signal?.aborted;
         if (!mayMove || !(isRepeatable || !failure.mayBeDone)) {
           throw failure.reason === undefined && !failure.mayBeDone ? (told ?? thrown) : thrown;
         }
@@ -79,9 +85,13 @@ export class Servers<S> {
     }
   }
 
-  /** Calls the next server from now on, if another one may do better. @returns whether that is so */
-  leave(server: S, failure: CallFailure): boolean {
-    const mayMove = isUnavailable(failure);
+  /**
+   * Calls the next server from now on, if another one may do better.
+   * @param signal of the call. If it was aborted without a reason, the caller has merely lost interest
+   * @returns whether another server may do better
+   */
+  leave(server: S, failure: CallFailure, signal?: AbortSignal): boolean {
+    const mayMove = isUnavailable(failure) && signal?.reason?.name !== "AbortError";
     if (mayMove && server === this.current) this.#at += 1;
     return mayMove;
   }

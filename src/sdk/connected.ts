@@ -57,7 +57,7 @@ export class Connected implements Log, Session {
   /** The calls of all reads that follow topics. Not every page has some, so they are not in its first bytes. */
   async following(): Promise<ReadCalls> {
     const { followCalls } = await import("./read/follow.ts");
-    this.#following ??= followCalls(this.calls, this.#worker);
+    this.#following ??= followCalls(this, this.#worker);
     return this.#following;
   }
 

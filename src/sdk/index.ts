@@ -85,5 +85,12 @@ export function connect(
 ): Log {
   const [urls, timeoutMs] = readOptions(url, options);
   const calls = new FetchCalls(urls, options.token, ...platform);
+  if (urls[1]) {
+    // A page that cannot load the checks still fails over after timeouts.
+    calls.loading = import("./transport/health-checks.ts").then(
+      (checks) => checks.watchHealth(calls),
+      () => {},
+    );
+  }
   return new Connected(calls, timeoutMs, options);
 }

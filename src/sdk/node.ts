@@ -6,6 +6,7 @@
 import { Connected } from "./connected.ts";
 import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
+import { watchHealth } from "./transport/health-checks.ts";
 import { LeaderCalls } from "./transport/leader-calls.ts";
 import { isReachable, systemFetch } from "./transport/node-network.ts";
 import { thisProcess } from "./transport/node-process.ts";
@@ -32,7 +33,7 @@ export function connect(
     direct === false
       ? new FetchCalls(urls, token, ...platform)
       : new LeaderCalls(urls, options, fetch === undefined ? isReachable : undefined, ...platform);
-  const log = new Connected(calls, timeoutMs, options);
+  const log = new Connected(watchHealth(calls), timeoutMs, options);
   // A simulation must not depend on its machine.
   if (clock === undefined) log.host.process = thisProcess;
   return log;

@@ -6,7 +6,6 @@ import type { LogError } from "./log-error.ts";
 import { logRecords } from "./read/log-records.ts";
 import type { Reading } from "./read/partitioned-read.ts";
 import type { Session, TopicCall, TopicInternals } from "./session.ts";
-import { warnOfLimit } from "./transport/retry.ts";
 import type {
   AnyRecord,
   Appended,
@@ -136,7 +135,6 @@ export class OpenTopic implements Topic, TopicInternals {
       triesMax: TRIES_MAX,
       waitsForServer: log.waitsForServer,
       signal: stopping,
-      onLost: warnOfLimit,
     };
     // A cursor begins with "c". Such a read is not tried as a plain one.
     let isPlain = partition === undefined && (from as string)?.[0] !== "c";

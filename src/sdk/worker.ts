@@ -1,4 +1,5 @@
 /** Lets all browser tabs that follow topics share one connection. See docs/guides/browsers.md for an example. */
+
 import { warnExtra } from "../base/option-names.ts";
 import type { LogError } from "./log-error.ts";
 import type { Subscription } from "./shared-worker/shared-stream.ts";
@@ -6,6 +7,7 @@ import { SharedStream } from "./shared-worker/shared-stream.ts";
 import type { FromWorker, Port, ToWorker } from "./shared-worker/worker-link.ts";
 import { ACKNOWLEDGEMENT } from "./shared-worker/worker-link.ts";
 import { FetchCalls } from "./transport/fetch-calls.ts";
+import { watchHealth } from "./transport/health-checks.ts";
 
 /** The stream to a server, or to the servers of a cluster. */
 interface Connection {
@@ -25,7 +27,7 @@ export function serveTabs(extra?: unknown): void {
   const connect = (urls: readonly string[]): Connection => {
     const known = connections.get(urls.join(" "));
     if (known !== undefined) return known;
-    const calls = new FetchCalls(urls, () => made.token);
+    const calls = watchHealth(new FetchCalls(urls, () => made.token));
     const made: Connection = { stream: new SharedStream(calls), token: undefined };
     connections.set(urls.join(" "), made);
     return made;

@@ -3,6 +3,7 @@
  * the connections and timers of another, and its unfinished work is dropped when it ends. So this client keeps only plain
  * data, and all work belongs to the request that started it: requests share no batch, stream, promise or signal.
  */
+
 import { warnExtra } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import { Appender } from "./append/appender.ts";
@@ -17,6 +18,7 @@ import { followCalls } from "./read/follow.ts";
 import type { Host, Session, TopicInternals } from "./session.ts";
 import { run, type TransactionArguments } from "./transactions/run.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
+import { watchHealth } from "./transport/health-checks.ts";
 import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 export { PermanentError } from "./groups/permanent-error.ts";
@@ -38,7 +40,7 @@ export function connect(
 ): Log {
   const [urls, timeoutMs] = readOptions(url, options);
   const calls = new FetchCalls(urls, options.token, ...platform);
-  return new WorkerdLog(calls, timeoutMs, options);
+  return new WorkerdLog(watchHealth(calls), timeoutMs, options);
 }
 
 /** The calls that one request has in progress on one topic, or one of its transactions. */
@@ -78,7 +80,7 @@ class Scope implements Session {
   }
 
   async following(): Promise<ReadCalls> {
-    return followCalls(this.calls, undefined);
+    return followCalls(this, undefined);
   }
 }
 
@@ -108,7 +110,7 @@ class WorkerdLog implements Log, Session {
   }
 
   async following(): Promise<ReadCalls> {
-    return followCalls(this.calls, undefined);
+    return followCalls(this, undefined);
   }
 
   readonly topic = ((name: string, options?: TopicOptions): Topic => {

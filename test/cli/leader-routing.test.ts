@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ConnectRouter, createRouterTransport } from "@connectrpc/connect";
 import { FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../src/base/routing-headers.ts";
+import { healthChecks } from "../../src/cli/client/health-checks.ts";
 import { leaderRouting } from "../../src/cli/client/leader-routing.ts";
 import { PipelinedWriter } from "../../src/cli/client/pipelined-writer.ts";
 import {
@@ -35,11 +36,14 @@ test("an open stream probes its leader only while a batch waits for its acknowle
       }
     });
   };
-  const connect = () => ({ transport: createRouterTransport(serverOf(true)), close() {} });
-  const access = { urls: [SEED], trusts: () => true, connect, connectForProbe: connect };
+  const connectForProbe = () => ({ transport: createRouterTransport(serverOf(true)), close() {} });
+  const checks = healthChecks([SEED], connectForProbe, clock);
+  const connect = (url: string) => checks.watched(url, connectForProbe());
+  const access = { urls: [SEED], trusts: () => true, connect, connectForProbe };
   const routing = leaderRouting(createRouterTransport(serverOf(false)), () => SEED, access, clock);
   const writer = new PipelinedWriter({
-    ...routing.toWrite("t", true),
+    ...routing.toWrite("t"),
+    producer: { id: "p", epoch: 1, inFlightMax: 5 },
     topic: "t",
     topicId: 1,
     clock,

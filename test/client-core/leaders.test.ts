@@ -5,10 +5,8 @@ import type { CallFailure } from "../../src/client-core/servers.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 
-const PRODUCE = "LogService/Produce";
 const SEED = "http://seed:1";
 const LEADER = "http://leader:1";
-const SILENCE = new Error("silent");
 
 /** A client whose usual server forwards every call to the server `b`. */
 function routed({ urls = [SEED], isTrusted = true } = {}) {
@@ -32,11 +30,10 @@ function routed({ urls = [SEED], isTrusted = true } = {}) {
       return id === undefined ? new Promise(() => {}) : Promise.resolve(id);
     },
     failureOf: (thrown) => thrown as CallFailure,
-    silenceOf: () => SILENCE,
   });
   /** @param failure of a call to the leader */
   const call = async (partition = "t", failure?: Partial<CallFailure>) => {
-    await leaders.call(partition, PRODUCE, true, async (attempt: Attempt) => {
+    await leaders.call(partition, async (attempt: Attempt) => {
       const url = attempt.leader?.url ?? SEED;
       world.sent.push(url);
       if (failure !== undefined && url !== SEED) throw failure;
@@ -127,6 +124,7 @@ test("a failed call takes the usual route only if it had no effect", async () =>
     [{ reason: undefined, mayBeDone: false }, true, false],
     [{ reason: "WRONG_SERVER", mayBeDone: false }, true, false],
     [{ reason: "CREDENTIALS_MISSING", mayBeDone: false }, true, false],
+    [{ reason: "ACCESS_UNKNOWN", mayBeDone: false }, true, false],
     [{ reason: undefined, mayBeDone: true }, false, false],
     [{ reason: "DRAINING", mayBeDone: true }, false, false],
     [{ reason: "NO_QUORUM", mayBeDone: false }, false, false],
@@ -153,24 +151,11 @@ test("a server that was not used for a minute must be found again", async () => 
   assert.deepEqual([world.sent, world.probes.length], [[SEED, LEADER], 2]);
 });
 
-test("a waiting call is aborted when the leader stops responding, if it may be repeated", async () => {
-  const { world, leaders, warm, pass } = routed();
-  await warm();
-  const [watched, plain] = [true, false].map((isRepeatable) =>
-    leaders.begin("t", PRODUCE, isRepeatable, leaders.leaderOf("t")),
-  );
-  await pass(10_000);
-  assert.equal(watched?.silence?.aborted, false, "a slow leader responds to probes");
-  world.ids.clear();
-  await pass(4_000);
-  assert.deepEqual([watched?.silence?.reason, plain?.silence], [SILENCE, undefined]);
-});
-
 test("the oldest of many partitions are forgotten", async () => {
   const { leaders, warm } = routed();
   await warm();
   for (let count = 0; count < 10_000; count += 1) {
-    const attempt = leaders.begin(`p${count}`, PRODUCE, true, undefined);
+    const attempt = leaders.begin(`p${count}`, undefined);
     attempt.answered(SEED, "b@leader:1");
     attempt.end();
   }

@@ -37,7 +37,8 @@ export function retrier(options) {
                 signal.throwIfAborted();
                 const failure = options.failureOf(thrown);
                 const isLate = lostMs !== undefined && sentMs - lostMs > options.giveUpMs;
-                if (!(state.wasAnswered || options.waitsForServer) || !failure.isRetryable || isLate)
+                const mayRetry = state.wasAnswered || options.waitsForServer || options.mayBeFailover?.(failure);
+                if (!mayRetry || !failure.isRetryable || isLate)
                     throw thrown;
                 if (lostMs === undefined)
                     options.onLost?.(failure);

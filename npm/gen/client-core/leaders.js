@@ -13,7 +13,7 @@
  *        unknown  ----------------------->  sought  ----------------->  found
  *           ^                                 |                           |
  *           +------- no probe has succeeded --+                           |
- *           +------- a call has failed, it is silent, or it was not used -+
+ *           +------- a call has failed, or it was not used ---------------+
  */
 import { Backoff } from "../base/backoff.js";
 import { parsePartitionName } from "../base/partitions.js";
@@ -30,21 +30,19 @@ const UNUSED_MS = 60_000;
 /** The entries that were written first are forgotten first. Each costs a few forwarded calls to learn again. */
 const PARTITIONS_MAX = 10_000;
 const SERVERS_MAX = 256;
-/** The methods that only a leader serves, with the time without a response after which the leader is probed. */
-const QUIET_MS = {
-    "LogService/OpenProducer": 1_000,
-    "LogService/Produce": 1_000,
-    "LogService/ProduceStream": 1_000,
-    "LogService/GetLatest": 1_000,
-    "GroupService/Settle": 1_000,
-    "TransactionService/Commit": 1_000,
-    // A long poll is usually quiet.
-    "GroupService/Receive": 5_000,
-};
+const LEADER_METHODS = new Set([
+    "LogService/OpenProducer",
+    "LogService/Produce",
+    "LogService/ProduceStream",
+    "LogService/GetLatest",
+    "GroupService/Receive",
+    "GroupService/Settle",
+    "TransactionService/Commit",
+]);
 /** Reasons that concern the server that was called, or the route to it. A proxy may add credentials, for example. */
 export const OF_THE_SERVER = new Set([
     ...["STARTING", "DRAINING", "NOT_LEADER", "DISK_FAILED", "WRONG_SERVER"],
-    ...["CREDENTIALS_MISSING", "CREDENTIALS_INVALID", "ACCESS_DENIED"],
+    ...["CREDENTIALS_MISSING", "CREDENTIALS_INVALID", "ACCESS_DENIED", "ACCESS_UNKNOWN"],
 ]);
 /** The same, but the call has used up its time. */
 export const LATE = new Set(["NO_QUORUM", "DEADLINE_EXCEEDED"]);
@@ -52,7 +50,7 @@ export const LATE = new Set(["NO_QUORUM", "DEADLINE_EXCEEDED"]);
 const HINT = /^([\w.-]{1,64})@((?:[\w.-]{1,253}|\[[\da-f:.]{2,45}\]):\d{1,5})$/i;
 /** Whether only a leader serves a method, such as `LogService/Produce`. Other calls always take the usual route. */
 export function needsLeader(method) {
-    return method in QUIET_MS;
+    return LEADER_METHODS.has(method);
 }
 export class Leaders {
     #options;
@@ -79,16 +77,16 @@ export class Leaders {
      * call whose outcome is unknown is never repeated here.
      * @param send calls `attempt.leader`, and reports the response to the attempt
      */
-    async call(partition, method, isRepeatable, send) {
+    async call(partition, send) {
         const search = this.#searchFor(partition);
         if (search !== undefined) {
             // The wait counts as a call, so that the probes continue.
-            const waiting = this.begin(partition, method, false, undefined);
+            const waiting = this.begin(partition, undefined);
             await search;
             waiting.end();
         }
         for (let leader = this.leaderOf(partition);; leader = undefined) {
-            const attempt = this.begin(partition, method, isRepeatable, leader);
+            const attempt = this.begin(partition, leader);
             try {
                 return await send(attempt);
             }
@@ -101,21 +99,13 @@ export class Leaders {
             }
         }
     }
-    /**
-     * @param isRepeatable the caller retries after an unknown outcome. Only then does it help to give up on a silent leader
-     * @param leader from {@link leaderOf}
-     * @param isWaiting returns false while a stream expects no response
-     */
-    begin(partition, method, isRepeatable, leader, isWaiting = () => true) {
+    /** @param leader from {@link leaderOf} */
+    begin(partition, leader) {
         const known = leader && this.#servers.get(leader.id);
-        const watch = leader && known && isRepeatable
-            ? this.#watch(known, leader, QUIET_MS[method] ?? PROBE_MS, isWaiting)
-            : undefined;
         this.#attemptCount += 1;
         this.#cancelLinger?.();
         return {
             leader,
-            silence: watch?.signal,
             answered: (url, hint) => {
                 if (known !== undefined) {
                     known.heardMs = this.#options.clock.monotonicMs();
@@ -136,7 +126,6 @@ export class Leaders {
                 return isOfServer && !mayBeDone;
             },
             end: () => {
-                watch?.stop();
                 this.#attemptCount -= 1;
                 if (this.#attemptCount > 0 || this.#probes.size === 0)
                     return;
@@ -176,7 +165,6 @@ export class Leaders {
             seekMs: Number.NEGATIVE_INFINITY,
             found: undefined,
             heardMs: 0,
-            checking: undefined,
             hint: [address, forwarder],
         };
         known.hint = [address, forwarder];
@@ -236,40 +224,6 @@ export class Leaders {
         if (this.#probes.size === 0)
             this.#cancelLinger?.();
         return found;
-    }
-    /**
-     * Probes a leader while a call waits for it, and aborts the signal if it does not respond. A forwarding server does the
-     * same with pings; without it, the call would wait for its whole timeout.
-     */
-    #watch(known, leader, quietMs, isWaiting) {
-        const { clock, silenceOf } = this.#options;
-        const silence = new AbortController();
-        let isOver = false;
-        const check = async () => {
-            const heardMs = known.heardMs;
-            if (isWaiting() && clock.monotonicMs() - heardMs >= quietMs) {
-                known.checking ??= this.#probe(leader.id, [leader.url]).then((url) => {
-                    known.checking = undefined;
-                    if (url !== undefined)
-                        known.heardMs = clock.monotonicMs();
-                    return url !== undefined;
-                });
-                const isSilent = !(await known.checking) && known.heardMs === heardMs;
-                if (isOver)
-                    return;
-                if (isSilent)
-                    return silence.abort(silenceOf(leader.url));
-            }
-            cancel = clock.schedule(quietMs, check);
-        };
-        let cancel = clock.schedule(quietMs, check);
-        return {
-            signal: silence.signal,
-            stop() {
-                isOver = true;
-                cancel();
-            },
-        };
     }
 }
 function originOf(url) {

@@ -159,6 +159,7 @@ export class PartitionFeeds {
                     this.failed ??= { error: calls.inPartition(thrown, feed.partition) };
                     return this.#onChange();
                 }
+                calls.onRetry?.(failure, tries, this.#options.topic);
                 if (!feed.isLost)
                     onLost?.(failure, feed.partition);
                 feed.isLost = true;

@@ -2,6 +2,7 @@
 import { Backoff } from "../base/backoff.js";
 import { ByteWriter, readVarint } from "../base/bytes.js";
 import { pause } from "../base/pause.js";
+import { isStale } from "./servers.js";
 import { encodeDuration } from "./wire.js";
 /** The compiler checks these values against the generated enums, which would bring their library into a page. */
 const LINEARIZABLE = 1;
@@ -46,7 +47,8 @@ export class ReadMessage {
 /**
  * Reads a topic. After a retryable failure, such as a restart of the server, it reconnects with backoff and continues at
  * the last `resume_offset`. A read with an end does so at most `triesMax` times in a row. The first connection must
- * succeed, unless it `waitsForServer`, so that a wrong address fails at once. A read with the newest record first ends after the oldest record.
+ * reach a server, unless it `waitsForServer`, so that a wrong address fails at once.
+ * A read with the newest record first ends after the oldest record.
  *
  * @throws the error of the call when the read cannot continue, or the signal's reason on abort
  */
@@ -64,6 +66,9 @@ export async function* read(options) {
         try {
             for await (const message of readOnce(options, position)) {
                 const offset = message.resumeOffset;
+                // A stalled server accepts a read with an end again and again, but never completes it.
+                if (!hasEnd || offset !== position.start.offset)
+                    tries = 0;
                 position.start = { offset };
                 message.topicId = position.topicId ||= message.topicId;
                 message.cleanOffset = position.cleanOffset = message.cleanOffset || position.cleanOffset;
@@ -75,7 +80,6 @@ export async function* read(options) {
                 isLost = false;
                 mayRetry = true;
                 backoff.reset();
-                tries = 0;
                 yield message;
                 if (isNewestFirst ? offset === 0 : position.end !== undefined && offset >= position.end) {
                     return;
@@ -87,11 +91,12 @@ export async function* read(options) {
         catch (thrown) {
             signal.throwIfAborted();
             const failure = calls.failureOf(thrown);
-            mayRetry ||= failure.reason === "TRANSACTION_PENDING";
+            mayRetry ||= failure.reason === "TRANSACTION_PENDING" || (!hasEnd && isStale(failure));
             tries += 1;
             const isOften = hasEnd && tries > (options.triesMax ?? 0);
             if (isOften || !mayRetry || !failure.isRetryable)
                 throw thrown;
+            calls.onRetry?.(failure, tries, options.topic);
             if (!isLost)
                 options.onLost?.(failure);
             isLost = true;
@@ -112,10 +117,15 @@ export async function* readOnce(options, position) {
     try {
         const { key, isNewestFirst } = options.selection ?? EVERYTHING;
         let isConfirmed = key.length === 0 && !isNewestFirst;
+        let offset;
         for await (const fields of calls.consumeStream(encodeRequest(options, position), signal)) {
+            const message = new ReadMessage(fields);
+            // The records before the end exist, so heartbeats do not extend the wait for them.
+            if (position.end && offset === message.resumeOffset)
+                continue;
+            offset = message.resumeOffset;
             cancel();
             why = "the server stopped responding";
-            const message = new ReadMessage(fields);
             isConfirmed ||= message.isFiltered;
             if (!isConfirmed)
                 throw calls.error("unimplemented", SELECTION_IGNORED);

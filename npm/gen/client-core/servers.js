@@ -13,10 +13,15 @@ export const ELSEWHERE = new Set([
     "NOT_LEADER",
     "NO_QUORUM",
     "DISK_FAILED",
+    "ACCESS_UNKNOWN",
 ]);
 /** True if the server could not be reached, or could not reach the partition. */
 export function isUnavailable({ isRetryable, reason }) {
     return isRetryable && (reason === undefined || ELSEWHERE.has(reason));
+}
+/** True if the server has responded, but is out of date or cannot reach a majority. */
+export function isStale({ reason }) {
+    return reason === "NO_QUORUM" || reason === "ACCESS_UNKNOWN";
 }
 /** Several servers, of which one is called: the next one in turn when it cannot be reached or stops. */
 export class Servers {
@@ -48,7 +53,7 @@ export class Servers {
             }
             catch (thrown) {
                 const failure = this.#failureOf(thrown);
-                const mayMove = this.leave(server, failure) && left > 1 && signal?.aborted !== true;
+                const mayMove = this.leave(server, failure, signal) && left > 1 && !signal?.aborted;
                 if (!mayMove || !(isRepeatable || !failure.mayBeDone)) {
                     throw failure.reason === undefined && !failure.mayBeDone ? (told ?? thrown) : thrown;
                 }
@@ -59,9 +64,13 @@ export class Servers {
             }
         }
     }
-    /** Calls the next server from now on, if another one may do better. @returns whether that is so */
-    leave(server, failure) {
-        const mayMove = isUnavailable(failure);
+    /**
+     * Calls the next server from now on, if another one may do better.
+     * @param signal of the call. If it was aborted without a reason, the caller has merely lost interest
+     * @returns whether another server may do better
+     */
+    leave(server, failure, signal) {
+        const mayMove = isUnavailable(failure) && signal?.reason?.name !== "AbortError";
         if (mayMove && server === this.current)
             this.#at += 1;
         return mayMove;

@@ -40,7 +40,7 @@ export class Connected {
     /** The calls of all reads that follow topics. Not every page has some, so they are not in its first bytes. */
     async following() {
         const { followCalls } = await import("./read/follow.js");
-        this.#following ??= followCalls(this.calls, this.#worker);
+        this.#following ??= followCalls(this, this.#worker);
         return this.#following;
     }
     async createTopic(name, options, list) {

@@ -13,5 +13,9 @@ export { SchemaError } from "./values/schema-error.js";
 export function connect(url, options = {}, ...platform) {
     const [urls, timeoutMs] = readOptions(url, options);
     const calls = new FetchCalls(urls, options.token, ...platform);
+    if (urls[1]) {
+        // A page that cannot load the checks still fails over after timeouts.
+        calls.loading = import("./transport/health-checks.js").then((checks) => checks.watchHealth(calls), () => { });
+    }
     return new Connected(calls, timeoutMs, options);
 }

@@ -6,6 +6,7 @@
 import { Connected } from "./connected.js";
 import { readOptions } from "./options.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
+import { watchHealth } from "./transport/health-checks.js";
 import { LeaderCalls } from "./transport/leader-calls.js";
 import { isReachable, systemFetch } from "./transport/node-network.js";
 import { thisProcess } from "./transport/node-process.js";
@@ -24,7 +25,7 @@ export function connect(url, options = {}, ...[fetch, clock, random]) {
     const calls = direct === false
         ? new FetchCalls(urls, token, ...platform)
         : new LeaderCalls(urls, options, fetch === undefined ? isReachable : undefined, ...platform);
-    const log = new Connected(calls, timeoutMs, options);
+    const log = new Connected(watchHealth(calls), timeoutMs, options);
     // A simulation must not depend on its machine.
     if (clock === undefined)
         log.host.process = thisProcess;

@@ -4,7 +4,6 @@ import { Appender } from "./append/appender.js";
 import { BatchSender } from "./append/batch-sender.js";
 import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./arguments.js";
 import { logRecords } from "./read/log-records.js";
-import { warnOfLimit } from "./transport/retry.js";
 /** How often in a row a lost connection is made again while a part of a topic is read. */
 const TRIES_MAX = 10;
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
@@ -88,7 +87,6 @@ export class OpenTopic {
             triesMax: TRIES_MAX,
             waitsForServer: log.waitsForServer,
             signal: stopping,
-            onLost: warnOfLimit,
         };
         // A cursor begins with "c". Such a read is not tried as a plain one.
         let isPlain = partition === undefined && from?.[0] !== "c";

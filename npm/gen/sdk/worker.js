@@ -4,6 +4,7 @@ import { warnExtra } from "../base/option-names.js";
 import { SharedStream } from "./shared-worker/shared-stream.js";
 import { ACKNOWLEDGEMENT } from "./shared-worker/worker-link.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
+import { watchHealth } from "./transport/health-checks.js";
 export function serveTabs(extra) {
     warnExtra("serveTabs", extra);
     const connections = new Map();
@@ -11,7 +12,7 @@ export function serveTabs(extra) {
         const known = connections.get(urls.join(" "));
         if (known !== undefined)
             return known;
-        const calls = new FetchCalls(urls, () => made.token);
+        const calls = watchHealth(new FetchCalls(urls, () => made.token));
         const made = { stream: new SharedStream(calls), token: undefined };
         connections.set(urls.join(" "), made);
         return made;

@@ -16,6 +16,7 @@ import { readOptions } from "./options.js";
 import { followCalls } from "./read/follow.js";
 import { run } from "./transactions/run.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
+import { watchHealth } from "./transport/health-checks.js";
 export { PermanentError } from "./groups/permanent-error.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
@@ -27,7 +28,7 @@ const IDLE_PRODUCERS_MAX = 100;
 export function connect(url, options = {}, ...platform) {
     const [urls, timeoutMs] = readOptions(url, options);
     const calls = new FetchCalls(urls, options.token, ...platform);
-    return new WorkerdLog(calls, timeoutMs, options);
+    return new WorkerdLog(watchHealth(calls), timeoutMs, options);
 }
 /** The calls that one request has in progress on one topic, or one of its transactions. */
 class Scope {
@@ -64,7 +65,7 @@ class Scope {
         }
     }
     async following() {
-        return followCalls(this.calls, undefined);
+        return followCalls(this, undefined);
     }
 }
 class WorkerdLog {
@@ -90,7 +91,7 @@ class WorkerdLog {
         return this.#closed ? AbortSignal.abort(this.#closed) : new AbortController().signal;
     }
     async following() {
-        return followCalls(this.calls, undefined);
+        return followCalls(this, undefined);
     }
     topic = ((name, options) => {
         checkName(name, "topic");

@@ -1,7 +1,9 @@
 import { MethodOptions_IdempotencyLevel as Idempotency } from "@bufbuild/protobuf/wkt";
 import type { Transport } from "@connectrpc/connect";
+import { isRepeatableMethod } from "../../client-core/address-health.ts";
 import { Servers } from "../../client-core/servers.ts";
 import { failureOf } from "./failure.ts";
+import { nameOf } from "./health-checks.ts";
 import type { Connection } from "./transport.ts";
 import { each } from "./transport.ts";
 
@@ -23,19 +25,24 @@ export interface Place {
  */
 export function failover(places: readonly Place[]) {
   const servers = new Servers(places, failureOf);
-  async function* watched<T>(messages: AsyncIterable<T>, place: Place): AsyncGenerator<T> {
+  async function* watched<T>(
+    messages: AsyncIterable<T>,
+    place: Place,
+    signal?: AbortSignal,
+  ): AsyncGenerator<T> {
     try {
       yield* messages;
     } catch (thrown) {
-      servers.leave(place, failureOf(thrown));
+      servers.leave(place, failureOf(thrown), signal);
       throw thrown;
     }
   }
   const transport: Transport = {
     unary(method, signal, timeoutMs, ...call) {
-      const isRepeatable = method.idempotency !== Idempotency.IDEMPOTENCY_UNKNOWN;
+      const isIdempotent = method.idempotency !== Idempotency.IDEMPOTENCY_UNKNOWN;
+      const isRepeatable = isIdempotent || isRepeatableMethod(nameOf(method));
       // One that does not answer must leave time for the others.
-      const tryMs = isRepeatable ? timeoutMs && Math.ceil(timeoutMs / places.length) : timeoutMs;
+      const tryMs = isIdempotent ? timeoutMs && Math.ceil(timeoutMs / places.length) : timeoutMs;
       return servers.inTurn(signal, isRepeatable, ({ connection }) =>
         connection.transport.unary(method, signal, tryMs, ...call),
       );
@@ -49,7 +56,7 @@ export function failover(places: readonly Place[]) {
           timeoutMs,
           ...options,
         );
-        return { ...opened, message: watched(opened.message, place) };
+        return { ...opened, message: watched(opened.message, place, signal) };
       };
       if (method.methodKind !== "server_streaming") {
         const place = servers.current;

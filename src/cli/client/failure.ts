@@ -31,6 +31,14 @@ const CONNECTION_CODES: readonly Code[] = [
   Code.DeadlineExceeded,
 ];
 
+/** The cause of an {@link unsentError}. */
+const UNSENT = new Error("the call was not sent");
+
+/** The error of a call that no server has processed, and that another server may accept. */
+export function unsentError(message: string): ConnectError {
+  return new ConnectError(message, Code.Unavailable, undefined, undefined, UNSENT);
+}
+
 export function failureOf(thrown: unknown): Failure {
   const error = ConnectError.from(thrown);
   const info = error.findDetails(ErrorInfoSchema).find(({ domain }) => domain === "proglog");
@@ -58,8 +66,8 @@ function transportFailure(error: ConnectError): Failure {
   }
   const stranger = messageIn(error, STRANGERS);
   // Where no connection was made nothing was sent; else a proxy may have passed the call on.
-  const isUnsent =
-    stranger === undefined ? DIAL_CODES.includes(platformCodeIn(error) ?? "") : stranger === NO_TLS;
+  const isUndialed = error.cause === UNSENT || DIAL_CODES.includes(platformCodeIn(error) ?? "");
+  const isUnsent = stranger === undefined ? isUndialed : stranger === NO_TLS;
   return {
     ...nothing,
     code: stranger === undefined ? error.code : Code.Unavailable,

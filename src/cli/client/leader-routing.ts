@@ -1,11 +1,4 @@
-import type { DescMethod } from "@bufbuild/protobuf";
-import {
-  Code,
-  ConnectError,
-  createClient,
-  createContextKey,
-  type Transport,
-} from "@connectrpc/connect";
+import { createClient, type Transport } from "@connectrpc/connect";
 import type { Clock } from "../../base/environment.ts";
 import { FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../base/routing-headers.ts";
 import { type Attempt, type Leader, Leaders, needsLeader } from "../../client-core/leaders.ts";
@@ -14,15 +7,12 @@ import {
   Health,
   HealthCheckResponse_ServingStatus as Status,
 } from "../../gen/health/v1/health_pb.ts";
-import { LogService } from "../../gen/proglog/v1/log_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { failureOf } from "./failure.ts";
+import { nameOf } from "./health-checks.ts";
 import type { Connection } from "./transport.ts";
 
 type HeaderInit = ConstructorParameters<typeof Headers>[0];
-
-/** In the context of a stream: returns true while a request waits for its response. An idle stream causes no probes. */
-export const IS_WAITING = createContextKey<() => boolean>(() => true);
 
 /** How a command may reach leaders. */
 export interface LeaderAccess {
@@ -76,76 +66,57 @@ export function leaderRouting(
         ? id
         : undefined;
     },
-    silenceOf: () => new ConnectError("the server stopped responding", Code.Unavailable),
   });
   const connections = new Map<string, Connection>();
   let lostAt: string | undefined;
 
-  /** The transport, the signal and the header of an attempt. */
-  function routeOf({ leader, silence }: Attempt, signal?: AbortSignal, header?: HeaderInit) {
+  /** The transport and the header of an attempt. */
+  function routeOf({ leader }: Attempt, header?: HeaderInit) {
     lostAt = undefined;
-    if (leader === undefined) return { transport: usual, signal, header };
+    if (leader === undefined) return { transport: usual, header };
     const connection = connections.get(leader.url) ?? access.connect(leader.url);
     connections.set(leader.url, connection);
     const named = new Headers(header);
     named.set(SERVER_ID_HEADER, leader.id);
-    const signals = [signal, silence].filter((one) => one !== undefined);
-    return { transport: connection.transport, signal: AbortSignal.any(signals), header: named };
+    return { transport: connection.transport, header: named };
   }
 
   function answered(attempt: Attempt, header: Headers): void {
     attempt.answered(attempt.leader?.url ?? usualUrl(), header.get(FORWARDED_TO_HEADER));
   }
 
-  /** Notes where an attempt has failed. @returns its error */
-  function errorOf({ leader, silence }: Attempt, thrown: unknown): unknown {
+  function noteLoss({ leader }: Attempt): void {
     lostAt = leader && new URL(leader.url).host;
-    if (!silence?.aborted || leader === undefined) return thrown;
-    // The next attempt must not wait on the same connection.
-    connections.get(leader.url)?.close();
-    connections.delete(leader.url);
-    return silence.reason;
   }
 
   const transport: Transport = {
-    unary(method, ownSignal, timeoutMs, ownHeader, input, values) {
-      const name = nameOf(method);
-      if (!needsLeader(name))
-        return usual.unary(method, ownSignal, timeoutMs, ownHeader, input, values);
+    unary(method, signal, timeoutMs, ownHeader, input, values) {
+      if (!needsLeader(nameOf(method)))
+        return usual.unary(method, signal, timeoutMs, ownHeader, input, values);
       const { topic = "" } = input as { readonly topic?: string };
-      // Commands retry every call but a unary append.
-      const isRepeatable = method.name !== LogService.method.produce.name;
-      return leaders.call(topic, name, isRepeatable, async (attempt) => {
-        const { transport, signal, header } = routeOf(attempt, ownSignal, ownHeader);
+      return leaders.call(topic, async (attempt) => {
+        const { transport, header } = routeOf(attempt, ownHeader);
         try {
           const response = await transport.unary(method, signal, timeoutMs, header, input, values);
           answered(attempt, response.header);
           return response;
         } catch (thrown) {
-          throw errorOf(attempt, thrown);
+          noteLoss(attempt);
+          throw thrown;
         }
       });
     },
     stream: (method, ...call) => usual.stream(method, ...call),
   };
 
-  /** @param isRepeatable the writer has a producer */
-  function toWrite(topic: string, isRepeatable: boolean): WriteRoute {
+  function toWrite(topic: string): WriteRoute {
     const leader = () => leaders.leaderOf(topic);
-    const stream: Transport["stream"] = async (
-      method,
-      ownSignal,
-      timeoutMs,
-      own,
-      input,
-      values,
-    ) => {
-      const isWaiting = values?.get(IS_WAITING);
-      const attempt = leaders.begin(topic, nameOf(method), isRepeatable, leader(), isWaiting);
+    const stream: Transport["stream"] = async (method, signal, timeoutMs, own, input, values) => {
+      const attempt = leaders.begin(topic, leader());
       const fail = (thrown: unknown) => {
-        const error = errorOf(attempt, thrown);
-        attempt.failed(error);
-        return error;
+        noteLoss(attempt);
+        attempt.failed(thrown);
+        return thrown;
       };
       async function* watched<T>(messages: AsyncIterable<T>, header: Headers): AsyncGenerator<T> {
         try {
@@ -160,7 +131,7 @@ export function leaderRouting(
         }
       }
       try {
-        const { transport, signal, header } = routeOf(attempt, ownSignal, own);
+        const { transport, header } = routeOf(attempt, own);
         const response = await transport.stream(method, signal, timeoutMs, header, input, values);
         return { ...response, message: watched(response.message, response.header) };
       } catch (thrown) {
@@ -183,9 +154,4 @@ export function leaderRouting(
       for (const connection of connections.values()) connection.close();
     },
   };
-}
-
-/** Such as `LogService/Produce`. */
-function nameOf({ parent, name }: DescMethod): string {
-  return `${parent.name}/${name}`;
 }

@@ -15,7 +15,8 @@ import type { EncodedBatch } from "../../client-core/records.ts";
 import { PRODUCE_STREAM_REQUEST_BATCHES_NUMBER } from "../../gen/fields.ts";
 import { LogService, type ProduceResponse } from "../../gen/proglog/v1/log_service_pb.ts";
 import { type Failure, failureOf } from "./failure.ts";
-import { IS_WAITING, type WriteRoute } from "./leader-routing.ts";
+import { IS_WAITING } from "./health-checks.ts";
+import type { WriteRoute } from "./leader-routing.ts";
 
 /** ProduceStream with its requests left in their encoding, as the reader has the responses. */
 const RAW_PRODUCE_STREAM = { ...LogService.method.produceStream, input: EmptySchema };
@@ -256,6 +257,8 @@ export class PipelinedWriter {
     this.#silence = new AbortController();
     const { signal: silent } = this.#silence;
     this.#watchAnswer();
+    const { producer, open } = this.#options;
+    const isWaiting = (producer ?? open) && (() => this.inFlight > 0);
     try {
       const response = await this.#address.transport.stream(
         RAW_PRODUCE_STREAM,
@@ -263,7 +266,7 @@ export class PipelinedWriter {
         0,
         undefined,
         this.#messages(stream),
-        createContextValues().set(IS_WAITING, () => this.inFlight > 0),
+        createContextValues().set(IS_WAITING, isWaiting),
       );
       for await (const { acknowledgements } of response.message) {
         for (const acknowledgement of acknowledgements) this.#answered(acknowledgement);

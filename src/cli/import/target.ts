@@ -85,7 +85,7 @@ export class ImportTarget {
     this.#batch = new BatchOptions(this.#encoder);
     this.streams = new ImportedStreams(this.positions, this.#firstOffset);
     this.writer = new PipelinedWriter({
-      ...server.toWrite(topic, false),
+      ...server.toWrite(topic),
       clock: new SystemClock(),
       random: WEB_RANDOM,
       topic,

@@ -113,7 +113,7 @@ export async function openTarget(
       return await open();
     };
     const address = () => ({
-      ...server.toWrite(nameOf(own), producerOf(own) !== undefined),
+      ...server.toWrite(nameOf(own)),
       topic: nameOf(own),
     });
     const onGrown = (next: PartitionLayout) => (grow(next) ? address() : undefined);

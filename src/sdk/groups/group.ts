@@ -7,8 +7,10 @@ import {
   OUTCOME,
 } from "../../client-core/group-member.ts";
 import { runPartitions } from "../../client-core/group-scheduler.ts";
+import { type CallFailure, isUnavailable } from "../../client-core/servers.ts";
 import { readStart } from "../arguments.ts";
 import type { TopicCall } from "../session.ts";
+import type { FetchCalls } from "../transport/fetch-calls.ts";
 import { warnOfLimit, withRetries } from "../transport/retry.ts";
 import type { BatchOptions, Job, TransactionBatchHandler, TransactionHandler } from "../types.ts";
 import { Attempts, COMMITTED } from "./attempts.ts";
@@ -22,6 +24,9 @@ import { readRunOptions } from "./run-options.ts";
  */
 const WAIT_MS = 10_000;
 const ANSWER_MS = 10_000;
+
+/** A worker that has never had a response retries timeouts for this long. After that, its address is probably wrong. */
+const START_MS = 60_000;
 
 /** A member takes more records at once as long as it is done with them in this time. */
 const QUICK_MS = 50;
@@ -83,8 +88,9 @@ async function runMembers(attempts: Attempts, options: BatchOptions): Promise<vo
   if (from !== undefined) {
     const start = readStart(from);
     const create = () => createGroup(calls, call.sender.topic.name, group, start);
+    const mayRetry = waitsForServer ? () => true : failoverTest(calls);
     try {
-      await withRetries(calls, Number.POSITIVE_INFINITY, stopping, () => waitsForServer, create);
+      await withRetries(calls, Number.POSITIVE_INFINITY, stopping, mayRetry, create);
     } catch (thrown) {
       if (!stopping.aborted || thrown !== stopping.reason) throw thrown;
     }
@@ -110,6 +116,15 @@ async function runMembers(attempts: Attempts, options: BatchOptions): Promise<vo
       for (const { partition, error } of partitions) options.onUnavailable?.(partition, error);
     },
   });
+}
+
+/** Returns a function that tells whether a failover may explain the failure of a worker's first call. */
+function failoverTest({ clock, failureOf }: FetchCalls): (failure: CallFailure) => boolean {
+  const endMs = clock.monotonicMs() + START_MS;
+  return (failure) =>
+    failureOf(failure).code === "deadline_exceeded"
+      ? clock.monotonicMs() < endMs
+      : failure.reason !== undefined && isUnavailable(failure);
 }
 
 type Member = GroupMember<GroupRecord>;
@@ -219,6 +234,7 @@ function memberOptions({ call: { log, sender }, group }: Attempts, signal: Abort
     answerMs: ANSWER_MS,
     giveUpMs: Number.POSITIVE_INFINITY,
     waitsForServer,
+    mayBeFailover: failoverTest(calls),
     onLost: warnOfLimit,
   };
 }

@@ -1,6 +1,7 @@
 import { onAbort } from "../../base/abortable.ts";
 import { ByteWriter, concat } from "../../base/bytes.ts";
 import { type ReadCalls, ReadMessage } from "../../client-core/reader.ts";
+import { isStale } from "../../client-core/servers.ts";
 import type { EncodedField } from "../../client-core/wire.ts";
 import { splitFields } from "../../client-core/wire.ts";
 import {
@@ -11,11 +12,13 @@ import {
   CONSUME_REQUEST_TOPIC_ID_TAG,
 } from "../../gen/fields.ts";
 import { canceled, LogError, withMore } from "../log-error.ts";
+import { report } from "../logging.ts";
+import type { Session } from "../session.ts";
 import type { Subscriber } from "../shared-worker/shared-stream.ts";
 import { SharedStream } from "../shared-worker/shared-stream.ts";
 import type { Worker } from "../shared-worker/worker-link.ts";
 import { linkTo } from "../shared-worker/worker-link.ts";
-import type { FetchCalls } from "../transport/fetch-calls.ts";
+import { warnOfLimit } from "../transport/retry.ts";
 
 /** Limits a page, so that it arrives in time on a slow connection. */
 const PAGE = new ByteWriter()
@@ -28,6 +31,10 @@ const PAGE = new ByteWriter()
 /** A subscription without records says once a minute that it is there. */
 const SILENCE_MS = 150_000;
 
+/** A read warns after so many failures in a row, which one failover does not cause. A client warns once a minute. */
+const STALE_FAILURES = 3;
+const WARNING_MS = 60_000;
+
 export interface FollowCalls extends ReadCalls {
   /** The messages of a subscription, without the pages before it. It ends when the reader has to catch up. */
   subscribe(request: Uint8Array, signal: AbortSignal): AsyncIterable<Uint8Array>;
@@ -39,7 +46,9 @@ export interface FollowCalls extends ReadCalls {
  *
  * @param worker has the stream for all tabs; undefined: it is here
  */
-export function followCalls(calls: FetchCalls, worker: Worker | undefined): FollowCalls {
+export function followCalls(log: Session, worker: Worker | undefined): FollowCalls {
+  const { calls } = log;
+  let warnedMs = Number.NEGATIVE_INFINITY;
   /** The stream of this tab, or program. */
   const own = new SharedStream(calls);
   const link = worker && linkTo(worker, calls.clock);
@@ -82,6 +91,14 @@ export function followCalls(calls: FetchCalls, worker: Worker | undefined): Foll
       return isShared;
     },
     subscribe: follow,
+    onRetry(error, count, topic) {
+      warnOfLimit(error);
+      const nowMs = calls.clock.monotonicMs();
+      if (!isStale(error) || count < STALE_FAILURES || nowMs - warnedMs < WARNING_MS) return;
+      warnedMs = nowMs;
+      const text = `a read of topic "${topic}" finds no server that is up to date (${error.reason}), and keeps retrying`;
+      report(log, "warn", text, { topic, error });
+    },
     failureOf: calls.failureOf,
     error: calls.error,
     async *consumeStream(request, signal) {

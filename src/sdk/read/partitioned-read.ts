@@ -16,7 +16,6 @@ import { invalid, toCount } from "../input.ts";
 import { LogError } from "../log-error.ts";
 import { inPartition, noSuchPartition, partitionRequired } from "../partition-errors.ts";
 import type { Session } from "../session.ts";
-import { warnOfLimit } from "../transport/retry.ts";
 import type { ReadOptions } from "../types.ts";
 import { Received } from "../values/values.ts";
 import type { FollowCalls } from "./follow.ts";
@@ -162,8 +161,8 @@ async function* merged(
     ...selected,
     ...(selection && { selection }),
     follows: reading.end === undefined,
-    onLost: warnOfLimit,
     calls: {
+      onRetry: reading.calls.onRetry,
       watchesSilence: true,
       failureOf: calls.failureOf,
       error: calls.error,

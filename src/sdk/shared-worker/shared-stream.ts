@@ -1,4 +1,5 @@
 import { ByteWriter, readVarint, type Varint } from "../../base/bytes.ts";
+import { HEARTBEAT_MS } from "../../client-core/address-health.ts";
 import type { EncodedField } from "../../client-core/wire.ts";
 import { encodeDuration, encodePacked, FieldCursor } from "../../client-core/wire.ts";
 import {
@@ -60,7 +61,11 @@ export class SharedStream {
   #stream: AbortController | undefined;
   #streamId: Uint8Array | undefined;
   #isChanging = false;
-  /** For subscriptions beyond those that one stream may have. */
+  /** The server of the stream. */
+  #server = "";
+  /** That server could not serve a subscription. The others stay, because it may be stale for only one partition. */
+  #hasFailed = false;
+  /** For subscriptions beyond those that one stream may have, and for those that need another server. */
   #more: SharedStream | undefined;
 
   constructor(calls: FetchCalls) {
@@ -72,7 +77,8 @@ export class SharedStream {
    * @param token of who reads. Default: that of the stream
    */
   subscribe(request: Uint8Array, subscriber: Subscriber, token = ""): Subscription {
-    if (this.#open.size >= SUBSCRIPTIONS_MAX) {
+    const isLeft = this.#hasFailed && this.#server !== this.#calls.servers.current;
+    if (isLeft || this.#open.size >= SUBSCRIPTIONS_MAX) {
       this.#more ??= new SharedStream(this.#calls);
       return this.#more.subscribe(request, subscriber, token);
     }
@@ -119,7 +125,8 @@ export class SharedStream {
     // What begins in the same turn goes together.
     await undefined;
     const request = this.#takeAdded(new ByteWriter(), FOLLOW_REQUEST_SUBSCRIPTIONS_TAG);
-    request.u8(FOLLOW_REQUEST_HEARTBEAT_INTERVAL_TAG).sized(encodeDuration(ANSWER_SILENCE_MS / 2));
+    const heartbeatMs = this.#calls.urls.length > 1 ? HEARTBEAT_MS : ANSWER_SILENCE_MS / 2;
+    request.u8(FOLLOW_REQUEST_HEARTBEAT_INTERVAL_TAG).sized(encodeDuration(heartbeatMs));
     const onSilence = () => {
       stream.abort(this.#calls.error("deadline_exceeded", "the server stopped responding"));
     };
@@ -131,6 +138,9 @@ export class SharedStream {
         request.finish(),
         stream.signal,
         method,
+        (server) => {
+          this.#server = server;
+        },
       )) {
         cancel();
         cancel = clock.schedule(ANSWER_SILENCE_MS, onSilence);
@@ -152,6 +162,7 @@ export class SharedStream {
     const stream = this.#stream;
     this.#stream = undefined;
     this.#streamId = undefined;
+    this.#hasFailed = false;
     this.#open.clear();
     this.#added.clear();
     this.#ended = [];
@@ -222,6 +233,8 @@ export class SharedStream {
   #end(id: number, error: LogError): void {
     const open = this.#open.get(id);
     this.#open.delete(id);
+    if (open && error.reason && this.#calls.servers.leave(this.#server, error))
+      this.#hasFailed = true;
     open?.subscriber.end(error);
     this.#advance();
   }

@@ -12,7 +12,7 @@ import { envelope, messagesIn } from "./envelopes.ts";
 
 /** Longest wait for an answer, besides the time of the request's bytes on a slow line. */
 const ANSWER_MS = 10_000;
-const SLOW_LINE_BYTES_PER_MS = 32;
+export const SLOW_LINE_BYTES_PER_MS = 32;
 
 interface PostInit extends RequestInit {
   readonly body: Uint8Array<ArrayBuffer>;
@@ -37,9 +37,12 @@ export type Platform = [
 /** Calls one of several servers with `fetch`, by the Connect protocol, with messages in their encoding. */
 export class FetchCalls implements ReadCalls {
   declare readonly urls: readonly string[];
-  readonly #servers: Servers<string>;
+  declare readonly servers: Servers<string>;
   readonly #token: ConnectOptions["token"] | (() => string | undefined);
-  declare protected readonly send: Fetch;
+  /** `watchHealth` replaces it. */
+  declare send: Fetch;
+  /** Requests wait for this, which never rejects. */
+  declare loading?: Promise<unknown>;
   /** Everything that uses these calls takes its time and its jitter from here. */
   declare readonly clock: Clock;
   declare readonly random: JitterSource;
@@ -52,7 +55,7 @@ export class FetchCalls implements ReadCalls {
     ...[fetch = globalFetch, clock = CLOCK, random = WEB_RANDOM]: Platform
   ) {
     this.urls = urls;
-    this.#servers = new Servers(urls, toLogError);
+    this.servers = new Servers(urls, toLogError);
     this.#token = token;
     this.send = fetch;
     this.clock = clock;
@@ -64,14 +67,14 @@ export class FetchCalls implements ReadCalls {
    * @param onSend called before each try
    * @throws {LogError}
    */
-  async call(
+  call(
     method: string,
     request: Uint8Array,
     signal?: AbortSignal,
     waitMs = 0,
     onSend?: () => void,
   ): Promise<Uint8Array> {
-    return await this.#inTurn(signal, (server) => {
+    return this.#inTurn(signal, (server) => {
       onSend?.();
       return this.#ask(server, method, request, signal, waitMs);
     });
@@ -90,30 +93,32 @@ export class FetchCalls implements ReadCalls {
     format = "proto",
     signal?: AbortSignal,
   ): Promise<Uint8Array> {
-    const server = this.#servers.current;
+    const server = this.servers.current;
     try {
       return await this.#ask(server, method, request, signal, 0, leftMs, format);
     } catch (thrown) {
-      if (!signal?.aborted) this.#servers.leave(server, toLogError(thrown));
+      if (!signal?.aborted) this.servers.leave(server, toLogError(thrown));
       throw thrown;
     }
   }
 
-  /** @param method another one with a stream of responses */
+  /** @param method another one with a stream of responses @param onOpen told which server has the stream */
   async *consumeStream(
     request: Uint8Array,
     signal: AbortSignal,
     method = "LogService/ConsumeStream",
+    onOpen?: (server: string) => void,
   ): AsyncGenerator<readonly EncodedField[]> {
     const [server, body] = await this.#inTurn(signal, async (asked) => {
       const answer = await this.post(asked, method, "connect+proto", envelope(request), signal);
       return [asked, answer.body] as const;
     });
+    onOpen?.(server);
     try {
       for await (const message of messagesIn(body, server)) yield splitFields(message);
     } catch (thrown) {
       const error = toLogError(thrown, server);
-      this.#servers.leave(server, error);
+      this.servers.leave(server, error, signal);
       throw error;
     }
   }
@@ -128,13 +133,14 @@ export class FetchCalls implements ReadCalls {
     signal: AbortSignal | undefined,
     call: (server: string) => Promise<T>,
   ): Promise<T> {
+    const tryAll = () => this.servers.inTurn(signal, true, call);
     try {
-      return await this.#servers.inTurn(signal, true, call);
+      return await tryAll();
     } catch (thrown) {
       const { reason, code, mayBeDone } = toLogError(thrown);
-      const isLost = reason === undefined && code === "unavailable" && mayBeDone;
-      if (!isLost || signal?.aborted === true) throw thrown;
-      return await this.#servers.inTurn(signal, true, call);
+      const isLost = !reason && code === "unavailable" && mayBeDone;
+      if (!isLost || signal?.aborted) throw thrown;
+      return await tryAll();
     }
   }
 
@@ -154,7 +160,7 @@ export class FetchCalls implements ReadCalls {
     const cancel = this.clock.schedule(timeoutMs, () => {
       late.abort(this.error("deadline_exceeded", `Cannot call ${server}: the request timed out`));
     });
-    const both = signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]);
+    const both = signal ? AbortSignal.any([signal, late.signal]) : late.signal;
     try {
       const answer = await this.post(server, method, format, request, both, timeoutMs);
       return new Uint8Array(await answer.arrayBuffer());
@@ -181,17 +187,17 @@ export class FetchCalls implements ReadCalls {
       "content-type": type,
       "connect-protocol-version": "1",
     });
-    if (timeoutMs !== undefined) headers.set("connect-timeout-ms", `${timeoutMs}`);
+    if (timeoutMs) headers.set("connect-timeout-ms", `${timeoutMs}`);
+    await this.loading;
     const token = await this.readToken();
     if (token !== undefined) headers.set("authorization", `Bearer ${token}`);
     signal.throwIfAborted();
     let answer: Response;
     try {
-      const bytes = body as Uint8Array<ArrayBuffer>;
       answer = await this.send(`${server}/proglog.v1.${method}`, {
         method: "POST",
         headers,
-        body: bytes,
+        body: body as Uint8Array<ArrayBuffer>,
         signal,
       });
     } catch (thrown) {
@@ -220,13 +226,13 @@ export class FetchCalls implements ReadCalls {
 }
 
 /** What `fetch` threw, or the body that it gave: both have lost the connection, or never made one. */
-function toLogError(thrown: unknown, server?: string): LogError {
+export function toLogError(thrown: unknown, server?: string): LogError {
   if (thrown instanceof LogError) return thrown;
   const { code, cause } = (thrown ?? {}) as { readonly code?: unknown; readonly cause?: unknown };
   const inner = (cause ?? {}) as { readonly code?: unknown };
   const known = [code, inner.code].find((one) => typeof one === "string") ?? textOf(thrown);
   const why = `${known} ${textOf(cause)}`.trim();
-  const where = server === undefined ? "" : ` ${server}`;
+  const where = server ? ` ${server}` : "";
   return new LogError(`Cannot call${where}: ${why}${hintFor(server)}`, {
     code: "unavailable",
     isRetryable: true,
@@ -238,8 +244,7 @@ function toLogError(thrown: unknown, server?: string): LogError {
 /** Browsers do not tell a page why they refused its call. */
 function hintFor(server: string | undefined): string {
   const page = (globalThis as { readonly location?: { readonly origin: string } }).location;
-  if (server === undefined || page === undefined) return "";
-  const isOther = !`${server}/`.startsWith(`${page.origin}/`);
+  const isOther = server && page && !`${server}/`.startsWith(`${page.origin}/`);
   return isOther ? `; check that --cors-origins includes ${page.origin}` : "";
 }
 

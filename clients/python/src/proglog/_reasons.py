@@ -161,6 +161,7 @@ TRIES_NEXT_SERVER: Final = frozenset(
         "NOT_LEADER",
         "NO_QUORUM",
         "DISK_FAILED",
+        "ACCESS_UNKNOWN",
     }
 )
 
@@ -175,6 +176,7 @@ ENDS_DIRECT_CALLS: Final = frozenset(
         "CREDENTIALS_MISSING",
         "CREDENTIALS_INVALID",
         "ACCESS_DENIED",
+        "ACCESS_UNKNOWN",
     }
 )
 

@@ -3,6 +3,7 @@ import { onAbort } from "../../base/abortable.js";
 import { Serial } from "../../base/serial.js";
 import { groupMember, OUTCOME, } from "../../client-core/group-member.js";
 import { runPartitions } from "../../client-core/group-scheduler.js";
+import { isUnavailable } from "../../client-core/servers.js";
 import { readStart } from "../arguments.js";
 import { warnOfLimit, withRetries } from "../transport/retry.js";
 import { Attempts, COMMITTED } from "./attempts.js";
@@ -14,6 +15,8 @@ import { readRunOptions } from "./run-options.js";
  */
 const WAIT_MS = 10_000;
 const ANSWER_MS = 10_000;
+/** A worker that has never had a response retries timeouts for this long. After that, its address is probably wrong. */
+const START_MS = 60_000;
 /** A member takes more records at once as long as it is done with them in this time. */
 const QUICK_MS = 50;
 /** What it has not begun after so long goes back, so that no record waits for the work on another one. */
@@ -64,8 +67,9 @@ async function runMembers(attempts, options) {
     if (from !== undefined) {
         const start = readStart(from);
         const create = () => createGroup(calls, call.sender.topic.name, group, start);
+        const mayRetry = waitsForServer ? () => true : failoverTest(calls);
         try {
-            await withRetries(calls, Number.POSITIVE_INFINITY, stopping, () => waitsForServer, create);
+            await withRetries(calls, Number.POSITIVE_INFINITY, stopping, mayRetry, create);
         }
         catch (thrown) {
             if (!stopping.aborted || thrown !== stopping.reason)
@@ -94,6 +98,13 @@ async function runMembers(attempts, options) {
                 options.onUnavailable?.(partition, error);
         },
     });
+}
+/** Returns a function that tells whether a failover may explain the failure of a worker's first call. */
+function failoverTest({ clock, failureOf }) {
+    const endMs = clock.monotonicMs() + START_MS;
+    return (failure) => failureOf(failure).code === "deadline_exceeded"
+        ? clock.monotonicMs() < endMs
+        : failure.reason !== undefined && isUnavailable(failure);
 }
 /** On plain HTTP a browser has six connections to a server, for all tabs together. */
 function hasFewConnections(urls) {
@@ -204,6 +215,7 @@ function memberOptions({ call: { log, sender }, group }, signal) {
         answerMs: ANSWER_MS,
         giveUpMs: Number.POSITIVE_INFINITY,
         waitsForServer,
+        mayBeFailover: failoverTest(calls),
         onLost: warnOfLimit,
     };
 }

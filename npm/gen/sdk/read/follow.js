@@ -2,10 +2,13 @@
 import { onAbort } from "../../base/abortable.js";
 import { ByteWriter, concat } from "../../base/bytes.js";
 import { ReadMessage } from "../../client-core/reader.js";
+import { isStale } from "../../client-core/servers.js";
 import { splitFields } from "../../client-core/wire.js";
 import { canceled, LogError, withMore } from "../log-error.js";
+import { report } from "../logging.js";
 import { SharedStream } from "../shared-worker/shared-stream.js";
 import { linkTo } from "../shared-worker/worker-link.js";
+import { warnOfLimit } from "../transport/retry.js";
 /** Limits a page, so that it arrives in time on a slow connection. */
 const PAGE = new ByteWriter()
     .u8(/* CONSUME_REQUEST_MAX_RECORDS_TAG */ 0x38)
@@ -15,13 +18,18 @@ const PAGE = new ByteWriter()
     .finish();
 /** A subscription without records says once a minute that it is there. */
 const SILENCE_MS = 150_000;
+/** A read warns after so many failures in a row, which one failover does not cause. A client warns once a minute. */
+const STALE_FAILURES = 3;
+const WARNING_MS = 60_000;
 /**
  * Reads that follow topics, on one stream together. What is there already comes page by page, each when the reader
  * wants it: so one that has much to read, or is slow, does not hold up the others.
  *
  * @param worker has the stream for all tabs; undefined: it is here
  */
-export function followCalls(calls, worker) {
+export function followCalls(log, worker) {
+    const { calls } = log;
+    let warnedMs = Number.NEGATIVE_INFINITY;
     /** The stream of this tab, or program. */
     const own = new SharedStream(calls);
     const link = worker && linkTo(worker, calls.clock);
@@ -67,6 +75,15 @@ export function followCalls(calls, worker) {
             return isShared;
         },
         subscribe: follow,
+        onRetry(error, count, topic) {
+            warnOfLimit(error);
+            const nowMs = calls.clock.monotonicMs();
+            if (!isStale(error) || count < STALE_FAILURES || nowMs - warnedMs < WARNING_MS)
+                return;
+            warnedMs = nowMs;
+            const text = `a read of topic "${topic}" finds no server that is up to date (${error.reason}), and keeps retrying`;
+            report(log, "warn", text, { topic, error });
+        },
         failureOf: calls.failureOf,
         error: calls.error,
         async *consumeStream(request, signal) {

@@ -10,7 +10,6 @@ import { readStart } from "../arguments.js";
 import { invalid, toCount } from "../input.js";
 import { LogError } from "../log-error.js";
 import { inPartition, noSuchPartition, partitionRequired } from "../partition-errors.js";
-import { warnOfLimit } from "../transport/retry.js";
 import { Received } from "../values/values.js";
 import { logRecords } from "./log-records.js";
 const SHOWN_CHARACTERS_MAX = 40;
@@ -136,8 +135,8 @@ async function* merged({ calls }, reading, { topicId, partitionCount }, selected
         ...selected,
         ...(selection && { selection }),
         follows: reading.end === undefined,
-        onLost: warnOfLimit,
         calls: {
+            onRetry: reading.calls.onRetry,
             watchesSilence: true,
             failureOf: calls.failureOf,
             error: calls.error,

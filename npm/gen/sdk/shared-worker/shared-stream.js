@@ -1,5 +1,6 @@
 // Generated from src/sdk/shared-worker/shared-stream.ts by "npm run generate". Do not edit.
 import { ByteWriter, readVarint } from "../../base/bytes.js";
+import { HEARTBEAT_MS } from "../../client-core/address-health.js";
 import { encodeDuration, encodePacked, FieldCursor } from "../../client-core/wire.js";
 import { LogError, withMore } from "../log-error.js";
 const ANSWER_SILENCE_MS = 10_000;
@@ -21,7 +22,11 @@ export class SharedStream {
     #stream;
     #streamId;
     #isChanging = false;
-    /** For subscriptions beyond those that one stream may have. */
+    /** The server of the stream. */
+    #server = "";
+    /** That server could not serve a subscription. The others stay, because it may be stale for only one partition. */
+    #hasFailed = false;
+    /** For subscriptions beyond those that one stream may have, and for those that need another server. */
     #more;
     constructor(calls) {
         this.#calls = calls;
@@ -31,7 +36,8 @@ export class SharedStream {
      * @param token of who reads. Default: that of the stream
      */
     subscribe(request, subscriber, token = "") {
-        if (this.#open.size >= SUBSCRIPTIONS_MAX) {
+        const isLeft = this.#hasFailed && this.#server !== this.#calls.servers.current;
+        if (isLeft || this.#open.size >= SUBSCRIPTIONS_MAX) {
             this.#more ??= new SharedStream(this.#calls);
             return this.#more.subscribe(request, subscriber, token);
         }
@@ -81,7 +87,8 @@ export class SharedStream {
         // What begins in the same turn goes together.
         await undefined;
         const request = this.#takeAdded(new ByteWriter(), /* FOLLOW_REQUEST_SUBSCRIPTIONS_TAG */ 0x0a);
-        request.u8(/* FOLLOW_REQUEST_HEARTBEAT_INTERVAL_TAG */ 0x12).sized(encodeDuration(ANSWER_SILENCE_MS / 2));
+        const heartbeatMs = this.#calls.urls.length > 1 ? HEARTBEAT_MS : ANSWER_SILENCE_MS / 2;
+        request.u8(/* FOLLOW_REQUEST_HEARTBEAT_INTERVAL_TAG */ 0x12).sized(encodeDuration(heartbeatMs));
         const onSilence = () => {
             stream.abort(this.#calls.error("deadline_exceeded", "the server stopped responding"));
         };
@@ -89,7 +96,9 @@ export class SharedStream {
         let error = ended();
         try {
             const method = "FollowService/Follow";
-            for await (const fields of this.#calls.consumeStream(request.finish(), stream.signal, method)) {
+            for await (const fields of this.#calls.consumeStream(request.finish(), stream.signal, method, (server) => {
+                this.#server = server;
+            })) {
                 cancel();
                 cancel = clock.schedule(ANSWER_SILENCE_MS, onSilence);
                 this.#receive(fields);
@@ -112,6 +121,7 @@ export class SharedStream {
         const stream = this.#stream;
         this.#stream = undefined;
         this.#streamId = undefined;
+        this.#hasFailed = false;
         this.#open.clear();
         this.#added.clear();
         this.#ended = [];
@@ -188,6 +198,8 @@ export class SharedStream {
     #end(id, error) {
         const open = this.#open.get(id);
         this.#open.delete(id);
+        if (open && error.reason && this.#calls.servers.leave(this.#server, error))
+            this.#hasFailed = true;
         open?.subscriber.end(error);
         this.#advance();
     }

@@ -7,20 +7,19 @@ import { decodeError, LogError } from "../log-error.js";
 import { envelope, messagesIn } from "./envelopes.js";
 /** Longest wait for an answer, besides the time of the request's bytes on a slow line. */
 const ANSWER_MS = 10_000;
-const SLOW_LINE_BYTES_PER_MS = 32;
+export const SLOW_LINE_BYTES_PER_MS = 32;
 /** Failures of a connection that was not made, so that nothing was sent. Browsers do not tell. */
 const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ConnectionRefused|Connection refused/;
 /** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
 const globalFetch = (url, init) => fetch(url, init);
 /** Calls one of several servers with `fetch`, by the Connect protocol, with messages in their encoding. */
 export class FetchCalls {
-    #servers;
     #token;
     failureOf = (thrown) => toLogError(thrown);
     /** @param urls without a slash at the end; one at least */
     constructor(urls, token, ...[fetch = globalFetch, clock = CLOCK, random = WEB_RANDOM]) {
         this.urls = urls;
-        this.#servers = new Servers(urls, toLogError);
+        this.servers = new Servers(urls, toLogError);
         this.#token = token;
         this.send = fetch;
         this.clock = clock;
@@ -31,8 +30,8 @@ export class FetchCalls {
      * @param onSend called before each try
      * @throws {LogError}
      */
-    async call(method, request, signal, waitMs = 0, onSend) {
-        return await this.#inTurn(signal, (server) => {
+    call(method, request, signal, waitMs = 0, onSend) {
+        return this.#inTurn(signal, (server) => {
             onSend?.();
             return this.#ask(server, method, request, signal, waitMs);
         });
@@ -44,29 +43,30 @@ export class FetchCalls {
      * @throws {LogError}
      */
     async callOnce(method, request, leftMs, format = "proto", signal) {
-        const server = this.#servers.current;
+        const server = this.servers.current;
         try {
             return await this.#ask(server, method, request, signal, 0, leftMs, format);
         }
         catch (thrown) {
             if (!signal?.aborted)
-                this.#servers.leave(server, toLogError(thrown));
+                this.servers.leave(server, toLogError(thrown));
             throw thrown;
         }
     }
-    /** @param method another one with a stream of responses */
-    async *consumeStream(request, signal, method = "LogService/ConsumeStream") {
+    /** @param method another one with a stream of responses @param onOpen told which server has the stream */
+    async *consumeStream(request, signal, method = "LogService/ConsumeStream", onOpen) {
         const [server, body] = await this.#inTurn(signal, async (asked) => {
             const answer = await this.post(asked, method, "connect+proto", envelope(request), signal);
             return [asked, answer.body];
         });
+        onOpen?.(server);
         try {
             for await (const message of messagesIn(body, server))
                 yield splitFields(message);
         }
         catch (thrown) {
             const error = toLogError(thrown, server);
-            this.#servers.leave(server, error);
+            this.servers.leave(server, error, signal);
             throw error;
         }
     }
@@ -76,15 +76,16 @@ export class FetchCalls {
     }
     /** A connection that was idle may be closed just when a call begins: that call is made once more. */
     async #inTurn(signal, call) {
+        const tryAll = () => this.servers.inTurn(signal, true, call);
         try {
-            return await this.#servers.inTurn(signal, true, call);
+            return await tryAll();
         }
         catch (thrown) {
             const { reason, code, mayBeDone } = toLogError(thrown);
-            const isLost = reason === undefined && code === "unavailable" && mayBeDone;
-            if (!isLost || signal?.aborted === true)
+            const isLost = !reason && code === "unavailable" && mayBeDone;
+            if (!isLost || signal?.aborted)
                 throw thrown;
-            return await this.#servers.inTurn(signal, true, call);
+            return await tryAll();
         }
     }
     /** @param waitMs so long the server may wait before it answers @param leftMs when to give up at the latest */
@@ -95,7 +96,7 @@ export class FetchCalls {
         const cancel = this.clock.schedule(timeoutMs, () => {
             late.abort(this.error("deadline_exceeded", `Cannot call ${server}: the request timed out`));
         });
-        const both = signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]);
+        const both = signal ? AbortSignal.any([signal, late.signal]) : late.signal;
         try {
             const answer = await this.post(server, method, format, request, both, timeoutMs);
             return new Uint8Array(await answer.arrayBuffer());
@@ -115,19 +116,19 @@ export class FetchCalls {
             "content-type": type,
             "connect-protocol-version": "1",
         });
-        if (timeoutMs !== undefined)
+        if (timeoutMs)
             headers.set("connect-timeout-ms", `${timeoutMs}`);
+        await this.loading;
         const token = await this.readToken();
         if (token !== undefined)
             headers.set("authorization", `Bearer ${token}`);
         signal.throwIfAborted();
         let answer;
         try {
-            const bytes = body;
             answer = await this.send(`${server}/proglog.v1.${method}`, {
                 method: "POST",
                 headers,
-                body: bytes,
+                body: body,
                 signal,
             });
         }
@@ -159,14 +160,14 @@ export class FetchCalls {
     }
 }
 /** What `fetch` threw, or the body that it gave: both have lost the connection, or never made one. */
-function toLogError(thrown, server) {
+export function toLogError(thrown, server) {
     if (thrown instanceof LogError)
         return thrown;
     const { code, cause } = (thrown ?? {});
     const inner = (cause ?? {});
     const known = [code, inner.code].find((one) => typeof one === "string") ?? textOf(thrown);
     const why = `${known} ${textOf(cause)}`.trim();
-    const where = server === undefined ? "" : ` ${server}`;
+    const where = server ? ` ${server}` : "";
     return new LogError(`Cannot call${where}: ${why}${hintFor(server)}`, {
         code: "unavailable",
         isRetryable: true,
@@ -177,9 +178,7 @@ function toLogError(thrown, server) {
 /** Browsers do not tell a page why they refused its call. */
 function hintFor(server) {
     const page = globalThis.location;
-    if (server === undefined || page === undefined)
-        return "";
-    const isOther = !`${server}/`.startsWith(`${page.origin}/`);
+    const isOther = server && page && !`${server}/`.startsWith(`${page.origin}/`);
     return isOther ? `; check that --cors-origins includes ${page.origin}` : "";
 }
 /** A server that takes streams over HTTP/2 only says so with 505. */

@@ -1,22 +1,29 @@
 // Generated from src/sdk/transport/leader-calls.ts by "npm run generate". Do not edit.
 import { FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../base/routing-headers.js";
 import { Leaders, needsLeader } from "../../client-core/leaders.js";
-import { contentsOf, FieldCursor, numberIn } from "../../client-core/wire.js";
-import { LogError } from "../log-error.js";
+import { isUnavailable, Servers } from "../../client-core/servers.js";
+import { contentsOf, FieldCursor } from "../../client-core/wire.js";
 import { ENVELOPE_HEAD_BYTES } from "./envelopes.js";
-import { FetchCalls } from "./fetch-calls.js";
-const HEALTH_CHECK = "/grpc.health.v1.Health/Check";
-/** A HealthCheckResponse with the status SERVING has two bytes: this tag, and 1. */
-const STATUS_TAG = 0x08;
-const SERVING = 1;
-const SERVING_BYTES = "2";
+import { FetchCalls, toLogError } from "./fetch-calls.js";
+import { askHealth } from "./health-checks.js";
 const decoder = new TextDecoder();
+/** The listed servers, which are not blamed for the failure of a call that has bypassed them. */
+class UsualServers extends Servers {
+    directFailures = new WeakSet();
+    leave(server, failure, signal) {
+        return this.directFailures.has(failure)
+            ? isUnavailable(failure)
+            : super.leave(server, failure, signal);
+    }
+}
 /** Sends the calls that only a leader serves straight to it, by the rule of `client-core/leaders.ts`. */
 export class LeaderCalls extends FetchCalls {
+    servers;
     #leaders;
     /** @param isReachable a check before each probe */
     constructor(urls, { direct, token }, isReachable, ...platform) {
         super(urls, token, ...platform);
+        this.servers = new UsualServers(urls, toLogError);
         // With TLS, the runtime may hold a client certificate, and its public roots vouch for any host. A path means a proxy.
         const isOpen = token === undefined && urls.every((url) => /^http:\/\/[^/]+$/.test(url));
         this.#leaders = new Leaders({
@@ -26,11 +33,6 @@ export class LeaderCalls extends FetchCalls {
             failureOf: this.failureOf,
             trusts: typeof direct === "function" ? (url) => direct(url) === true : () => isOpen,
             identify: async (url, signal) => (await isReachable?.(url, signal)) === false ? undefined : this.#identify(url, signal),
-            silenceOf: (url) => new LogError(`Cannot call ${url}: the server stopped responding`, {
-                code: "unavailable",
-                isRetryable: true,
-                mayBeDone: true,
-            }),
         });
     }
     post(server, method, format, body, signal, timeoutMs) {
@@ -40,32 +42,28 @@ export class LeaderCalls extends FetchCalls {
         if (!needsLeader(method) || routed === undefined)
             return super.post(server, method, format, body, signal, timeoutMs);
         const isStream = format !== "proto";
-        // Every append of this client has a producer, so every call may be repeated.
-        return this.#leaders.call(partitionOf(routed, isStream), method, true, async (attempt) => {
-            const { leader, silence } = attempt;
+        return this.#leaders.call(partitionOf(routed, isStream), async (attempt) => {
+            const { leader } = attempt;
             const url = leader?.url ?? server;
-            const ending = silence === undefined ? signal : AbortSignal.any([signal, silence]);
             const fields = leader && { [SERVER_ID_HEADER]: leader.id };
-            const answer = await super.post(url, method, format, body, ending, timeoutMs, fields);
-            // The leader may fall silent after the first message of a stream.
-            const whole = leader && isStream ? new Response(await answer.arrayBuffer()) : answer;
-            attempt.answered(url, answer.headers.get(FORWARDED_TO_HEADER));
-            return whole;
+            try {
+                const answer = await super.post(url, method, format, body, signal, timeoutMs, fields);
+                // The leader may fall silent after the first message of a stream.
+                const whole = leader && isStream ? new Response(await answer.arrayBuffer()) : answer;
+                attempt.answered(url, answer.headers.get(FORWARDED_TO_HEADER));
+                return whole;
+            }
+            catch (thrown) {
+                const error = toLogError(thrown, url);
+                if (url !== server)
+                    this.servers.directFailures.add(error);
+                throw error;
+            }
         });
     }
     async #identify(url, signal) {
-        const answer = await this.send(url + HEALTH_CHECK, {
-            method: "POST",
-            headers: { "content-type": "application/proto" },
-            body: new Uint8Array(),
-            redirect: "error",
-            signal,
-        });
-        // Another program may send a body without an end. The signal discards it.
-        if (!answer.ok || answer.headers.get("content-length") !== SERVING_BYTES)
-            return undefined;
-        const status = numberIn(new Uint8Array(await answer.arrayBuffer()), STATUS_TAG);
-        return status === SERVING ? (answer.headers.get(SERVER_ID_HEADER) ?? undefined) : undefined;
+        const { answer, isServing } = await askHealth(this.send, url, signal);
+        return isServing ? (answer.headers.get(SERVER_ID_HEADER) ?? undefined) : undefined;
     }
 }
 /** Every request for a leader names its topic in the same field. That of a stream begins with a ProduceRequest. */

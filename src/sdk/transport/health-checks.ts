@@ -1,0 +1,99 @@
+/** Applies `client-core/address-health.ts` to every request of a client. A page loads this only if it has several URLs. */
+import { onAbort } from "../../base/abortable.ts";
+import { AddressHealth, isRepeatableMethod, quietMsOf } from "../../client-core/address-health.ts";
+import { LogError } from "../log-error.ts";
+import { type Fetch, type FetchCalls, SLOW_LINE_BYTES_PER_MS } from "./fetch-calls.ts";
+
+/** A HealthCheckResponse has two bytes: a tag, and the status. */
+const STATUS_BYTES = "2";
+const SERVING = 1;
+
+/** A smaller body arrives together with its header, and delays no probe. */
+const SMALL_BYTES = 16_384;
+const SLOW_UPLOADS_MS = 60_000;
+
+/** Calls `grpc.health.v1.Health/Check` without a token. @returns no status if the response is not that of a health check */
+export async function askHealth(send: Fetch, url: string, signal: AbortSignal) {
+  const answer = await send(`${url}/grpc.health.v1.Health/Check`, {
+    method: "POST",
+    headers: { "content-type": "application/proto" },
+    body: new Uint8Array(),
+    redirect: "manual",
+    signal,
+  });
+  // Another program may send a body without an end. The signal discards it.
+  if (!answer.ok || answer.headers.get("content-length") !== STATUS_BYTES) return { answer };
+  return { answer, isServing: new Uint8Array(await answer.arrayBuffer())[1] === SERVING };
+}
+
+/** Makes the calls to an address fail as soon as it fails a check, so that they are retried elsewhere. */
+export function watchHealth(calls: FetchCalls): FetchCalls {
+  const { send, clock, urls } = calls;
+  const probe = async (url: string, signal: AbortSignal) => {
+    const { answer, isServing } = await askHealth(send, url, signal);
+    // A proxy or a rate limit may refuse the probes of a healthy server.
+    return isServing ?? answer.status < 500;
+  };
+  const health = new AddressHealth(urls, probe, clock);
+  /**
+   * With TLS, the runtime may use HTTP/2, where a probe waits behind an upload. So after a large request was given up,
+   * large requests get the time that a slow line needs, until this time.
+   */
+  let slowUntilMs = Number.NEGATIVE_INFINITY;
+
+  const sendWatched = async (url: string, method: string, ...[target, init]: Parameters<Fetch>) => {
+    // Every append of this client has a producer.
+    const isRepeatable = method.startsWith("LogService/Produce") || isRepeatableMethod(method);
+    if (health.needsCheck(url, isRepeatable)) {
+      const fault = await health.check(url, init.signal);
+      if (fault !== undefined) throw unavailable(url, fault, false);
+    }
+    const ending = new AbortController();
+    onAbort(init.signal, () => ending.abort(init.signal.reason));
+    const waitFor = async <T>(work: Promise<T>, uploadBytes = 0): Promise<T> => {
+      const slowMs = clock.monotonicMs() < slowUntilMs ? uploadBytes / SLOW_LINE_BYTES_PER_MS : 0;
+      const stop = health.watch(url, quietMsOf(method) + slowMs, (fault) => {
+        if (uploadBytes > 0) slowUntilMs = clock.monotonicMs() + SLOW_UPLOADS_MS;
+        if (isRepeatable) ending.abort(unavailable(url, fault, true));
+      });
+      try {
+        return await work;
+      } catch (thrown) {
+        if (!init.signal.aborted) health.failed();
+        throw ending.signal.aborted ? ending.signal.reason : thrown;
+      } finally {
+        stop();
+      }
+    };
+    const { length } = init.body;
+    const mayDelayProbes = length > SMALL_BYTES && url.startsWith("https:");
+    const sent = send(target, { ...init, signal: ending.signal });
+    const answer = await waitFor(sent, mayDelayProbes ? length : 0);
+    if (answer.status >= 500) health.failed();
+    if (!answer.ok) return answer;
+    health.heard(url);
+    const isSmall = Number(answer.headers.get("content-length") ?? SMALL_BYTES) < SMALL_BYTES;
+    const reader = isSmall ? undefined : answer.body?.getReader();
+    if (reader === undefined) return answer;
+    const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
+      const { done, value } = await waitFor(reader.read());
+      if (done) return controller.close();
+      health.heard(url);
+      controller.enqueue(value);
+    };
+    const body = new ReadableStream({ pull, cancel: () => reader.cancel() }, { highWaterMark: 0 });
+    return new Response(body, { headers: answer.headers });
+  };
+
+  calls.send = (target, init) => {
+    const [url = "", method] = target.split("/proglog.v1.");
+    const isWatched = method !== undefined && health.hasAlternative(url);
+    return isWatched ? sendWatched(url, method, target, init) : send(target, init);
+  };
+  return calls;
+}
+
+function unavailable(url: string, fault: string, mayBeDone: boolean): LogError {
+  const failed = { code: "unavailable", isRetryable: true, mayBeDone };
+  return new LogError(`Cannot call ${url}: ${fault}`, failed);
+}
