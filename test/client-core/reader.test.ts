@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { type Empty, EmptySchema } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { pause } from "../../src/base/pause.ts";
 import { connectCalls } from "../../src/cli/client/connect-calls.ts";
 import { ConsumedRecord } from "../../src/client-core/consumed-record.ts";
 import { type ReadMessage, read } from "../../src/client-core/reader.ts";
@@ -180,4 +181,30 @@ test("pauses grow up to two seconds, and begin small again after success", async
   assert.deepEqual(pauses, [100, 200, 400, 800, 1_600, 2_000, 2_000, 2_000, 2_000, 100]);
   stop.abort();
   await done.catch(() => {});
+});
+
+test("a read with an end fails at a stalled server that sends only heartbeats", async () => {
+  const clock = new SimClock();
+  let streamCount = 0;
+  const calls = {
+    ...connectCalls(),
+    async *consumeStream(_request: Uint8Array, signal: AbortSignal) {
+      for (streamCount += 1; ; await pause(clock, 2_500, signal)) yield [];
+    },
+  };
+  const { signal } = new AbortController();
+  const where = { topic: "orders", topicId: 3, start: { offset: 0 }, end: 5 };
+  const messages = read({
+    ...where,
+    calls,
+    clock,
+    signal,
+    random: NO_JITTER,
+    answerMs: 5_000,
+    triesMax: 1,
+  });
+  const result = Array.fromAsync(messages).then(() => "done", String);
+  for (let seconds = 0; seconds < 15; seconds += 1) await clock.advance(1_000);
+  assert.match(await Promise.race([result, "waiting"]), /stopped responding/);
+  assert.equal(streamCount, 2);
 });

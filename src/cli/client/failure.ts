@@ -68,9 +68,10 @@ function transportFailure(error: ConnectError): Failure {
   // Where no connection was made nothing was sent; else a proxy may have passed the call on.
   const isUndialed = error.cause === UNSENT || DIAL_CODES.includes(platformCodeIn(error) ?? "");
   const isUnsent = stranger === undefined ? isUndialed : stranger === NO_TLS;
+  const isClosed = CLOSED_CODES.includes(platformCodeIn(error) ?? "");
   return {
     ...nothing,
-    code: stranger === undefined ? error.code : Code.Unavailable,
+    code: stranger === undefined && !isClosed ? error.code : Code.Unavailable,
     message: stranger ?? describeTransportError(error),
     isRetryable: stranger !== undefined || CONNECTION_CODES.includes(error.code),
     isUnsent,
@@ -123,9 +124,14 @@ function describeTransportError(error: ConnectError): string {
 /** No connection was made. */
 const DIAL_CODES: readonly string[] = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH"];
 
+/** The server has closed the connection. The library reports these as internal errors. */
+const CLOSED_CODES: readonly string[] = ["EPIPE", "ERR_HTTP2_GOAWAY_SESSION"];
+
 const PLATFORM_MESSAGES: Readonly<Record<string, string>> = {
   ECONNREFUSED: "connection refused",
   ECONNRESET: CONNECTION_LOST,
+  EPIPE: CONNECTION_LOST,
+  ERR_HTTP2_GOAWAY_SESSION: "the server closed the connection",
   ENOTFOUND: "no such host",
   EAI_AGAIN: "the host name cannot be resolved at the moment",
   ETIMEDOUT: "connection timed out",

@@ -1,5 +1,7 @@
 import { Code, ConnectError, type Interceptor, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
+import { CONNECTION_LIMIT_TEXT } from "../../base/connection-limit.ts";
+import { unsentError } from "./failure.ts";
 
 /**
  * Bytes that a connection and each of its streams may have under way to us.
@@ -68,23 +70,21 @@ export function connect(
 }
 
 type Request = Http2SessionManager["request"];
+type Stream = Awaited<ReturnType<Request>>;
 
 /**
- * Adds two things to the library's connection: the connection's own window, for
- * which there is no setting, and an end to calls that it would wait on for ever.
+ * Adds three things to the library's connection: the connection's own window, for which there is no setting, the reason
+ * for which a server has refused it, and an end to calls that it would wait on for ever.
  */
 class WideSessionManager extends Http2SessionManager {
-  readonly #widened = new WeakSet<object>();
+  /** The open streams of each connection. */
+  readonly #streams = new WeakMap<object, Set<Stream>>();
 
   override async request(...call: Parameters<Request>): ReturnType<Request> {
     const stream = await super.request(...call);
     const { session } = stream;
-    if (session !== undefined && !this.#widened.has(session)) {
-      this.#widened.add(session);
-      session.setLocalWindowSize(WINDOW_BYTES);
-      // Its streams report it; without a listener it would end the process.
-      session.on("error", () => {});
-    }
+    const streams = session && (this.#streams.get(session) ?? this.#adopt(session));
+    streams?.add(stream);
     // A stream that closes without an error and without an answer (the server ended the
     // connection in good order) is no event to the library.
     let isAnswered = false;
@@ -92,6 +92,7 @@ class WideSessionManager extends Http2SessionManager {
       isAnswered = true;
     });
     stream.once("close", () => {
+      streams?.delete(stream);
       if (isAnswered || stream.rstCode !== 0) return;
       stream.emit(
         "error",
@@ -99,6 +100,21 @@ class WideSessionManager extends Http2SessionManager {
       );
     });
     return stream;
+  }
+
+  #adopt(session: NonNullable<Stream["session"]>): Set<Stream> {
+    const streams = new Set<Stream>();
+    this.#streams.set(session, streams);
+    session.setLocalWindowSize(WINDOW_BYTES);
+    // Its streams report it; without a listener it would end the process.
+    session.on("error", () => {});
+    // The errors that the runtimes give to the streams lack this text.
+    session.on("goaway", (_code, _lastId, text) => {
+      if (`${text}` !== CONNECTION_LIMIT_TEXT) return;
+      const message = `${text}; retry later, or raise --connections-max on the server`;
+      for (const stream of streams) stream.emit("error", unsentError(message));
+    });
+    return streams;
   }
 }
 

@@ -1,4 +1,5 @@
 import type { Socket } from "node:net";
+import { CONNECTION_LIMIT_TEXT } from "../../base/connection-limit.ts";
 import type { Clock } from "../../base/environment.ts";
 import { MIB } from "../../base/units.ts";
 import { freeChunk, isFreeable } from "../../platform/socket-chunks.ts";
@@ -331,10 +332,7 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
   /** Before the stream counts as processed: the client may then repeat its call elsewhere. */
   #checkOrigin(head: RequestHead | undefined): void {
     if (head === undefined || this.#port.context.isFromServer?.(head) !== true) {
-      throw new ConnectionError(
-        h2.ENHANCE_YOUR_CALM,
-        "the server has reached its connection limit",
-      );
+      throw new ConnectionError(h2.ENHANCE_YOUR_CALM, CONNECTION_LIMIT_TEXT);
     }
     this.#onServer?.();
     this.#onServer = undefined;
