@@ -6,8 +6,10 @@ import { countTopics } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../metadata/catalogue-topics.ts";
+import { PINNED_PLACEMENT_LEVEL } from "../metadata/feature-levels.ts";
 import { ClusterLayout, type KnownServers } from "../metadata/layout.ts";
 import type { Member, MemberState, PartitionPlacement, ReplicaPlace } from "../metadata/members.ts";
+import { misplacementTest } from "../metadata/misplacement.ts";
 import { replicaCountOf, voterCountOf } from "../metadata/placement.ts";
 import {
   checkRemoval,
@@ -98,9 +100,10 @@ export class NodeView implements ClusterView {
   }
 
   /** The cluster as plans see it: who leads what, and which servers are up, as far as it is known here. */
-  layout(): ClusterLayout {
+  layout(dead?: KnownServers["dead"]): ClusterLayout {
     const { directory, replicas, settings, catalogue } = this.#node;
     const known: KnownServers = {
+      dead,
       isUp: (nodeId) => directory.isUp(nodeId) !== false,
       leaderOf: (partitionId) => {
         const leader = replicas.replica(partitionId)?.raft.leaderReplicaId;
@@ -190,7 +193,10 @@ export class NodeView implements ClusterView {
   underReplicated(): readonly CatalogueEntry[] {
     const { state } = this.#node.catalogue;
     const serverCount = this.#activeCount;
-    return state.entries().filter((entry) => this.#isUnderReplicated(entry, serverCount));
+    const layout = this.layout();
+    return state
+      .entries()
+      .filter((entry) => this.#isUnderReplicated(entry, layout.factorOf(entry), serverCount));
   }
 
   isDown(nodeId: string): boolean {
@@ -287,8 +293,11 @@ export class NodeView implements ClusterView {
     const entry = this.#node.catalogue.state.get(topic);
     if (entry === undefined) throw topicNotFound(topic);
     const request = { partitionId: entry.id, sourceNodeId, targetNodeId };
-    const change = planMove(this.layout(), request);
-    await this.#node.catalogue.propose({ kind: "place", ...change }, { caller });
+    const layout = this.layout();
+    const change = planMove(layout, request);
+    const isPinned =
+      this.#node.hasLevel(PINNED_PLACEMENT_LEVEL) && misplacementTest(layout)(change.places);
+    await this.#node.catalogue.propose({ kind: isPinned ? "pin" : "place", ...change }, { caller });
   }
 
   async rebalance(validateOnly: boolean, { caller }: Waiting): Promise<RebalancePlan> {
@@ -418,13 +427,12 @@ export class NodeView implements ClusterView {
   }
 
   /** @param serverCount those that hold replicas: that there are too few of them is no reason to wait */
-  #isUnderReplicated(entry: CatalogueEntry, serverCount: number): boolean {
-    const { directory, settings } = this.#node;
+  #isUnderReplicated(entry: CatalogueEntry, factor: number, serverCount: number): boolean {
+    const { directory } = this.#node;
     const { id, replicas, leaving } = entry;
     if (this.#health.stuck.has(id) || this.#node.replicas.damage(id) !== undefined) return true;
     const isDown = ({ nodeId }: ReplicaPlace) => directory.isUp(nodeId) === false;
     if (leaving.length > 0 || replicas.some(isDown)) return true;
-    const factor = entry.replicationFactor || settings.topicDefaults.replicationFactor;
     if (replicas.length < replicaCountOf(factor, serverCount)) return true;
     // Those that shall vote may be copying still. Of a topic that has no replica here others know.
     const voters =

@@ -78,6 +78,8 @@ import {
 
 const COMMAND_VERSION = 2;
 
+const PLACE = struct({ partitionId: INTEGER, placementVersion: INTEGER, places: PLACES });
+
 /**
  * What the Raft entries of `_cluster` hold. Each begins
  *
@@ -102,7 +104,7 @@ const COMMANDS = {
    * Says where all replicas of a partition shall be. For `_cluster` too, which has one on every member.
    * `placementVersion` is that of the placement that was planned from.
    */
-  place: [8, struct({ partitionId: INTEGER, placementVersion: INTEGER, places: PLACES })],
+  place: [8, PLACE],
   /**
    * A replica that was leaving belongs to its partition no more. `placementVersion` is that of the placement that it
    * leaves by: had it been wanted again since, it would not have left.
@@ -129,6 +131,8 @@ const COMMANDS = {
   archive: [17, SERVER_ARCHIVE],
   /** Says which default retention a member has. Of level 16. */
   retention: [25, SERVER_RETENTION],
+  /** As `place`, and the partition is pinned until a `place` changes it. Of level 17. */
+  pin: [26, PLACE],
 } as const;
 
 /** A command before it has its entry, and with that the leader's clock. */
@@ -223,7 +227,9 @@ const SNAPSHOT_VERSION_BEFORE_KAFKA = 5;
 const SNAPSHOT_VERSION_BEFORE_ARCHIVE = 6;
 const SNAPSHOT_VERSION_BEFORE_GROWTH = 7;
 const SNAPSHOT_VERSION_BEFORE_RETENTION = 8;
-const SNAPSHOT_VERSION = 9;
+const SNAPSHOT_VERSION_BEFORE_PINS = 9;
+const SNAPSHOT_VERSION = 10;
+const PINNED_IDS = listOf(INTEGER);
 const RETENTIONS = listOf(SERVER_RETENTION);
 const FIRST_REPLICA_ID = CATALOGUE_REPLICA_ID + 1;
 /** The highest replication factor that a topic can have. */
@@ -427,6 +433,11 @@ export class CatalogueState {
     return this.#topics.replicaCount(nodeId);
   }
 
+  /** See {@link TopicTable.replicationFactors}. */
+  replicationFactors(): number[] {
+    return this.#topics.replicationFactors();
+  }
+
   /** The partitions of all topics, in name order (by UTF-16 units, which for names is byte order). */
   entries(): readonly CatalogueEntry[] {
     return this.#topics.all();
@@ -475,6 +486,7 @@ export class CatalogueState {
       case "target":
         return this.#target(command);
       case "place":
+      case "pin":
         return this.#place(command);
       case "left":
         return this.#left(command);
@@ -612,7 +624,8 @@ export class CatalogueState {
     return { kind: "targeted" };
   }
 
-  #place({ partitionId, placementVersion, places }: CommandOf<"place">): CatalogueOutcome {
+  #place(command: CommandOf<"place" | "pin">): CatalogueOutcome {
+    const { kind, partitionId, placementVersion, places } = command;
     const partition = this.partition(partitionId);
     if (partition?.placementVersion !== placementVersion || !this.#canHold(places, partitionId)) {
       return refuse("PLACEMENT_STALE", { topicId: partitionId });
@@ -620,6 +633,7 @@ export class CatalogueState {
     if (isSamePlacement(partition.replicas, places)) return { kind: "placed", partition };
     const changed = changePartition(partition, places, () => this.#giveReplicaId());
     this.#setPartition(partitionId, changed);
+    this.#topics.setPinned(partitionId, kind === "pin");
     return { kind: "placed", partition: changed };
   }
 
@@ -764,7 +778,7 @@ export class CatalogueState {
   /**
    * The state as a checkpoint holds it:
    *
-   *     [version u8 = 9][feature level varint][next topic id varint][next replica id varint]
+   *     [version u8 = 10][feature level varint][next topic id varint][next replica id varint]
    *     [last time varint]
    *     [cluster id: length varint, UTF-8][placement of _cluster: see PARTITION]
    *     [member count varint] and per member, by id: [server: see SERVER][state u8]
@@ -774,11 +788,13 @@ export class CatalogueState {
    *     [Kafka's state: see KafkaState.write]
    *     [the continuous archive: see ArchiveState.write]
    *     [count varint] and the default retention of members: see SERVER_RETENTION
+   *     [count varint] and the IDs of the pinned partitions
    *     [the topics that have grown: see TopicTable.writeGenerations]
    *     [topic count varint] and the topics by name: see TOPIC_ENTRY
    *     [skipped topic ids, from feature level 8 on: see writeSkipped]
    *
-   * If no member has a default retention, that list is left out and the version is 8, or 7 if no topic has grown either.
+   * If no partition is pinned, that list is left out and the version is 9. If no member has a default retention either,
+   * that list is left out too and the version is 8, or 7 if no topic has grown.
    * At feature levels 10 and 11 the version is 6, and the archive is left out.
    * At level 9 the version is 5, and Kafka's state is left out too. At levels 3 to 8 the version is 4, and the keys
    * for tickets are left out too. At level 2 the version is 3, and access is left out too.
@@ -801,7 +817,9 @@ export class CatalogueState {
     const olderVersion = this.#topics.hasGenerations
       ? SNAPSHOT_VERSION_BEFORE_RETENTION
       : versionOf(featureLevel);
-    const version = this.#retentions.size > 0 ? SNAPSHOT_VERSION : olderVersion;
+    const unpinnedVersion = this.#retentions.size > 0 ? SNAPSHOT_VERSION_BEFORE_PINS : olderVersion;
+    const pinnedIds = this.#topics.pinnedIds();
+    const version = pinnedIds.length > 0 ? SNAPSHOT_VERSION : unpinnedVersion;
     writer.u8(version);
     if (featureLevel >= FIRST_GUARDED_LEVEL) writer.varint(featureLevel);
     writer.varint(this.#nextTopicId).varint(this.#nextReplicaId).varint(this.#lastTimeUs);
@@ -819,6 +837,7 @@ export class CatalogueState {
     if (featureLevel >= ARCHIVE_STATE_LEVEL) this.#archive.write(writer);
     if (version > SNAPSHOT_VERSION_BEFORE_RETENTION)
       RETENTIONS.write(writer, [...this.#retentions.values()]);
+    if (version > SNAPSHOT_VERSION_BEFORE_PINS) PINNED_IDS.write(writer, pinnedIds);
     if (version > SNAPSHOT_VERSION_BEFORE_GROWTH) this.#topics.writeGenerations(writer);
     return writer.varint(this.#topics.size);
   }
@@ -842,7 +861,9 @@ export class CatalogueState {
     if (version > SNAPSHOT_VERSION_BEFORE_ARCHIVE) state.#archive = ArchiveState.read(reader);
     if (version > SNAPSHOT_VERSION_BEFORE_RETENTION)
       state.#retentions = new Map(RETENTIONS.read(reader).map((one) => [one.nodeId, one]));
+    const pinnedIds = version > SNAPSHOT_VERSION_BEFORE_PINS ? PINNED_IDS.read(reader) : [];
     state.#topics.read(reader, version > SNAPSHOT_VERSION_BEFORE_GROWTH);
+    for (const id of pinnedIds) state.#topics.setPinned(id, true);
     if (state.featureLevel >= SKIPPED_IDS_LEVEL) state.#skippedIds = readSkipped(reader);
     if (reader.remaining > 0) {
       throw new MalformedBytesError(`The cluster metadata has ${reader.remaining} trailing bytes`);

@@ -46,6 +46,8 @@ export type CatalogueEntry = Decoded<typeof ENTRY_FIELDS> & {
   readonly restoreSource?: string;
   /** Set if the topic has grown. All of its entries share the list, which is stored once. */
   readonly generations?: StoredGenerations;
+  /** An operator has moved its replicas into one zone or onto one machine, so they are not moved apart automatically. */
+  readonly isPinned?: boolean;
 };
 
 /** {@link ENTRY_FIELDS}, and for a partition `[restore source: text]`, which is empty if there is none. */
@@ -81,6 +83,9 @@ export class TopicTable {
   readonly #topicNames = new SortedNames();
   /** By node: replicas that are wanted there. */
   readonly #replicaCounts = new Map<string, number>();
+  /** The number of the clients' partitions with each replication factor. */
+  readonly #factorCounts = new Map<number, number>();
+  readonly #pinnedIds = new Set<number>();
   #encodedBytes = 0;
   /** See {@link all}; undefined after a change. */
   #all: readonly CatalogueEntry[] | undefined;
@@ -180,6 +185,23 @@ export class TopicTable {
     for (const id of topicIdsOf(topic.id, topic.generations)) this.#partitionedNames.delete(id);
   }
 
+  /** The replication factors that the clients' topics have. 0 stands for the default. */
+  replicationFactors(): number[] {
+    return [...this.#factorCounts].filter(([, count]) => count > 0).map(([factor]) => factor);
+  }
+
+  /** In ascending order. */
+  pinnedIds(): number[] {
+    return [...this.#pinnedIds].sort((left, right) => left - right);
+  }
+
+  setPinned(topicId: number, isPinned: boolean): void {
+    const entry = this.byId(topicId);
+    if (entry === undefined || this.#pinnedIds.has(topicId) === isPinned) return;
+    const { isPinned: _, ...unpinned } = entry;
+    this.set(isPinned ? { ...entry, isPinned } : unpinned);
+  }
+
   get hasGenerations(): boolean {
     return this.#generations.size > 0;
   }
@@ -220,6 +242,11 @@ export class TopicTable {
 
   #count(entry: CatalogueEntry, change: 1 | -1): void {
     this.#all = undefined;
+    const { id, name, replicationFactor: factor } = entry;
+    if (!isServerTopic(name))
+      this.#factorCounts.set(factor, (this.#factorCounts.get(factor) ?? 0) + change);
+    if (entry.isPinned && change > 0) this.#pinnedIds.add(id);
+    else this.#pinnedIds.delete(id);
     TOPIC_ENTRY.write(MEASURED.reset(), entry);
     this.#encodedBytes += change * MEASURED.bytes.length;
     assertShared(this.#encodedBytes >= 0, "The topics have a negative encoded size");

@@ -40,6 +40,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *     level 16 topics: the commands `sizes` and `restore-sparse`, and the section of sizes
  *              transactions: the command `keep-id`, and fences that outlast an eviction. Archives: numbered visits
  *              the catalogue: command `retention`, state version 9. Servers: copies with runs of removed records
+ *     level 17 the catalogue: command `pin`, state version 10. Transactions: delegated IDs, and the call `commit`
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -54,7 +55,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 16;
+export const FEATURE_LEVEL = 17;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
@@ -120,6 +121,12 @@ export const NUMBERED_VISITS_LEVEL = 16;
 export const RETENTION_LEVEL = 16;
 /** Copies and restores store consecutive removed records as one frame. */
 export const SPARSE_COPY_LEVEL = 16;
+/** Servers of this level plan up to seven voters for the system partitions. It need not be in force for that. */
+export const SYSTEM_VOTERS_LEVEL = 17;
+/** The catalogue records which placements an operator has chosen, so the others can be repaired. */
+export const PINNED_PLACEMENT_LEVEL = 17;
+/** A partition can delegate a native transaction to one with more voters. */
+export const DELEGATION_LEVEL = 17;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

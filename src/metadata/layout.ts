@@ -1,11 +1,10 @@
 import { parsePartitionName } from "../base/partitions.ts";
-import { CLUSTER_TOPIC_NAME } from "../topics/names.ts";
+import { CLUSTER_TOPIC_NAME, TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "./catalogue-state.ts";
 import type { CatalogueEntry } from "./catalogue-topics.ts";
+import { SYSTEM_VOTERS_LEVEL } from "./feature-levels.ts";
 import type { Member, PartitionPlacement } from "./members.ts";
-
-/** `_cluster` has no more voters: each must answer before the cluster changes. */
-export const CLUSTER_VOTER_COUNT_MAX = 3;
+import { SYSTEM_VOTERS_MIN, systemVoterCount } from "./system-voters.ts";
 
 export interface PlannedPartition extends Omit<PartitionPlacement, "initial"> {
   readonly partitionId: number;
@@ -14,6 +13,8 @@ export interface PlannedPartition extends Omit<PartitionPlacement, "initial"> {
   readonly topic: string | undefined;
   /** How many servers shall hold it, if there are so many. Of `_cluster`, which all hold: how many shall vote. */
   readonly replicationFactor: number;
+  /** See `CatalogueEntry.isPinned`. */
+  readonly isPinned: boolean;
 }
 
 /** See `PreferredLeaders`. */
@@ -23,6 +24,8 @@ interface LeaderPreference {
 
 export interface KnownServers {
   readonly isUp: (nodeId: string) => boolean;
+  /** The servers that have been down for longer than a restart takes. Only the catalogue's leader tracks them. */
+  readonly dead?: ReadonlySet<string> | undefined;
   /** Node that leads the partition; undefined: not known. */
   readonly leaderOf: (partitionId: number) => string | undefined;
 }
@@ -49,6 +52,27 @@ export class ClusterLayout {
 
   get members(): readonly Member[] {
     return this.#state.members();
+  }
+
+  /** False while an older server may lead the catalogue, because it would undo the plans for the system partitions. */
+  get hasSystemRules(): boolean {
+    return this.#state.featureLevelKnown >= SYSTEM_VOTERS_LEVEL;
+  }
+
+  /** How many voters a system partition shall have, if there are so many servers. See `system-voters.ts`. */
+  get systemFactor(): number {
+    if (!this.hasSystemRules) return SYSTEM_VOTERS_MIN;
+    const factors = this.#state.replicationFactors().map((own) => own || this.#replicationFactor);
+    return systemVoterCount(this.members, Math.max(0, ...factors));
+  }
+
+  /** How many servers shall hold a partition, if there are so many. */
+  factorOf({
+    name,
+    replicationFactor,
+  }: Pick<CatalogueEntry, "name" | "replicationFactor">): number {
+    if (name === TRANSACTIONS_TOPIC_NAME && this.hasSystemRules) return this.systemFactor;
+    return replicationFactor || this.#replicationFactor;
   }
 
   /** Replicas of topics that a member holds, or shall hold. */
@@ -87,10 +111,19 @@ export class ClusterLayout {
   }
 
   #topic(entry: CatalogueEntry): PlannedPartition {
-    const { id: partitionId, name, placementVersion, replicas, leaving } = entry;
+    const { id: partitionId, name, placementVersion, replicas, leaving, isPinned = false } = entry;
     const topic = parsePartitionName(name)?.topic;
-    const replicationFactor = entry.replicationFactor || this.#replicationFactor;
-    return { partitionId, name, topic, placementVersion, replicas, leaving, replicationFactor };
+    const replicationFactor = this.factorOf(entry);
+    return {
+      partitionId,
+      name,
+      topic,
+      placementVersion,
+      replicas,
+      leaving,
+      replicationFactor,
+      isPinned,
+    };
   }
 
   get #cluster(): PlannedPartition {
@@ -101,7 +134,8 @@ export class ClusterLayout {
       partitionId,
       name,
       topic: undefined,
-      replicationFactor: CLUSTER_VOTER_COUNT_MAX,
+      replicationFactor: this.systemFactor,
+      isPinned: false,
     };
   }
 }

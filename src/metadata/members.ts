@@ -36,6 +36,16 @@ export interface Member extends ServerInfo {
   readonly clusterReplicaId: number;
 }
 
+/** A server without a zone shares it with no other. */
+export function zoneOf({ nodeId, zone }: Member): string {
+  return zone || `\0${nodeId}`;
+}
+
+/** Servers whose advertised addresses differ only in the port are on the same machine. */
+export function machineOf({ nodeId, address }: Member): string {
+  return address.replace(/:\d+$/, "").toLowerCase() || `\0${nodeId}`;
+}
+
 /** Judged when a command is applied: a rule that changes here makes replicas differ. */
 export const SERVER_TEXTS = {
   nodeId: /^[a-zA-Z0-9._-]{1,64}$/,

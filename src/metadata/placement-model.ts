@@ -1,5 +1,5 @@
 import type { ClusterLayout } from "./layout.ts";
-import type { Member } from "./members.ts";
+import { machineOf, zoneOf } from "./members.ts";
 
 /** A replica in the same zone counts more than all other replicas on the same machine. */
 const ZONE_WEIGHT = 1_000;
@@ -24,11 +24,10 @@ export class PlacementModel {
   constructor(layout: ClusterLayout) {
     this.#layout = layout;
     for (const member of layout.members) {
-      const { nodeId, zone, state } = member;
+      const { nodeId, state } = member;
       this.#nodes.set(nodeId, {
-        // A server without a zone or an address shares it with no other.
-        zone: zone || `\0${nodeId}`,
-        machine: machineOf(member) || `\0${nodeId}`,
+        zone: zoneOf(member),
+        machine: machineOf(member),
         isActive: state === "active",
         replicaCount: layout.replicaCount(nodeId),
       });
@@ -42,6 +41,11 @@ export class PlacementModel {
 
   active(): string[] {
     return this.all().filter((nodeId) => this.isActive(nodeId));
+  }
+
+  /** The active servers that are up. */
+  available(): string[] {
+    return this.active().filter((nodeId) => this.isUp(nodeId));
   }
 
   isActive(nodeId: string): boolean {
@@ -97,11 +101,6 @@ export class PlacementModel {
     }
     return shares;
   }
-}
-
-/** Servers whose advertised addresses differ only in the port are on the same machine. */
-function machineOf({ address }: Member): string {
-  return address.replace(/:\d+$/, "").toLowerCase();
 }
 
 /**

@@ -1,3 +1,4 @@
+import { TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
 import { CATALOGUE_PARTITION_ID } from "./catalogue-state.ts";
 import type { ClusterLayout, PlannedPartition } from "./layout.ts";
 import { isSamePlacement, type WantedPlace } from "./members.ts";
@@ -76,9 +77,8 @@ function planNew(
 
 /**
  * What must change so that a partition is where it should be: a topic on as many servers as it shall have (more as
- * servers join, with as many voters) and on none that drains, `_cluster` with up to three voters. Nothing moves for
- * balance. A server that is down gets nothing new, and loses nothing. Whether something must change does not
- * depend on other partitions.
+ * servers join, with as many voters) and on none that drains. Nothing moves for balance. A server that is down gets
+ * nothing new, and keeps its replicas of topics. Whether a topic must change does not depend on other partitions.
  *
  * @param model of the layout, for callers that check many partitions. It is not changed
  * @returns undefined when nothing must
@@ -89,7 +89,9 @@ export function planChange(
   model = new PlacementModel(layout),
 ): PlaceProposal | undefined {
   if (partition.partitionId === CATALOGUE_PARTITION_ID)
-    return changed(partition, planCluster(new PlacementModel(layout), partition));
+    return changed(partition, planCluster(layout, model, partition));
+  if (partition.name === TRANSACTIONS_TOPIC_NAME && layout.hasSystemRules)
+    return proposalOf(model, { partition, nodeIds: planSystemNodes(layout, partition) });
   return proposalOf(model, { partition, nodeIds: planNodes(model, partition) });
 }
 
@@ -161,19 +163,24 @@ function fill(
   }
 }
 
-/** Drops one: what drains first, then what is new, learners, those with neighbours, those that hold most. */
+/** Drops one: what drains first, then what is new, what is down, learners, those with neighbours, those that hold most. */
 function drop(
   model: PlacementModel,
   nodeIds: string[],
   { partitionId, topic, replicas }: PlannedPartition,
 ): void {
   const leader = model.leaderOf(partitionId);
+  const voters = replicas.filter(({ role }) => role === "voter");
+  const hasQuorum = voters.filter(({ nodeId }) => model.isUp(nodeId)).length > voters.length / 2;
   const worst = smallest(nodeIds, (nodeId) => {
     const role = replicas.find((place) => place.nodeId === nodeId)?.role;
     return [
       nodeId === leader ? 1 : 0,
       model.isActive(nodeId) ? 1 : 0,
-      role === undefined ? 0 : { voter: 2, learner: 1 }[role],
+      role === undefined ? 0 : 1,
+      // Without a quorum, the replicas that are down may be the only complete ones.
+      model.isUp(nodeId) || !hasQuorum ? 1 : 0,
+      role === "voter" ? 1 : 0,
       -model.crowding(nodeId, nodeIds),
       -model.shareOf(topic, nodeId),
       -model.replicaCount(nodeId),
@@ -182,14 +189,34 @@ function drop(
   if (worst !== undefined) nodeIds.splice(nodeIds.indexOf(worst), 1);
 }
 
-/** Every member holds `_cluster`; active ones vote, as many as may. Votes move apart unasked, since no data is copied. */
-function planCluster(model: PlacementModel, cluster: PlannedPartition): readonly WantedPlace[] {
+/** The servers that shall vote in a system partition. It has little or no data to copy, so its votes move at once. */
+function planSystemNodes(layout: ClusterLayout, partition: PlannedPartition): string[] {
+  const model = new PlacementModel(layout);
+  const plan = planPartition(model, partition);
+  const available = model.available();
+  const isUp = (nodeId: string) => model.isUp(nodeId);
+  const count = plan.nodeIds.length;
+  // Without a quorum, the change could not be carried out.
+  if (plan.nodeIds.filter(isUp).length > count / 2) {
+    const living = plan.nodeIds.filter((nodeId) => !layout.known.dead?.has(nodeId));
+    for (const candidates of [available, plan.nodeIds])
+      fill(model, living, candidates, count, (nodeId) => [model.replicaCount(nodeId)]);
+    plan.nodeIds = living;
+  }
+  if (plan.nodeIds.every(isUp) && !partition.isPinned) separate(model, plan, available);
+  return plan.nodeIds;
+}
+
+/** Every member holds `_cluster`, so only the roles are planned. */
+function planCluster(
+  layout: ClusterLayout,
+  model: PlacementModel,
+  cluster: PlannedPartition,
+): readonly WantedPlace[] {
   if (model.active().length === 0) return cluster.replicas;
   const voters = cluster.replicas.filter(({ role }) => role === "voter");
   const candidates = { ...cluster, replicas: voters };
-  const plan = planPartition(model, candidates);
-  if (plan.nodeIds.every((nodeId) => model.isUp(nodeId))) separate(model, plan);
-  const roles = withRoles(plan.nodeIds, votersFirst(model, candidates));
+  const roles = withRoles(planSystemNodes(layout, candidates), votersFirst(model, candidates));
   return cluster.replicas.map(({ nodeId }) => ({
     nodeId,
     role: roles.find((place) => place.nodeId === nodeId)?.role ?? "learner",

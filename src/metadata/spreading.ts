@@ -23,8 +23,9 @@ export interface Spreadable {
 export function spread(model: PlacementModel, plans: readonly Spreadable[]): void {
   const topics = Map.groupBy(plans, ({ topic }) => topic);
   topics.delete(undefined);
+  const targets = model.available();
   for (let isMoved = true; isMoved; ) {
-    for (const plan of plans) separate(model, plan);
+    for (const plan of plans) separate(model, plan, targets);
     isMoved = false;
     for (const [topic, partitions] of topics) {
       if (evenOut(model, partitions, (nodeId) => model.shareOf(topic, nodeId))) isMoved = true;
@@ -33,19 +34,15 @@ export function spread(model: PlacementModel, plans: readonly Spreadable[]): voi
   }
 }
 
-/** Moves replicas that share a zone or a machine apart, as far as there are servers for that. */
-export function separate(model: PlacementModel, plan: Spreadable): void {
+/** Moves replicas that share a zone or a machine apart, as far as the `targets` allow. */
+export function separate(
+  model: PlacementModel,
+  plan: Spreadable,
+  targets: readonly string[],
+): void {
   const { partitionId, topic } = plan;
   for (;;) {
-    const { nodeIds } = plan;
-    const crowded = nodeIds.filter((nodeId) => model.crowding(nodeId, nodeIds) > 0);
-    if (crowded.length === 0) return;
-    const free = model.active().filter((nodeId) => model.isUp(nodeId) && !nodeIds.includes(nodeId));
-    const moves = crowded.flatMap((source) =>
-      free
-        .map((target) => ({ source, target, gain: gainOf(model, plan, source, target) }))
-        .filter(({ gain }) => gain > 0),
-    );
+    const moves = separatingMoves(model, plan.nodeIds, targets);
     const best = smallest(moves, ({ source, target, gain }) => [
       -gain,
       source === model.leaderOf(partitionId) ? 1 : 0,
@@ -55,6 +52,21 @@ export function separate(model: PlacementModel, plan: Spreadable): void {
     if (best === undefined) return;
     move(model, plan, best.source, best.target);
   }
+}
+
+/** The moves of one replica to one of the `targets` that would lower the crowding of a partition, and by how much. */
+export function separatingMoves(
+  model: PlacementModel,
+  nodeIds: readonly string[],
+  targets: readonly string[],
+): { source: string; target: string; gain: number }[] {
+  const crowded = nodeIds.filter((nodeId) => model.crowding(nodeId, nodeIds) > 0);
+  return crowded.flatMap((source) =>
+    targets
+      .filter((target) => !nodeIds.includes(target))
+      .map((target) => ({ source, target, gain: gainOf(model, nodeIds, source, target) }))
+      .filter(({ gain }) => gain > 0),
+  );
 }
 
 /**
@@ -126,13 +138,13 @@ function canMove(model: PlacementModel, plan: Spreadable, source: string, target
   if (!nodeIds.includes(source) || nodeIds.includes(target)) return false;
   if (topic !== undefined && model.shareOf(topic, source) <= model.shareOf(topic, target))
     return false;
-  return gainOf(model, plan, source, target) >= 0;
+  return gainOf(model, nodeIds, source, target) >= 0;
 }
 
 /** By how much a move would lower the crowding of a partition. */
 function gainOf(
   model: PlacementModel,
-  { nodeIds }: Spreadable,
+  nodeIds: readonly string[],
   source: string,
   target: string,
 ): number {

@@ -1,11 +1,11 @@
 /*
  * How a cluster changes. Each topic is a partition with replicas on some nodes. Partition 0, named `_cluster`, is the
  * catalogue: it lists the members, the topics and the intended places of their replicas. It has a replica on every node, and
- * up to three of those are voters. ADR 12 gives the reasons.
+ * up to seven of those are voters. ADRs 12 and 82 give the reasons.
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | `metadata/placement.ts` | The leader of `_cluster` plans where a partition's replicas belong, and proposes the plan. |
+ * | 1 | `placer.ts` | The leader of `_cluster` plans where a partition's replicas belong, and proposes the plan. |
  * | 2 | `metadata/catalogue-state.ts` | The command changes the catalogue and nothing else. |
  * | 3 | `../replicas/reconciler.ts` | Each node creates the replicas that it should have, and deletes the others. |
  * | 4 | `membership.ts` | Each partition's leader adds learners, promotes them when they have caught up, and removes old replicas. |
@@ -38,8 +38,7 @@ import {
   KAFKA_LEVEL,
   RETENTION_LEVEL,
 } from "../../metadata/feature-levels.ts";
-import { type PlaceProposal, planChange, planTopic } from "../../metadata/placement.ts";
-import { PlacementModel } from "../../metadata/placement-model.ts";
+import { planTopic } from "../../metadata/placement.ts";
 import { planLeaders } from "../../metadata/rebalance.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
@@ -52,15 +51,14 @@ import { joinCluster } from "../startup/bootstrap.ts";
 import type { Survey } from "../status/survey.ts";
 import { callerOf } from "../waiting.ts";
 import { MembershipController } from "./membership.ts";
+import { Placer } from "./placer.ts";
+import { announceReplicationFactors } from "./replication-factors.ts";
 import { TransferBackoff } from "./transfer-backoff.ts";
 
 /** Time between two rounds when nothing changes. */
 const ROUND_MS = 500;
 /** Time from a change to the next round: other changes may follow at once. */
 const CHANGED_MS = 10;
-
-/** Placements that are changed in one round: moving their replicas takes longer than a round. */
-const CHANGES_PER_ROUND = 8;
 
 /** Leadership transfers for balance that are in progress at a time. */
 const TRANSFERS_AT_ONCE = 16;
@@ -100,6 +98,7 @@ export class ControlLoop {
   readonly #view: NodeView;
   readonly #membership: MembershipController;
   readonly #transfers = new TransferBackoff();
+  readonly #placer: Placer;
   readonly #steps: readonly Step[];
   readonly #stopping = new AbortController();
   #cancelRound: (() => void) | undefined;
@@ -112,9 +111,6 @@ export class ControlLoop {
   readonly #unreconciled = new Set<number>();
   /** Partitions whose members may not be what the catalogue wants. */
   readonly #unsettled = new Set<number>();
-  readonly #unplaced = new Set<number>();
-  /** Which members were up when that was found out of the others. */
-  #placedFor = "";
   /** Counts the changes of the catalogue and of the replicas here. Steps that look at all partitions wait for one. */
   #changeCount = 0;
   /** {@link #changeCount} when all topics had a leader. */
@@ -138,6 +134,7 @@ export class ControlLoop {
   constructor(node: LocalNode, view: NodeView, health: ReplicaHealth, survey: Survey) {
     this.#node = node;
     this.#view = view;
+    this.#placer = new Placer(node, view);
     this.#membership = new MembershipController(node.logger, node.catalogue);
     const nowMs = node.clock.monotonicMs();
     this.#ledMs = nowMs;
@@ -160,6 +157,12 @@ export class ControlLoop {
       { name: "create and delete replicas", run: () => this.#reconcile() },
       { name: "change the members of Raft groups", run: () => this.#settleMembers() },
       { name: "place replicas", run: () => this.#place() },
+      {
+        name: "announce replication factors",
+        run: () => announceReplicationFactors(node, callerOf(signal)),
+        everyMs: 10_000,
+      },
+      { name: "repair placements", run: () => this.#placer.repair(), everyMs: 2_000 },
       // So that elections can settle, and all servers see the result.
       { name: "balance leaders", run: () => this.#balanceLeaders(), everyMs: 10_000 },
       {
@@ -202,7 +205,7 @@ export class ControlLoop {
 
   /** The leader or the members of a partition have changed. */
   partitionChanged(partitionId: number): void {
-    this.#unplaced.add(partitionId);
+    this.#placer.changed(partitionId);
     this.#unsettled.add(partitionId);
     this.#hurry();
   }
@@ -259,7 +262,7 @@ export class ControlLoop {
   #addChanged(partitionIds: Iterable<number>): void {
     for (const partitionId of partitionIds) {
       this.#unreconciled.add(partitionId);
-      this.#unplaced.add(partitionId);
+      this.#placer.changed(partitionId);
       this.#unsettled.add(partitionId);
       const partition = this.#node.replicas.topic(partitionId)?.partition;
       if (partition !== undefined) this.#wakeLeaderless(partition);
@@ -397,30 +400,7 @@ export class ControlLoop {
   async #place(): Promise<void> {
     if (!this.#node.catalogue.isLedHere || this.#node.catalogue.state.clusterId === "") return;
     await this.#createDefaultTopic();
-    for (let changeCount = 0; changeCount < CHANGES_PER_ROUND; changeCount += 1) {
-      const change = this.#nextChange();
-      if (change === undefined) return;
-      await this.#node.catalogue.propose({ kind: "place", ...change });
-    }
-  }
-
-  /** Checks partitions until one has to be placed again. That one is checked again. */
-  #nextChange(): PlaceProposal | undefined {
-    const up = this.#membersUp();
-    if (up !== this.#placedFor) {
-      this.#placedFor = up;
-      for (const partitionId of this.#allPartitions()) this.#unplaced.add(partitionId);
-    }
-    if (this.#unplaced.size === 0) return undefined;
-    const layout = this.#view.layout();
-    const model = new PlacementModel(layout);
-    for (const partitionId of this.#unplaced) {
-      const partition = layout.partition(partitionId);
-      const change = partition && planChange(layout, partition, model);
-      if (change !== undefined) return change;
-      this.#unplaced.delete(partitionId);
-    }
-    return undefined;
+    await this.#placer.place();
   }
 
   /** A text that changes when a member goes down or comes up. */

@@ -1,6 +1,3 @@
-import { CLUSTER_VOTER_COUNT_MAX } from "../../metadata/layout.ts";
-import { voterCountOf } from "../../metadata/placement.ts";
-import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
 import type { ClusterView, Problem } from "../cluster-view.ts";
 
 /**
@@ -28,17 +25,5 @@ export async function restartBlockers(
     .filter(({ blocksRestart }) => blocksRestart)
     .map(({ kind }) => kind)
     .filter((kind) => kind !== "replicasQuarantined" || !mayEndQuarantine);
-  if (lacksCatalogueVoters(view)) kinds.push("topicsUnderReplicated");
   return [...new Set(kinds)];
-}
-
-/** The survey counts only the topics of users. A server that was removed votes until its successor has caught up. */
-function lacksCatalogueVoters(view: ClusterView): boolean {
-  const members = view.members();
-  const voters = view
-    .replicas({ topic: CLUSTER_TOPIC_NAME })
-    .filter(({ role }) => role !== "learner")
-    .filter((voter) => members.some(({ nodeId }) => nodeId === voter.nodeId));
-  const activeCount = members.filter(({ state }) => state === "active").length;
-  return voters.length < voterCountOf(CLUSTER_VOTER_COUNT_MAX, activeCount);
 }

@@ -22,6 +22,7 @@ import { reportOldTransactions } from "../transactions/descriptions.ts";
 import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
 import { LoadHistory } from "./load-history.ts";
+import { catalogueProblemsOf } from "./placement-problems.ts";
 import { type Answer, problemsOf, retentionProblemsOf } from "./problems.ts";
 import { type Quarantine, quarantinesOf } from "./quarantines.ts";
 
@@ -163,7 +164,8 @@ export class Survey {
       partitionsLeaderless,
       partitionsUnderReplicated,
     };
-    return { ...survey, status };
+    const problems = [...survey.problems, ...catalogueProblemsOf(this.#view)];
+    return { ...survey, status, problems };
   }
 
   /** To be called often: looks now and then. */

@@ -272,13 +272,15 @@ export class KafkaCoordinator implements KafkaTransactions {
       REPLICATION_FACTOR_MIN,
       settings.topicDefaults.replicationFactor,
     );
+    const layout = this.#layout();
+    const factor = layout.factorOf({ name: TRANSACTIONS_TOPIC_NAME, replicationFactor });
     try {
       await catalogue.submit({
         kind: "create",
         name: TRANSACTIONS_TOPIC_NAME,
         topicCountMax: Number.MAX_SAFE_INTEGER,
         settings: { replicationFactor },
-        places: planTopic(this.#layout(), replicationFactor),
+        places: planTopic(layout, factor),
       });
     } catch (error) {
       if (!hasReason(error, "TOPIC_EXISTS")) throw error;

@@ -33,15 +33,9 @@ test("a server at the address of a lost one is not taken for down", async () => 
   assert.ok((await restartBlockers(view, "c:8400")).includes("serverDown"));
 });
 
-test("a rollout waits for the voters of the catalogue, but not for problems that block no restart", async () => {
+test("a rollout does not wait for problems that block no restart", async () => {
   const view = new FakeCluster("a");
   view.memberList = ["a", "b", "c"].map((nodeId) => memberAt(nodeId));
   view.problems = [{ kind: "groupStopped", nodeId: "", message: "", blocksRestart: false }];
-  const withVoters = (...nodeIds: readonly string[]) => {
-    const replica = { topic: "_cluster", topicId: 0, role: "voter", lagEntries: 0 } as const;
-    view.replicaList = nodeIds.map((nodeId) => ({ ...replica, nodeId }));
-    return restartBlockers(view);
-  };
-  assert.deepEqual(await withVoters("a", "b", "removed"), ["topicsUnderReplicated"]);
-  assert.deepEqual(await withVoters("a", "b", "c"), []);
+  assert.deepEqual(await restartBlockers(view), []);
 });
