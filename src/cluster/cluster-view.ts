@@ -1,6 +1,7 @@
 import type { ClusterAccess } from "../access/access-control.ts";
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import type { Damage } from "../archive/verify.ts";
+import type { FailureTolerance } from "../base/failure-tolerance.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
@@ -97,6 +98,8 @@ export interface ServerReport {
   /** Absent before version 0.8.0. */
   readonly catalogue?: CatalogueFingerprint;
   readonly behind: readonly Behind[];
+  /** See `status/tolerance.ts`. It is absent if the server cannot tell. */
+  readonly tolerance?: FailureTolerance;
   /** Undefined: its version does not say it. */
   readonly load: ServerLoad | undefined;
   /** How far its replicas of compacted topics are. Absent: it has none. */
@@ -240,6 +243,7 @@ export interface Problem {
     | "topicsLeaderless"
     | "topicsUnderReplicated"
     | "replicasBehind"
+    | "replicasMisplaced"
     | "replicasQuarantined"
     | "recordsLost"
     | "diskFull"
@@ -265,6 +269,8 @@ export interface ClusterSurvey {
   readonly problems: readonly Problem[];
   /** By node id, of those that have answered. */
   readonly reports: ReadonlyMap<string, ServerReport>;
+  /** Undefined if it is unknown. */
+  readonly tolerance?: FailureTolerance | undefined;
 }
 
 export interface ReplicaMove {

@@ -1,4 +1,5 @@
 import { describeAllVerified } from "../base/archive-status.ts";
+import { describeTolerance } from "../base/failure-tolerance.ts";
 import {
   type Replica,
   ReplicaRole,
@@ -36,6 +37,7 @@ export function ClusterPage() {
         <Figures
           all={[
             ["Servers", `${value.servers - value.serversDown} of ${value.servers} up`],
+            ["Can lose", describeTolerance(value.failureTolerance)],
             ["Topics", count(value.topics)],
             ...(value.partitions > value.topics
               ? [["Partitions", count(value.partitions)] as const]

@@ -3,8 +3,8 @@
  * transactions. Every topic may depend on them, so they get as many voters as are useful (ADR 82).
  */
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
-import { toleratedLosses } from "./failure-tolerance.ts";
 import { type Member, machineOf, zoneOf } from "./members.ts";
+import { toleratedLosses } from "./tolerated-losses.ts";
 
 /** Also the number of voters that servers before 0.13.0 give the catalogue. */
 export const SYSTEM_VOTERS_MIN = 3;

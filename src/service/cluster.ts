@@ -1,4 +1,5 @@
 import { mayKnow } from "../access/caller.ts";
+import { topicOfName } from "../base/partitions.ts";
 import type {
   ClusterSurvey,
   MemberInfo,
@@ -29,7 +30,10 @@ export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, co
       ? { ...problem, message: "A transaction has been open for several minutes" }
       : problem,
   );
-  return { ...survey, problems, missingTopics, archive: archiveOf(survey) };
+  let { tolerance } = survey;
+  if (tolerance && caller !== undefined && !mayKnow(caller, topicOfName(tolerance.limitedBy)))
+    tolerance = { ...tolerance, limitedBy: "" };
+  return { ...survey, problems, tolerance, missingTopics, archive: archiveOf(survey) };
 });
 
 /** Sums up what the leaders know. A partition whose leader has not reported is unverified. */

@@ -102,6 +102,7 @@ answered by    11aa-one
 leader         11aa-two at two:8400
 servers        3, 1 down
 topics         1, 1 without a leader, 2 with too few replicas
+can lose       unknown
 feature level  1
 
 SERVER      ADDRESS          ZONE  STATE          HEALTH  VERSION

@@ -1,4 +1,5 @@
 import { describeAllVerified } from "../../base/archive-status.ts";
+import { describeTolerance } from "../../base/failure-tolerance.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { printHostPort } from "../../base/text.ts";
@@ -464,6 +465,7 @@ function describeStatus(
           ["partitions", counts(partitions, partitionsLeaderless, partitionsUnderReplicated)],
         ]
       : [["topics", counts(topics, topicsLeaderless, topicsUnderReplicated)]]),
+    ["can lose", describeTolerance(answer.failureTolerance)],
     ["feature level", `${featureLevel}${hint}`],
     ...(answer.archive === undefined
       ? []

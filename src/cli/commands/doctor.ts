@@ -294,6 +294,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "replicas",
     "Wait for the replicas to catch up. If they do not, check the disk and network of their servers with proglog top and proglog doctor DIR.",
   ],
+  [ProblemKind.REPLICAS_MISPLACED]: [
+    "placement",
+    "Start the servers that are down, and wait for the replicas to move. To move all of them at once, run proglog cluster rebalance.",
+  ],
   [ProblemKind.REPLICAS_QUARANTINED]: [
     "replicas",
     "Report the bug with the error in the server's log, and restart the server. If the check fails again, install a corrected version or delete the topic.",

@@ -5,6 +5,7 @@ import type {
   MetricSource,
   Reading,
 } from "../../base/environment.ts";
+import type { FailureTolerance } from "../../base/failure-tolerance.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { toOffset } from "../../base/units.ts";
@@ -74,6 +75,7 @@ function readAll<T, V>(
 
 interface NodeNow extends NodeWork {
   readonly status: ClusterStatus;
+  readonly tolerance: FailureTolerance | undefined;
   readonly isStale: boolean;
   readonly verification: Archiver["verification"];
   readonly topics: readonly OpenTopic[];
@@ -254,6 +256,14 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "As proglog_cluster_topics_under_replicated, but every affected partition of a topic counts.",
     ({ status }) => status.partitionsUnderReplicated,
   ),
+  proglog_cluster_tolerated_server_failures: gauge(
+    "Servers that may still fail without any partition losing its quorum, as far as this server knows. Use the minimum of all servers. It is absent while it is unknown.",
+    ({ tolerance }) => tolerance?.servers,
+  ),
+  proglog_cluster_tolerated_zone_failures: gauge(
+    "As proglog_cluster_tolerated_server_failures, for whole zones. It is absent unless every server has a zone.",
+    ({ tolerance }) => tolerance?.zones,
+  ),
   proglog_cluster_topics_led: gauge(
     "Topics that this server leads. Each partition of a partitioned topic counts as one.",
     ({ topics }) => sumOf(topics, isLed),
@@ -319,10 +329,12 @@ export function nodeMetrics(node: () => MeasuredNode | undefined): MetricSource 
       if (open === undefined) return [];
       const { cluster, work } = open;
       const { verification } = work.archiver;
+      const isHealthKnown = cluster.members().every(({ isUp }) => isUp !== undefined);
       const now = {
         ...work,
         verification,
         status: cluster.status(),
+        tolerance: isHealthKnown ? work.survey.tolerance() : undefined,
         isStale: cluster.freshness.isStale,
         topics: work.replicas.topics().filter(isOfClients),
       };

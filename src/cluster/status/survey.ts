@@ -1,6 +1,8 @@
 import { hasReason } from "../../base/errors.ts";
+import type { FailureTolerance } from "../../base/failure-tolerance.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
+import { PINNED_PLACEMENT_LEVEL } from "../../metadata/feature-levels.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import type { Archiver } from "../backup/archiver.ts";
@@ -22,9 +24,10 @@ import { reportOldTransactions } from "../transactions/descriptions.ts";
 import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
 import { LoadHistory } from "./load-history.ts";
-import { catalogueProblemsOf } from "./placement-problems.ts";
+import { catalogueProblemsOf, misplacementProblemsOf } from "./placement-problems.ts";
 import { type Answer, problemsOf, retentionProblemsOf } from "./problems.ts";
 import { type Quarantine, quarantinesOf } from "./quarantines.ts";
+import { clusterTolerance, localTolerance } from "./tolerance.ts";
 
 const ANSWER_MS = 1_000;
 /** Callers within this time get the same survey. */
@@ -73,6 +76,13 @@ export class Survey {
     this.#archiver = archiver;
   }
 
+  /** The failures that the cluster tolerates, as far as this server knows. Undefined if it cannot tell. */
+  tolerance(): FailureTolerance | undefined {
+    return this.#view.freshness.isStale
+      ? undefined
+      : localTolerance(this.#node, this.#health.behind);
+  }
+
   async report(): Promise<ServerReport> {
     await this.#lookAtDisk();
     const down = this.#view.members().filter(({ isUp }) => isUp === false);
@@ -86,6 +96,7 @@ export class Survey {
       .filter(({ isCorrupt }) => !isCorrupt)
       .map(({ partitionId }) => ({ id: partitionId }));
     const diverged = await this.#diverged();
+    const tolerance = this.tolerance();
     const catalogue = this.#health.catalogue.fingerprint;
     return {
       isReady: this.isReady,
@@ -98,6 +109,7 @@ export class Survey {
       ...(diverged.length > 0 && { diverged }),
       ...(catalogue && { catalogue }),
       behind: this.#health.behind,
+      ...(tolerance && { tolerance }),
       load: this.#meter.load(),
       compacted: this.#compacted(),
       stoppedGroups: this.#ledGroups(({ state }) => state.halt === "aside"),
@@ -213,9 +225,14 @@ export class Survey {
     const names = { leaderless: leaderless.names, underReplicated: underReplicated.names };
     const problems = [
       ...problemsOf(unexplained, members, answers, nowMs, quarantines, names),
+      ...misplacementProblemsOf(this.#view.layout(), this.#node.hasLevel(PINNED_PLACEMENT_LEVEL)),
       ...retentionProblemsOf(members, this.#node.catalogue.state),
     ];
-    return { status, problems, reports };
+    const tolerance = clusterTolerance(this.#node, reports);
+    // Without a leader, nobody has confirmed that the planned voters of a partition are its actual ones.
+    const isConfirmed = status.partitionsLeaderless === 0 && status.leader !== undefined;
+    const isKnown = isConfirmed || tolerance?.servers === 0;
+    return { status, problems, reports, tolerance: isKnown ? tolerance : undefined };
   }
 
   async #askMember(nodeId: string): Promise<Answer> {

@@ -8,6 +8,7 @@ import {
   writeU32,
   writeVarint,
 } from "../../base/bytes.ts";
+import type { FailureTolerance } from "../../base/failure-tolerance.ts";
 import type { ArchiveReport, ServerReport, TopicSet } from "../../cluster/cluster-view.ts";
 import type { CopyPiece, CopyRequest, JoinAnswer, JoinRequest } from "../../cluster/peers/peers.ts";
 import {
@@ -509,6 +510,7 @@ export function fromServerReport(report: ServerReport) {
     archiveFailure: report.archiveFailure ?? "",
     ...(report.archive && { archive: fromArchiveReport(report.archive) }),
     missingTopics: [...(report.missingTopics ?? [])],
+    ...(report.tolerance && { tolerance: report.tolerance }),
     oldTransactions: [...(report.oldTransactions ?? [])],
   };
 }
@@ -546,8 +548,13 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     ...(message.archiveFailure !== "" && { archiveFailure: message.archiveFailure }),
     ...(message.archive && { archive: toArchiveReport(message.archive) }),
     ...(message.missingTopics.length > 0 && { missingTopics: message.missingTopics }),
+    ...(message.tolerance && { tolerance: toTolerance(message.tolerance) }),
     ...(message.oldTransactions.length > 0 && { oldTransactions: message.oldTransactions }),
   };
+}
+
+function toTolerance({ servers, zones, limitedBy }: FailureTolerance): FailureTolerance {
+  return { servers, zones, limitedBy };
 }
 
 function fromArchiveReport(report: ArchiveReport) {

@@ -41,7 +41,7 @@ export function clusterService(): Readonly<Record<string, Method>> {
       method.getStatus,
       GET_STATUS,
       () => ({}),
-      ({ status, problems, missingTopics, archive }) => {
+      ({ status, problems, missingTopics, archive, tolerance }) => {
         const { clusterId, nodeId: serverId, leader, featureLevel, members, membersDown } = status;
         const { topics, topicsLeaderless, topicsUnderReplicated } = status;
         const { partitions, partitionsLeaderless, partitionsUnderReplicated } = status;
@@ -64,6 +64,7 @@ export function clusterService(): Readonly<Record<string, Method>> {
             serverId: nodeId,
           })),
           missingTopics,
+          ...(tolerance && { failureTolerance: tolerance }),
           ...(archive && {
             archive: {
               unverifiedPartitions: archive.unverifiedCount,
@@ -208,6 +209,7 @@ const PROBLEMS = {
   clusterLeaderless: ProblemKind.CLUSTER_LEADERLESS,
   topicsLeaderless: ProblemKind.TOPICS_LEADERLESS,
   topicsUnderReplicated: ProblemKind.TOPICS_UNDER_REPLICATED,
+  replicasMisplaced: ProblemKind.REPLICAS_MISPLACED,
   replicasBehind: ProblemKind.REPLICAS_BEHIND,
   diskFull: ProblemKind.DISK_FULL,
   certificateExpires: ProblemKind.CERTIFICATE_EXPIRES,

@@ -81,3 +81,63 @@ test("a replication factor takes effect although its update did not reach the ca
   await cluster.run(node.work.replicas.find("orders").handle.update({ replicationFactor: 3 }, []));
   await cluster.until(() => cluster.isReplicated("orders"));
 });
+
+const ZONES = ["east", "east", "west", "north"];
+
+test("a topic that is created while a zone is down is reported, and repaired when the zone returns", async (t) => {
+  const { cluster, view, voters } = await begin(t, ZONES);
+  await cluster.until(() => /^[ab]cd$/.test(voters("default")));
+  await cluster.stop("d");
+  await cluster.clock.advance(6_000);
+  await cluster.create("orders");
+  await cluster.append("orders", "kept");
+  await cluster.start("d");
+  await cluster.clock.advance(4_000);
+  const before = await cluster.run(view.survey());
+  assert.deepEqual(before.tolerance, { servers: 1, zones: 0, limitedBy: "orders" });
+  assert.deepEqual(
+    before.problems.map(({ kind, blocksRestart }) => [kind, blocksRestart]),
+    [["replicasMisplaced", false]],
+  );
+  await cluster.clock.advance(20_000);
+  const after = await cluster.run(view.survey());
+  assert.deepEqual(after.tolerance, { servers: 1, zones: 1, limitedBy: "" });
+  assert.deepEqual(after.problems, []);
+});
+
+test("an operator's move into one zone outlasts the catalogue's leader, until a rebalance", async (t) => {
+  const { cluster, view, voters } = await begin(t, ZONES);
+  await cluster.create("orders");
+  await cluster.leads("orders");
+  const targetNodeId = cluster.server(voters("orders").includes("a") ? "b" : "a").id;
+  await cluster.run(
+    view.moveReplica({ topic: "orders", sourceNodeId: cluster.server("d").id, targetNodeId }, {}),
+  );
+  await cluster.stop("c");
+  await cluster.start("c");
+  await cluster.clock.advance(3_000);
+  await cluster.lead("_cluster", "c");
+  await cluster.clock.advance(30_000);
+  assert.equal(voters("orders"), "abc");
+  const { problems } = await cluster.run(view.survey());
+  assert.match(problems[0]?.message ?? "", /orders share a zone .* an operator has moved them/);
+  await cluster.run(cluster.node("c").cluster.rebalance(false, {}));
+  await cluster.until(() => /^[ab]cd$/.test(voters("orders")));
+  assert.equal(cluster.node("c").work.catalogue.state.get("orders")?.isPinned, undefined);
+});
+
+test("a repair waits for disk space on its target, and for the feature level", async (t) => {
+  const { cluster, voters } = await begin(t, ZONES);
+  const space = t.mock.method(cluster.node("d").work.fs, "space", async () => ({
+    freeBytes: 1e9,
+    totalBytes: 1e11,
+  }));
+  await cluster.clock.advance(20_000);
+  assert.equal(voters("default"), "abc");
+  const level = t.mock.getter(cluster.node("a").work.catalogue.state, "featureLevel", () => 16);
+  space.mock.restore();
+  await cluster.clock.advance(10_000);
+  assert.equal(voters("default"), "abc");
+  level.mock.restore();
+  await cluster.until(() => /^[ab]cd$/.test(voters("default")));
+});

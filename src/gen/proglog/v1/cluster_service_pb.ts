@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/cluster_service.proto.
  */
 export const file_proglog_v1_cluster_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBwcm9nbG9nL3YxL2NsdXN0ZXJfc2VydmljZS5wcm90bxIKcHJvZ2xvZy52MSK2AgoGU2VydmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRImCgVzdGF0ZRgEIAEoDjIXLnByb2dsb2cudjEuU2VydmVyU3RhdGUSKAoGaGVhbHRoGAUgASgOMhgucHJvZ2xvZy52MS5TZXJ2ZXJIZWFsdGgSDwoHdmVyc2lvbhgGIAEoCRIVCg1mZWF0dXJlX2xldmVsGAcgASgNEiQKBGRpc2sYCSABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSJAoEbG9hZBgKIAEoCzIWLnByb2dsb2cudjEuU2VydmVyTG9hZBI7ChdjZXJ0aWZpY2F0ZV9leHBpcmVfdGltZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiRgoKU2VydmVyRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhMKC3RvdGFsX2J5dGVzGAIgASgEEg8KB2lzX2Z1bGwYAyABKAgi5AEKBVJhdGVzEg8KB2FwcGVuZHMYASABKAESGAoQYXBwZW5kZWRfcmVjb3JkcxgCIAEoARIWCg5hcHBlbmRlZF9ieXRlcxgDIAEoARIUCgxyZWFkX3JlY29yZHMYBCABKAESEgoKcmVhZF9ieXRlcxgFIAEoARIfChJhcHBlbmRfcDUwX3NlY29uZHMYBiABKAFIAIgBARIfChJhcHBlbmRfcDk5X3NlY29uZHMYByABKAFIAYgBAUIVChNfYXBwZW5kX3A1MF9zZWNvbmRzQhUKE19hcHBlbmRfcDk5X3NlY29uZHMihQEKClNlcnZlckxvYWQSGAoQY2FsbHNfcGVyX3NlY29uZBgBIAEoARIgCgVyYXRlcxgCIAEoCzIRLnByb2dsb2cudjEuUmF0ZXMSEwoLbGFnX2VudHJpZXMYAyABKAQSJgoGdG9waWNzGAQgAygLMhYucHJvZ2xvZy52MS5Ub3BpY1JhdGVzIlIKClRvcGljUmF0ZXMSDQoFdG9waWMYASABKAkSIAoFcmF0ZXMYAiABKAsyES5wcm9nbG9nLnYxLlJhdGVzEhMKC2xhZ19lbnRyaWVzGAMgASgEImwKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnByb2dsb2cudjEuUHJvYmxlbUtpbmQSEQoJc2VydmVyX2lkGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSFgoOYmxvY2tzX3Jlc3RhcnQYBCABKAgijgEKB1JlcGxpY2ESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJc2VydmVyX2lkGAMgASgJEiUKBHJvbGUYBCABKA4yFy5wcm9nbG9nLnYxLlJlcGxpY2FSb2xlEhgKC2xhZ19lbnRyaWVzGAUgASgESACIAQFCDgoMX2xhZ19lbnRyaWVzIhIKEEdldFN0YXR1c1JlcXVlc3QisAMKEUdldFN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJc2VydmVyX2lkGAIgASgJEiYKBmxlYWRlchgDIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIVCg1mZWF0dXJlX2xldmVsGAQgASgNEg8KB3NlcnZlcnMYBSABKA0SFAoMc2VydmVyc19kb3duGAYgASgNEg4KBnRvcGljcxgHIAEoDRIZChF0b3BpY3NfbGVhZGVybGVzcxgIIAEoDRIfChd0b3BpY3NfdW5kZXJfcmVwbGljYXRlZBgJIAEoDRIlCghwcm9ibGVtcxgKIAMoCzITLnByb2dsb2cudjEuUHJvYmxlbRISCgpwYXJ0aXRpb25zGAsgASgNEh0KFXBhcnRpdGlvbnNfbGVhZGVybGVzcxgMIAEoDRIjChtwYXJ0aXRpb25zX3VuZGVyX3JlcGxpY2F0ZWQYDSABKA0SFgoObWlzc2luZ190b3BpY3MYDiADKAkSKwoHYXJjaGl2ZRgPIAEoCzIaLnByb2dsb2cudjEuQXJjaGl2ZVN1bW1hcnkikwEKDkFyY2hpdmVTdW1tYXJ5Eh0KFXVudmVyaWZpZWRfcGFydGl0aW9ucxgBIAEoDRInChpvbGRlc3RfdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhoKEmRhbWFnZWRfcGFydGl0aW9ucxgDIAEoDUIdChtfb2xkZXN0X3ZlcmlmeV90aW1lX3VuaXhfdXMiUAoSTGlzdFNlcnZlcnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC2lzX2RldGFpbGVkGAMgASgIIlMKE0xpc3RTZXJ2ZXJzUmVzcG9uc2USIwoHc2VydmVycxgBIAMoCzISLnByb2dsb2cudjEuU2VydmVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJeChNMaXN0UmVwbGljYXNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg0KBXRvcGljGAMgASgJEhEKCXNlcnZlcl9pZBgEIAEoCSJWChRMaXN0UmVwbGljYXNSZXNwb25zZRIlCghyZXBsaWNhcxgBIAMoCzITLnByb2dsb2cudjEuUmVwbGljYRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiJgoVR2V0TG9hZEhpc3RvcnlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIi4KCkxvYWRTYW1wbGUSIAoFcmF0ZXMYASABKAsyES5wcm9nbG9nLnYxLlJhdGVzIm4KFkdldExvYWRIaXN0b3J5UmVzcG9uc2USKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoHc2FtcGxlcxgCIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSIjChBBZGRTZXJ2ZXJSZXF1ZXN0Eg8KB2FkZHJlc3MYASABKAkiNwoRQWRkU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiagoTVXBkYXRlU2VydmVyUmVxdWVzdBIiCgZzZXJ2ZXIYASABKAsyEi5wcm9nbG9nLnYxLlNlcnZlchIvCgt1cGRhdGVfbWFzaxgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2siOgoUVXBkYXRlU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiNwoTUmVtb3ZlU2VydmVyUmVxdWVzdBIRCglzZXJ2ZXJfaWQYASABKAkSDQoFZm9yY2UYAiABKAgiFgoUUmVtb3ZlU2VydmVyUmVzcG9uc2UiPQoZVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzZXJ2ZXJfaWQYAiABKAkiRAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USJgoGbGVhZGVyGAEgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IlcKEk1vdmVSZXBsaWNhUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIYChBzb3VyY2Vfc2VydmVyX2lkGAIgASgJEhgKEHRhcmdldF9zZXJ2ZXJfaWQYAyABKAkiFQoTTW92ZVJlcGxpY2FSZXNwb25zZSIpChBSZWJhbGFuY2VSZXF1ZXN0EhUKDXZhbGlkYXRlX29ubHkYASABKAgifAoRUmViYWxhbmNlUmVzcG9uc2USLQoFbW92ZXMYASADKAsyHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBI4Cgl0cmFuc2ZlcnMYAiADKAsyJS5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QiMQoYUmFpc2VGZWF0dXJlTGV2ZWxSZXF1ZXN0EhUKDWZlYXR1cmVfbGV2ZWwYASABKA0iMgoZUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZRIVCg1mZWF0dXJlX2xldmVsGAEgASgNKl8KC1NlcnZlclN0YXRlEhwKGFNFUlZFUl9TVEFURV9VTlNQRUNJRklFRBAAEhcKE1NFUlZFUl9TVEFURV9BQ1RJVkUQARIZChVTRVJWRVJfU1RBVEVfRFJBSU5JTkcQAipbCgxTZXJ2ZXJIZWFsdGgSHQoZU0VSVkVSX0hFQUxUSF9VTlNQRUNJRklFRBAAEhQKEFNFUlZFUl9IRUFMVEhfVVAQARIWChJTRVJWRVJfSEVBTFRIX0RPV04QAirYBAoLUHJvYmxlbUtpbmQSHAoYUFJPQkxFTV9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYUFJPQkxFTV9LSU5EX1NFUlZFUl9ET1dOEAESIgoeUFJPQkxFTV9LSU5EX1NFUlZFUlNfU0VQQVJBVEVEEAISIQodUFJPQkxFTV9LSU5EX1NFUlZFUl9OT1RfUkVBRFkQAxIjCh9QUk9CTEVNX0tJTkRfQ0xVU1RFUl9MRUFERVJMRVNTEAQSIgoeUFJPQkxFTV9LSU5EX1RPUElDU19MRUFERVJMRVNTEAUSKAokUFJPQkxFTV9LSU5EX1RPUElDU19VTkRFUl9SRVBMSUNBVEVEEAYSIAocUFJPQkxFTV9LSU5EX1JFUExJQ0FTX0JFSElORBAHEhoKFlBST0JMRU1fS0lORF9ESVNLX0ZVTEwQCBIkCiBQUk9CTEVNX0tJTkRfQ0VSVElGSUNBVEVfRVhQSVJFUxAJEh4KGlBST0JMRU1fS0lORF9HUk9VUF9TVE9QUEVEEAoSIAocUFJPQkxFTV9LSU5EX0FSQ0hJVkVfRkFJTElORxALEiUKIVBST0JMRU1fS0lORF9SRVBMSUNBU19RVUFSQU5USU5FRBAMEiAKHFBST0JMRU1fS0lORF9BUkNISVZFX0RBTUFHRUQQDRIdChlQUk9CTEVNX0tJTkRfUkVDT1JEU19MT1NUEA4SIQodUFJPQkxFTV9LSU5EX1RSQU5TQUNUSU9OX09QRU4QDxIiCh5QUk9CTEVNX0tJTkRfUkVURU5USU9OX0RJRkZFUlMQECp2CgtSZXBsaWNhUm9sZRIcChhSRVBMSUNBX1JPTEVfVU5TUEVDSUZJRUQQABIYChRSRVBMSUNBX1JPTEVfTEVBUk5FUhABEhYKElJFUExJQ0FfUk9MRV9WT1RFUhACEhcKE1JFUExJQ0FfUk9MRV9MRUFERVIQAzK7BwoOQ2x1c3RlclNlcnZpY2USTQoJR2V0U3RhdHVzEhwucHJvZ2xvZy52MS5HZXRTdGF0dXNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5HZXRTdGF0dXNSZXNwb25zZSIDkAIBElMKC0xpc3RTZXJ2ZXJzEh4ucHJvZ2xvZy52MS5MaXN0U2VydmVyc1JlcXVlc3QaHy5wcm9nbG9nLnYxLkxpc3RTZXJ2ZXJzUmVzcG9uc2UiA5ACARJWCgxMaXN0UmVwbGljYXMSHy5wcm9nbG9nLnYxLkxpc3RSZXBsaWNhc1JlcXVlc3QaIC5wcm9nbG9nLnYxLkxpc3RSZXBsaWNhc1Jlc3BvbnNlIgOQAgESXAoOR2V0TG9hZEhpc3RvcnkSIS5wcm9nbG9nLnYxLkdldExvYWRIaXN0b3J5UmVxdWVzdBoiLnByb2dsb2cudjEuR2V0TG9hZEhpc3RvcnlSZXNwb25zZSIDkAIBEkgKCUFkZFNlcnZlchIcLnByb2dsb2cudjEuQWRkU2VydmVyUmVxdWVzdBodLnByb2dsb2cudjEuQWRkU2VydmVyUmVzcG9uc2USUQoMVXBkYXRlU2VydmVyEh8ucHJvZ2xvZy52MS5VcGRhdGVTZXJ2ZXJSZXF1ZXN0GiAucHJvZ2xvZy52MS5VcGRhdGVTZXJ2ZXJSZXNwb25zZRJRCgxSZW1vdmVTZXJ2ZXISHy5wcm9nbG9nLnYxLlJlbW92ZVNlcnZlclJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlbW92ZVNlcnZlclJlc3BvbnNlEmMKElRyYW5zZmVyTGVhZGVyc2hpcBIlLnByb2dsb2cudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBomLnByb2dsb2cudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USTgoLTW92ZVJlcGxpY2ESHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBofLnByb2dsb2cudjEuTW92ZVJlcGxpY2FSZXNwb25zZRJICglSZWJhbGFuY2USHC5wcm9nbG9nLnYxLlJlYmFsYW5jZVJlcXVlc3QaHS5wcm9nbG9nLnYxLlJlYmFsYW5jZVJlc3BvbnNlEmAKEVJhaXNlRmVhdHVyZUxldmVsEiQucHJvZ2xvZy52MS5SYWlzZUZlYXR1cmVMZXZlbFJlcXVlc3QaJS5wcm9nbG9nLnYxLlJhaXNlRmVhdHVyZUxldmVsUmVzcG9uc2VCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("CiBwcm9nbG9nL3YxL2NsdXN0ZXJfc2VydmljZS5wcm90bxIKcHJvZ2xvZy52MSK2AgoGU2VydmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRImCgVzdGF0ZRgEIAEoDjIXLnByb2dsb2cudjEuU2VydmVyU3RhdGUSKAoGaGVhbHRoGAUgASgOMhgucHJvZ2xvZy52MS5TZXJ2ZXJIZWFsdGgSDwoHdmVyc2lvbhgGIAEoCRIVCg1mZWF0dXJlX2xldmVsGAcgASgNEiQKBGRpc2sYCSABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSJAoEbG9hZBgKIAEoCzIWLnByb2dsb2cudjEuU2VydmVyTG9hZBI7ChdjZXJ0aWZpY2F0ZV9leHBpcmVfdGltZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiRgoKU2VydmVyRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhMKC3RvdGFsX2J5dGVzGAIgASgEEg8KB2lzX2Z1bGwYAyABKAgi5AEKBVJhdGVzEg8KB2FwcGVuZHMYASABKAESGAoQYXBwZW5kZWRfcmVjb3JkcxgCIAEoARIWCg5hcHBlbmRlZF9ieXRlcxgDIAEoARIUCgxyZWFkX3JlY29yZHMYBCABKAESEgoKcmVhZF9ieXRlcxgFIAEoARIfChJhcHBlbmRfcDUwX3NlY29uZHMYBiABKAFIAIgBARIfChJhcHBlbmRfcDk5X3NlY29uZHMYByABKAFIAYgBAUIVChNfYXBwZW5kX3A1MF9zZWNvbmRzQhUKE19hcHBlbmRfcDk5X3NlY29uZHMihQEKClNlcnZlckxvYWQSGAoQY2FsbHNfcGVyX3NlY29uZBgBIAEoARIgCgVyYXRlcxgCIAEoCzIRLnByb2dsb2cudjEuUmF0ZXMSEwoLbGFnX2VudHJpZXMYAyABKAQSJgoGdG9waWNzGAQgAygLMhYucHJvZ2xvZy52MS5Ub3BpY1JhdGVzIlIKClRvcGljUmF0ZXMSDQoFdG9waWMYASABKAkSIAoFcmF0ZXMYAiABKAsyES5wcm9nbG9nLnYxLlJhdGVzEhMKC2xhZ19lbnRyaWVzGAMgASgEImwKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnByb2dsb2cudjEuUHJvYmxlbUtpbmQSEQoJc2VydmVyX2lkGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSFgoOYmxvY2tzX3Jlc3RhcnQYBCABKAgijgEKB1JlcGxpY2ESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJc2VydmVyX2lkGAMgASgJEiUKBHJvbGUYBCABKA4yFy5wcm9nbG9nLnYxLlJlcGxpY2FSb2xlEhgKC2xhZ19lbnRyaWVzGAUgASgESACIAQFCDgoMX2xhZ19lbnRyaWVzIhIKEEdldFN0YXR1c1JlcXVlc3Qi6QMKEUdldFN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJc2VydmVyX2lkGAIgASgJEiYKBmxlYWRlchgDIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIVCg1mZWF0dXJlX2xldmVsGAQgASgNEg8KB3NlcnZlcnMYBSABKA0SFAoMc2VydmVyc19kb3duGAYgASgNEg4KBnRvcGljcxgHIAEoDRIZChF0b3BpY3NfbGVhZGVybGVzcxgIIAEoDRIfChd0b3BpY3NfdW5kZXJfcmVwbGljYXRlZBgJIAEoDRIlCghwcm9ibGVtcxgKIAMoCzITLnByb2dsb2cudjEuUHJvYmxlbRISCgpwYXJ0aXRpb25zGAsgASgNEh0KFXBhcnRpdGlvbnNfbGVhZGVybGVzcxgMIAEoDRIjChtwYXJ0aXRpb25zX3VuZGVyX3JlcGxpY2F0ZWQYDSABKA0SFgoObWlzc2luZ190b3BpY3MYDiADKAkSKwoHYXJjaGl2ZRgPIAEoCzIaLnByb2dsb2cudjEuQXJjaGl2ZVN1bW1hcnkSNwoRZmFpbHVyZV90b2xlcmFuY2UYECABKAsyHC5wcm9nbG9nLnYxLkZhaWx1cmVUb2xlcmFuY2UiVQoQRmFpbHVyZVRvbGVyYW5jZRIPCgdzZXJ2ZXJzGAEgASgNEhIKBXpvbmVzGAIgASgNSACIAQESEgoKbGltaXRlZF9ieRgDIAEoCUIICgZfem9uZXMikwEKDkFyY2hpdmVTdW1tYXJ5Eh0KFXVudmVyaWZpZWRfcGFydGl0aW9ucxgBIAEoDRInChpvbGRlc3RfdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhoKEmRhbWFnZWRfcGFydGl0aW9ucxgDIAEoDUIdChtfb2xkZXN0X3ZlcmlmeV90aW1lX3VuaXhfdXMiUAoSTGlzdFNlcnZlcnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC2lzX2RldGFpbGVkGAMgASgIIlMKE0xpc3RTZXJ2ZXJzUmVzcG9uc2USIwoHc2VydmVycxgBIAMoCzISLnByb2dsb2cudjEuU2VydmVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJeChNMaXN0UmVwbGljYXNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg0KBXRvcGljGAMgASgJEhEKCXNlcnZlcl9pZBgEIAEoCSJWChRMaXN0UmVwbGljYXNSZXNwb25zZRIlCghyZXBsaWNhcxgBIAMoCzITLnByb2dsb2cudjEuUmVwbGljYRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiJgoVR2V0TG9hZEhpc3RvcnlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIi4KCkxvYWRTYW1wbGUSIAoFcmF0ZXMYASABKAsyES5wcm9nbG9nLnYxLlJhdGVzIm4KFkdldExvYWRIaXN0b3J5UmVzcG9uc2USKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoHc2FtcGxlcxgCIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSIjChBBZGRTZXJ2ZXJSZXF1ZXN0Eg8KB2FkZHJlc3MYASABKAkiNwoRQWRkU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiagoTVXBkYXRlU2VydmVyUmVxdWVzdBIiCgZzZXJ2ZXIYASABKAsyEi5wcm9nbG9nLnYxLlNlcnZlchIvCgt1cGRhdGVfbWFzaxgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2siOgoUVXBkYXRlU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiNwoTUmVtb3ZlU2VydmVyUmVxdWVzdBIRCglzZXJ2ZXJfaWQYASABKAkSDQoFZm9yY2UYAiABKAgiFgoUUmVtb3ZlU2VydmVyUmVzcG9uc2UiPQoZVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzZXJ2ZXJfaWQYAiABKAkiRAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USJgoGbGVhZGVyGAEgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IlcKEk1vdmVSZXBsaWNhUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIYChBzb3VyY2Vfc2VydmVyX2lkGAIgASgJEhgKEHRhcmdldF9zZXJ2ZXJfaWQYAyABKAkiFQoTTW92ZVJlcGxpY2FSZXNwb25zZSIpChBSZWJhbGFuY2VSZXF1ZXN0EhUKDXZhbGlkYXRlX29ubHkYASABKAgifAoRUmViYWxhbmNlUmVzcG9uc2USLQoFbW92ZXMYASADKAsyHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBI4Cgl0cmFuc2ZlcnMYAiADKAsyJS5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QiMQoYUmFpc2VGZWF0dXJlTGV2ZWxSZXF1ZXN0EhUKDWZlYXR1cmVfbGV2ZWwYASABKA0iMgoZUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZRIVCg1mZWF0dXJlX2xldmVsGAEgASgNKl8KC1NlcnZlclN0YXRlEhwKGFNFUlZFUl9TVEFURV9VTlNQRUNJRklFRBAAEhcKE1NFUlZFUl9TVEFURV9BQ1RJVkUQARIZChVTRVJWRVJfU1RBVEVfRFJBSU5JTkcQAipbCgxTZXJ2ZXJIZWFsdGgSHQoZU0VSVkVSX0hFQUxUSF9VTlNQRUNJRklFRBAAEhQKEFNFUlZFUl9IRUFMVEhfVVAQARIWChJTRVJWRVJfSEVBTFRIX0RPV04QAir9BAoLUHJvYmxlbUtpbmQSHAoYUFJPQkxFTV9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYUFJPQkxFTV9LSU5EX1NFUlZFUl9ET1dOEAESIgoeUFJPQkxFTV9LSU5EX1NFUlZFUlNfU0VQQVJBVEVEEAISIQodUFJPQkxFTV9LSU5EX1NFUlZFUl9OT1RfUkVBRFkQAxIjCh9QUk9CTEVNX0tJTkRfQ0xVU1RFUl9MRUFERVJMRVNTEAQSIgoeUFJPQkxFTV9LSU5EX1RPUElDU19MRUFERVJMRVNTEAUSKAokUFJPQkxFTV9LSU5EX1RPUElDU19VTkRFUl9SRVBMSUNBVEVEEAYSIAocUFJPQkxFTV9LSU5EX1JFUExJQ0FTX0JFSElORBAHEhoKFlBST0JMRU1fS0lORF9ESVNLX0ZVTEwQCBIkCiBQUk9CTEVNX0tJTkRfQ0VSVElGSUNBVEVfRVhQSVJFUxAJEh4KGlBST0JMRU1fS0lORF9HUk9VUF9TVE9QUEVEEAoSIAocUFJPQkxFTV9LSU5EX0FSQ0hJVkVfRkFJTElORxALEiUKIVBST0JMRU1fS0lORF9SRVBMSUNBU19RVUFSQU5USU5FRBAMEiAKHFBST0JMRU1fS0lORF9BUkNISVZFX0RBTUFHRUQQDRIdChlQUk9CTEVNX0tJTkRfUkVDT1JEU19MT1NUEA4SIQodUFJPQkxFTV9LSU5EX1RSQU5TQUNUSU9OX09QRU4QDxIiCh5QUk9CTEVNX0tJTkRfUkVURU5USU9OX0RJRkZFUlMQEBIjCh9QUk9CTEVNX0tJTkRfUkVQTElDQVNfTUlTUExBQ0VEEBQqdgoLUmVwbGljYVJvbGUSHAoYUkVQTElDQV9ST0xFX1VOU1BFQ0lGSUVEEAASGAoUUkVQTElDQV9ST0xFX0xFQVJORVIQARIWChJSRVBMSUNBX1JPTEVfVk9URVIQAhIXChNSRVBMSUNBX1JPTEVfTEVBREVSEAMyuwcKDkNsdXN0ZXJTZXJ2aWNlEk0KCUdldFN0YXR1cxIcLnByb2dsb2cudjEuR2V0U3RhdHVzUmVxdWVzdBodLnByb2dsb2cudjEuR2V0U3RhdHVzUmVzcG9uc2UiA5ACARJTCgtMaXN0U2VydmVycxIeLnByb2dsb2cudjEuTGlzdFNlcnZlcnNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5MaXN0U2VydmVyc1Jlc3BvbnNlIgOQAgESVgoMTGlzdFJlcGxpY2FzEh8ucHJvZ2xvZy52MS5MaXN0UmVwbGljYXNSZXF1ZXN0GiAucHJvZ2xvZy52MS5MaXN0UmVwbGljYXNSZXNwb25zZSIDkAIBElwKDkdldExvYWRIaXN0b3J5EiEucHJvZ2xvZy52MS5HZXRMb2FkSGlzdG9yeVJlcXVlc3QaIi5wcm9nbG9nLnYxLkdldExvYWRIaXN0b3J5UmVzcG9uc2UiA5ACARJICglBZGRTZXJ2ZXISHC5wcm9nbG9nLnYxLkFkZFNlcnZlclJlcXVlc3QaHS5wcm9nbG9nLnYxLkFkZFNlcnZlclJlc3BvbnNlElEKDFVwZGF0ZVNlcnZlchIfLnByb2dsb2cudjEuVXBkYXRlU2VydmVyUmVxdWVzdBogLnByb2dsb2cudjEuVXBkYXRlU2VydmVyUmVzcG9uc2USUQoMUmVtb3ZlU2VydmVyEh8ucHJvZ2xvZy52MS5SZW1vdmVTZXJ2ZXJSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZW1vdmVTZXJ2ZXJSZXNwb25zZRJjChJUcmFuc2ZlckxlYWRlcnNoaXASJS5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJi5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEk4KC01vdmVSZXBsaWNhEh4ucHJvZ2xvZy52MS5Nb3ZlUmVwbGljYVJlcXVlc3QaHy5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVzcG9uc2USSAoJUmViYWxhbmNlEhwucHJvZ2xvZy52MS5SZWJhbGFuY2VSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5SZWJhbGFuY2VSZXNwb25zZRJgChFSYWlzZUZlYXR1cmVMZXZlbBIkLnByb2dsb2cudjEuUmFpc2VGZWF0dXJlTGV2ZWxSZXF1ZXN0GiUucHJvZ2xvZy52MS5SYWlzZUZlYXR1cmVMZXZlbFJlc3BvbnNlQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Server describes a member of the cluster.
@@ -512,6 +512,14 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
    * @generated from field: proglog.v1.ArchiveSummary archive = 15;
    */
   archive?: ArchiveSummary | undefined;
+
+  /**
+   * How many more failures the cluster tolerates. Not set if that is unknown: a server that is
+   * not down is stale, has not responded or is older than 0.13.0, or a leader is being elected.
+   *
+   * @generated from field: proglog.v1.FailureTolerance failure_tolerance = 16;
+   */
+  failureTolerance?: FailureTolerance | undefined;
 };
 
 /**
@@ -520,6 +528,44 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
  */
 export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_cluster_service, 8);
+
+/**
+ * FailureTolerance says how many more failures leave every partition and the cluster metadata
+ * with a quorum, whichever servers they hit. A replica that is down, lagging, quarantined or on
+ * a full disk counts as failed. The numbers are 0 if a quorum is already lost.
+ *
+ * @generated from message proglog.v1.FailureTolerance
+ */
+export type FailureTolerance = Message<"proglog.v1.FailureTolerance"> & {
+  /**
+   * Number of servers that may still fail.
+   *
+   * @generated from field: uint32 servers = 1;
+   */
+  servers: number;
+
+  /**
+   * Number of whole zones that may fail instead. Not set unless every server has a zone.
+   *
+   * @generated from field: optional uint32 zones = 2;
+   */
+  zones?: number | undefined;
+
+  /**
+   * A topic or partition that tolerates fewer failures than the cluster metadata. Empty if
+   * there is none, or if the caller may not see it.
+   *
+   * @generated from field: string limited_by = 3;
+   */
+  limitedBy: string;
+};
+
+/**
+ * Describes the message proglog.v1.FailureTolerance.
+ * Use `create(FailureToleranceSchema)` to create a new message.
+ */
+export const FailureToleranceSchema: GenMessage<FailureTolerance> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_cluster_service, 9);
 
 /**
  * ArchiveSummary sums up the ArchiveVerification of all partitions. A topic that is not
@@ -557,7 +603,7 @@ export type ArchiveSummary = Message<"proglog.v1.ArchiveSummary"> & {
  * Use `create(ArchiveSummarySchema)` to create a new message.
  */
 export const ArchiveSummarySchema: GenMessage<ArchiveSummary> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 9);
+  messageDesc(file_proglog_v1_cluster_service, 10);
 
 /**
  * Request message for ClusterService.ListServers.
@@ -595,7 +641,7 @@ export type ListServersRequest = Message<"proglog.v1.ListServersRequest"> & {
  * Use `create(ListServersRequestSchema)` to create a new message.
  */
 export const ListServersRequestSchema: GenMessage<ListServersRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 10);
+  messageDesc(file_proglog_v1_cluster_service, 11);
 
 /**
  * Response message for ClusterService.ListServers.
@@ -623,7 +669,7 @@ export type ListServersResponse = Message<"proglog.v1.ListServersResponse"> & {
  * Use `create(ListServersResponseSchema)` to create a new message.
  */
 export const ListServersResponseSchema: GenMessage<ListServersResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 11);
+  messageDesc(file_proglog_v1_cluster_service, 12);
 
 /**
  * Request message for ClusterService.ListReplicas.
@@ -668,7 +714,7 @@ export type ListReplicasRequest = Message<"proglog.v1.ListReplicasRequest"> & {
  * Use `create(ListReplicasRequestSchema)` to create a new message.
  */
 export const ListReplicasRequestSchema: GenMessage<ListReplicasRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 12);
+  messageDesc(file_proglog_v1_cluster_service, 13);
 
 /**
  * Response message for ClusterService.ListReplicas.
@@ -696,7 +742,7 @@ export type ListReplicasResponse = Message<"proglog.v1.ListReplicasResponse"> & 
  * Use `create(ListReplicasResponseSchema)` to create a new message.
  */
 export const ListReplicasResponseSchema: GenMessage<ListReplicasResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 13);
+  messageDesc(file_proglog_v1_cluster_service, 14);
 
 /**
  * Request message for ClusterService.GetLoadHistory.
@@ -718,7 +764,7 @@ export type GetLoadHistoryRequest = Message<"proglog.v1.GetLoadHistoryRequest"> 
  * Use `create(GetLoadHistoryRequestSchema)` to create a new message.
  */
 export const GetLoadHistoryRequestSchema: GenMessage<GetLoadHistoryRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 14);
+  messageDesc(file_proglog_v1_cluster_service, 15);
 
 /**
  * LoadSample describes the client load during one interval.
@@ -741,7 +787,7 @@ export type LoadSample = Message<"proglog.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 15);
+  messageDesc(file_proglog_v1_cluster_service, 16);
 
 /**
  * Response message for ClusterService.GetLoadHistory.
@@ -769,7 +815,7 @@ export type GetLoadHistoryResponse = Message<"proglog.v1.GetLoadHistoryResponse"
  * Use `create(GetLoadHistoryResponseSchema)` to create a new message.
  */
 export const GetLoadHistoryResponseSchema: GenMessage<GetLoadHistoryResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 16);
+  messageDesc(file_proglog_v1_cluster_service, 17);
 
 /**
  * Request message for ClusterService.AddServer.
@@ -790,7 +836,7 @@ export type AddServerRequest = Message<"proglog.v1.AddServerRequest"> & {
  * Use `create(AddServerRequestSchema)` to create a new message.
  */
 export const AddServerRequestSchema: GenMessage<AddServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 17);
+  messageDesc(file_proglog_v1_cluster_service, 18);
 
 /**
  * Response message for ClusterService.AddServer.
@@ -811,7 +857,7 @@ export type AddServerResponse = Message<"proglog.v1.AddServerResponse"> & {
  * Use `create(AddServerResponseSchema)` to create a new message.
  */
 export const AddServerResponseSchema: GenMessage<AddServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 18);
+  messageDesc(file_proglog_v1_cluster_service, 19);
 
 /**
  * Request message for ClusterService.UpdateServer.
@@ -840,7 +886,7 @@ export type UpdateServerRequest = Message<"proglog.v1.UpdateServerRequest"> & {
  * Use `create(UpdateServerRequestSchema)` to create a new message.
  */
 export const UpdateServerRequestSchema: GenMessage<UpdateServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 19);
+  messageDesc(file_proglog_v1_cluster_service, 20);
 
 /**
  * Response message for ClusterService.UpdateServer.
@@ -861,7 +907,7 @@ export type UpdateServerResponse = Message<"proglog.v1.UpdateServerResponse"> & 
  * Use `create(UpdateServerResponseSchema)` to create a new message.
  */
 export const UpdateServerResponseSchema: GenMessage<UpdateServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 20);
+  messageDesc(file_proglog_v1_cluster_service, 21);
 
 /**
  * Request message for ClusterService.RemoveServer.
@@ -891,7 +937,7 @@ export type RemoveServerRequest = Message<"proglog.v1.RemoveServerRequest"> & {
  * Use `create(RemoveServerRequestSchema)` to create a new message.
  */
 export const RemoveServerRequestSchema: GenMessage<RemoveServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 21);
+  messageDesc(file_proglog_v1_cluster_service, 22);
 
 /**
  * Response message for ClusterService.RemoveServer.
@@ -906,7 +952,7 @@ export type RemoveServerResponse = Message<"proglog.v1.RemoveServerResponse"> & 
  * Use `create(RemoveServerResponseSchema)` to create a new message.
  */
 export const RemoveServerResponseSchema: GenMessage<RemoveServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 22);
+  messageDesc(file_proglog_v1_cluster_service, 23);
 
 /**
  * Request message for ClusterService.TransferLeadership.
@@ -935,7 +981,7 @@ export type TransferLeadershipRequest = Message<"proglog.v1.TransferLeadershipRe
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 23);
+  messageDesc(file_proglog_v1_cluster_service, 24);
 
 /**
  * Response message for ClusterService.TransferLeadership.
@@ -956,7 +1002,7 @@ export type TransferLeadershipResponse = Message<"proglog.v1.TransferLeadershipR
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 24);
+  messageDesc(file_proglog_v1_cluster_service, 25);
 
 /**
  * Request message for ClusterService.MoveReplica.
@@ -991,7 +1037,7 @@ export type MoveReplicaRequest = Message<"proglog.v1.MoveReplicaRequest"> & {
  * Use `create(MoveReplicaRequestSchema)` to create a new message.
  */
 export const MoveReplicaRequestSchema: GenMessage<MoveReplicaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 25);
+  messageDesc(file_proglog_v1_cluster_service, 26);
 
 /**
  * Response message for ClusterService.MoveReplica.
@@ -1006,7 +1052,7 @@ export type MoveReplicaResponse = Message<"proglog.v1.MoveReplicaResponse"> & {
  * Use `create(MoveReplicaResponseSchema)` to create a new message.
  */
 export const MoveReplicaResponseSchema: GenMessage<MoveReplicaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 26);
+  messageDesc(file_proglog_v1_cluster_service, 27);
 
 /**
  * Request message for ClusterService.Rebalance.
@@ -1027,7 +1073,7 @@ export type RebalanceRequest = Message<"proglog.v1.RebalanceRequest"> & {
  * Use `create(RebalanceRequestSchema)` to create a new message.
  */
 export const RebalanceRequestSchema: GenMessage<RebalanceRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 27);
+  messageDesc(file_proglog_v1_cluster_service, 28);
 
 /**
  * Response message for ClusterService.Rebalance.
@@ -1055,7 +1101,7 @@ export type RebalanceResponse = Message<"proglog.v1.RebalanceResponse"> & {
  * Use `create(RebalanceResponseSchema)` to create a new message.
  */
 export const RebalanceResponseSchema: GenMessage<RebalanceResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 28);
+  messageDesc(file_proglog_v1_cluster_service, 29);
 
 /**
  * Request message for ClusterService.RaiseFeatureLevel.
@@ -1077,7 +1123,7 @@ export type RaiseFeatureLevelRequest = Message<"proglog.v1.RaiseFeatureLevelRequ
  * Use `create(RaiseFeatureLevelRequestSchema)` to create a new message.
  */
 export const RaiseFeatureLevelRequestSchema: GenMessage<RaiseFeatureLevelRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 29);
+  messageDesc(file_proglog_v1_cluster_service, 30);
 
 /**
  * Response message for ClusterService.RaiseFeatureLevel.
@@ -1098,7 +1144,7 @@ export type RaiseFeatureLevelResponse = Message<"proglog.v1.RaiseFeatureLevelRes
  * Use `create(RaiseFeatureLevelResponseSchema)` to create a new message.
  */
 export const RaiseFeatureLevelResponseSchema: GenMessage<RaiseFeatureLevelResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 30);
+  messageDesc(file_proglog_v1_cluster_service, 31);
 
 /**
  * ServerState is the desired state of a server.
@@ -1319,6 +1365,14 @@ export const ProblemKind = {
    * @generated from enum value: PROBLEM_KIND_RETENTION_DIFFERS = 16;
    */
   RETENTION_DIFFERS: 16,
+
+  /**
+   * Replicas of a partition share a zone or a machine, although the servers allow a better
+   * placement. It does not block restarts.
+   *
+   * @generated from enum value: PROBLEM_KIND_REPLICAS_MISPLACED = 20;
+   */
+  REPLICAS_MISPLACED: 20,
 } as const;
 
 /**
@@ -1517,7 +1571,8 @@ export const ClusterService: GenService<{
     output: typeof TransferLeadershipResponseSchema;
   },
   /**
-   * MoveReplica moves a topic's replica from one server to another.
+   * MoveReplica moves a topic's replica from one server to another. If replicas then share a
+   * zone or a machine without need, they are not moved apart automatically.
    *
    * Errors:
    * - FAILED_PRECONDITION (REPLICA_EXISTS): the target already holds a replica of the
