@@ -1,9 +1,7 @@
 package proglog
 
 import (
-	"bytes"
 	"context"
-	"io"
 	"net/http"
 	"regexp"
 	"slices"
@@ -30,8 +28,6 @@ var (
 	// hintPattern matches ID@HOST:PORT. It admits nothing that could add a user, a path or a query to a URL.
 	hintPattern = regexp.MustCompile(`^([\w.-]{1,64})@((?:[\w.-]{1,253}|\[[\da-fA-F:.]{2,45}\]):\d{1,5})$`)
 	openPattern = regexp.MustCompile(`^http://[^/]+$`)
-	// serving is an encoded HealthCheckResponse with the status SERVING.
-	serving = []byte{0x08, 1}
 )
 
 // leaders sends calls straight to the leader of their partition. A forwarded response names the leader, and a health
@@ -56,8 +52,8 @@ type hinted struct {
 	isLost        bool
 	heard, seekAt time.Time
 	delays        backoff
-	// seeking and checking are closed when the probe in progress ends.
-	seeking, checking chan struct{}
+	// seeking is closed when the search in progress ends.
+	seeking chan struct{}
 }
 
 // leader is a server, with the URL at which it has proved to be reachable.
@@ -191,7 +187,7 @@ func (l *leaders) probe(id string, urls []string) string {
 	var probes sync.WaitGroup
 	for _, url := range urls {
 		probes.Go(func() {
-			if l.identify(ctx, url) == id {
+			if got, _ := askHealth(ctx, l.transport.calls, url); got == id {
 				found <- url
 				cancel()
 			}
@@ -202,69 +198,8 @@ func (l *leaders) probe(id string, urls []string) string {
 	return <-found
 }
 
-// identify makes a health check without a token, and returns the ID of the server if it is serving.
-func (l *leaders) identify(ctx context.Context, url string) string {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url+"/grpc.health.v1.Health/Check", nil)
-	if err != nil {
-		return ""
-	}
-	request.Header.Set("Content-Type", "application/proto")
-	response, err := l.transport.Do(request)
-	if err != nil {
-		return ""
-	}
-	defer response.Body.Close()
-	if body, _ := io.ReadAll(io.LimitReader(response.Body, 16)); !bytes.Equal(body, serving) {
-		return ""
-	}
-	return response.Header.Get(serverIDHeader)
-}
-
-// watch returns a context that ends if the leader stops responding to probes while a call waits for it.
-func (l *leaders) watch(ctx context.Context, direct *leader, wait time.Duration) (context.Context, func()) {
-	quiet := time.Second
-	if wait > 0 {
-		quiet = 5 * time.Second
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(quiet, func() {
-		for l.responds(ctx, direct, quiet) && sleep(ctx, quiet) {
-		}
-		cancel()
-	})
-	return ctx, func() {
-		timer.Stop()
-		cancel()
-	}
-}
-
-// responds probes a leader that has been quiet. Concurrent calls share one probe.
-func (l *leaders) responds(ctx context.Context, direct *leader, quiet time.Duration) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	server, heard := direct.server, direct.server.heard
-	if time.Since(heard) < quiet {
-		return true
-	}
-	if server.checking == nil {
-		server.checking = make(chan struct{})
-		l.transport.client.tasks.start(func() {
-			url := l.probe(direct.id, []string{direct.url})
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			if url != "" {
-				server.heard = time.Now()
-			}
-			close(server.checking)
-			server.checking = nil
-		})
-	}
-	l.await(ctx, server.checking)
-	return server.heard.After(heard)
-}
-
-// putBounded evicts an arbitrary entry from a full map. Each costs a few forwarded calls to learn again.
-func putBounded(entries map[string]*hinted, key string, value *hinted, sizeMax int) {
+// putBounded evicts an arbitrary entry from a full map. Its content can be learned again.
+func putBounded[V any](entries map[string]*V, key string, value *V, sizeMax int) {
 	if entries[key] == nil && len(entries) >= sizeMax {
 		for other := range entries {
 			delete(entries, other)

@@ -28,6 +28,8 @@ const (
 	dialTime         = 5 * time.Second
 	pingTime         = 5 * time.Second
 	responseBytesMax = 128 << 20
+	// startTime is how long a worker or a tail that has never had a response retries timeouts.
+	startTime = time.Minute
 
 	badToken = "cannot use the token: it must be one line of ASCII characters without spaces"
 )
@@ -51,10 +53,12 @@ type call struct {
 
 // transport calls servers by the Connect protocol, and moves on to the next one when a server is unavailable.
 type transport struct {
-	client        *Client
-	urls          []string
-	current       atomic.Uint32
-	plain, secure *http.Transport
+	client  *Client
+	urls    []string
+	current atomic.Uint32
+	// On the connection of the calls, a probe could wait behind megabytes of records.
+	calls, probes pools
+	health        *health
 	leaders       *leaders
 	// isHTTP1 is set once a proxy has responded without HTTP/2, which bidirectional streams need.
 	isHTTP1 atomic.Bool
@@ -90,6 +94,33 @@ func cleanToken(token string) (string, bool) {
 
 func newTransport(c *Client, urls []string) *transport {
 	t := &transport{client: c, urls: urls, connections: map[*connection]struct{}{}}
+	t.calls, t.probes = t.newPools(), t.newPools()
+	t.health = &health{client: c, urls: urls, probe: t.probe, records: map[string]*healthRecord{}}
+	t.leaders = newLeaders(t)
+	return t
+}
+
+func (t *transport) probe(ctx context.Context, url string) bool {
+	_, isUp := askHealth(ctx, t.probes, url)
+	return isUp
+}
+
+// pools holds the connections for both schemes.
+type pools struct{ plain, secure *http.Transport }
+
+func (p pools) roundTrip(request *http.Request) (*http.Response, error) {
+	if request.URL.Scheme == "https" {
+		return p.secure.RoundTrip(request)
+	}
+	return p.plain.RoundTrip(request)
+}
+
+func (p pools) closeIdle() {
+	p.plain.CloseIdleConnections()
+	p.secure.CloseIdleConnections()
+}
+
+func (t *transport) newPools() pools {
 	newHTTP := func() *http.Transport {
 		return &http.Transport{
 			DialContext:         t.dial,
@@ -100,13 +131,12 @@ func newTransport(c *Client, urls []string) *transport {
 			HTTP2:               &http.HTTP2Config{SendPingTimeout: pingTime, PingTimeout: answerTime},
 		}
 	}
-	t.plain, t.secure = newHTTP(), newHTTP()
-	t.plain.Protocols.SetUnencryptedHTTP2(true)
-	t.secure.Protocols.SetHTTP2(true)
-	t.secure.Protocols.SetHTTP1(true)
-	t.secure.TLSClientConfig, t.secure.Proxy = c.tls, http.ProxyFromEnvironment
-	t.leaders = newLeaders(t)
-	return t
+	p := pools{newHTTP(), newHTTP()}
+	p.plain.Protocols.SetUnencryptedHTTP2(true)
+	p.secure.Protocols.SetHTTP2(true)
+	p.secure.Protocols.SetHTTP1(true)
+	p.secure.TLSClientConfig, p.secure.Proxy = t.client.tls.Clone(), http.ProxyFromEnvironment
+	return p
 }
 
 // connection is tracked because net/http can close only the connections that it considers idle.
@@ -140,8 +170,8 @@ func (t *transport) dial(ctx context.Context, network, address string) (net.Conn
 }
 
 func (t *transport) close() {
-	t.plain.CloseIdleConnections()
-	t.secure.CloseIdleConnections()
+	t.calls.closeIdle()
+	t.probes.closeIdle()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for tracked := range t.connections {
@@ -152,11 +182,7 @@ func (t *transport) close() {
 
 // Do implements [connect.HTTPClient]. It follows no redirects, so credentials go only where the client sends them.
 func (t *transport) Do(request *http.Request) (*http.Response, error) {
-	via := t.plain
-	if request.URL.Scheme == "https" {
-		via = t.secure
-	}
-	response, err := via.RoundTrip(request)
+	response, err := t.calls.roundTrip(request)
 	if err != nil {
 		return nil, err
 	}
@@ -220,9 +246,7 @@ type exchange func(ctx context.Context, stub *stub, header http.Header) (http.He
 // attempt makes one call or stream: at the leader if it is known, and otherwise at the current server.
 func (t *transport) attempt(ctx context.Context, c *call, size int, send exchange) *Error {
 	if leader := t.leaders.find(ctx, c.leaderOf); leader != nil {
-		watched, stop := t.leaders.watch(ctx, leader, c.wait)
-		header, err := t.attemptAt(ctx, watched, leader.url, leader.id, c, size, send)
-		stop()
+		header, err := t.attemptAt(ctx, leader.url, leader.id, c, size, send)
 		if err == nil {
 			t.leaders.answered(c.leaderOf, leader, leader.url, header)
 			return nil
@@ -233,7 +257,7 @@ func (t *transport) attempt(ctx context.Context, c *call, size int, send exchang
 	}
 	current := t.current.Load()
 	server := t.urls[current]
-	header, err := t.attemptAt(ctx, ctx, server, "", c, size, send)
+	header, err := t.attemptAt(ctx, server, "", c, size, send)
 	if err == nil {
 		t.leaders.answered(c.leaderOf, nil, server, header)
 	} else if err.isUnavailable() && ctx.Err() != context.Canceled {
@@ -242,12 +266,30 @@ func (t *transport) attempt(ctx context.Context, c *call, size int, send exchang
 	return err
 }
 
-// attemptAt calls one server. watched is ctx, or a child that also ends when the server falls silent.
+// attemptAt calls one server, and keeps its health record.
 func (t *transport) attemptAt(
+	ctx context.Context, server, id string, c *call, size int, send exchange,
+) (http.Header, *Error) {
+	watched, stop := t.health.watch(ctx, server, c)
+	defer stop()
+	header, err := t.exchangeWith(ctx, watched, server, id, c, size, send)
+	if err == nil {
+		t.health.heard(server)
+	} else if err.isUnavailable() {
+		t.health.failed()
+	}
+	return header, err
+}
+
+// exchangeWith sends the requests. watched is ctx, or a child that also ends when the server fails a health check.
+func (t *transport) exchangeWith(
 	ctx, watched context.Context, server, id string, c *call, size int, send exchange,
 ) (http.Header, *Error) {
 	if ctx.Err() != nil {
 		return nil, contextError(ctx, false)
+	}
+	if watched.Err() != nil {
+		return nil, unhealthy(watched, server, false)
 	}
 	end := time.Now().Add(answerTime + c.wait + time.Duration(size/slowBytesPerMs)*time.Millisecond)
 	if !c.end.IsZero() && c.end.Before(end) {
@@ -265,6 +307,9 @@ func (t *transport) attemptAt(
 		usedToken = token
 		if err != nil && ctx.Err() != nil {
 			return nil, contextError(ctx, false)
+		}
+		if watched.Err() != nil && ctx.Err() == nil {
+			return nil, unhealthy(watched, server, false)
 		}
 		if err != nil {
 			return nil, &Error{Code: "unauthenticated", Message: "cannot get a token: " + err.Error(), cause: err}
@@ -308,7 +353,7 @@ func (t *transport) attemptAt(
 	failure := &Error{Code: "unavailable", Retryable: true, MayBeDone: isConnected.Load()}
 	switch {
 	case watched.Err() != nil:
-		err = errors.New("the server stopped responding")
+		return nil, unhealthy(watched, server, isConnected.Load())
 	case limited.Err() != nil:
 		failure.Code, err = "deadline_exceeded", errors.New("the request timed out")
 	case isConnectError && wire.Unwrap() != nil:
@@ -316,6 +361,11 @@ func (t *transport) attemptAt(
 	}
 	failure.Message, failure.cause = fmt.Sprintf("cannot call %s: %v", server, err), err
 	return nil, failure
+}
+
+func unhealthy(watched context.Context, server string, mayBeDone bool) *Error {
+	message := fmt.Sprintf("cannot call %s: %v", server, context.Cause(watched))
+	return &Error{Code: "unavailable", Message: message, Retryable: true, MayBeDone: mayBeDone}
 }
 
 // inTurn makes a unary call at up to count servers, for as long as another server may help.
@@ -385,13 +435,16 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 		}
 		mayBeDone = mayBeDone || err.MayBeDone
 		reported = err.after(reported)
+		mayBeFailover := r.isPatient && err.Code == "deadline_exceeded" && time.Since(start) < startTime
 		// An idle connection may be closed just when a call begins.
-		mayRetry := err.Retryable && (r.isReached || isFirst && err.MayBeDone) && !(c.isUnsafe && mayBeDone)
+		mayRetry := err.Retryable && (r.isReached || mayBeFailover || isFirst && err.MayBeDone) && !(c.isUnsafe && mayBeDone)
 		delay := delays.next()
 		if !mayRetry || !r.isPatient && time.Until(c.end) < delay {
 			return reported.withOutcome(mayBeDone)
 		}
-		if r.isPatient && ctx.Err() == nil && time.Since(start) > c.wait+r.client.timeout {
+		isStale := err.Reason == ReasonNoQuorum || err.Reason == ReasonAccessUnknown
+		isLasting := isStale && !isFirst || time.Since(start) > c.wait+r.client.timeout
+		if r.isPatient && ctx.Err() == nil && isLasting {
 			r.client.warnOfOutage(c.method, err)
 		}
 		if !sleep(ctx, delay) {

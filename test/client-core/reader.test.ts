@@ -203,7 +203,10 @@ test("a read with an end fails at a stalled server that sends only heartbeats", 
     answerMs: 5_000,
     triesMax: 1,
   });
-  const result = Array.fromAsync(messages).then(() => "done", String);
+  const readAll = async () => {
+    for await (const _ of messages);
+  };
+  const result = readAll().then(() => "done", String);
   for (let seconds = 0; seconds < 15; seconds += 1) await clock.advance(1_000);
   assert.match(await Promise.race([result, "waiting"]), /stopped responding/);
   assert.equal(streamCount, 2);

@@ -314,7 +314,7 @@ export interface Group<Read = LogRecord> {
      * the log is closed. Each record is processed at least once, by one member at a time. The client renews the lease
      * while the handler runs, provided that the handler does not block the event loop.
      *
-     * @throws {LogError} if the first request fails or an error is not retryable. Later connection failures are retried,
+     * @throws {LogError} if the first request reaches no server or an error is not retryable. Later connection failures are retried,
      *   and with `waitForServer` the first request is too.
      */
     run(handle: TransactionHandler<Read>, options?: RunOptions): Promise<void>;
@@ -448,7 +448,7 @@ export interface LogDetails {
     readonly error?: unknown;
 }
 export interface ConnectOptions {
-    /** Receives failed attempts, dead letters, and the warnings of queues and schedules. By default they go to the console. */
+    /** Receives failed attempts, dead letters, and the warnings of tails, queues and schedules. By default they go to the console. */
     readonly logger?: Logger | undefined;
     /** An access token or JWT, or a function that returns one. The function is called before each request. */
     readonly token?: string | (() => string | Promise<string>);

@@ -75,7 +75,9 @@ test("a call that cannot be repeated is not given up once it was sent", async ()
 
 test("a tail ends when its server falls silent, and begins again at the next", async () => {
   const { afterFreeze, log } = servers();
-  const read = () => Array.fromAsync(log.consumeStream({}));
+  const read = async () => {
+    for await (const _ of log.consumeStream({}));
+  };
   assert.match(await afterFreeze(read), /stopped responding/);
   assert.equal(await afterFreeze(read), "done");
 });

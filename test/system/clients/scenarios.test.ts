@@ -12,7 +12,13 @@ import { SCENARIOS } from "./scenarios/cases/all.ts";
 import type { DriverProcess } from "./scenarios/driver-process.ts";
 import { startDriver } from "./scenarios/drivers.ts";
 import { runScenario } from "./scenarios/runner.ts";
-import { LANGUAGES, type Language, type Scenario, sharesFault } from "./scenarios/scenario.ts";
+import {
+  LANGUAGES,
+  type Language,
+  type Scenario,
+  serverFaultOf,
+  sharesFault,
+} from "./scenarios/scenario.ts";
 import { Party, Servers } from "./scenarios/servers.ts";
 
 /** In each language. Most of a scenario's time is spent waiting. */
@@ -38,7 +44,7 @@ const LATE_SERVER: Setup = {
 
 function setupOf(scenario: Scenario): Setup {
   if (scenario.hasLateOutcomes) return LATE_SERVER;
-  return scenario.isClustered || sharesFault(scenario, "kill") ? CLUSTER : SERVER;
+  return scenario.isClustered || serverFaultOf(scenario) ? CLUSTER : SERVER;
 }
 
 /** Both of Python's APIs wrap the same implementation, so they take turns in CI. */
@@ -97,11 +103,12 @@ test("the client libraries", { concurrency: true }, async (t) => {
       await runTogether(servers, runsOf(scenario));
   }
 
-  /** The failovers come last, so that one kill serves all of them. */
+  /** The failovers come last, so that one freeze and one kill serve all of them. */
   async function runOnCluster(servers: Servers, all: readonly Scenario[]): Promise<void> {
-    for (const kills of [false, true]) {
-      const some = all.filter((scenario) => sharesFault(scenario, "kill") === kills);
+    for (const fault of [undefined, "freeze", "kill"]) {
+      const some = all.filter((scenario) => serverFaultOf(scenario) === fault);
       await runTogether(servers, some.flatMap(runsOf));
+      if (fault === "freeze") await servers.thaw();
     }
   }
 

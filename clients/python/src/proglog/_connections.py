@@ -23,6 +23,8 @@ from ._gevent import uncount_channel
 from ._tasks import post
 
 HEALTH_CHECK = "/grpc.health.v1.Health/Check"
+# A HealthCheckResponse with the status SERVING.
+SERVING = b"\x08\x01"
 
 # Long polls occupy streams, of which servers and proxies allow a limited number per connection.
 _CALLS_PER_CHANNEL = 100
@@ -153,6 +155,16 @@ class Connections:
             if used.is_retired and used.call_count == 0:
                 channels.remove(used)
                 used.close()
+
+    def retire(self, url: str) -> None:
+        """Give later calls to an address new connections."""
+        for is_anonymous in (False, True):
+            channels = self._channels.get((url, is_anonymous), [])
+            for one in list(channels):
+                one.is_retired = True
+                if one.call_count == 0:
+                    channels.remove(one)
+                    one.close()
 
     def close(self) -> None:
         for channels in self._channels.values():

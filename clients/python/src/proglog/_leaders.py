@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import TypeVar
 
-from ._connections import HEALTH_CHECK, Connections, to_origin
+from ._connections import HEALTH_CHECK, SERVING, Connections, to_origin
 from ._errors import LogError
 from ._tasks import Backoff, Tasks
 
@@ -30,8 +30,6 @@ _PARTITIONS_MAX = 10_000
 _SERVERS_MAX = 256
 # ID@HOST:PORT. The pattern admits nothing that could add a user or a path to a URL.
 _HINT = re.compile(r"([\w.-]{1,64})@((?:[\w.-]{1,253}|\[[\da-fA-F:.]{2,45}\]):\d{1,5})", re.ASCII)
-# A HealthCheckResponse with the status SERVING.
-_SERVING = b"\x08\x01"
 
 
 @dataclass(eq=False)
@@ -44,7 +42,6 @@ class Leader:
     seek_at: float = 0.0
     is_lost: bool = False
     search: asyncio.Task[None] | None = None
-    check: asyncio.Task[bool] | None = None
     backoff: Backoff = field(default_factory=lambda: Backoff(1.0, 60.0))
 
     def lose(self) -> None:
@@ -94,18 +91,6 @@ class Leaders:
         if is_worthwhile and not (leader.url or leader.search) and monotonic() >= leader.seek_at:
             leader.search = self._tasks.start(self._seek(leader, address, url))
 
-    async def wait_for_silence(self, leader: Leader, url: str, quiet: float) -> None:
-        """Return when the leader has been quiet, and does not respond to a health check either."""
-        while True:
-            await asyncio.sleep(quiet)
-            heard_at = leader.heard_at
-            if monotonic() - heard_at < quiet:
-                continue
-            if leader.check is None or leader.check.done():
-                leader.check = self._tasks.start(self._is_at(leader, url))
-            if not await asyncio.shield(leader.check) and leader.heard_at == heard_at:
-                return
-
     async def _seek(self, leader: Leader, address: str, forwarder: str) -> None:
         candidates = set(self._urls)
         scheme = "https" if any(url.startswith("https:") for url in self._urls) else "http"
@@ -131,7 +116,7 @@ class Leaders:
             )
         except LogError:
             return False
-        if response != _SERVING or headers.get(SERVER_ID_HEADER) != leader.id:
+        if response != SERVING or headers.get(SERVER_ID_HEADER) != leader.id:
             return False
         leader.heard_at = monotonic()
         return True

@@ -274,7 +274,12 @@ class Read:
     async def _first_call(self, request: ConsumeRequest) -> ConsumeResponse:
         is_endless = self.follows and self._transport.waits_for_server
         deadline = math.inf if is_endless else None
-        return await self._transport.call(_CONSUME, request, ConsumeResponse, deadline=deadline)
+
+        async def call() -> ConsumeResponse:
+            return await self._transport.call(_CONSUME, request, ConsumeResponse, deadline=deadline)
+
+        what = f'read "{self._topic}"'
+        return await (self._transport.begin(what, call) if self.follows else call())
 
     def _request(self, feed: _Feed) -> ConsumeRequest:
         share = min(_PAGE_BYTES_MAX, _PAGES_BYTES // len(self._positions))

@@ -15,14 +15,16 @@ from typing import TypeAlias, TypeVar
 from google.protobuf.message import Message
 
 from ._arguments import Duration, check_function, to_flag, to_positive_seconds
-from ._connections import HEALTH_CHECK, TLS, Connections, Credentials, to_origin
+from ._connections import HEALTH_CHECK, SERVING, TLS, Connections, Credentials, to_origin
 from ._errors import LogError, is_unavailable, timed_out, to_report, with_outcome
+from ._health import Health
 from ._leaders import SERVER_ID_HEADER, Leader, Leaders
 from ._logging import Logger, Reporter
 from ._reasons import ENDS_DIRECT_CALLS, ENDS_DIRECT_CALLS_LATE
-from ._tasks import Backoff, Stopped, Threads, until
+from ._tasks import Backoff, Threads
 
 M = TypeVar("M", bound=Message)
+T = TypeVar("T")
 TokenSource: TypeAlias = str | Callable[[Threads], Awaitable[object]] | None
 
 # The longest wait for a response, besides that of a long poll and of the bytes on a slow line.
@@ -35,15 +37,18 @@ _LASTING_SECONDS = 3.0
 _WARNING_SECONDS = 60.0
 _HEALTH_CHECK_SECONDS = 2.0
 _SEARCH_SECONDS_MAX = 30.0
+# A worker or a tail that has never had a response retries timeouts for this long.
+_START_SECONDS = 60.0
+# A proxy or a rate limit may refuse the probes of a healthy server with these codes.
+_REFUSALS = {"unimplemented", "unauthenticated", "permission_denied", "resource_exhausted"}
 
-# The methods that only a leader serves, with the silence after which the leader is probed.
-_QUIET_SECONDS = {
-    "LogService/OpenProducer": 1.0,
-    "LogService/Produce": 1.0,
-    "LogService/GetLatest": 1.0,
-    "GroupService/Settle": 1.0,
-    "TransactionService/Commit": 1.0,
-    "GroupService/Receive": 5.0,
+_LEADER_METHODS = {
+    "LogService/OpenProducer",
+    "LogService/Produce",
+    "LogService/GetLatest",
+    "GroupService/Settle",
+    "TransactionService/Commit",
+    "GroupService/Receive",
 }
 
 
@@ -132,6 +137,9 @@ class Transport:
         self._warned_at = -math.inf
         self._search: asyncio.Task[None] | None = None
         self._connections = Connections(options.credentials)
+        # On the connection of the calls, a probe could wait behind megabytes of records.
+        self._probes = Connections(options.credentials)
+        self._health = Health(self._urls, self._probe, self._retire)
         leaders = Leaders(self._connections, self._urls, options.trusts, self.warn)
         self._leaders = leaders if options.is_direct else None
 
@@ -158,7 +166,9 @@ class Transport:
         reported: LogError | None = None
         while True:
             try:
-                return await self.attempt(method, request, response, deadline)
+                return await self.attempt(
+                    method, request, response, deadline, is_repeatable=is_repeatable
+                )
             except LogError as error:
                 attempts += 1
                 reported = to_report(error, reported)
@@ -177,6 +187,22 @@ class Transport:
                     raise with_outcome(reported, may_be_done) from error.__cause__
             await asyncio.sleep(delay)
 
+    async def begin(self, what: str, call: Callable[[], Awaitable[T]]) -> T:
+        """Make the first call of a worker or a tail, and repeat it during a failover.
+
+        It fails if no server responds, so that a wrong address is noticed.
+        """
+        began_at, backoff = monotonic(), Backoff()
+        while True:
+            try:
+                return await call()
+            except LogError as error:
+                outage = Outage(what, error, began_at, backoff)
+                is_late = error.code == "deadline_exceeded" and outage.seconds < _START_SECONDS
+                if not (is_late or (error.reason is not None and is_unavailable(error))):
+                    raise
+            await self.pause(outage)
+
     async def attempt(
         self,
         method: str,
@@ -184,6 +210,8 @@ class Transport:
         response: type[M],
         deadline: float = math.inf,
         wait: float = 0.0,
+        *,
+        is_repeatable: bool = True,
     ) -> M:
         """Make a call once. If its server is unavailable, the next call goes to another one.
 
@@ -196,8 +224,24 @@ class Transport:
         headers = await self._authorization(deadline, method == "GroupService/Settle")
         # The partition of its settlement coordinates a transaction.
         partition: str = getattr(getattr(request, "settlement", request), "topic", "")
+        leaders = self._leaders if partition and method in _LEADER_METHODS else None
+
+        async def send(url: str, *more: tuple[str, str]) -> M:
+            def call() -> Awaitable[tuple[bytes, dict[str, str | bytes]]]:
+                timeout = max(0.001, deadline - monotonic())
+                path = f"/proglog.v1.{method}"
+                return self._connections.call(url, path, body, timeout, (*headers, *more))
+
+            encoded, fields = await self._health.watch(
+                url, call, is_repeatable=is_repeatable, is_idle=wait > 0
+            )
+            hint = fields.get("proglog-forwarded-to")
+            if leaders is not None and (hint is not None or not more):
+                leaders.learn(partition, url, hint)
+            return response.FromString(encoded)
+
         try:
-            return await self._route(method, partition, body, response, deadline, headers)
+            return await self._route(await leaders.find(partition) if leaders else None, send)
         except LogError as error:
             # The token may have expired on the way, or during a long poll.
             if error.reason == "CREDENTIALS_EXPIRED":
@@ -235,31 +279,24 @@ class Transport:
                 self._at = (self._at + 1) % len(self._urls)
             await asyncio.sleep(backoff.next())
 
-    async def _route(
-        self,
-        method: str,
-        partition: str,
-        body: bytes,
-        response: type[M],
-        deadline: float,
-        headers: Sequence[tuple[str, str]],
-    ) -> M:
-        leaders = self._leaders if partition and method in _QUIET_SECONDS else None
-
-        async def send(url: str, *more: tuple[str, str]) -> M:
-            timeout = max(0.001, deadline - monotonic())
-            encoded, fields = await self._connections.call(
-                url, f"/proglog.v1.{method}", body, timeout, (*headers, *more)
+    async def _probe(self, url: str) -> bool:
+        try:
+            response, _ = await self._probes.call(
+                url, HEALTH_CHECK, b"", ANSWER_SECONDS, is_anonymous=url not in self._urls
             )
-            hint = fields.get("proglog-forwarded-to")
-            if leaders is not None and (hint is not None or not more):
-                leaders.learn(partition, url, hint)
-            return response.FromString(encoded)
+        except LogError as error:
+            return error.code in _REFUSALS
+        return response == SERVING
 
-        leader = await leaders.find(partition) if leaders else None
-        if leaders and leader and leader.url:
+    def _retire(self, url: str) -> None:
+        """After lost packets, a connection stays stalled for longer than its server."""
+        self._connections.retire(url)
+        self._probes.retire(url)
+
+    async def _route(self, leader: Leader | None, send: Callable[..., Awaitable[M]]) -> M:
+        if leader and leader.url:
             call = send(leader.url, (SERVER_ID_HEADER, leader.id))
-            result = await self._direct(leaders, leader, leader.url, _QUIET_SECONDS[method], call)
+            result = await self._direct(leader, leader.url, call)
             if result is not None:
                 return result
         at = self._at
@@ -272,18 +309,12 @@ class Transport:
 
     def close(self) -> None:
         self._connections.close()
+        self._probes.close()
 
-    async def _direct(
-        self, leaders: Leaders, leader: Leader, url: str, quiet: float, call: Awaitable[M]
-    ) -> M | None:
+    async def _direct(self, leader: Leader, url: str, call: Awaitable[M]) -> M | None:
         """Return None if the call had no effect, and should take the usual route."""
-        silence = asyncio.create_task(leaders.wait_for_silence(leader, url, quiet))
         try:
-            result = await until(silence, call)
-        except Stopped:
-            if leader.url == url:
-                leader.lose()
-            raise timed_out(f"Cannot call {url}: it stopped responding", may_be_done=True) from None
+            result = await call
         except LogError as error:
             is_of_server = error.reason is None or error.reason in ENDS_DIRECT_CALLS
             if leader.url == url and (is_of_server or error.reason in ENDS_DIRECT_CALLS_LATE):
@@ -291,8 +322,6 @@ class Transport:
             if is_of_server and not error.may_be_done:
                 return None
             raise
-        finally:
-            silence.cancel()
         leader.heard_at = monotonic()
         leader.backoff.reset()
         return result

@@ -190,16 +190,22 @@ class Worker:
         self.stop()
 
     async def _begin(self) -> None:
-        # The first call fails if no server responds, so that a wrong address is noticed.
         deadline = math.inf if self._transport.waits_for_server else None
         request = pb.FindReadyPartitionsRequest(topic=self._topic, group=self._group)
-        if self._start is not None:
-            await until(self._stopped, self._admin.create(self._start, "keep", {}, deadline))
-        call = self._transport.call(
-            "GroupService/FindReadyPartitions",
-            request,
-            pb.FindReadyPartitionsResponse,
-            deadline=deadline,
+        what, start = f'work on "{self._topic}" in "{self._group}"', self._start
+        if start is not None:
+            creation = self._transport.begin(
+                what, lambda: self._admin.create(start, "keep", {}, deadline)
+            )
+            await until(self._stopped, creation)
+        call = self._transport.begin(
+            what,
+            lambda: self._transport.call(
+                "GroupService/FindReadyPartitions",
+                request,
+                pb.FindReadyPartitionsResponse,
+                deadline=deadline,
+            ),
         )
         try:
             response = await until(self._stopped, call)

@@ -10,8 +10,9 @@ import { byKey, checkRecords, Handlings, Operation } from "./operation.ts";
 import { assertMatch, show, substitute } from "./patterns.ts";
 import { Proxies } from "./proxy.ts";
 import type { Fields, Language, NewRecord, Outcome, Request, Scenario, Step } from "./scenario.ts";
-import { BATCH_RECORDS_MAX, PATIENCE_MS, sharesFault, valuesOf } from "./scenario.ts";
+import { BATCH_RECORDS_MAX, PATIENCE_MS, serverFaultOf, valuesOf } from "./scenario.ts";
 import { type Party, PUBLIC_PREFIX, type Servers } from "./servers.ts";
+import { startStaleServer } from "./stale-server.ts";
 
 const GROUP = "workers";
 /** The interval doubles, so that polling does not slow down a busy machine further. */
@@ -58,6 +59,7 @@ class Run {
   readonly #clients = new Map<string, DriverProcess>();
   readonly #started = new Map<string, Operation>();
   readonly #handlings = new Handlings();
+  #stale: Awaited<ReturnType<typeof startStaleServer>> | undefined;
   #routedCount = 0;
   #isOver = false;
   /** Why the step that is being repeated has not succeeded yet. */
@@ -86,7 +88,7 @@ class Run {
     if (output)
       await admin.createTopic(`${this.#saved["output"]}`, { ...output, ifExists: "keep" });
     if (group) await admin.createGroup(this.#topic, GROUP, { ...group, ifExists: "keep" });
-    if (sharesFault(scenario, "kill")) await this.#servers.lead(this.#topic);
+    if (serverFaultOf(scenario)) await this.#servers.lead(this.#topic);
   }
 
   async perform(step: Step): Promise<void> {
@@ -122,6 +124,7 @@ class Run {
     for (const [client, driver] of this.#clients) {
       driver.send({ op: "close", client: `${this.#topic}/${client}` });
     }
+    this.#stale?.close();
     await this.#proxies.set("refuse");
   }
 
@@ -221,6 +224,13 @@ class Run {
   async #urls(via: unknown): Promise<readonly unknown[]> {
     const { urls } = this.#proxies;
     if (via === "tls") return [await this.#servers.tlsUrl()];
+    if (via === "proxy-first") return [...urls, ...this.#servers.urls];
+    if (via === "stale" || via === "stale-first") {
+      this.#stale ??= await startStaleServer(
+        this.#setting.language === "typescript" ? "http1" : "http2",
+      );
+      return [this.#stale.url, ...(via === "stale" ? [] : urls)];
+    }
     if (via === "follower" || via === "follower-first") {
       const follower = urls[await this.#servers.followerOf(this.#topic)];
       return via === "follower" ? [follower] : [...new Set([follower, ...urls])];

@@ -31,7 +31,7 @@ export interface Scenario {
   readonly group?: GroupSettings;
   /** More fields for the `connect` of the client `main`, which precedes the steps. */
   readonly connect?: Fields;
-  /** Runs on three servers instead of one, which takes several times as much CPU time. A scenario with `kill` always does. */
+  /** Runs on three servers instead of one, which takes several times as much CPU time. A scenario with `kill` or `freeze` always does. */
   readonly isClustered?: true;
   /** Runs on the server of `late-outcomes.ts`, where the first topic of a transaction shows it long before the others. */
   readonly hasLateOutcomes?: true;
@@ -61,7 +61,7 @@ export interface Outcome {
 /**
  * A request to a driver. `client` defaults to `main`, `topic` to `$topic`, and `group` to `workers`. `connect` gets the
  * administrator's token and a long `timeoutMs` unless it has its own, and takes `language` and `via`: `"dead-first"`, `"follower"`,
- * `"follower-first"` or `"tls"`.
+ * `"follower-first"`, `"proxy-first"` (then the servers' own addresses), `"stale"`, `"stale-first"` or `"tls"`.
  */
 export interface Request extends Outcome, Fields {
   readonly op: string;
@@ -126,11 +126,15 @@ export type Step =
   | { readonly together: Shared }
   | { readonly pauseMs: number };
 
-/** `kill` ends the server that leads the topics, and to which the clients are connected, with SIGKILL. */
-export type Shared = "backup" | "restore" | "kill";
+/** `kill` ends the server that leads the topics, and to which the clients are connected, with SIGKILL. `freeze` sends it SIGSTOP. */
+export type Shared = "backup" | "restore" | "freeze" | "kill";
 
 export function sharesFault({ steps }: Scenario, fault: Shared): boolean {
   return steps.some((step) => "together" in step && step.together === fault);
+}
+
+export function serverFaultOf(scenario: Scenario): Shared | undefined {
+  return (["freeze", "kill"] as const).find((fault) => sharesFault(scenario, fault));
 }
 
 /** Records with the values `PREFIX0`, `PREFIX1` and so on, which take turns at `keyCount` keys. */

@@ -144,15 +144,22 @@ export class Servers {
   }
 
   async perform(action: Shared, topics: readonly string[]): Promise<void> {
-    if (action === "kill") {
+    if (action === "kill" || action === "freeze") {
       // The cluster may have balanced its leaders since the topics were created.
       await Promise.all(topics.map((topic) => this.lead(topic)));
-      assert.equal(await this.#first.kill(), 137);
+      if (action === "freeze") this.#first.standStill();
+      else assert.equal(await this.#first.kill(), 137);
     } else {
       const archive = join(this.#cluster.dir, "archive");
       const env = { PROGLOG_SERVER: this.#first.address, PROGLOG_TOKEN: this.token };
       await runBuildStep([EXECUTABLE, action, archive, ...topics], { env });
     }
+  }
+
+  /** Undoes `freeze`. */
+  async thaw(): Promise<void> {
+    this.#first.goOn();
+    await this.whenAccepted(this.token);
   }
 
   async close(): Promise<void> {

@@ -4,6 +4,7 @@ import { APPENDS } from "./appends.ts";
 import { CONNECTIONS } from "./connections.ts";
 import { FAILOVERS } from "./failovers.ts";
 import { GROWTH } from "./growth.ts";
+import { HEALTH } from "./health.ts";
 import { JOBS } from "./jobs.ts";
 import { PARTITIONS } from "./partitions.ts";
 import { READS } from "./reads.ts";
@@ -21,4 +22,5 @@ export const SCENARIOS: readonly Scenario[] = [
   ADMINISTRATION,
   FAILOVERS,
   TRANSACTIONS,
+  HEALTH,
 ].flat();
