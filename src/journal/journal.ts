@@ -280,6 +280,10 @@ export class Journal {
     return this.#writer.isDiskFull;
   }
 
+  get isOutOfSpace(): boolean {
+    return this.#files.isOutOfSpace;
+  }
+
   get hasSpareReserve(): boolean {
     return this.#files.hasSpareReserve;
   }

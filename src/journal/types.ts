@@ -99,6 +99,8 @@ export interface ReplicaJournal {
   entries(replicaId: number, fromIndex: number, endIndex?: number): AsyncIterable<StoredEntry>;
   replica(replicaId: number): HardState | undefined;
   readonly isDiskFull: boolean;
+  /** There was no room for the next file, so writes that wait may yet be refused. */
+  readonly isOutOfSpace?: boolean;
   /** At least half of the space for urgent writes is left. The other half is for trims and deletions. */
   readonly hasSpareReserve: boolean;
 }

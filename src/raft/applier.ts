@@ -66,6 +66,10 @@ export class Applier<O, C> {
   #term: number;
   #lastCommandIndex = 0;
   #coreIndex = 0;
+  /** The last entry that was applied before the journal had it. */
+  #earlyIndex = 0;
+  /** The journal had all entries up to here when the machine's writes were last held or released. */
+  #releasedIndex = 0;
   /** Committed entries up to `last` that are not applied yet. The core is then told that `job` is done. */
   #committed: { readonly last: number; readonly job: number }[] = [];
   #isApplying = false;
@@ -91,7 +95,7 @@ export class Applier<O, C> {
 
   /**
    * The last entry that the state machine includes. Invariant: it rises by one with each entry, and never passes the commit
-   * index or the last entry that is durable here. Entries up to it are never replaced.
+   * index. Only {@link applyEarly} takes it past the journal. Entries up to it are never replaced.
    */
   get index(): number {
     return this.#index;
@@ -126,6 +130,50 @@ export class Applier<O, C> {
   commit(last: number, job: number): void {
     this.#committed.push({ last, job });
     this.resume();
+  }
+
+  /**
+   * Applies the leader's own entries up to `commit` without waiting for its journal: the followers alone are a majority that
+   * has synced them (ADR 83). Their bytes stay in the proposal budget until they are written, which bounds the lead.
+   *
+   * Only commands that can share an entry qualify. Others, such as trims, change files by themselves.
+   */
+  applyEarly(commit: number): void {
+    if (commit <= this.#index || !this.isIdle || this.#isApplying || this.#installer.isBusy) return;
+    const { journal } = this.#node.options;
+    const machine = this.#machine;
+    // An entry that the journal refuses would prevent the checkpoint that makes room for it.
+    if (machine.holdWrites === undefined || journal.isDiskFull || journal.isOutOfSpace) return;
+    const before = this.#index;
+    while (this.#index < commit && !this.#lifecycle.isHalted) {
+      const entry = this.#log.cache.at(this.#index + 1);
+      const first = entry?.batch?.[0];
+      if (entry?.payload === undefined || first === undefined || entry.term !== this.#term) break;
+      if (!machine.canShare(first.command) || !machine.isReadyFor(entry.payload)) break;
+      const { index } = entry;
+      if (index > this.#log.lastIndex) {
+        this.#earlyIndex = index;
+        this.#releasedIndex = this.#log.lastIndex;
+        machine.holdWrites(index);
+        this.#node.entryTiming.overtaken(() => this.isJournalled(index));
+      }
+      this.#applyEntry(entry, entry.payload, entry.batch);
+    }
+    this.#node.counts.appliedEntries += this.#index - before;
+    if (this.#index > before) this.#owner.applied();
+  }
+
+  /** Whether the journal has all entries up to `index`, which is applied. */
+  isJournalled(index: number): boolean {
+    return Math.min(index, this.#earlyIndex) <= this.#releasedIndex;
+  }
+
+  /** Call it when the journal has finished a write. */
+  stored(): void {
+    if (this.isJournalled(this.#index)) return;
+    this.#releasedIndex = this.#log.lastIndex;
+    this.#machine.releaseWrites?.(this.#releasedIndex);
+    this.#lifecycle.tellWatchers();
   }
 
   /** Keeps the proposals of an entry that was cut from the log until a later entry shows their outcome. */
@@ -266,7 +314,8 @@ export class Applier<O, C> {
     const { index, term, kind } = entry;
     assert(index === this.#index + 1, "An entry would be applied out of order");
     assert(term >= this.#term, "An entry has a lower term than the one before it");
-    assert(index <= this.#log.lastIndex, "An entry would be applied before it is durable");
+    const isDurable = index === this.#earlyIndex || index <= this.#log.lastIndex;
+    assert(isDurable, "An entry would be applied before it is durable");
     let outcomes: readonly O[] = NO_OUTCOMES;
     const steps = this.#traces?.applying(index);
     if (kind === ENTRY_COMMAND) outcomes = this.#applyCommand(index, term, payload);

@@ -2,8 +2,8 @@ import type { Abortable } from "../base/abortable.ts";
 import type { Clock, Span } from "../base/environment.ts";
 import { assert, type ProglogError, withOutcome } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
-import type { ReplicaJournal } from "../journal/types.ts";
 import { EntryPacing } from "./entry-pacing.ts";
+import type { EntryTiming } from "./entry-timing.ts";
 import { entryRefused } from "./errors.ts";
 import type { BudgetWaiter, PartitionBudget } from "./proposal-budget.ts";
 import type { ProposeOptions, StateMachine } from "./state-machine.ts";
@@ -102,14 +102,14 @@ interface ProposedEntry<O, C> {
 export class ProposalQueue<O, C> {
   readonly #budget: PartitionBudget;
   readonly #machine: Pick<StateMachine<O, C>, "written" | "canShare">;
-  readonly #journal: Pick<ReplicaJournal, "beforeFlush">;
+  readonly #timing: EntryTiming;
   readonly #owner: ProposalOwner<O, C>;
   readonly #pacing: EntryPacing;
   readonly #waiting = new Set<Proposal<O, C>>();
   /** The commands of the next entry. */
   #shared: Proposal<O, C>[] = [];
   #sharedBytes = 0;
-  /** {@link proposeShared} will be called before the journal's next flush. Else the pacing delays it. */
+  /** {@link proposeShared} is scheduled. Otherwise the pacing delays it. */
   #isAwaited = false;
   /** The entries in flight, oldest first. A `Map` would keep finished calls in memory: see `IndexedSet`. */
   #proposed: ProposedEntry<O, C>[] = [];
@@ -127,13 +127,13 @@ export class ProposalQueue<O, C> {
   constructor(
     budget: PartitionBudget,
     machine: Pick<StateMachine<O, C>, "written" | "canShare">,
-    journal: Pick<ReplicaJournal, "beforeFlush">,
+    timing: EntryTiming,
     clock: Clock,
     owner: ProposalOwner<O, C>,
   ) {
     this.#budget = budget;
     this.#machine = machine;
-    this.#journal = journal;
+    this.#timing = timing;
     this.#owner = owner;
     this.#pacing = new EntryPacing(clock, () => this.#proposeSoon());
   }
@@ -228,16 +228,16 @@ export class ProposalQueue<O, C> {
   }
 
   /**
-   * Makes an entry of the shared commands just before the journal's next flush. In a partition with other members,
+   * Makes an entry of the shared commands when {@link EntryTiming} says so. In a partition with other members,
    * {@link EntryPacing} may delay it, so that more commands share it.
    */
   #proposeSoon(): void {
     if (this.#isAwaited || this.#shared.length === 0 || !this.#canProposeShared) return;
     this.#isAwaited = true;
-    this.#journal.beforeFlush(() => {
+    this.#timing.schedule(() => {
       this.#isAwaited = false;
       if (this.hasShared && this.#canProposeShared) this.proposeShared();
-    });
+    }, this.#owner.isSole);
   }
 
   get #canProposeShared(): boolean {

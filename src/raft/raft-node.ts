@@ -11,6 +11,7 @@ import {
 } from "./core.ts";
 import { isCoreMessage } from "./core-messages.ts";
 import type { EntryCacheBudget } from "./entry-cache.ts";
+import { EntryTiming } from "./entry-timing.ts";
 import type { ProposalBudget } from "./proposal-budget.ts";
 import type { RaftEnvelope, RaftReceiver, RaftTransport } from "./state-machine.ts";
 
@@ -147,6 +148,7 @@ const HUNG_TICKS = 2;
 export class RaftNode implements RaftReceiver {
   readonly limits: RaftLimits;
   readonly cacheBudget: EntryCacheBudget;
+  readonly entryTiming: EntryTiming;
   readonly options: RaftNodeOptions;
   /** Committed entries that no server can read. They have changed nothing. */
   refusedEntryCount = 0;
@@ -177,6 +179,7 @@ export class RaftNode implements RaftReceiver {
 
   constructor(options: RaftNodeOptions) {
     this.options = options;
+    this.entryTiming = new EntryTiming(options.journal, options.clock);
     this.limits = { ...DEFAULT_RAFT_LIMITS, ...options.limits };
     this.cacheBudget = { bytesMax: this.limits.cachesBytesMax, bytes: 0 };
   }
@@ -227,6 +230,7 @@ export class RaftNode implements RaftReceiver {
   }
 
   stop(): void {
+    this.entryTiming.stop();
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
   }

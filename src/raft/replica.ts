@@ -107,7 +107,7 @@ interface Divergence {
  *     input      propose(), receive(), a tick      step the core
  *     persist    entries and votes go to the journal, which syncs them
  *     send       messages leave at the same time; the core holds back those that claim something is durable
- *     apply      what a majority has synced goes to the state machine
+ *     apply      what a majority has synced goes to the state machine, on a leader even before its own sync
  *     answer     each proposal gets its outcome
  *
  * The outcome of a proposal is known when an entry is applied at its index. If it is the proposal's own entry, the
@@ -198,7 +198,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#proposals = new ProposalQueue<O, C>(
       proposalBudget.forPartition(),
       machine,
-      journal,
+      node.entryTiming,
       clock,
       this,
     );
@@ -587,6 +587,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       assert(ready.commitLast <= this.hardState.commit, "An uncommitted entry would be applied");
       this.#applier.commit(ready.commitLast, ready.applyJob);
     }
+    if (this.#isLeader && !this.#writer.isHeld) this.#applier.applyEarly(this.hardState.commit);
     return true;
   }
 
@@ -642,6 +643,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
         entry.buffer?.release();
         this.#log.cache.releasePayload(entry);
       }
+      this.#applier.stored();
       this.#traces?.stored(entries.at(-1)?.index ?? 0);
       if (snapshot === undefined) {
         write.state = "done";
@@ -741,7 +743,9 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   #onApplied(): void {
     this.#appliedTick = this.#node.tick;
     const keptBytes = this.#isLeader && !this.isSole ? this.#node.limits.keptBytesMax : 0;
-    this.#log.dropApplied(this.appliedIndex, keptBytes);
+    // An entry that the journal lacks can be sent, or written again, only from memory.
+    const isAhead = !this.#applier.isJournalled(this.appliedIndex);
+    this.#log.dropApplied(isAhead ? this.#applier.coreIndex : this.appliedIndex, keptBytes);
     this.#reads.applied(this.appliedIndex);
     this.freshness.applied();
     this.#node.options.listener.entriesApplied?.();
@@ -1169,6 +1173,19 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
    */
   get compactableIndex(): number {
     return this.#slot.core === undefined ? this.appliedIndex : this.#applier.coreIndex;
+  }
+
+  /** Resolves when the journal has every entry that is applied now, or with false if the replica stops before. */
+  async whenJournalled(): Promise<boolean> {
+    const { appliedIndex } = this;
+    const isJournalled = () => this.#applier.isJournalled(appliedIndex);
+    await this.#lifecycle.until(isJournalled);
+    return isJournalled();
+  }
+
+  /** True while the disk has no room for entries that are applied already. */
+  get isJournalBlocked(): boolean {
+    return this.#writer.isHeld && !this.#applier.isJournalled(this.appliedIndex);
   }
 
   /** Term, vote and commit index, as the journal has them when all writes in progress are done. */

@@ -115,6 +115,13 @@ export interface StateMachine<O, C> {
   whenReadyFor(payload: Uint8Array): Promise<void>;
   /** Resolves when everything that was applied so far is written to the machine's files. It is not synced then. */
   written(): Promise<void>;
+  /**
+   * Called before a leader applies a committed entry that its journal lacks. Nothing of it may reach the machine's files
+   * until {@link releaseWrites}. Absent: entries are applied only when the journal has them.
+   */
+  holdWrites?(index: number): void;
+  /** The journal has all entries up to `index`. */
+  releaseWrites?(index: number): void;
   /** True while the disk has no room for the files: new commands are refused. */
   readonly isDiskFull: boolean;
   /** The state without the files: the data of a snapshot. */

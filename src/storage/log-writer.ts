@@ -5,6 +5,7 @@ import { diskFailed, diskFull } from "./errors.ts";
 import type { LogOptions } from "./log-types.ts";
 import { type PendingBatch, PendingQueue } from "./pending-queue.ts";
 import type { Segment } from "./segment.ts";
+import { WriteHolds } from "./write-holds.ts";
 
 /** With so many bytes pending, the writer does not wait for more: the bytes are then the main cost of the write. */
 const EAGER_BYTES = 256 * KIB;
@@ -41,6 +42,7 @@ interface Waiter {
  */
 export class LogWriter {
   readonly pending = new PendingQueue();
+  readonly #holds = new WriteHolds();
   readonly #options: LogWriterOptions;
   readonly #write: Write;
   readonly #pendingBytesMax: number;
@@ -97,6 +99,16 @@ export class LogWriter {
   push(pending: PendingBatch): void {
     this.pending.push(pending);
     this.#pushedEnd = pending.batch.firstOffset + pending.batch.count;
+    this.#schedule();
+  }
+
+  /** See {@link WriteHolds.add}. */
+  hold(index: number, offset: Offset): void {
+    this.#holds.add(index, offset);
+  }
+
+  release(index: number): void {
+    this.#holds.release(index);
     this.#schedule();
   }
 
@@ -167,16 +179,17 @@ export class LogWriter {
 
   /**
    * Writes what is pending, unless `discard` is set, and stops. While the disk is full, each write is tried once
-   * more.
+   * more. Batches that are held are dropped.
    *
    * @throws DISK_FULL when something could not be written
    */
   async close(discard: boolean): Promise<void> {
     this.#isClosing = true;
     this.#schedule();
-    if (discard) this.#end(new ProglogError("DRAINING", "Cannot write: the log was closed"));
+    if (discard) this.#discard();
     for (const wake of this.#sleepers) wake();
     await this.#running;
+    if (this.#holds.isHeld(this.pending.first)) this.#discard();
     const leftBytes = this.pending.bytes;
     if (leftBytes === 0 || discard || this.#failure !== undefined) return;
     const error = diskFull(`write the last ${leftBytes} bytes before closing`);
@@ -187,6 +200,7 @@ export class LogWriter {
   /** Starts to write pending batches, now or after the delay. */
   #schedule(): void {
     if (this.#running !== undefined || this.pending.firstOffset === undefined) return;
+    if (this.#holds.isHeld(this.pending.first)) return;
     if (this.#isDue()) this.#start();
     else this.#cancelDelay ??= this.#options.clock.schedule(this.#delayMs, () => this.#start());
   }
@@ -208,7 +222,7 @@ export class LogWriter {
     try {
       const end = this.#pushedEnd;
       while ((this.pending.firstOffset ?? end) < end || this.#isDue()) {
-        const batches = this.pending.nextWrite();
+        const batches = this.pending.nextWrite().filter((batch) => !this.#holds.isHeld(batch));
         const segment = batches[0]?.segment;
         if (segment === undefined) break;
         const isWritten = await this.withSpace(`write to "${segment.store.path}"`, async () => {
@@ -259,6 +273,10 @@ export class LogWriter {
     if (reached.length === 0) return;
     this.#waiters = this.#waiters.filter(({ end }) => !this.#isReached(end));
     for (const { resolve } of reached) resolve();
+  }
+
+  #discard(): void {
+    this.#end(new ProglogError("DRAINING", "Cannot write: the log was closed"));
   }
 
   #end(error: ProglogError): void {

@@ -333,6 +333,15 @@ export class Log {
     });
   }
 
+  /** Keeps later appends out of the files until {@link releaseWrites} is called with at least this index. */
+  holdWrites(index: number): void {
+    this.#writer.hold(index, this.nextOffset);
+  }
+
+  releaseWrites(index: number): void {
+    this.#writer.release(index);
+  }
+
   /** Resolves when all that was appended before the call is in the files. @throws as {@link whenRoom} */
   written(): Promise<void> {
     return this.#writer.writtenUpTo(this.nextOffset);

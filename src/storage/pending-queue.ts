@@ -32,6 +32,10 @@ export class PendingQueue {
     return this.#batches[this.#head]?.batch.firstOffset;
   }
 
+  get first(): PendingBatch | undefined {
+    return this.#batches[this.#head];
+  }
+
   push(pending: PendingBatch): void {
     pending.batch.buffer?.retain();
     this.#batches.push(pending);

@@ -343,6 +343,14 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     }
   }
 
+  holdWrites(index: number): void {
+    this.#log.holdWrites(index);
+  }
+
+  releaseWrites(index: number): void {
+    this.#log.releaseWrites(index);
+  }
+
   written(): Promise<void> {
     return this.#log.written();
   }

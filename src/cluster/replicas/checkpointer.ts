@@ -155,14 +155,17 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     const { fs, reserve, clock } = this.#context;
     const { machine } = this;
     const { appliedIndex, appliedTerm, conf } = this.raft;
+    const isFull = () => machine.isDiskFull || this.raft.isJournalBlocked;
     // A replica that stopped because of a bug may have applied only part of an entry.
-    if (this.isStopped || machine.isDiskFull || !machine.canCapture) return false;
+    if (this.isStopped || isFull() || !machine.canCapture) return false;
     const captured = machine.capture();
     let isSynced = false;
-    const syncing = machine.sync().then(() => {
-      isSynced = true;
-    });
-    await orDiskFull(syncing, () => machine.isDiskFull, clock);
+    const syncing = Promise.all([this.raft.whenJournalled(), machine.sync()]).then(
+      ([isJournalled]) => {
+        isSynced = isJournalled;
+      },
+    );
+    await orDiskFull(syncing, isFull, clock);
     if (!isSynced) return false;
     await this.#syncJournal(appliedIndex);
     const checkpoint = this.#checkpointOf(captured, appliedIndex, appliedTerm, conf);

@@ -409,7 +409,7 @@ async function refuseLostEntries(
 }
 
 /**
- * Says which entry a replica must have had in its journal. An entry is applied, and so comes to its topic's files, only
+ * Says which entry a replica must have had in its journal. An entry reaches its topic's files only
  * when it is synced in the journal: a journal that ends before that of the last record has lost its end. Where
  * there is a copy from a peer, or the journal is written without syncs, that does not hold.
  *

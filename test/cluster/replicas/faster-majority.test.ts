@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { texts } from "../../support/simulated/node.ts";
+import { SlowDisks, STALLED } from "../../support/simulated/slow-disks.ts";
+
+const TOPIC = "default";
+
+function replicaOf(cluster: SlowDisks, name: string) {
+  const topic = cluster.node(name).work.replicas.topic(cluster.topicId(TOPIC));
+  return topic?.partition ?? assert.fail(`${name} has no usable replica`);
+}
+
+function storedBytes(cluster: SlowDisks): number {
+  const sizes = cluster.server("a").fs.sizes();
+  const logs = cluster.files("a", TOPIC).filter((path) => path.endsWith(".log"));
+  return logs.reduce((sum, path) => sum + (sizes.get(path) ?? 0), 0);
+}
+
+for (const [role, name] of [
+  ["leader", "a"],
+  ["follower", "b"],
+] as const) {
+  test(`appends do not wait for the slow disk of a ${role}`, async () => {
+    const cluster = await SlowDisks.of();
+    const appends = async () => {
+      for (let count = 0; count < 50; count += 1) await cluster.append(TOPIC, "x");
+    };
+    const normalMs = await cluster.time(appends);
+    cluster.syncMs[name] = 500;
+    const slowMs = await cluster.time(appends);
+    assert.ok(slowMs <= 1.5 * normalMs, `${slowMs} ms instead of ${normalMs}`);
+    assert.equal(cluster.leader(TOPIC)?.name, "a");
+  });
+}
+
+test("an append that only one follower has synced is not acknowledged", async () => {
+  const cluster = await SlowDisks.of();
+  Object.assign(cluster.syncMs, { a: 800, b: STALLED });
+  assert.ok((await cluster.time(() => cluster.append(TOPIC, "x"))) >= 800);
+});
+
+test("neither files nor checkpoints get ahead of the leader's journal", async () => {
+  const cluster = await SlowDisks.of();
+  Object.assign(cluster.syncMs, { a: STALLED });
+  await cluster.append(TOPIC, "x");
+  const saving = replicaOf(cluster, "a").checkpoint();
+  await assert.rejects(cluster.run(saving, 1_000), /not done/);
+  assert.equal(storedBytes(cluster), 0);
+  Object.assign(cluster.syncMs, { a: 10 });
+  assert.equal(await cluster.run(saving), true);
+  assert.ok(storedBytes(cluster) > 0);
+});
+
+test("a leader that is killed before its own sync gets the acknowledged records back", async () => {
+  const cluster = await SlowDisks.of();
+  const { replicaId } = replicaOf(cluster, "a");
+  Object.assign(cluster.syncMs, { a: STALLED });
+  for (const text of "xyz") await cluster.append(TOPIC, text);
+  await cluster.clock.advance(500);
+  cluster.kill("a");
+  Object.assign(cluster.syncMs, { a: 0 });
+  await cluster.start("a");
+  await cluster.until(() => replicaOf(cluster, "a").machine.state.nextOffset === 3);
+  assert.equal(replicaOf(cluster, "a").replicaId, replicaId);
+});
+
+test("a leader is ahead of its journal by no more than its memory for appends", async () => {
+  const cluster = await SlowDisks.of("abc", { settings: { topicInFlightBytesMax: 5_000 } });
+  Object.assign(cluster.syncMs, { a: STALLED });
+  const topic = cluster.node("a").topics.topic(TOPIC);
+  const calls = Array.from({ length: 20 }, () =>
+    topic.produce({ records: texts("x".repeat(900)) }),
+  );
+  await cluster.clock.advance(1_000);
+  const { nextOffset } = replicaOf(cluster, "a").machine.state;
+  assert.ok(nextOffset > 0 && nextOffset <= 6, `${nextOffset} records`);
+  Object.assign(cluster.syncMs, { a: 10 });
+  await cluster.run(Promise.all(calls));
+});
