@@ -78,11 +78,21 @@ export interface TopicRates {
   readonly lagEntries: number;
 }
 
+/** A disk that has stalled, or is much slower than those of the other servers. */
+export interface SlowDisk {
+  /** The path of the data directory. */
+  readonly directory: string;
+  /** How long a sync takes, or has taken so far. */
+  readonly syncMs: number;
+  readonly isStalled: boolean;
+}
+
 export interface ServerReport {
   /** It serves, and has not just begun to recover. */
   readonly isReady: boolean;
   /** Undefined: not known. */
   readonly disk: DiskState | undefined;
+  readonly slowDisk?: SlowDisk;
   /** When its certificate expires, in milliseconds since 1970; undefined: it has none. */
   readonly certificateExpireMs: number | undefined;
   /** Members that it sees as down. */
@@ -247,6 +257,7 @@ export interface Problem {
     | "replicasQuarantined"
     | "recordsLost"
     | "diskFull"
+    | "diskSlow"
     | "certificateExpires"
     | "groupStopped"
     | "archiveDamaged"

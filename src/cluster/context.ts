@@ -11,7 +11,9 @@ import type { RecentRecordsMemory } from "../topics/recent-records.ts";
 import type { TopicUsage } from "../topics/usage.ts";
 import type { ClockWatch } from "./clock-watch.ts";
 import type { MemberDirectory } from "./control/directory.ts";
+import type { LeaderPins } from "./control/leader-pins.ts";
 import type { LocalServer } from "./control/local-server.ts";
+import type { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import type { NodeSettings } from "./node-options.ts";
 import type { NodeNetwork, PeerCalls } from "./peers/peers.ts";
 import type { Reserve } from "./startup/reserve.ts";
@@ -33,6 +35,8 @@ export interface NodeContext {
   readonly network: NodeNetwork;
   readonly peers: PeerCalls;
   readonly directory: MemberDirectory;
+  readonly fitness: FitnessMonitor;
+  readonly pins: LeaderPins;
   readonly raft: RaftNode;
   readonly openSegments: OpenSegments;
   readonly buffers: BufferPool;

@@ -12,6 +12,8 @@ import type { NodeNetwork } from "./peers/peers.ts";
 export interface NodeOptions {
   /** Its root is the data folder. */
   readonly fs: FileSystem;
+  /** The path of that root, for messages. */
+  readonly dataDir?: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;

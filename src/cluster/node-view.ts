@@ -38,6 +38,7 @@ import type {
   ReplicaRoleInfo,
   TopicNeed,
 } from "./cluster-view.ts";
+import { Fitness } from "./fitness/vitals.ts";
 import { KafkaView } from "./kafka/kafka-view.ts";
 import { KnownAccess } from "./known-access.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
@@ -303,11 +304,14 @@ export class NodeView implements ClusterView {
   async rebalance(validateOnly: boolean, { caller }: Waiting): Promise<RebalancePlan> {
     const layout = this.layout();
     const { proposals, moves } = planRebalance(layout);
-    const transfers = planLeaders(layout);
+    const { fitness, pins } = this.#node;
+    const transfers = planLeaders(layout, (nodeId) => fitness.of(nodeId) === Fitness.fit);
     if (!validateOnly) {
       await forEachOf(proposals, PROPOSALS_AT_ONCE, (change) =>
         this.#node.catalogue.propose({ kind: "place", ...change }, { caller }),
       );
+      const up = layout.members.filter(({ nodeId }) => !this.isDown(nodeId));
+      await Promise.all(up.map(({ nodeId }) => pins.setOn(nodeId, undefined)));
     }
     return { moves, transfers };
   }
@@ -342,7 +346,13 @@ export class NodeView implements ClusterView {
         : placement?.replicas.find(({ nodeId }) => nodeId === targetNodeId)?.replicaId;
     const isVoter = target !== undefined && partition.raft.conf.voters.includes(target);
     if (!isVoter) throw notAVoter(topic, targetNodeId);
-    await partition.raft.transferLeadership(target);
+    const { directory, pins } = this.#node;
+    const chosen = directory.nodeOf(partition.partitionId, target) ?? targetNodeId;
+    const pin = (term: number) => pins.setOn(chosen, { partitionId: partition.partitionId, term });
+    // The pin is sent ahead, so that the new leader's balancer cannot act before it arrives.
+    const term = partition.raft.term + (target === partition.replicaId ? 0 : 1);
+    await Promise.all([pin(term), partition.raft.transferLeadership(target)]);
+    if (partition.raft.term !== term) await pin(partition.raft.term);
     const leader = this.#node.directory.leaderOf(partition);
     if (leader === undefined) throw notAVoter(topic, targetNodeId);
     return leader;

@@ -39,6 +39,8 @@ import type { ClusterView } from "./cluster-view.ts";
 import type { NodeContext, NodeListener } from "./context.ts";
 import { ControlLoop } from "./control/control-loop.ts";
 import { MemberDirectory, namingLogger } from "./control/directory.ts";
+import { LeaderPins } from "./control/leader-pins.ts";
+import { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import { KafkaLagSamples } from "./kafka/lag-samples.ts";
 import { KafkaStateMemory } from "./kafka/state-memory.ts";
 import { ReplicaHealth } from "./maintenance/replica-health.ts";
@@ -169,6 +171,16 @@ export class Node implements NodeListener {
       waitingBytesMax: settings.waitingBytesMax,
       waitingCountMax: settings.waitingCountMax,
     });
+    const fitness = new FitnessMonitor({
+      clock,
+      logger,
+      journal,
+      network,
+      server,
+      catalogue: state,
+      dataDir: options.dataDir ?? ".",
+      onProbed: () => this.work.checkpoints.poke(),
+    });
     const raft = new RaftNode({
       core,
       journal,
@@ -180,6 +192,7 @@ export class Node implements NodeListener {
       tracer,
       limits: { cachesBytesMax: settings.unappliedBytesMax },
       members: directory,
+      fitness,
       listener: this,
       sendsLargeStates: () => hasLevel(2),
     });
@@ -202,6 +215,8 @@ export class Node implements NodeListener {
       network,
       peers,
       directory,
+      fitness,
+      pins: new LeaderPins({ server, peers, logger }),
       raft,
       buffers,
       hasLevel,
@@ -260,6 +275,7 @@ export class Node implements NodeListener {
     };
     network.attach({
       host: new PeerRequestHandler(local, this.#bootstrap, survey, archiver, view.transactions),
+      fitness,
       addressOf: (nodeId) => directory.addressOf(nodeId),
     });
   }
@@ -284,6 +300,7 @@ export class Node implements NodeListener {
     await this.#catalogueArrived(signal);
     await this.#loop.start();
     this.#freshness.start();
+    this.work.fitness.start();
     await this.work.reserve.fill();
     if (this.#failure.reason !== undefined) throw this.#failure.error;
     checkpoints.poke();
@@ -380,6 +397,7 @@ export class Node implements NodeListener {
     const { archiver, retention, replicas } = this.work;
     return [
       this.#freshness,
+      this.work.fitness,
       this.#loop,
       this.#transactions,
       archiver,

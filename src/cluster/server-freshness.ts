@@ -1,4 +1,5 @@
 import { FreshnessState } from "../base/freshness.ts";
+import { Fitness } from "./fitness/vitals.ts";
 import type { KnownAccess } from "./known-access.ts";
 import type { LocalNode } from "./replicas/reconciler.ts";
 
@@ -67,6 +68,8 @@ export class ServerFreshness extends FreshnessState {
 
   get #cause(): string | undefined {
     const { raft } = this.#node.catalogue.replica;
+    if (this.#node.fitness.own === Fitness.stalled && !raft.isOnlyVoter)
+      return "its disk has stalled";
     if (!raft.freshness.isStale && !this.#access.hasExpired) return undefined;
     return raft.isIsolated
       ? "it cannot reach a majority of the cluster"

@@ -249,6 +249,15 @@ export class Journal {
     return this.#writer.written;
   }
 
+  get meter(): JournalWriter["meter"] {
+    return this.#writer.meter;
+  }
+
+  /** Writes a flush without frames, so that {@link meter} measures an idle disk. It is refused like an entry. */
+  probe(done: AppendDone): void {
+    this.#add({ done, isUrgent: false, isSynced: false });
+  }
+
   /** Replicas whose entries are still needed from the oldest file; empty when that is the current one. */
   laggingReplicas(): readonly number[] {
     const { oldest, current } = this.#files;

@@ -15,6 +15,7 @@ import {
   type PendingMark,
   type PendingWrite,
 } from "./flush.ts";
+import { FlushMeter } from "./flush-meter.ts";
 import type { JournalFile } from "./journal-file.ts";
 import type { Queued, Replica, ReplicaSet } from "./replica-set.ts";
 import type { JournalSettings, NewEntry, RaftWrite } from "./types.ts";
@@ -42,6 +43,7 @@ export class JournalWriter {
     durations: new Histogram(),
   };
   readonly files: FileSet;
+  readonly meter: FlushMeter;
   readonly #options: JournalSettings;
   readonly #replicas: ReplicaSet;
   readonly #queue: BatchQueue;
@@ -78,6 +80,7 @@ export class JournalWriter {
     this.#replicas = replicas;
     this.files = new FileSet(options, replicas.counts, files, this);
     this.#chain = chain;
+    this.meter = new FlushMeter(options.clock);
     this.#queue = new BatchQueue(options.flushBytesMax);
   }
 
@@ -251,6 +254,7 @@ export class JournalWriter {
     const flush = buildFlush(input, this.#chain);
     this.#inFlight = flush;
     const startMs = this.#options.clock.monotonicMs();
+    this.meter.begin(startMs, flush.bytes);
     const writing = file.writeFlush(flush.parts, flush.bytes, isSynced).then(
       () => this.#onWritten(flush, startMs),
       (error: unknown) => this.#writeAgain(flush, isSynced, error),
@@ -296,12 +300,16 @@ export class JournalWriter {
 
   #onWritten({ file, position, bytes }: Flush, startMs: number): void {
     file.endPosition = position + bytes;
-    this.written.durations.add((this.#options.clock.monotonicMs() - startMs) / 1_000);
+    const nowMs = this.#options.clock.monotonicMs();
+    this.meter.end(nowMs);
+    this.written.durations.add((nowMs - startMs) / 1_000);
     if (!this.files.isOutOfSpace) this.isDiskFull = this.#isReserveSpent;
   }
 
   /** Repeats a write at the same position for as long as the disk is full. @throws any other error */
   async #writeAgain(flush: Flush, isSynced: boolean, firstError: unknown): Promise<void> {
+    // A full disk is not a slow one.
+    this.meter.end(this.#options.clock.monotonicMs());
     let error = firstError;
     const backoff = new Backoff(NO_JITTER, RETRY_MS_MIN, RETRY_MS_MAX);
     while (isNoSpace(error)) {

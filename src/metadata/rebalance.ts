@@ -37,10 +37,13 @@ export function planRebalance(layout: ClusterLayout): Rebalancing {
 
 /**
  * Which leaderships shall be transferred: away from draining servers, and each to the preferred leader of its
- * partition, when that is up. Those of `_cluster` and of the coordinator of transactions move only away from a draining one,
+ * partition, when that is up and fit. Those of `_cluster` and of the coordinator of transactions move only away from a draining one,
  * because some Kafka clients fail a commit when their coordinator moves.
  */
-export function planLeaders(layout: ClusterLayout): PlannedTransfer[] {
+export function planLeaders(
+  layout: ClusterLayout,
+  isFit: (nodeId: string) => boolean = () => true,
+): PlannedTransfer[] {
   const model = new PlacementModel(layout);
   return layout.partitions().flatMap((partition) => {
     const { partitionId, name: topic } = partition;
@@ -49,9 +52,15 @@ export function planLeaders(layout: ClusterLayout): PlannedTransfer[] {
     const stays = partitionId === CATALOGUE_PARTITION_ID || topic === TRANSACTIONS_TOPIC_NAME;
     let target = stays ? leader : layout.preferred.of(partitionId);
     if (!model.isActive(leader)) {
-      const able = ableToLead(model, partition).filter((nodeId) => model.isUp(nodeId));
+      const up = ableToLead(model, partition).filter((nodeId) => model.isUp(nodeId));
+      const able = up.some(isFit) ? up.filter(isFit) : up;
       if (target === undefined || !able.includes(target)) target = able[0];
-    } else if (partition.leaving.length > 0 || target === undefined || !model.isUp(target)) {
+    } else if (
+      partition.leaving.length > 0 ||
+      target === undefined ||
+      !model.isUp(target) ||
+      !isFit(target)
+    ) {
       return [];
     }
     if (target === undefined || target === leader) return [];

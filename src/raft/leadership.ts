@@ -32,13 +32,17 @@ export class Eviction {
   }
 }
 
-/** The active voter with most of the log, without that replica. */
+/** Of the active voters on the fittest nodes, the one with most of the log, without that replica. */
 export function bestFollower(
   status: CoreStatus | undefined,
   leaderReplicaId: number,
+  fitnessOf: (replicaId: number) => number,
 ): number | undefined {
   const candidates = status?.progress.filter(({ replicaId, isActive }) => {
     return replicaId !== leaderReplicaId && isActive && status.conf.voters.includes(replicaId);
   });
-  return candidates?.sort((left, right) => right.match - left.match)[0]?.replicaId;
+  return candidates?.sort(
+    (left, right) =>
+      fitnessOf(left.replicaId) - fitnessOf(right.replicaId) || right.match - left.match,
+  )[0]?.replicaId;
 }

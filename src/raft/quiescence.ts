@@ -16,8 +16,8 @@ const HEARTBEAT_DUE_TICKS = 4;
  * A replica to which this does not apply stays awake. A follower that gets no more heartbeats then begins an
  * election, which wakes the others. A quiesced one begins an election when its leader's node is unreachable.
  *
- * The loss of a node must not keep thousands of partitions awake. So a leader quiesces without a minority that is down,
- * and is woken when one of their nodes is back (`RaftNode.quiesce`).
+ * The loss of a node must not keep thousands of partitions awake. So a leader quiesces without a minority that is down
+ * or stalled, and is woken when one of their nodes is back (`RaftNode.quiesce`).
  */
 export class Quiescence {
   #idleTicks = 0;
@@ -28,6 +28,9 @@ export class Quiescence {
   absent: readonly number[] = [];
   /** Ticks until this follower wakes its leader; 0: it does not. */
   #heartbeatDueTicks = 0;
+
+  /** The ticks that this follower has had since its leader's last message. */
+  silentTicks = 0;
 
   /** There is work again. */
   end(): void {
@@ -70,12 +73,15 @@ export class Quiescence {
    * not the leader. They would elect it if the leader stayed quiesced.
    */
   heard(isFromLeader: boolean, isQuiesced: boolean): void {
-    if (isFromLeader) this.#heartbeatDueTicks = 0;
-    else if (isQuiesced) this.#heartbeatDueTicks = HEARTBEAT_DUE_TICKS;
+    if (isFromLeader) {
+      this.#heartbeatDueTicks = 0;
+      this.silentTicks = 0;
+    } else if (isQuiesced) this.#heartbeatDueTicks = HEARTBEAT_DUE_TICKS;
   }
 
   /** Counts a tick of a follower. @returns true when it has to wake its leader: see {@link heard} */
-  missesLeader(): boolean {
+  tickFollower(): boolean {
+    this.silentTicks += 1;
     if (this.#heartbeatDueTicks === 0) return false;
     this.#heartbeatDueTicks -= 1;
     return this.#heartbeatDueTicks === 0;

@@ -90,6 +90,16 @@ interface ReplicaPlaces {
   isUp?(nodeId: string): boolean | undefined;
 }
 
+/** What is known of the disks and links of the nodes: see `cluster/fitness/`. */
+export interface NodeFitness {
+  /** A node with a lower number is a better leader. */
+  of(nodeId: string): number;
+  /** The node responds, but stores nothing. */
+  isStalled(nodeId: string): boolean;
+  /** The disks of most other nodes hang, so they would lead no better. */
+  readonly arePeersHung: boolean;
+}
+
 /** Gets the events of a node's replicas. Its methods must not throw. */
 export interface ReplicaListener {
   /** Some entries of a partition were applied together. Called often: must be cheap. */
@@ -123,6 +133,8 @@ export interface RaftNodeOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly members: ReplicaPlaces;
+  /** Absent: all nodes are equally fit. */
+  readonly fitness?: NodeFitness;
   readonly listener: ReplicaListener;
   /** Records the steps of entries that are part of traces; absent: there are no traces. */
   readonly tracer?: Tracer | undefined;
@@ -212,10 +224,12 @@ export class RaftNode implements RaftReceiver {
   /**
    * True when a write to the disk takes too long: then no partition of this node can lead. Each partition asks at each tick.
    * One that finds it out tells all others, which may have no write in flight, and be quiesced.
+   * This is the last resort: the control loop normally transfers the leaderships before.
    *
    * @param oldestWriteTick the tick at which the partition's oldest write in flight was begun
    */
   isDiskHung(oldestWriteTick: number | undefined): boolean {
+    if (this.options.fitness?.arePeersHung === true) return false;
     const wasHung = this.tick <= this.#hungUntilTick;
     const beganTick = oldestWriteTick ?? this.tick;
     if (this.tick - beganTick <= this.limits.diskHungTicks) return wasHung;
@@ -270,7 +284,7 @@ export class RaftNode implements RaftReceiver {
     }
   }
 
-  /** Wakes a quiesced leader as soon as that node is not down, since the replica there may lack entries. */
+  /** Wakes a quiesced leader as soon as that node is not absent, since the replica there may lack entries. */
   wakeWhenUp(partition: NodePartition, nodeId: string): void {
     const partitions = this.#awaiting.get(nodeId) ?? new Set();
     this.#awaiting.set(nodeId, partitions.add(partition));
@@ -286,6 +300,22 @@ export class RaftNode implements RaftReceiver {
   isDown(partitionId: number, replicaId: number): boolean {
     const nodeId = this.nodeOf(partitionId, replicaId);
     return nodeId !== undefined && this.options.members.isUp?.(nodeId) === false;
+  }
+
+  /** True when the node of that replica stores no entries, because it is down or its disk has stalled. */
+  isAbsent(partitionId: number, replicaId: number): boolean {
+    const nodeId = this.nodeOf(partitionId, replicaId);
+    return nodeId !== undefined && this.#isNodeAbsent(nodeId);
+  }
+
+  #isNodeAbsent(nodeId: string): boolean {
+    const { members, fitness } = this.options;
+    return members.isUp?.(nodeId) === false || fitness?.isStalled(nodeId) === true;
+  }
+
+  /** See {@link NodeFitness.of}. */
+  fitnessOf(partitionId: number, replicaId: number): number {
+    return this.options.fitness?.of(this.nodeOf(partitionId, replicaId) ?? "") ?? 0;
   }
 
   nodeOf(partitionId: number, replicaId: number): string | undefined {
@@ -440,7 +470,7 @@ export class RaftNode implements RaftReceiver {
     if (this.#deferred.size > 0) wakeFirst(this.#deferred);
     for (const [nodeId, partitions] of this.#awaiting) {
       if (partitions.size === 0) this.#awaiting.delete(nodeId);
-      else if (this.options.members.isUp?.(nodeId) !== false) wakeFirst(partitions);
+      else if (!this.#isNodeAbsent(nodeId)) wakeFirst(partitions);
     }
   }
 }

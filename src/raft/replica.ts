@@ -165,6 +165,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   leaderReplicaId: number | undefined;
   readonly #quiescence = new Quiescence();
   #leaderlessTicks = 0;
+  /** The node's tick of the leader's last message; undefined after {@link #hastenElection}. */
+  #leaderHeardTick: number | undefined;
   readonly freshness: ReplicaFreshness = new ReplicaFreshness(this);
 
   #isDraining = false;
@@ -414,6 +416,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const type = messageType(message);
     if (!this.#isLeader) {
       const isFromLeader = fromReplica === this.leaderReplicaId;
+      if (isFromLeader) this.#leaderHeardTick = this.#node.tick;
       this.#quiescence.heard(isFromLeader, !isFromLeader && !this.#node.isAwake(this));
     }
     // A heartbeat is no reason to stay awake for long, but its sender is awake, so this replica needs ticks.
@@ -842,7 +845,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (!this.#isLeader) {
       this.#reconfiguration.resetEviction();
       // A read wakes the leader. Its outcome is of no interest.
-      if (this.#quiescence.missesLeader() || this.#isForgottenLearner)
+      if (this.#quiescence.tickFollower() || this.#isForgottenLearner)
         this.readIndex().catch(() => {});
       return !this.#node.isDiskHung(this.#writer.oldestTick);
     }
@@ -856,8 +859,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (this.#isIdle && this.#quiescence.isDue(this.#node.idleTicks)) {
       const status = this.status();
       const isAsked = status !== undefined && !this.#reconfiguration.isTransferring;
-      const isDown = (replicaId: number) => this.#node.isDown(this.partitionId, replicaId);
-      if (isAsked) this.#quiescence.begin(status, this.#log.lastIndex, isDown);
+      const isAbsent = (replicaId: number) => this.#node.isAbsent(this.partitionId, replicaId);
+      if (isAsked) this.#quiescence.begin(status, this.#log.lastIndex, isAbsent);
     }
     return true;
   }
@@ -889,10 +892,26 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       if (!this.#isLeader || !isMajority(this.conf, isLeft)) this.#unquiesce();
       else if (isQuiesced) node.wakeWhenUp(this, nodeId);
       this.#onSnapshotLost(replicaId);
+      if (replicaId === leaderReplicaId && node.isDown(partitionId, replicaId))
+        this.#hastenElection();
       if (!this.#isLeader) continue;
       this.#sender.lost(replicaId);
       this.#step((core) => core.reportUnreachable(replicaId));
     }
+  }
+
+  /**
+   * The leader's node is down. A follower that was quiesced has not counted its silence, and makes up for those ticks. The
+   * random part of the election time-out remains.
+   */
+  #hastenElection(): void {
+    const { tick, limits } = this.#node;
+    if (tick - (this.#leaderHeardTick ?? tick) < limits.electionTicks) return;
+    this.#leaderHeardTick = undefined;
+    this.#step((core) => {
+      for (let count = this.#quiescence.silentTicks + 1; count < limits.electionTicks; count += 1)
+        core.tick();
+    });
   }
 
   /** Ends quiescence because something may be wrong. The partition quiesces again when it is known to be up to date. */
@@ -1021,7 +1040,9 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** The most up-to-date voter beside this one; undefined when none is active, or this one does not lead. */
   get successor(): number | undefined {
-    return bestFollower(this.status(), this.replicaId);
+    return bestFollower(this.status(), this.replicaId, (id) =>
+      this.#node.fitnessOf(this.partitionId, id),
+    );
   }
 
   /** See {@link Reconfiguration.transferLeadership}. */

@@ -299,6 +299,7 @@ export class Server {
     const dataDir = resolve(settings["data-dir"]);
     await mkdir(dataDir, { recursive: true, mode: DATA_DIR_MODE });
     return await Node.open({
+      dataDir,
       fs: diskFileSystem(dataDir, { mmap: settings.mmap }),
       clock: this.#clock,
       random: this.#random,

@@ -15,6 +15,12 @@ import type { PageRequest, Rule, TopicRequest } from "./operation.ts";
 import { ANYWHERE, operation, TO_CATALOGUE, TO_LEADER } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 
+/** Untrusted callers get these instead of the messages that name a transaction's owner or a path. */
+const PUBLIC_MESSAGES: Readonly<Record<string, string>> = {
+  transactionOpen: "A transaction has been open for several minutes",
+  diskSlow: "The disk of a server is slow or has stalled",
+};
+
 export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, context) => {
   await node.get(context);
   const survey = await node.view.survey();
@@ -24,10 +30,9 @@ export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, co
   const missingTopics = [...new Set(reported)]
     .filter((name) => node.view.kafka.topic(name) === undefined)
     .filter((name) => caller === undefined || mayKnow(caller, name));
-  // The message names the transaction's owner.
   const problems = survey.problems.map((problem) =>
-    context.isUntrusted && problem.kind === "transactionOpen"
-      ? { ...problem, message: "A transaction has been open for several minutes" }
+    context.isUntrusted
+      ? { ...problem, message: PUBLIC_MESSAGES[problem.kind] ?? problem.message }
       : problem,
   );
   let { tolerance } = survey;

@@ -77,6 +77,9 @@ export class SimCalls implements PeerCalls {
   readonly confirmArchived: PeerCalls["confirmArchived"] = (nodeId, range, options) =>
     this.#ask(this.#addressOf(nodeId), range, options, (host, sent) => host.confirmArchived(sent));
 
+  readonly pinLeader: PeerCalls["pinLeader"] = (nodeId, pin, options) =>
+    this.#ask(this.#addressOf(nodeId), pin, options, (host, sent) => host.pinLeader(sent));
+
   /** Request and answer are copied: machines share no memory. */
   #ask<Q, A>(
     address: string,

@@ -189,9 +189,11 @@ export class SimPort implements NodeNetwork, NetworkPort {
     const carry = (from: SimPort, to: SimPort, arrive: () => void) =>
       this.network.transit(from, to, { bytes: PING_BYTES, label: "ping", arrive });
     const wallUs = this.clock.wallUs();
+    const vitals = this.#node?.fitness?.vitals;
     carry(this, target, () => {
       if (!target.#isHello(self, nodeId)) return;
       target.#heard(self.nodeId, wallUs);
+      if (vitals !== undefined) target.#node?.fitness?.received(self.nodeId, vitals);
       const answerUs = target.clock.wallUs();
       carry(target, this, () => this.#heard(nodeId, answerUs));
     });

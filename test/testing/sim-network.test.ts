@@ -72,6 +72,10 @@ class Host implements PeerHost {
     return this.report();
   }
 
+  pinLeader(): Promise<never> {
+    return this.report();
+  }
+
   confirmArchived(): Promise<never> {
     return this.report();
   }

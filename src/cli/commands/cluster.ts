@@ -555,7 +555,10 @@ function urlOf(address: string): string {
   throw new UsageError(`Cannot read "${address}" as an address: expected HOST:PORT`);
 }
 
-/** Only a restart ends a quarantine, so no quarantine blocks the restart of a server that has one. */
+/**
+ * Only a restart ends a quarantine, so no quarantine blocks the restart of a server that has one. A slow disk blocks only
+ * the restart of other servers.
+ */
 function statusForRestart(
   status: GetStatusResponse,
   serverId: string | undefined,
@@ -563,9 +566,11 @@ function statusForRestart(
   const quarantines = status.problems.filter(
     ({ kind }) => kind === ProblemKind.REPLICAS_QUARANTINED,
   );
-  if (!quarantines.some((problem) => problem.serverId === serverId)) return status;
+  const own = status.problems.filter((problem) => problem.serverId === serverId);
+  const harmless = own.filter(({ kind }) => kind === ProblemKind.DISK_SLOW);
+  if (own.some((problem) => quarantines.includes(problem))) harmless.push(...quarantines);
   const problems = status.problems.map((problem) =>
-    quarantines.includes(problem) ? { ...problem, blocksRestart: false } : problem,
+    harmless.includes(problem) ? { ...problem, blocksRestart: false } : problem,
   );
   return { ...status, problems };
 }

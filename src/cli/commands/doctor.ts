@@ -307,6 +307,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "disk",
     "Enlarge the disk, or remove old records with proglog topic trim. Writes resume automatically.",
   ],
+  [ProblemKind.DISK_SLOW]: [
+    "disk",
+    "Check the volume for throttling, errors and other users, or replace the server. Its leaderships move to other servers until the disk has recovered.",
+  ],
   [ProblemKind.CERTIFICATE_EXPIRES]: ["certificates", "Replace the certificate."],
   [ProblemKind.ARCHIVE_FAILING]: [
     "archive",

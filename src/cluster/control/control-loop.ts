@@ -30,7 +30,6 @@
 
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
-import { forEachOf } from "../../base/for-each.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import {
@@ -39,7 +38,6 @@ import {
   RETENTION_LEVEL,
 } from "../../metadata/feature-levels.ts";
 import { planTopic } from "../../metadata/placement.ts";
-import { planLeaders } from "../../metadata/rebalance.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
@@ -50,18 +48,15 @@ import type { TopicPartition } from "../replicas/topic-partition.ts";
 import { joinCluster } from "../startup/bootstrap.ts";
 import type { Survey } from "../status/survey.ts";
 import { callerOf } from "../waiting.ts";
+import { LeaderMover } from "./leader-mover.ts";
 import { MembershipController } from "./membership.ts";
 import { Placer } from "./placer.ts";
 import { announceReplicationFactors } from "./replication-factors.ts";
-import { TransferBackoff } from "./transfer-backoff.ts";
 
 /** Time between two rounds when nothing changes. */
 const ROUND_MS = 500;
 /** Time from a change to the next round: other changes may follow at once. */
 const CHANGED_MS = 10;
-
-/** Leadership transfers for balance that are in progress at a time. */
-const TRANSFERS_AT_ONCE = 16;
 
 /**
  * Time from when a server learns that it was removed until it ends: earlier responses and messages can still be sent.
@@ -97,7 +92,7 @@ export class ControlLoop {
   readonly #node: LocalNode;
   readonly #view: NodeView;
   readonly #membership: MembershipController;
-  readonly #transfers = new TransferBackoff();
+  readonly #leaders: LeaderMover;
   readonly #placer: Placer;
   readonly #steps: readonly Step[];
   readonly #stopping = new AbortController();
@@ -115,7 +110,7 @@ export class ControlLoop {
   #changeCount = 0;
   /** {@link #changeCount} when all topics had a leader. */
   #ledAt = -1;
-  /** {@link #changeCount}, and which members were up, when no leadership had to be transferred. */
+  /** {@link #changeCount}, and which members were up and fit, when no leadership had to be transferred. */
   #balancedAt = "";
   /** The partitions that had no leader at the previous check. */
   #previouslyLeaderless = new Set<string>();
@@ -140,6 +135,7 @@ export class ControlLoop {
     this.#ledMs = nowMs;
     this.#uniqueMs = nowMs;
     const { signal } = this.#stopping;
+    this.#leaders = new LeaderMover(node, () => this.#isLeaving || signal.aborted);
     const ifCurrent = async (work: () => Promise<void>) => {
       if (this.#isCatalogueCurrent) await work();
     };
@@ -163,6 +159,7 @@ export class ControlLoop {
         everyMs: 10_000,
       },
       { name: "repair placements", run: () => this.#placer.repair(), everyMs: 2_000 },
+      { name: "move leaders off an unfit server", run: () => this.#leaders.evacuate() },
       // So that elections can settle, and all servers see the result.
       { name: "balance leaders", run: () => this.#balanceLeaders(), everyMs: 10_000 },
       {
@@ -377,22 +374,12 @@ export class ControlLoop {
       if (this.#isLeaving && partition.raft.conf.voters.length > 1) {
         this.#unsettled.add(partitionId);
         // Other servers may not know yet that this one must not lead.
-        void this.#transferred(partitionId, partition.raft.transferLeadership());
+        void this.#leaders.transfer(partition);
         continue;
       }
       void this.#membership.reconcile(partition).then((isSettled) => {
         if (!isSettled) this.#unsettled.add(partitionId);
       });
-    }
-  }
-
-  /** Waits for a transfer. One that fails is repeated later. */
-  async #transferred(partitionId: number, transfer: Promise<void>): Promise<void> {
-    try {
-      await transfer;
-    } catch (error) {
-      const fields = { topicId: partitionId, why: `${error}` };
-      this.#node.logger.debug("Failed to transfer leadership", fields);
     }
   }
 
@@ -426,27 +413,13 @@ export class ControlLoop {
   }
 
   async #balanceLeaders(): Promise<void> {
-    const { clock, directory } = this.#node;
-    if (!this.#isCatalogueCurrent || this.#isLeaving) return;
-    // There is no other server.
-    if (this.#node.catalogue.state.members().length < 2) return;
-    const now = `${this.#changeCount} ${this.#membersUp()}`;
+    const { catalogue, fitness } = this.#node;
+    const members = catalogue.state.members();
+    if (!this.#isCatalogueCurrent || this.#isLeaving || members.length < 2) return;
+    const fitnesses = members.map(({ nodeId }) => fitness.of(nodeId));
+    const now = `${this.#changeCount} ${this.#membersUp()} ${fitnesses}`;
     if (now === this.#balancedAt) return;
-    const transfers = planLeaders(this.#view.layout());
-    if (transfers.length === 0) this.#balancedAt = now;
-    await forEachOf(transfers, TRANSFERS_AT_ONCE, async ({ partitionId, targetNodeId }) => {
-      const partition = this.#node.replicas.replica(partitionId);
-      if (partition === undefined || !partition.raft.isLeaderReady || this.#isLeaving) return;
-      const isTarget = (replicaId: number) =>
-        directory.nodeOf(partitionId, replicaId) === targetNodeId;
-      const target = partition.raft.conf.voters.find(isTarget);
-      if (target === undefined || directory.isUp(targetNodeId) === false) return;
-      // A server that is starting is up before it has opened its replicas, and a failed transfer is not repeated soon.
-      const progress = partition.raft.status()?.progress.find((one) => one.replicaId === target);
-      if (progress?.state !== "replicate") return;
-      if (!this.#transfers.mayTransfer(partitionId, targetNodeId, clock.monotonicMs())) return;
-      await this.#transferred(partitionId, partition.raft.transferLeadership(target));
-    });
+    if (await this.#leaders.balance(this.#view.layout())) this.#balancedAt = now;
   }
 
   /**

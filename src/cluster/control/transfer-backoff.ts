@@ -8,14 +8,25 @@ const AGAIN_MS_MAX = 15 * 60_000;
  */
 export class TransferBackoff {
   readonly #transfers = new Map<number, { nodeId: string; atMs: number; againMs: number }>();
+  readonly #againMsMin: number;
+  readonly #againMsMax: number;
+
+  constructor(againMsMin = AGAIN_MS_MIN, againMsMax = AGAIN_MS_MAX) {
+    this.#againMsMin = againMsMin;
+    this.#againMsMax = againMsMax;
+  }
+
+  forget(partitionId: number): void {
+    this.#transfers.delete(partitionId);
+  }
 
   /** Whether a leadership may be transferred now. If so, this counts as the transfer. */
   mayTransfer(partitionId: number, nodeId: string, nowMs: number): boolean {
     const last = this.#transfers.get(partitionId);
-    let againMs = AGAIN_MS_MIN;
+    let againMs = this.#againMsMin;
     if (last?.nodeId === nodeId) {
       if (nowMs < last.atMs + last.againMs) return false;
-      againMs = Math.min(2 * last.againMs, AGAIN_MS_MAX);
+      againMs = Math.min(2 * last.againMs, this.#againMsMax);
     }
     this.#transfers.set(partitionId, { nodeId, atMs: nowMs, againMs });
     return true;

@@ -29,6 +29,7 @@ import type {
   InviteRequest,
   JoinAnswer,
   JoinRequest,
+  LeaderPin,
   PeerHost,
   PeerSelf,
 } from "./peers.ts";
@@ -150,6 +151,11 @@ export class PeerRequestHandler implements PeerHost {
 
   confirmArchived(range: ArchivedRange): Promise<boolean> {
     return this.#archiver.offsets.confirmForPeer(range);
+  }
+
+  async pinLeader(pin: LeaderPin | undefined): Promise<void> {
+    const { pins, replicas } = this.#node;
+    if (pin === undefined || replicas.isHere(pin.partitionId)) pins.set(pin);
   }
 
   promiseGenesis(request: GenesisRequest): Promise<GenesisAnswer> {

@@ -3,6 +3,7 @@ import { ProglogError } from "../../base/errors.ts";
 import type { Member, ServerInfo } from "../../metadata/members.ts";
 import type { RaftReceiver, RaftTransport } from "../../raft/state-machine.ts";
 import type { History, Rates, ServerReport } from "../cluster-view.ts";
+import type { Vitals } from "../fitness/vitals.ts";
 
 /** What a node that wants to be a member says of itself. */
 export interface JoinRequest extends ServerInfo {
@@ -79,6 +80,12 @@ export interface ArchivedRange {
   readonly endOffset: number;
 }
 
+/** A leadership that an operator has chosen. */
+export interface LeaderPin {
+  readonly partitionId: number;
+  readonly term: number;
+}
+
 /** How a server names itself to peers. */
 export interface PeerSelf {
   readonly nodeId: string;
@@ -118,6 +125,8 @@ export interface PeerHost extends RaftReceiver {
   flushArchive(request: FlushRequest): Promise<readonly number[]>;
   /** True if this server finds these records in the cluster's archive. */
   confirmArchived(range: ArchivedRange): Promise<boolean>;
+  /** See `LeaderPins.set`. */
+  pinLeader(pin: LeaderPin | undefined): Promise<void>;
   /** Its vote is synced before it answers. */
   promiseGenesis(request: GenesisRequest, caller: Abortable): Promise<GenesisAnswer>;
   /** @throws SERVER_EXISTS, CLUSTER_FOREIGN when it belongs to a cluster */
@@ -169,6 +178,8 @@ export interface PeerCalls {
     range: ArchivedRange,
     options?: PeerCallOptions,
   ): Promise<boolean>;
+  /** See {@link PeerHost.pinLeader}. @throws as {@link report} */
+  pinLeader(nodeId: string, pin: LeaderPin | undefined, options?: PeerCallOptions): Promise<void>;
   /**
    * Frames as they come: their checksums are the caller's to verify. Leaving the loop ends the call. The next
    * piece is asked for when the last one is dealt with.
@@ -189,6 +200,8 @@ export interface PeerCallOptions {
 export interface NetworkedNode {
   /** Takes Raft's messages, and answers what other nodes ask. */
   readonly host: PeerHost;
+  /** Provides and receives the vitals that pings carry. Absent: they carry none. */
+  readonly fitness?: { readonly vitals: Vitals; received(fromNode: string, vitals: Vitals): void };
   /** Where a member can be reached, `host:port`; asked at every dial. Undefined: not a member. */
   addressOf(nodeId: string): string | undefined;
 }
@@ -223,6 +236,7 @@ export function offlineNetwork(): NodeNetwork {
       callTransactions: (nodeId) => unreachable(nodeId),
       flushArchive: (nodeId) => unreachable(nodeId),
       confirmArchived: (nodeId) => unreachable(nodeId),
+      pinLeader: (nodeId) => unreachable(nodeId),
       async *copyRange(nodeId) {
         yield await unreachable(nodeId);
       },

@@ -14,6 +14,7 @@ import type { GroupState } from "../../topics/groups/state.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ClusterStatus, ClusterView } from "../cluster-view.ts";
+import { Fitness } from "../fitness/vitals.ts";
 import type { Retention } from "../maintenance/retention.ts";
 import type { Checkpoints } from "../replicas/checkpoints.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
@@ -287,6 +288,14 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
   proglog_server_stale: gauge(
     "1 while this server is out of date or cannot reach a majority of its cluster, and is therefore not ready.",
     ({ isStale }) => Number(isStale),
+  ),
+  proglog_disk_slow: gauge(
+    "1 while this server's disk has stalled, or is much slower than those of the other servers.",
+    ({ fitness }) => Number(fitness.slowDisk !== undefined),
+  ),
+  proglog_server_unfit: gauge(
+    "1 while this server avoids leaderships because of its disk or a broken link, and for 30 seconds afterwards.",
+    ({ fitness }) => Number(fitness.own !== Fitness.fit),
   ),
   proglog_disk_full: gauge(
     "1 while this server's disk is full or has no space for another journal file.",

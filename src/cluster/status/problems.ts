@@ -3,7 +3,14 @@ import { isServerTopic } from "../../base/topic-names.ts";
 import { DAY_MS } from "../../base/units.ts";
 import type { CatalogueState } from "../../metadata/catalogue-state.ts";
 import { longestRetention } from "../../metadata/retention-defaults.ts";
-import type { Behind, ClusterStatus, MemberInfo, Problem, ServerReport } from "../cluster-view.ts";
+import type {
+  Behind,
+  ClusterStatus,
+  MemberInfo,
+  Problem,
+  ServerReport,
+  SlowDisk,
+} from "../cluster-view.ts";
 import type { Quarantine } from "./quarantines.ts";
 
 export const EXPIRES_SOON_MS = 14 * DAY_MS;
@@ -74,6 +81,7 @@ export function problemsOf(
     if (answer.disk?.isFull === true) {
       add("diskFull", `The disk of ${name} is full: free up space or trim topics`, nodeId);
     }
+    if (answer.slowDisk) add("diskSlow", describeSlowDisk(name, answer.slowDisk), nodeId);
     for (const other of answer.downNodes) {
       // A server that is down here has a line already.
       if (!answers.has(other)) continue;
@@ -172,6 +180,13 @@ export function retentionProblemsOf(
     const message = `The ${flag} of ${nameOf(strict)} does not apply, because ${nameOf(generous)} has ${what}: give all servers the same value`;
     return { kind: "retentionDiffers", nodeId: generous.nodeId, message, blocksRestart: false };
   });
+}
+
+function describeSlowDisk(server: string, { directory, syncMs, isStalled }: SlowDisk): string {
+  const state = isStalled
+    ? `has stalled: a sync in ${directory} has not finished for ${Math.round(syncMs / 1_000)} s`
+    : `is much slower than those of the other servers: a sync in ${directory} takes ${syncMs} ms`;
+  return `The disk of ${server} ${state}`;
 }
 
 function describeQuarantines(server: string, quarantines: readonly Quarantine[]): string {

@@ -23,6 +23,9 @@ export async function restartBlockers(
     );
   const kinds = problems
     .filter(({ blocksRestart }) => blocksRestart)
+    .filter(
+      ({ kind, nodeId }) => kind !== "diskSlow" || !stopped.some((one) => one.nodeId === nodeId),
+    )
     .map(({ kind }) => kind)
     .filter((kind) => kind !== "replicasQuarantined" || !mayEndQuarantine);
   return [...new Set(kinds)];

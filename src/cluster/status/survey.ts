@@ -21,6 +21,7 @@ import type { NodeView } from "../node-view.ts";
 import { describeDivergence } from "../replicas/divergence-file.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { reportOldTransactions } from "../transactions/descriptions.ts";
+import { atMost } from "../waiting.ts";
 import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
 import { LoadHistory } from "./load-history.ts";
@@ -33,6 +34,8 @@ const ANSWER_MS = 1_000;
 /** Callers within this time get the same survey. */
 const KEPT_MS = 500;
 
+/** A report waits so long for the disk, and then uses what was read before. */
+const DISK_WAIT_MS = 250;
 const DISK_MS = 10_000;
 const STOPPED_GROUPS_MAX = 20;
 const DIVERGED_MAX = 20;
@@ -59,6 +62,7 @@ export class Survey {
   readonly #meter: LoadMeter;
   #last: { readonly atMs: number; readonly survey: Promise<ClusterSurvey> } | undefined;
   #diskDueMs = 0;
+  #diskRead: Promise<unknown> | undefined;
 
   constructor(
     node: LocalNode,
@@ -84,7 +88,15 @@ export class Survey {
   }
 
   async report(): Promise<ServerReport> {
-    await this.#lookAtDisk();
+    const { clock, fitness, replicas } = this.#node;
+    // All reports share one read, so that they do not pile up on a stalled disk.
+    this.#diskRead ??= Promise.all([this.#lookAtDisk(), replicas.diverged.refresh()]).finally(
+      () => {
+        this.#diskRead = undefined;
+      },
+    );
+    await atMost(clock, DISK_WAIT_MS, this.#diskRead);
+    const { slowDisk } = fitness;
     const down = this.#view.members().filter(({ isUp }) => isUp === false);
     const archiveFailure = this.#archiver.failure;
     const archive = this.#archiver.verification;
@@ -95,12 +107,13 @@ export class Survey {
       .damagedReplicas()
       .filter(({ isCorrupt }) => !isCorrupt)
       .map(({ partitionId }) => ({ id: partitionId }));
-    const diverged = await this.#diverged();
+    const diverged = this.#diverged();
     const tolerance = this.tolerance();
     const catalogue = this.#health.catalogue.fingerprint;
     return {
       isReady: this.isReady,
       disk: this.disk,
+      ...(slowDisk && { slowDisk }),
       certificateExpireMs: this.#node.server.certificateExpireMs,
       downNodes: down.map(({ nodeId }) => nodeId),
       leaderless: topicSetOf(this.#view.leaderless()),
@@ -121,9 +134,8 @@ export class Survey {
     };
   }
 
-  async #diverged(): Promise<readonly string[]> {
+  #diverged(): readonly string[] {
     const { diverged } = this.#node.replicas;
-    await diverged.refresh();
     const named = diverged.all.slice(0, DIVERGED_MAX).map(describeDivergence);
     const more = diverged.all.length - named.length;
     const others = `has ${more} more replicas with lost records: list them with proglog doctor DATA-DIR`;

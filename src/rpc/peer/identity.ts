@@ -29,8 +29,8 @@ export const PEER_LIMITS = {
   refusedMax: 256,
   /** To connect, for each endpoint of an address. */
   dialTimeoutMs: 2_000,
-  /** A peer that was silent for so long gets a ping. */
-  pingIntervalMs: 1_000,
+  /** The time between two pings of a stream. */
+  pingIntervalMs: 500,
   /** How long the response may take; then the connection is closed. */
   pingTimeoutMs: 2_000,
   /** From a lost connection to the next dial; grows from one to the next, and varies by half. */

@@ -9,12 +9,19 @@ import {
   writeVarint,
 } from "../../base/bytes.ts";
 import type { FailureTolerance } from "../../base/failure-tolerance.ts";
-import type { ArchiveReport, ServerReport, TopicSet } from "../../cluster/cluster-view.ts";
+import type {
+  ArchiveReport,
+  ServerReport,
+  SlowDisk,
+  TopicSet,
+} from "../../cluster/cluster-view.ts";
+import type { Vitals } from "../../cluster/fitness/vitals.ts";
 import type { CopyPiece, CopyRequest, JoinAnswer, JoinRequest } from "../../cluster/peers/peers.ts";
 import {
   PEER_CONTROL_REQUEST_CLOCK_UNIX_US_TAG,
   PEER_CONTROL_REQUEST_HELLO_TAG,
   PEER_CONTROL_REQUEST_MESSAGES_TAG,
+  PEER_CONTROL_REQUEST_VITALS_TAG,
   PEER_COPY_RANGE_RESPONSE_FIRST_OFFSET_TAG,
   PEER_COPY_RANGE_RESPONSE_FRAMES_TAG,
   PEER_RAFT_MESSAGE_IS_QUIESCE_TAG,
@@ -224,6 +231,7 @@ export interface RequestListener {
   onHello(hello: wire.Hello): void;
   onMessage(envelope: RaftEnvelope): void;
   onClock(unixUs: number): void;
+  onVitals?(vitals: Vitals): void;
 }
 
 /**
@@ -257,6 +265,11 @@ export class PeerReader {
           if (messageCount > this.#messagesMax) throw malformed("too many messages");
           const end = this.#end(bytes.length);
           listener.onMessage(this.#message(end, buffer));
+          break;
+        }
+        case PEER_CONTROL_REQUEST_VITALS_TAG: {
+          const vitals = toVitals(decodeRequest(wire.VitalsSchema, this.#sized(bytes.length)));
+          listener.onVitals?.(vitals);
           break;
         }
         case PEER_CONTROL_REQUEST_CLOCK_UNIX_US_TAG:
@@ -480,12 +493,27 @@ export function fromRoute({ partitionId, fromReplica, toReplica }: Route) {
   };
 }
 
+export function fromVitals({ fitness, syncMs, unreached }: Vitals) {
+  return { fitness, syncMs: BigInt(syncMs), unreachedServerIds: [...unreached] };
+}
+
+function toVitals({ fitness, syncMs, unreachedServerIds }: wire.Vitals): Vitals {
+  return { fitness, syncMs: Number(syncMs), unreached: unreachedServerIds };
+}
+
+function toSlowDisk({ directory, syncMs, isStalled }: wire.SlowDisk): SlowDisk {
+  return { directory, syncMs: Number(syncMs), isStalled };
+}
+
 export function fromServerReport(report: ServerReport) {
   const { isReady, disk, certificateExpireMs = 0, downNodes, behind, load } = report;
   return {
     isReady,
     ...(disk && { disk: toDiskMessage(disk) }),
     certificateExpireMs: BigInt(certificateExpireMs),
+    ...(report.slowDisk && {
+      slowDisk: { ...report.slowDisk, syncMs: BigInt(report.slowDisk.syncMs) },
+    }),
     downServerIds: [...downNodes],
     leaderless: fromTopicSet(report.leaderless),
     underReplicated: fromTopicSet(report.underReplicated),
@@ -521,6 +549,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     isReady,
     disk: fromDiskMessage(disk),
     certificateExpireMs: certificateExpireMs === 0n ? undefined : Number(certificateExpireMs),
+    ...(message.slowDisk && { slowDisk: toSlowDisk(message.slowDisk) }),
     downNodes: downServerIds,
     leaderless: toTopicSet(message.leaderless),
     underReplicated: toTopicSet(message.underReplicated),

@@ -39,6 +39,7 @@ const SHARING: readonly DescMethod[] = [
   METHODS.callTransactions,
   METHODS.flushArchive,
   METHODS.confirmArchived,
+  METHODS.pinLeader,
 ];
 
 /** Longest silence while a call waits. */
@@ -119,6 +120,12 @@ export class OutboundCalls implements PeerCalls {
       endOffset: BigInt(range.endOffset),
     };
     return (await this.#ask(METHODS.confirmArchived, address, message, options)).isArchived;
+  };
+
+  readonly pinLeader: PeerCalls["pinLeader"] = async (nodeId, pin, options) => {
+    const { address, hello } = this.#memberOf(nodeId);
+    const message = { hello, topicId: BigInt(pin?.partitionId ?? 0), term: BigInt(pin?.term ?? 0) };
+    await this.#ask(METHODS.pinLeader, address, message, options);
   };
 
   async *copyRange(

@@ -16,7 +16,7 @@ import type { RaftEnvelope, RaftTransport } from "../../raft/state-machine.ts";
 import { decodeRequest } from "../protobuf.ts";
 import { type GrpcStream, openGrpc, toCallError } from "./client.ts";
 import { helloOf, type PeerLimits } from "./identity.ts";
-import { encodeMessage } from "./messages.ts";
+import { encodeMessage, fromVitals } from "./messages.ts";
 import { SendQueue } from "./send-queue.ts";
 
 /** What all traffic with peers shares. */
@@ -158,9 +158,15 @@ export class PeerLink {
 
   /** Encoded fields of a request without messages: a ping, unless it has a greeting. */
   headOf(name: StreamName, hello?: Hello): Uint8Array {
-    // A PayloadRequest has no clock. 0 is not written.
+    // A PayloadRequest has neither a clock nor vitals. 0 is not written.
     const clockUnixUs = name === "control" ? BigInt(this.#context.clock.wallUs()) : 0n;
-    return encodeMessage(ControlRequestSchema, { ...(hello && { hello }), clockUnixUs });
+    // Collecting the vitals dials all members, which a greeting is a part of.
+    const vitals = name === "control" && !hello ? this.#node.fitness?.vitals : undefined;
+    return encodeMessage(ControlRequestSchema, {
+      ...(hello && { hello }),
+      clockUnixUs,
+      ...(vitals && { vitals: fromVitals(vitals) }),
+    });
   }
 
   /** Handles an acknowledgement. @returns the bytes that it acknowledges. @throws when it cannot be read */
@@ -207,7 +213,7 @@ export class PeerLink {
 }
 
 /** A stream is checked so often between two pings. */
-const CHECKS_PER_PING = 4;
+const CHECKS_PER_PING = 2;
 
 /**
  * A stream to a peer. Opened with the first message, and again whenever it breaks: messages that wait or are under
@@ -224,7 +230,7 @@ class PeerStream {
   #cancelTimer = () => {};
   /** Grows with each loss since the last sign of the peer. Its jitter is added later, and only shortens a pause. */
   readonly #backoff: Backoff;
-  #heardMs = 0;
+  #checksSincePing = 0;
   /** Checks since an unanswered ping; 0: there is none. */
   #unansweredChecks = 0;
 
@@ -280,7 +286,7 @@ class PeerStream {
 
   /** Runs one stream from its dial to its end, or until `caller` is aborted. Never rejects. */
   async #run(address: string, greeting: Uint8Array, caller: AbortSource): Promise<void> {
-    const { client, clock, limits } = this.#context;
+    const { client, limits } = this.#context;
     const method = `${PeerService.typeName}/${PeerService.method[this.#name].name}`;
     try {
       const messageBytesMax = limits.responseBytesMax;
@@ -295,7 +301,6 @@ class PeerStream {
           throw new ProglogError("SERVER_UNREACHABLE", why, { metadata: { address } });
         }
         const receivedBytes = this.#link.onResponse(this.#name, message);
-        this.#heardMs = clock.monotonicMs();
         this.#unansweredChecks = 0;
         this.#backoff.reset();
         if (!this.queue.received(receivedBytes)) {
@@ -309,22 +314,23 @@ class PeerStream {
 
   #opened(stream: GrpcStream, greeting: Uint8Array): void {
     this.#state = "open";
-    this.#heardMs = this.#context.clock.monotonicMs();
+    this.#checksSincePing = 0;
     this.#unansweredChecks = 1; // the greeting must be answered
     this.#schedule(this.#checkMs, () => this.#check());
     this.queue.open((bytes, onSent) => stream.write(bytes, onSent), greeting);
   }
 
   /**
-   * Pings a silent peer, and closes the stream when it does not answer. Counts checks, not time: after a pause of
+   * Pings the peer, and closes the stream when it does not answer. Counts checks, not time: after a pause of
    * this process, answers that arrived meanwhile must be read first.
    */
   #check(): void {
-    const { clock, limits } = this.#context;
+    const { limits } = this.#context;
     if (this.#link.address === undefined) {
       this.#rest("idle");
       return;
     }
+    this.#checksSincePing += 1;
     if (this.#unansweredChecks > 0) {
       this.#unansweredChecks += 1;
       if (this.#unansweredChecks * this.#checkMs > limits.pingTimeoutMs) {
@@ -332,7 +338,8 @@ class PeerStream {
         this.#lose(new ProglogError("DEADLINE_EXCEEDED", why));
         return;
       }
-    } else if (clock.monotonicMs() - this.#heardMs >= limits.pingIntervalMs) {
+    } else if (this.#checksSincePing >= CHECKS_PER_PING) {
+      this.#checksSincePing = 0;
       this.#unansweredChecks = 1;
       this.queue.ping(this.#link.headOf(this.#name));
     }

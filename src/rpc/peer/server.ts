@@ -9,6 +9,7 @@ import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
+import type { Vitals } from "../../cluster/fitness/vitals.ts";
 import type { PeerHost } from "../../cluster/peers/peers.ts";
 import {
   ControlResponseSchema,
@@ -140,6 +141,12 @@ export class PeerServer {
           endOffset: Number(request.endOffset),
         }),
       })),
+
+      pinLeader: unary(method.pinLeader, async ({ hello, topicId, term }, call) => {
+        const pin = term === 0n ? undefined : { partitionId: Number(topicId), term: Number(term) };
+        await this.#callerOf(hello, call).host.pinLeader(pin);
+        return {};
+      }),
 
       join: unary(method.join, async (request, call) => {
         const { address, processNonce, serverId } = request;
@@ -306,6 +313,11 @@ class InboundStream implements DuplexReceiver, RequestListener {
     if (this.#host.receive(this.#peer.serverId, envelope)) return;
     if (this.#refused.length >= this.#server.context.limits.refusedMax) return;
     this.#refused.push(fromRoute(envelope));
+  }
+
+  onVitals(vitals: Vitals): void {
+    if (this.#peer === undefined) throw notGreeted();
+    this.#server.context.node()?.fitness?.received(this.#peer.serverId, vitals);
   }
 
   onClock(unixUs: number): void {

@@ -204,6 +204,7 @@ function toServerMessage({ member, report, lagEntries = 0 }: ServerDetails) {
 
 const PROBLEMS = {
   serverDown: ProblemKind.SERVER_DOWN,
+  diskSlow: ProblemKind.DISK_SLOW,
   serversSeparated: ProblemKind.SERVERS_SEPARATED,
   serverNotReady: ProblemKind.SERVER_NOT_READY,
   clusterLeaderless: ProblemKind.CLUSTER_LEADERLESS,

@@ -313,6 +313,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.internal.v1.PeerService/CallTransactions": PEER,
   "proglog.internal.v1.PeerService/FlushArchive": PEER,
   "proglog.internal.v1.PeerService/ConfirmArchived": PEER,
+  "proglog.internal.v1.PeerService/PinLeader": PEER,
   "proglog.internal.v1.PeerService/Report": PEER,
   "proglog.internal.v1.PeerService/ReportHistory": PEER,
   "proglog.internal.v1.PeerService/PromiseGenesis": PEER,

@@ -139,6 +139,9 @@ test("the promise of genesis and a proposal take their ways", async (t) => {
   assert.deepEqual(saved, topicIds.slice(1));
   const range = { topicId: 2 ** 40, firstOffset: 3, endOffset: 2 ** 40 + 3 };
   assert.equal(await one.network.peers.confirmArchived("two", range), true);
+  const pins = [{ partitionId: 2 ** 40, term: 7 }, undefined];
+  for (const pin of pins) await one.network.peers.pinLeader("two", pin);
+  assert.deepEqual(two.host.pins, pins);
   two.host.admits = () => false;
   await assert.rejects(one.network.peers.propose("two", Uint8Array.of(7)), reason("PEER_UNKNOWN"));
   await assert.rejects(

@@ -132,6 +132,17 @@ export class FakeHost implements PeerHost {
     return topicIds.slice(1);
   }
 
+  readonly peerVitals = new Map<string, unknown>();
+  readonly fitness = {
+    vitals: { fitness: 2, syncMs: 500, unreached: ["three"] },
+    received: (nodeId: string, vitals: unknown) => void this.peerVitals.set(nodeId, vitals),
+  };
+  readonly pins: unknown[] = [];
+
+  async pinLeader(pin: unknown): Promise<void> {
+    this.pins.push(pin);
+  }
+
   async confirmArchived({ topicId, firstOffset, endOffset }: ArchivedRange): Promise<boolean> {
     return topicId + firstOffset === endOffset;
   }
@@ -204,7 +215,7 @@ export class PeerWorld {
     });
     const host = new FakeHost(nodeId, clusterId);
     const addressOf = options.addressOf ?? ((id: string) => this.places.get(id));
-    network.attach({ host, addressOf });
+    network.attach({ host, addressOf, fitness: host.fitness });
     this.#t.after(() => network.close());
     const listener = await this.serve(network, logger, { ...options, listen: listen ?? {} });
     const address = `127.0.0.1:${listener.port}`;

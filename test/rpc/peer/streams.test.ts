@@ -186,6 +186,13 @@ test("a peer that is idle stays up: it answers when it is asked", async (t) => {
   assert.deepEqual(one.host.lost, []);
 });
 
+test("pings carry the vitals of their sender", async (t) => {
+  const [one, two] = await pair(t);
+  one.network.send("two", heartbeat());
+  await eventually("a ping", () => two.host.peerVitals.has("one"));
+  assert.deepEqual(two.host.peerVitals.get("one"), one.host.fitness.vitals);
+});
+
 async function sendAll(node: TestNode, envelope: ReturnType<typeof append>): Promise<void> {
   await eventually("room in the send queue", () => node.network.send("two", envelope));
 }

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/internal/v1/peer_service.proto.
  */
 export const file_proglog_internal_v1_peer_service: GenFile = /*@__PURE__*/
-  fileDesc("CiZwcm9nbG9nL2ludGVybmFsL3YxL3BlZXJfc2VydmljZS5wcm90bxITcHJvZ2xvZy5pbnRlcm5hbC52MSIzChNBdXRoZW50aWNhdGVSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIjQKFEF1dGhlbnRpY2F0ZVJlc3BvbnNlEg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIqQBCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEhgKEHNvdXJjZV9zZXJ2ZXJfaWQYAiABKAkSGAoQdGFyZ2V0X3NlcnZlcl9pZBgDIAEoCRIQCghwcm90b2NvbBgEIAEoDRIVCg1wcm9jZXNzX25vbmNlGAUgASgGEhQKDHByb3RvY29sX21pbhgGIAEoDRIUCgxwcm90b2NvbF9tYXgYByABKA0iTwoFUm91dGUSEAoIdG9waWNfaWQYASABKAQSGQoRc291cmNlX3JlcGxpY2FfaWQYAiABKAQSGQoRdGFyZ2V0X3JlcGxpY2FfaWQYAyABKAQimwEKC1JhZnRNZXNzYWdlEikKBXJvdXRlGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIPCgdtZXNzYWdlGAIgASgMEhQKDHBheWxvYWRfY3JjcxgDIAMoBxIQCghwYXlsb2FkcxgEIAMoDBISCgppc19xdWllc2NlGAUgASgIEhQKDHRyYWNlcGFyZW50cxgGIAMoCSKGAQoOQ29udHJvbFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEjIKCG1lc3NhZ2VzGAIgAygLMiAucHJvZ2xvZy5pbnRlcm5hbC52MS5SYWZ0TWVzc2FnZRIVCg1jbG9ja191bml4X3VzGAMgASgDIosBCg9Db250cm9sUmVzcG9uc2USFgoOcmVjZWl2ZWRfYnl0ZXMYASABKAQSKwoHcmVmdXNlZBgCIAMoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuUm91dGUSHAoUZWNob2VkX2Nsb2NrX3VuaXhfdXMYAyABKAMSFQoNY2xvY2tfdW5peF91cxgEIAEoAyJvCg5QYXlsb2FkUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SMgoIbWVzc2FnZXMYAiADKAsyIC5wcm9nbG9nLmludGVybmFsLnYxLlJhZnRNZXNzYWdlIlYKD1BheWxvYWRSZXNwb25zZRIWCg5yZWNlaXZlZF9ieXRlcxgBIAEoBBIrCgdyZWZ1c2VkGAIgAygLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZSKSAQoQQ29weVJhbmdlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SKQoFcm91dGUYAiABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLlJvdXRlEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIjkKEUNvcHlSYW5nZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBIOCgZmcmFtZXMYAiADKAwiqAEKC0pvaW5SZXF1ZXN0EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHpvbmUYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIVCg1mZWF0dXJlX2xldmVsGAUgASgNEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMZm9sZGVyX25vbmNlGAcgASgMEhUKDXByb2Nlc3Nfbm9uY2UYCCABKAYiRgoEUGVlchIRCglzZXJ2ZXJfaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIaChJjbHVzdGVyX3JlcGxpY2FfaWQYAyABKAQiagoMSm9pblJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSGgoSY2x1c3Rlcl9yZXBsaWNhX2lkGAIgASgEEioKB21lbWJlcnMYAyADKAsyGS5wcm9nbG9nLmludGVybmFsLnYxLlBlZXIiTAoOUHJvcG9zZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB2NvbW1hbmQYAiABKAwiIgoPUHJvcG9zZVJlc3BvbnNlEg8KB291dGNvbWUYASABKAwiOgoNUmVwb3J0UmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8ilgYKDlJlcG9ydFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEiQKBGRpc2sYAiABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSHQoVY2VydGlmaWNhdGVfZXhwaXJlX21zGAMgASgDEhcKD2Rvd25fc2VydmVyX2lkcxgEIAMoCRIxCgpsZWFkZXJsZXNzGAUgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBI3ChB1bmRlcl9yZXBsaWNhdGVkGAYgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBIrCgZiZWhpbmQYByADKAsyGy5wcm9nbG9nLmludGVybmFsLnYxLkJlaGluZBIkCgRsb2FkGAggASgLMhYucHJvZ2xvZy52MS5TZXJ2ZXJMb2FkEjgKCWNvbXBhY3RlZBgJIAMoCzIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29tcGFjdGVkUmVwbGljYRI5Cg5zdG9wcGVkX2dyb3VwcxgKIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhcKD2FyY2hpdmVfZmFpbHVyZRgLIAEoCRIyCgtxdWFyYW50aW5lZBgMIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuVG9waWNTZXQSOAoNZmFpbGVkX2dyb3VwcxgNIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhYKDm1pc3NpbmdfdG9waWNzGA4gAygJEjMKB2FyY2hpdmUYDyABKAsyIi5wcm9nbG9nLmludGVybmFsLnYxLkFyY2hpdmVSZXBvcnQSEAoIZGl2ZXJnZWQYECADKAkSFwoPY2F0YWxvZ3VlX2luZGV4GBEgASgEEhYKDmNhdGFsb2d1ZV9oYXNoGBIgASgJEhgKEG9sZF90cmFuc2FjdGlvbnMYEyADKAkSLwoJdG9sZXJhbmNlGBkgASgLMhwucHJvZ2xvZy52MS5GYWlsdXJlVG9sZXJhbmNlIoEBCg1BcmNoaXZlUmVwb3J0EhYKDnZlcmlmaWVkX2NvdW50GAEgASgNEhoKEm9sZGVzdF92ZXJpZmllZF91cxgCIAEoAxIVCg1kYW1hZ2VkX2NvdW50GAMgASgNEhUKDW92ZXJkdWVfY291bnQYBCABKA0SDgoGZGFtYWdlGAUgASgJIlMKFFJlcG9ydEhpc3RvcnlSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIQCgh0b3BpY19pZBgCIAEoBCJAChVSZXBvcnRIaXN0b3J5UmVzcG9uc2USJwoHc2FtcGxlcxgBIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSJOChBDYWxsS2Fma2FSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIPCgdyZXF1ZXN0GAIgASgMIiUKEUNhbGxLYWZrYVJlc3BvbnNlEhAKCHJlc3BvbnNlGAEgASgMIlUKF0NhbGxUcmFuc2FjdGlvbnNSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIPCgdyZXF1ZXN0GAIgASgMIiwKGENhbGxUcmFuc2FjdGlvbnNSZXNwb25zZRIQCghyZXNwb25zZRgBIAEoDCJnChNGbHVzaEFyY2hpdmVSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIRCgl0b3BpY19pZHMYAiADKAQSEgoKdGltZW91dF9tcxgDIAEoDSIpChRGbHVzaEFyY2hpdmVSZXNwb25zZRIRCgl0b3BpY19pZHMYASADKAQifwoWQ29uZmlybUFyY2hpdmVkUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SEAoIdG9waWNfaWQYAiABKAQSFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhIKCmVuZF9vZmZzZXQYBCABKAQiLgoXQ29uZmlybUFyY2hpdmVkUmVzcG9uc2USEwoLaXNfYXJjaGl2ZWQYASABKAgiLAoMU3RvcHBlZEdyb3VwEg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJIlAKEENvbXBhY3RlZFJlcGxpY2ESEgoKcmVwbGljYV9pZBgBIAEoBBIUCgxjbGVhbl9vZmZzZXQYAiABKAQSEgoKZXJhc2VkX2VuZBgDIAEoBCIsCghUb3BpY1NldBIRCgl0b3BpY19pZHMYASADKAQSDQoFY291bnQYAiABKA0iUQoGQmVoaW5kEhEKCXNlcnZlcl9pZBgBIAEoCRIQCghyZXBsaWNhcxgCIAEoDRIPCgdlbnRyaWVzGAMgASgEEhEKCXRvcGljX2lkcxgEIAMoBCJOChVQcm9taXNlR2VuZXNpc1JlcXVlc3QSEgoKZm91bmRlcl9pZBgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEg0KBXNlZWRzGAMgAygJIlsKFlByb21pc2VHZW5lc2lzUmVzcG9uc2USEQoJc2VydmVyX2lkGAEgASgJEhoKEnByb21pc2VkX3NlcnZlcl9pZBgCIAEoCRISCgpjbHVzdGVyX2lkGAMgASgJIjYKDUludml0ZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCglhZGRyZXNzZXMYAiADKAkiIwoOSW52aXRlUmVzcG9uc2USEQoJc2VydmVyX2lkGAEgASgJMsAKCgtQZWVyU2VydmljZRJjCgxBdXRoZW50aWNhdGUSKC5wcm9nbG9nLmludGVybmFsLnYxLkF1dGhlbnRpY2F0ZVJlcXVlc3QaKS5wcm9nbG9nLmludGVybmFsLnYxLkF1dGhlbnRpY2F0ZVJlc3BvbnNlElgKB0NvbnRyb2wSIy5wcm9nbG9nLmludGVybmFsLnYxLkNvbnRyb2xSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5Db250cm9sUmVzcG9uc2UoATABElgKB1BheWxvYWQSIy5wcm9nbG9nLmludGVybmFsLnYxLlBheWxvYWRSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5QYXlsb2FkUmVzcG9uc2UoATABElwKCUNvcHlSYW5nZRIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29weVJhbmdlUmVxdWVzdBomLnByb2dsb2cuaW50ZXJuYWwudjEuQ29weVJhbmdlUmVzcG9uc2UwARJLCgRKb2luEiAucHJvZ2xvZy5pbnRlcm5hbC52MS5Kb2luUmVxdWVzdBohLnByb2dsb2cuaW50ZXJuYWwudjEuSm9pblJlc3BvbnNlElQKB1Byb3Bvc2USIy5wcm9nbG9nLmludGVybmFsLnYxLlByb3Bvc2VSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9wb3NlUmVzcG9uc2USUQoGUmVwb3J0EiIucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRSZXF1ZXN0GiMucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRSZXNwb25zZRJmCg1SZXBvcnRIaXN0b3J5EikucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRIaXN0b3J5UmVxdWVzdBoqLnByb2dsb2cuaW50ZXJuYWwudjEuUmVwb3J0SGlzdG9yeVJlc3BvbnNlEloKCUNhbGxLYWZrYRIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEthZmthUmVxdWVzdBomLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEthZmthUmVzcG9uc2USbwoQQ2FsbFRyYW5zYWN0aW9ucxIsLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbFRyYW5zYWN0aW9uc1JlcXVlc3QaLS5wcm9nbG9nLmludGVybmFsLnYxLkNhbGxUcmFuc2FjdGlvbnNSZXNwb25zZRJjCgxGbHVzaEFyY2hpdmUSKC5wcm9nbG9nLmludGVybmFsLnYxLkZsdXNoQXJjaGl2ZVJlcXVlc3QaKS5wcm9nbG9nLmludGVybmFsLnYxLkZsdXNoQXJjaGl2ZVJlc3BvbnNlEmwKD0NvbmZpcm1BcmNoaXZlZBIrLnByb2dsb2cuaW50ZXJuYWwudjEuQ29uZmlybUFyY2hpdmVkUmVxdWVzdBosLnByb2dsb2cuaW50ZXJuYWwudjEuQ29uZmlybUFyY2hpdmVkUmVzcG9uc2USaQoOUHJvbWlzZUdlbmVzaXMSKi5wcm9nbG9nLmludGVybmFsLnYxLlByb21pc2VHZW5lc2lzUmVxdWVzdBorLnByb2dsb2cuaW50ZXJuYWwudjEuUHJvbWlzZUdlbmVzaXNSZXNwb25zZRJRCgZJbnZpdGUSIi5wcm9nbG9nLmludGVybmFsLnYxLkludml0ZVJlcXVlc3QaIy5wcm9nbG9nLmludGVybmFsLnYxLkludml0ZVJlc3BvbnNlYgZwcm90bzM", [file_proglog_v1_cluster_service]);
+  fileDesc("CiZwcm9nbG9nL2ludGVybmFsL3YxL3BlZXJfc2VydmljZS5wcm90bxITcHJvZ2xvZy5pbnRlcm5hbC52MSIzChNBdXRoZW50aWNhdGVSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIjQKFEF1dGhlbnRpY2F0ZVJlc3BvbnNlEg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIqQBCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEhgKEHNvdXJjZV9zZXJ2ZXJfaWQYAiABKAkSGAoQdGFyZ2V0X3NlcnZlcl9pZBgDIAEoCRIQCghwcm90b2NvbBgEIAEoDRIVCg1wcm9jZXNzX25vbmNlGAUgASgGEhQKDHByb3RvY29sX21pbhgGIAEoDRIUCgxwcm90b2NvbF9tYXgYByABKA0iTwoFUm91dGUSEAoIdG9waWNfaWQYASABKAQSGQoRc291cmNlX3JlcGxpY2FfaWQYAiABKAQSGQoRdGFyZ2V0X3JlcGxpY2FfaWQYAyABKAQimwEKC1JhZnRNZXNzYWdlEikKBXJvdXRlGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIPCgdtZXNzYWdlGAIgASgMEhQKDHBheWxvYWRfY3JjcxgDIAMoBxIQCghwYXlsb2FkcxgEIAMoDBISCgppc19xdWllc2NlGAUgASgIEhQKDHRyYWNlcGFyZW50cxgGIAMoCSKzAQoOQ29udHJvbFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEjIKCG1lc3NhZ2VzGAIgAygLMiAucHJvZ2xvZy5pbnRlcm5hbC52MS5SYWZ0TWVzc2FnZRIVCg1jbG9ja191bml4X3VzGAMgASgDEisKBnZpdGFscxgEIAEoCzIbLnByb2dsb2cuaW50ZXJuYWwudjEuVml0YWxzIkgKBlZpdGFscxIPCgdmaXRuZXNzGAEgASgNEg8KB3N5bmNfbXMYAiABKAQSHAoUdW5yZWFjaGVkX3NlcnZlcl9pZHMYAyADKAkiiwEKD0NvbnRyb2xSZXNwb25zZRIWCg5yZWNlaXZlZF9ieXRlcxgBIAEoBBIrCgdyZWZ1c2VkGAIgAygLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIcChRlY2hvZWRfY2xvY2tfdW5peF91cxgDIAEoAxIVCg1jbG9ja191bml4X3VzGAQgASgDIm8KDlBheWxvYWRSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIyCghtZXNzYWdlcxgCIAMoCzIgLnByb2dsb2cuaW50ZXJuYWwudjEuUmFmdE1lc3NhZ2UiVgoPUGF5bG9hZFJlc3BvbnNlEhYKDnJlY2VpdmVkX2J5dGVzGAEgASgEEisKB3JlZnVzZWQYAiADKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLlJvdXRlIpIBChBDb3B5UmFuZ2VSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIpCgVyb3V0ZRgCIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuUm91dGUSFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhIKCmVuZF9vZmZzZXQYBCABKAQiOQoRQ29weVJhbmdlUmVzcG9uc2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEg4KBmZyYW1lcxgCIAMoDCKoAQoLSm9pblJlcXVlc3QSEQoJc2VydmVyX2lkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEhUKDWZlYXR1cmVfbGV2ZWwYBSABKA0SEgoKY2x1c3Rlcl9pZBgGIAEoCRIUCgxmb2xkZXJfbm9uY2UYByABKAwSFQoNcHJvY2Vzc19ub25jZRgIIAEoBiJGCgRQZWVyEhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEhoKEmNsdXN0ZXJfcmVwbGljYV9pZBgDIAEoBCJqCgxKb2luUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIaChJjbHVzdGVyX3JlcGxpY2FfaWQYAiABKAQSKgoHbWVtYmVycxgDIAMoCzIZLnByb2dsb2cuaW50ZXJuYWwudjEuUGVlciJMCg5Qcm9wb3NlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SDwoHY29tbWFuZBgCIAEoDCIiCg9Qcm9wb3NlUmVzcG9uc2USDwoHb3V0Y29tZRgBIAEoDCI6Cg1SZXBvcnRSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbyLIBgoOUmVwb3J0UmVzcG9uc2USEAoIaXNfcmVhZHkYASABKAgSJAoEZGlzaxgCIAEoCzIWLnByb2dsb2cudjEuU2VydmVyRGlzaxIdChVjZXJ0aWZpY2F0ZV9leHBpcmVfbXMYAyABKAMSFwoPZG93bl9zZXJ2ZXJfaWRzGAQgAygJEjEKCmxlYWRlcmxlc3MYBSABKAsyHS5wcm9nbG9nLmludGVybmFsLnYxLlRvcGljU2V0EjcKEHVuZGVyX3JlcGxpY2F0ZWQYBiABKAsyHS5wcm9nbG9nLmludGVybmFsLnYxLlRvcGljU2V0EisKBmJlaGluZBgHIAMoCzIbLnByb2dsb2cuaW50ZXJuYWwudjEuQmVoaW5kEiQKBGxvYWQYCCABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckxvYWQSOAoJY29tcGFjdGVkGAkgAygLMiUucHJvZ2xvZy5pbnRlcm5hbC52MS5Db21wYWN0ZWRSZXBsaWNhEjkKDnN0b3BwZWRfZ3JvdXBzGAogAygLMiEucHJvZ2xvZy5pbnRlcm5hbC52MS5TdG9wcGVkR3JvdXASFwoPYXJjaGl2ZV9mYWlsdXJlGAsgASgJEjIKC3F1YXJhbnRpbmVkGAwgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBI4Cg1mYWlsZWRfZ3JvdXBzGA0gAygLMiEucHJvZ2xvZy5pbnRlcm5hbC52MS5TdG9wcGVkR3JvdXASFgoObWlzc2luZ190b3BpY3MYDiADKAkSMwoHYXJjaGl2ZRgPIAEoCzIiLnByb2dsb2cuaW50ZXJuYWwudjEuQXJjaGl2ZVJlcG9ydBIQCghkaXZlcmdlZBgQIAMoCRIXCg9jYXRhbG9ndWVfaW5kZXgYESABKAQSFgoOY2F0YWxvZ3VlX2hhc2gYEiABKAkSGAoQb2xkX3RyYW5zYWN0aW9ucxgTIAMoCRIvCgl0b2xlcmFuY2UYGSABKAsyHC5wcm9nbG9nLnYxLkZhaWx1cmVUb2xlcmFuY2USMAoJc2xvd19kaXNrGBogASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5TbG93RGlzayKBAQoNQXJjaGl2ZVJlcG9ydBIWCg52ZXJpZmllZF9jb3VudBgBIAEoDRIaChJvbGRlc3RfdmVyaWZpZWRfdXMYAiABKAMSFQoNZGFtYWdlZF9jb3VudBgDIAEoDRIVCg1vdmVyZHVlX2NvdW50GAQgASgNEg4KBmRhbWFnZRgFIAEoCSJTChRSZXBvcnRIaXN0b3J5UmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SEAoIdG9waWNfaWQYAiABKAQiQAoVUmVwb3J0SGlzdG9yeVJlc3BvbnNlEicKB3NhbXBsZXMYASADKAsyFi5wcm9nbG9nLnYxLkxvYWRTYW1wbGUiTgoQQ2FsbEthZmthUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SDwoHcmVxdWVzdBgCIAEoDCIlChFDYWxsS2Fma2FSZXNwb25zZRIQCghyZXNwb25zZRgBIAEoDCJVChdDYWxsVHJhbnNhY3Rpb25zUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SDwoHcmVxdWVzdBgCIAEoDCIsChhDYWxsVHJhbnNhY3Rpb25zUmVzcG9uc2USEAoIcmVzcG9uc2UYASABKAwiZwoTRmx1c2hBcmNoaXZlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SEQoJdG9waWNfaWRzGAIgAygEEhIKCnRpbWVvdXRfbXMYAyABKA0iKQoURmx1c2hBcmNoaXZlUmVzcG9uc2USEQoJdG9waWNfaWRzGAEgAygEIn8KFkNvbmZpcm1BcmNoaXZlZFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhAKCHRvcGljX2lkGAIgASgEEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIi4KF0NvbmZpcm1BcmNoaXZlZFJlc3BvbnNlEhMKC2lzX2FyY2hpdmVkGAEgASgIIl0KEFBpbkxlYWRlclJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhAKCHRvcGljX2lkGAIgASgEEgwKBHRlcm0YAyABKAQiEwoRUGluTGVhZGVyUmVzcG9uc2UiQgoIU2xvd0Rpc2sSEQoJZGlyZWN0b3J5GAEgASgJEg8KB3N5bmNfbXMYAiABKAQSEgoKaXNfc3RhbGxlZBgDIAEoCCIsCgxTdG9wcGVkR3JvdXASDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkiUAoQQ29tcGFjdGVkUmVwbGljYRISCgpyZXBsaWNhX2lkGAEgASgEEhQKDGNsZWFuX29mZnNldBgCIAEoBBISCgplcmFzZWRfZW5kGAMgASgEIiwKCFRvcGljU2V0EhEKCXRvcGljX2lkcxgBIAMoBBINCgVjb3VudBgCIAEoDSJRCgZCZWhpbmQSEQoJc2VydmVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgASgNEg8KB2VudHJpZXMYAyABKAQSEQoJdG9waWNfaWRzGAQgAygEIk4KFVByb21pc2VHZW5lc2lzUmVxdWVzdBISCgpmb3VuZGVyX2lkGAEgASgJEhIKCmNsdXN0ZXJfaWQYAiABKAkSDQoFc2VlZHMYAyADKAkiWwoWUHJvbWlzZUdlbmVzaXNSZXNwb25zZRIRCglzZXJ2ZXJfaWQYASABKAkSGgoScHJvbWlzZWRfc2VydmVyX2lkGAIgASgJEhIKCmNsdXN0ZXJfaWQYAyABKAkiNgoNSW52aXRlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhEKCWFkZHJlc3NlcxgCIAMoCSIjCg5JbnZpdGVSZXNwb25zZRIRCglzZXJ2ZXJfaWQYASABKAkynAsKC1BlZXJTZXJ2aWNlEmMKDEF1dGhlbnRpY2F0ZRIoLnByb2dsb2cuaW50ZXJuYWwudjEuQXV0aGVudGljYXRlUmVxdWVzdBopLnByb2dsb2cuaW50ZXJuYWwudjEuQXV0aGVudGljYXRlUmVzcG9uc2USWAoHQ29udHJvbBIjLnByb2dsb2cuaW50ZXJuYWwudjEuQ29udHJvbFJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLkNvbnRyb2xSZXNwb25zZSgBMAESWAoHUGF5bG9hZBIjLnByb2dsb2cuaW50ZXJuYWwudjEuUGF5bG9hZFJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLlBheWxvYWRSZXNwb25zZSgBMAESXAoJQ29weVJhbmdlEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5Db3B5UmFuZ2VSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5Db3B5UmFuZ2VSZXNwb25zZTABEksKBEpvaW4SIC5wcm9nbG9nLmludGVybmFsLnYxLkpvaW5SZXF1ZXN0GiEucHJvZ2xvZy5pbnRlcm5hbC52MS5Kb2luUmVzcG9uc2USVAoHUHJvcG9zZRIjLnByb2dsb2cuaW50ZXJuYWwudjEuUHJvcG9zZVJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLlByb3Bvc2VSZXNwb25zZRJRCgZSZXBvcnQSIi5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydFJlcXVlc3QaIy5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydFJlc3BvbnNlEmYKDVJlcG9ydEhpc3RvcnkSKS5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydEhpc3RvcnlSZXF1ZXN0GioucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRIaXN0b3J5UmVzcG9uc2USWgoJQ2FsbEthZmthEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsS2Fma2FSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsS2Fma2FSZXNwb25zZRJvChBDYWxsVHJhbnNhY3Rpb25zEiwucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsVHJhbnNhY3Rpb25zUmVxdWVzdBotLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbFRyYW5zYWN0aW9uc1Jlc3BvbnNlEmMKDEZsdXNoQXJjaGl2ZRIoLnByb2dsb2cuaW50ZXJuYWwudjEuRmx1c2hBcmNoaXZlUmVxdWVzdBopLnByb2dsb2cuaW50ZXJuYWwudjEuRmx1c2hBcmNoaXZlUmVzcG9uc2USbAoPQ29uZmlybUFyY2hpdmVkEisucHJvZ2xvZy5pbnRlcm5hbC52MS5Db25maXJtQXJjaGl2ZWRSZXF1ZXN0GiwucHJvZ2xvZy5pbnRlcm5hbC52MS5Db25maXJtQXJjaGl2ZWRSZXNwb25zZRJaCglQaW5MZWFkZXISJS5wcm9nbG9nLmludGVybmFsLnYxLlBpbkxlYWRlclJlcXVlc3QaJi5wcm9nbG9nLmludGVybmFsLnYxLlBpbkxlYWRlclJlc3BvbnNlEmkKDlByb21pc2VHZW5lc2lzEioucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9taXNlR2VuZXNpc1JlcXVlc3QaKy5wcm9nbG9nLmludGVybmFsLnYxLlByb21pc2VHZW5lc2lzUmVzcG9uc2USUQoGSW52aXRlEiIucHJvZ2xvZy5pbnRlcm5hbC52MS5JbnZpdGVSZXF1ZXN0GiMucHJvZ2xvZy5pbnRlcm5hbC52MS5JbnZpdGVSZXNwb25zZWIGcHJvdG8z", [file_proglog_v1_cluster_service]);
 
 /**
  * AuthenticateRequest is the request of PeerService.Authenticate.
@@ -263,6 +263,13 @@ export type ControlRequest = Message<"proglog.internal.v1.ControlRequest"> & {
    * @generated from field: int64 clock_unix_us = 3;
    */
   clockUnixUs: bigint;
+
+  /**
+   * State of the sender, in the same messages. Not set before version 0.13.0.
+   *
+   * @generated from field: proglog.internal.v1.Vitals vitals = 4;
+   */
+  vitals?: Vitals | undefined;
 };
 
 /**
@@ -271,6 +278,41 @@ export type ControlRequest = Message<"proglog.internal.v1.ControlRequest"> & {
  */
 export const ControlRequestSchema: GenMessage<ControlRequest> = /*@__PURE__*/
   messageDesc(file_proglog_internal_v1_peer_service, 5);
+
+/**
+ * Vitals is what servers compare to decide which of them should not lead.
+ *
+ * @generated from message proglog.internal.v1.Vitals
+ */
+export type Vitals = Message<"proglog.internal.v1.Vitals"> & {
+  /**
+   * A server with a lower number is a better leader: see src/cluster/fitness/vitals.ts.
+   *
+   * @generated from field: uint32 fitness = 1;
+   */
+  fitness: number;
+
+  /**
+   * The latest latency of its journal's disk, in milliseconds.
+   *
+   * @generated from field: uint64 sync_ms = 2;
+   */
+  syncMs: bigint;
+
+  /**
+   * The members with which it is not in contact.
+   *
+   * @generated from field: repeated string unreached_server_ids = 3;
+   */
+  unreachedServerIds: string[];
+};
+
+/**
+ * Describes the message proglog.internal.v1.Vitals.
+ * Use `create(VitalsSchema)` to create a new message.
+ */
+export const VitalsSchema: GenMessage<Vitals> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 6);
 
 /**
  * ControlResponse is one message from PeerService.Control.
@@ -313,7 +355,7 @@ export type ControlResponse = Message<"proglog.internal.v1.ControlResponse"> & {
  * Use `create(ControlResponseSchema)` to create a new message.
  */
 export const ControlResponseSchema: GenMessage<ControlResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 6);
+  messageDesc(file_proglog_internal_v1_peer_service, 7);
 
 /**
  * PayloadRequest is one message to PeerService.Payload. Below 2 MiB unless one
@@ -342,7 +384,7 @@ export type PayloadRequest = Message<"proglog.internal.v1.PayloadRequest"> & {
  * Use `create(PayloadRequestSchema)` to create a new message.
  */
 export const PayloadRequestSchema: GenMessage<PayloadRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 7);
+  messageDesc(file_proglog_internal_v1_peer_service, 8);
 
 /**
  * PayloadResponse is one message from PeerService.Payload.
@@ -370,7 +412,7 @@ export type PayloadResponse = Message<"proglog.internal.v1.PayloadResponse"> & {
  * Use `create(PayloadResponseSchema)` to create a new message.
  */
 export const PayloadResponseSchema: GenMessage<PayloadResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 8);
+  messageDesc(file_proglog_internal_v1_peer_service, 9);
 
 /**
  * CopyRangeRequest is the request of PeerService.CopyRange.
@@ -412,7 +454,7 @@ export type CopyRangeRequest = Message<"proglog.internal.v1.CopyRangeRequest"> &
  * Use `create(CopyRangeRequestSchema)` to create a new message.
  */
 export const CopyRangeRequestSchema: GenMessage<CopyRangeRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 9);
+  messageDesc(file_proglog_internal_v1_peer_service, 10);
 
 /**
  * CopyRangeResponse is one message from PeerService.CopyRange.
@@ -442,7 +484,7 @@ export type CopyRangeResponse = Message<"proglog.internal.v1.CopyRangeResponse">
  * Use `create(CopyRangeResponseSchema)` to create a new message.
  */
 export const CopyRangeResponseSchema: GenMessage<CopyRangeResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 10);
+  messageDesc(file_proglog_internal_v1_peer_service, 11);
 
 /**
  * JoinRequest is the request of PeerService.Join.
@@ -513,7 +555,7 @@ export type JoinRequest = Message<"proglog.internal.v1.JoinRequest"> & {
  * Use `create(JoinRequestSchema)` to create a new message.
  */
 export const JoinRequestSchema: GenMessage<JoinRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 11);
+  messageDesc(file_proglog_internal_v1_peer_service, 12);
 
 /**
  * Peer is a member of a cluster, as a new one must know it.
@@ -548,7 +590,7 @@ export type Peer = Message<"proglog.internal.v1.Peer"> & {
  * Use `create(PeerSchema)` to create a new message.
  */
 export const PeerSchema: GenMessage<Peer> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 12);
+  messageDesc(file_proglog_internal_v1_peer_service, 13);
 
 /**
  * JoinResponse is the response of PeerService.Join.
@@ -583,7 +625,7 @@ export type JoinResponse = Message<"proglog.internal.v1.JoinResponse"> & {
  * Use `create(JoinResponseSchema)` to create a new message.
  */
 export const JoinResponseSchema: GenMessage<JoinResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 13);
+  messageDesc(file_proglog_internal_v1_peer_service, 14);
 
 /**
  * ProposeRequest is the request of PeerService.Propose.
@@ -611,7 +653,7 @@ export type ProposeRequest = Message<"proglog.internal.v1.ProposeRequest"> & {
  * Use `create(ProposeRequestSchema)` to create a new message.
  */
 export const ProposeRequestSchema: GenMessage<ProposeRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 14);
+  messageDesc(file_proglog_internal_v1_peer_service, 15);
 
 /**
  * ProposeResponse is the response of PeerService.Propose.
@@ -632,7 +674,7 @@ export type ProposeResponse = Message<"proglog.internal.v1.ProposeResponse"> & {
  * Use `create(ProposeResponseSchema)` to create a new message.
  */
 export const ProposeResponseSchema: GenMessage<ProposeResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 15);
+  messageDesc(file_proglog_internal_v1_peer_service, 16);
 
 /**
  * ReportRequest is the request of PeerService.Report.
@@ -653,7 +695,7 @@ export type ReportRequest = Message<"proglog.internal.v1.ReportRequest"> & {
  * Use `create(ReportRequestSchema)` to create a new message.
  */
 export const ReportRequestSchema: GenMessage<ReportRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 16);
+  messageDesc(file_proglog_internal_v1_peer_service, 17);
 
 /**
  * ReportResponse is the response of PeerService.Report: what the answering server
@@ -805,6 +847,13 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
    * @generated from field: proglog.v1.FailureTolerance tolerance = 25;
    */
   tolerance?: FailureTolerance | undefined;
+
+  /**
+   * Set while its disk is slow or stalled.
+   *
+   * @generated from field: proglog.internal.v1.SlowDisk slow_disk = 26;
+   */
+  slowDisk?: SlowDisk | undefined;
 };
 
 /**
@@ -812,7 +861,7 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
  * Use `create(ReportResponseSchema)` to create a new message.
  */
 export const ReportResponseSchema: GenMessage<ReportResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 17);
+  messageDesc(file_proglog_internal_v1_peer_service, 18);
 
 /**
  * ArchiveReport is what a server has found in the archives of the partitions that it leads.
@@ -861,7 +910,7 @@ export type ArchiveReport = Message<"proglog.internal.v1.ArchiveReport"> & {
  * Use `create(ArchiveReportSchema)` to create a new message.
  */
 export const ArchiveReportSchema: GenMessage<ArchiveReport> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 18);
+  messageDesc(file_proglog_internal_v1_peer_service, 19);
 
 /**
  * ReportHistoryRequest is the request of PeerService.ReportHistory.
@@ -889,7 +938,7 @@ export type ReportHistoryRequest = Message<"proglog.internal.v1.ReportHistoryReq
  * Use `create(ReportHistoryRequestSchema)` to create a new message.
  */
 export const ReportHistoryRequestSchema: GenMessage<ReportHistoryRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 19);
+  messageDesc(file_proglog_internal_v1_peer_service, 20);
 
 /**
  * ReportHistoryResponse is the response of PeerService.ReportHistory.
@@ -910,7 +959,7 @@ export type ReportHistoryResponse = Message<"proglog.internal.v1.ReportHistoryRe
  * Use `create(ReportHistoryResponseSchema)` to create a new message.
  */
 export const ReportHistoryResponseSchema: GenMessage<ReportHistoryResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 20);
+  messageDesc(file_proglog_internal_v1_peer_service, 21);
 
 /**
  * CallKafkaRequest is the request of PeerService.CallKafka.
@@ -938,7 +987,7 @@ export type CallKafkaRequest = Message<"proglog.internal.v1.CallKafkaRequest"> &
  * Use `create(CallKafkaRequestSchema)` to create a new message.
  */
 export const CallKafkaRequestSchema: GenMessage<CallKafkaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 21);
+  messageDesc(file_proglog_internal_v1_peer_service, 22);
 
 /**
  * CallKafkaResponse is the response of PeerService.CallKafka.
@@ -959,7 +1008,7 @@ export type CallKafkaResponse = Message<"proglog.internal.v1.CallKafkaResponse">
  * Use `create(CallKafkaResponseSchema)` to create a new message.
  */
 export const CallKafkaResponseSchema: GenMessage<CallKafkaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 22);
+  messageDesc(file_proglog_internal_v1_peer_service, 23);
 
 /**
  * CallTransactionsRequest is the request of PeerService.CallTransactions.
@@ -987,7 +1036,7 @@ export type CallTransactionsRequest = Message<"proglog.internal.v1.CallTransacti
  * Use `create(CallTransactionsRequestSchema)` to create a new message.
  */
 export const CallTransactionsRequestSchema: GenMessage<CallTransactionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 23);
+  messageDesc(file_proglog_internal_v1_peer_service, 24);
 
 /**
  * CallTransactionsResponse is the response of PeerService.CallTransactions.
@@ -1008,7 +1057,7 @@ export type CallTransactionsResponse = Message<"proglog.internal.v1.CallTransact
  * Use `create(CallTransactionsResponseSchema)` to create a new message.
  */
 export const CallTransactionsResponseSchema: GenMessage<CallTransactionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 24);
+  messageDesc(file_proglog_internal_v1_peer_service, 25);
 
 /**
  * FlushArchiveRequest is the request of PeerService.FlushArchive.
@@ -1043,7 +1092,7 @@ export type FlushArchiveRequest = Message<"proglog.internal.v1.FlushArchiveReque
  * Use `create(FlushArchiveRequestSchema)` to create a new message.
  */
 export const FlushArchiveRequestSchema: GenMessage<FlushArchiveRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 25);
+  messageDesc(file_proglog_internal_v1_peer_service, 26);
 
 /**
  * FlushArchiveResponse is the response of PeerService.FlushArchive.
@@ -1064,7 +1113,7 @@ export type FlushArchiveResponse = Message<"proglog.internal.v1.FlushArchiveResp
  * Use `create(FlushArchiveResponseSchema)` to create a new message.
  */
 export const FlushArchiveResponseSchema: GenMessage<FlushArchiveResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 26);
+  messageDesc(file_proglog_internal_v1_peer_service, 27);
 
 /**
  * ConfirmArchivedRequest is the request of PeerService.ConfirmArchived.
@@ -1106,7 +1155,7 @@ export type ConfirmArchivedRequest = Message<"proglog.internal.v1.ConfirmArchive
  * Use `create(ConfirmArchivedRequestSchema)` to create a new message.
  */
 export const ConfirmArchivedRequestSchema: GenMessage<ConfirmArchivedRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 27);
+  messageDesc(file_proglog_internal_v1_peer_service, 28);
 
 /**
  * ConfirmArchivedResponse is the response of PeerService.ConfirmArchived.
@@ -1127,7 +1176,92 @@ export type ConfirmArchivedResponse = Message<"proglog.internal.v1.ConfirmArchiv
  * Use `create(ConfirmArchivedResponseSchema)` to create a new message.
  */
 export const ConfirmArchivedResponseSchema: GenMessage<ConfirmArchivedResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 28);
+  messageDesc(file_proglog_internal_v1_peer_service, 29);
+
+/**
+ * PinLeaderRequest is the request of PeerService.PinLeader.
+ *
+ * @generated from message proglog.internal.v1.PinLeaderRequest
+ */
+export type PinLeaderRequest = Message<"proglog.internal.v1.PinLeaderRequest"> & {
+  /**
+   * Caller and server asked.
+   *
+   * @generated from field: proglog.internal.v1.Hello hello = 1;
+   */
+  hello?: Hello | undefined;
+
+  /**
+   * The topic or partition.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * The Raft term of the leadership. 0 removes the pins of all topics.
+   *
+   * @generated from field: uint64 term = 3;
+   */
+  term: bigint;
+};
+
+/**
+ * Describes the message proglog.internal.v1.PinLeaderRequest.
+ * Use `create(PinLeaderRequestSchema)` to create a new message.
+ */
+export const PinLeaderRequestSchema: GenMessage<PinLeaderRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 30);
+
+/**
+ * PinLeaderResponse is the response of PeerService.PinLeader.
+ *
+ * @generated from message proglog.internal.v1.PinLeaderResponse
+ */
+export type PinLeaderResponse = Message<"proglog.internal.v1.PinLeaderResponse"> & {
+};
+
+/**
+ * Describes the message proglog.internal.v1.PinLeaderResponse.
+ * Use `create(PinLeaderResponseSchema)` to create a new message.
+ */
+export const PinLeaderResponseSchema: GenMessage<PinLeaderResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 31);
+
+/**
+ * SlowDisk describes a disk that is stalled, or much slower than those of the other servers.
+ *
+ * @generated from message proglog.internal.v1.SlowDisk
+ */
+export type SlowDisk = Message<"proglog.internal.v1.SlowDisk"> & {
+  /**
+   * Path of the data directory.
+   *
+   * @generated from field: string directory = 1;
+   */
+  directory: string;
+
+  /**
+   * How long a sync takes, or has taken so far, in milliseconds.
+   *
+   * @generated from field: uint64 sync_ms = 2;
+   */
+  syncMs: bigint;
+
+  /**
+   * A sync has not ended for several seconds.
+   *
+   * @generated from field: bool is_stalled = 3;
+   */
+  isStalled: boolean;
+};
+
+/**
+ * Describes the message proglog.internal.v1.SlowDisk.
+ * Use `create(SlowDiskSchema)` to create a new message.
+ */
+export const SlowDiskSchema: GenMessage<SlowDisk> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 32);
 
 /**
  * StoppedGroup is a group that needs somebody to look at its records.
@@ -1155,7 +1289,7 @@ export type StoppedGroup = Message<"proglog.internal.v1.StoppedGroup"> & {
  * Use `create(StoppedGroupSchema)` to create a new message.
  */
 export const StoppedGroupSchema: GenMessage<StoppedGroup> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 29);
+  messageDesc(file_proglog_internal_v1_peer_service, 33);
 
 /**
  * CompactedReplica says how far a replica is compacted.
@@ -1191,7 +1325,7 @@ export type CompactedReplica = Message<"proglog.internal.v1.CompactedReplica"> &
  * Use `create(CompactedReplicaSchema)` to create a new message.
  */
 export const CompactedReplicaSchema: GenMessage<CompactedReplica> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 30);
+  messageDesc(file_proglog_internal_v1_peer_service, 34);
 
 /**
  * TopicSet names topics as far as there is room.
@@ -1219,7 +1353,7 @@ export type TopicSet = Message<"proglog.internal.v1.TopicSet"> & {
  * Use `create(TopicSetSchema)` to create a new message.
  */
 export const TopicSetSchema: GenMessage<TopicSet> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 31);
+  messageDesc(file_proglog_internal_v1_peer_service, 35);
 
 /**
  * Behind says how far the replicas on a server are behind their leader.
@@ -1261,7 +1395,7 @@ export type Behind = Message<"proglog.internal.v1.Behind"> & {
  * Use `create(BehindSchema)` to create a new message.
  */
 export const BehindSchema: GenMessage<Behind> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 32);
+  messageDesc(file_proglog_internal_v1_peer_service, 36);
 
 /**
  * PromiseGenesisRequest is the request of PeerService.PromiseGenesis.
@@ -1296,7 +1430,7 @@ export type PromiseGenesisRequest = Message<"proglog.internal.v1.PromiseGenesisR
  * Use `create(PromiseGenesisRequestSchema)` to create a new message.
  */
 export const PromiseGenesisRequestSchema: GenMessage<PromiseGenesisRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 33);
+  messageDesc(file_proglog_internal_v1_peer_service, 37);
 
 /**
  * PromiseGenesisResponse is the response of PeerService.PromiseGenesis.
@@ -1331,7 +1465,7 @@ export type PromiseGenesisResponse = Message<"proglog.internal.v1.PromiseGenesis
  * Use `create(PromiseGenesisResponseSchema)` to create a new message.
  */
 export const PromiseGenesisResponseSchema: GenMessage<PromiseGenesisResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 34);
+  messageDesc(file_proglog_internal_v1_peer_service, 38);
 
 /**
  * InviteRequest is the request of PeerService.Invite.
@@ -1359,7 +1493,7 @@ export type InviteRequest = Message<"proglog.internal.v1.InviteRequest"> & {
  * Use `create(InviteRequestSchema)` to create a new message.
  */
 export const InviteRequestSchema: GenMessage<InviteRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 35);
+  messageDesc(file_proglog_internal_v1_peer_service, 39);
 
 /**
  * InviteResponse is the response of PeerService.Invite.
@@ -1380,7 +1514,7 @@ export type InviteResponse = Message<"proglog.internal.v1.InviteResponse"> & {
  * Use `create(InviteResponseSchema)` to create a new message.
  */
 export const InviteResponseSchema: GenMessage<InviteResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 36);
+  messageDesc(file_proglog_internal_v1_peer_service, 40);
 
 /**
  * PeerService carries Raft between servers. Callers must show that they are servers
@@ -1574,6 +1708,19 @@ export const PeerService: GenService<{
     methodKind: "unary";
     input: typeof ConfirmArchivedRequestSchema;
     output: typeof ConfirmArchivedResponseSchema;
+  },
+  /**
+   * PinLeader tells a server that an operator has chosen it as a leader, so that its
+   * balancer keeps the leadership. Servers before version 0.13.0 do not have it.
+   *
+   * Errors: as of Report.
+   *
+   * @generated from rpc proglog.internal.v1.PeerService.PinLeader
+   */
+  pinLeader: {
+    methodKind: "unary";
+    input: typeof PinLeaderRequestSchema;
+    output: typeof PinLeaderResponseSchema;
   },
   /**
    * PromiseGenesis asks a seed for its one promise to let the caller found the

@@ -1,0 +1,25 @@
+/** How fit a server is to lead, from best to worst. The numbers are part of the peer protocol. */
+export const Fitness = {
+  fit: 0,
+  /** A fault has ended recently. The server keeps its leaderships, but the balancer gives it none. */
+  recovering: 1,
+  /** Its disk is much slower than those of its peers. */
+  slow: 2,
+  /** It has no link to a server that the others reach. */
+  separated: 3,
+  /** Its disk does not finish a write, while those of its peers do. */
+  stalled: 4,
+} as const;
+
+/** What a server tells its peers with every ping. Servers before version 0.13.0 tell nothing. */
+export interface Vitals {
+  /** One of {@link Fitness}. */
+  readonly fitness: number;
+  /** The latest latency of its journal's disk. */
+  readonly syncMs: number;
+  /** The members with which it is not in contact. */
+  readonly unreached: readonly string[];
+}
+
+/** The interval at which a server checks its fitness. Durations are counted in checks, so a paused process loses none. */
+export const CHECK_MS = 250;
