@@ -12,7 +12,7 @@ const RUN_MS_MAX = 5 * 60_000;
 /** Flags of a generator. Its `main.go` describes them. */
 export type Flags = Readonly<Record<string, string | number>>;
 
-function pathOf(generator: string): string {
+export function pathOf(generator: string): string {
   return resolve("dist/tools", generator.replace("/", "-"));
 }
 

@@ -5,6 +5,7 @@ import { join } from "node:path";
 
 const NATS_VERSION = "2.15.2";
 const KAFKA_VERSION = "4.4.0";
+const LIBRDKAFKA_VERSION = "2.16.2";
 const ETCD_VERSION = "3.7.3";
 const UMADB_VERSION = "0.7.8";
 const S2_VERSION = "0.43.4";
@@ -87,6 +88,15 @@ export function installKafka(root: string): Program {
   });
   const command = ["java", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-cp", join(dir, "lib/*")];
   return { command, version: `${KAFKA_VERSION} (Java ${java})` };
+}
+
+/** Installs confluent-kafka, which contains librdkafka. @returns a Python that can import it */
+export function installLibrdkafka(root: string): Program {
+  const dir = installOnce(root, `confluent-kafka-${LIBRDKAFKA_VERSION}`, (dir) => {
+    const requirement = `confluent-kafka==${LIBRDKAFKA_VERSION}`;
+    runTool(["python3", "-m", "pip", "install", "--quiet", "--target", dir, requirement]);
+  });
+  return { command: ["python3"], env: { PYTHONPATH: dir }, version: LIBRDKAFKA_VERSION };
 }
 
 /** Uses the Redis on the PATH, or else Debian's package, or else that of conda-forge. */

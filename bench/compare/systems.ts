@@ -13,7 +13,7 @@ import {
   runTool,
 } from "./install.ts";
 
-/** The loopback addresses of one server. Most systems use only some of them. */
+/** The addresses of one server. Most systems use only some of them. */
 export interface Addresses {
   readonly client: string;
   readonly peer: string;
@@ -103,7 +103,7 @@ interface JetStreamReport {
   readonly account_details?: { stream_detail?: { cluster?: { leader?: string } }[] }[];
 }
 
-const NATS: System = {
+export const NATS: System = {
   name: "nats",
   title: "JetStream",
   configuration: "NATS with file storage, `sync_interval: always`",
@@ -254,10 +254,17 @@ async function askEach(
 }
 
 /** Sends a POST request if there is a body, and a GET request otherwise. */
-export async function fetchJson<Result>(url: string, body?: object): Promise<Result> {
+export async function fetchJson<Result>(
+  url: string,
+  body?: object,
+  token?: string,
+): Promise<Result> {
   const response = await fetch(url, {
     ...(body !== undefined && { method: "POST", body: JSON.stringify(body) }),
-    headers: { "content-type": "application/json" },
+    headers: {
+      "content-type": "application/json",
+      ...(token !== undefined && { authorization: `Bearer ${token}` }),
+    },
     signal: AbortSignal.timeout(30_000),
   });
   if (!response.ok) throw new Error(`${url} responded with ${await response.text()}`);
