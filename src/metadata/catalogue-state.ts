@@ -29,6 +29,7 @@ import {
   ARCHIVE_STATE_LEVEL,
   FIRST_GUARDED_LEVEL,
   KAFKA_LEVEL,
+  PINNED_PLACEMENT_LEVEL,
   RETENTION_LEVEL,
   SKIPPED_IDS_LEVEL,
   TICKETS_LEVEL,
@@ -626,6 +627,9 @@ export class CatalogueState {
 
   #place(command: CommandOf<"place" | "pin">): CatalogueOutcome {
     const { kind, partitionId, placementVersion, places } = command;
+    const { featureLevel } = this;
+    if (kind === "pin" && featureLevel < PINNED_PLACEMENT_LEVEL)
+      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: PINNED_PLACEMENT_LEVEL });
     const partition = this.partition(partitionId);
     if (partition?.placementVersion !== placementVersion || !this.#canHold(places, partitionId)) {
       return refuse("PLACEMENT_STALE", { topicId: partitionId });

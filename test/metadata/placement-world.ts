@@ -3,6 +3,7 @@ import {
   CatalogueState,
   type ProposedCatalogueCommand,
 } from "../../src/metadata/catalogue-state.ts";
+import { FEATURE_LEVEL } from "../../src/metadata/feature-levels.ts";
 import { ClusterLayout } from "../../src/metadata/layout.ts";
 import {
   type PlaceProposal,
@@ -44,6 +45,8 @@ export class PlacementWorld {
   readonly state = new CatalogueState();
   readonly preferred = new PreferredLeaders(this.state);
   readonly down = new Set<string>();
+  /** Those of `down` that have been down for long. */
+  readonly dead = new Set<string>();
   readonly leaders = new Map<number, string>();
   #serverCount = 0;
 
@@ -59,7 +62,7 @@ export class PlacementWorld {
   layout(): ClusterLayout {
     const isUp = (nodeId: string) => !this.down.has(nodeId);
     const leaderOf = (partitionId: number) => this.leaders.get(partitionId);
-    return new ClusterLayout(this.state, 3, { isUp, leaderOf }, this.preferred);
+    return new ClusterLayout(this.state, 3, { isUp, leaderOf, dead: this.dead }, this.preferred);
   }
 
   /** What must change now, of each partition by itself. */
@@ -73,6 +76,14 @@ export class PlacementWorld {
     const nodeId = this.#nextId();
     const address = `${host ?? nodeId}:${8400 + this.#serverCount}`;
     this.apply({ kind: "addServer", server: serverOf(nodeId, { zone, address }) });
+  }
+
+  /** A member announces the current version. All begin with the first one. */
+  upgrade(nodeId: string): void {
+    this.apply({
+      kind: "addServer",
+      server: serverOf(nodeId, { address: "", featureLevel: FEATURE_LEVEL }),
+    });
   }
 
   #nextId(): string {

@@ -153,6 +153,13 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
     placementVersion: 1,
     places: placesOf("n2"),
   },
+  pin: {
+    kind: "pin",
+    clockUs: 6,
+    partitionId: 1,
+    placementVersion: 1,
+    places: placesOf("n2"),
+  },
   left: { kind: "left", clockUs: 7, partitionId: 1, placementVersion: 2, replicaId: 3 },
   replace: { kind: "replace", clockUs: 8, partitionId: 1, placementVersion: 2, replicaId: 4 },
   delete: { kind: "delete", clockUs: 9, name: "t", topicId: 1 },

@@ -56,7 +56,9 @@ export interface NativeTransaction {
   readonly writer: string | undefined;
   /** Of a consumer group of the coordinator. */
   readonly settlement: TransactionSettlement | undefined;
-  /** It is not called for the retry of a committed transaction, whose topics may be gone. */
+  /** True at the delegate of a transaction: see `delegation.ts`. */
+  readonly isDelegated?: boolean;
+  /** Its failure does not affect the retry of a committed transaction, whose topics may be gone. */
   plan(): Promise<readonly TransactionPart[]>;
 }
 

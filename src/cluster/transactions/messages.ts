@@ -51,6 +51,12 @@ export type TransactionSummary = Decoded<typeof SUMMARY>;
 export type DescribedTransaction = Decoded<typeof DESCRIBED>;
 
 const CONDITIONS = listOf(struct({ since: INTEGER, keys: listOf(BYTES) }));
+const PART = struct({
+  partitionId: INTEGER,
+  records: listOf(BYTES),
+  conditions: CONDITIONS,
+  readOnly: CONDITIONS,
+});
 const NOTHING = struct({});
 
 export const TRANSACTION_CALLS = {
@@ -86,6 +92,22 @@ export const TRANSACTION_CALLS = {
   abort: { tag: 12, request: struct({ name: TEXT, number: INTEGER }), response: NOTHING },
   /** The response has the decisions that a participant may still lack. */
   decisions: { tag: 13, request: NOTHING, response: listOf(DECISION) },
+  /**
+   * Runs a native transaction as its delegate. Without `parts`, it only asks for the outcome. The response is absent if an
+   * earlier attempt was committed. Of feature level 17.
+   */
+  commit: {
+    tag: 14,
+    request: struct({
+      id: TEXT,
+      retryAgeMs: optional(INTEGER),
+      writer: optional(TEXT),
+      parts: optional(listOf(PART)),
+    }),
+    response: optional(
+      listOf(struct({ partitionId: INTEGER, firstOffset: INTEGER, lastOffset: INTEGER })),
+    ),
+  },
 
   // The requests of operators.
   /** Describes the `limit` oldest open transactions of a partition, without waking it. */

@@ -1,6 +1,7 @@
 /*
  * A native transaction (`TransactionService.Commit`). The partition of its settlement coordinates it, so these
- * transactions have no common bottleneck, and the settlement is itself the decision.
+ * transactions have no common bottleneck, and the settlement is itself the decision. Without a settlement, its first topic
+ * coordinates it, or delegates it to a partition with more voters (`delegation.ts`).
  *
  * | step | file | what happens |
  * | --- | --- | --- |
@@ -13,6 +14,7 @@
  * The coordinator stores nothing before step 4. If its leader fails earlier, the partitions ask the next leader, which does
  * not know the transaction, and abort it (`sweeper.ts`).
  */
+
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
 import { KEPT_COMMIT_IDS_LEVEL } from "../../metadata/feature-levels.ts";
@@ -23,6 +25,7 @@ import { textOf } from "../../topics/transactions/table.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
+import { Delegation } from "./delegation.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { barrier, leaveToSweep, propose } from "./propose.ts";
 import type { RetryClock } from "./retry-clock.ts";
@@ -32,7 +35,8 @@ export class NativeCoordinator {
   readonly #calls: PartitionCalls;
   readonly #completer: Completer;
   readonly #retryClock: RetryClock;
-  /** The latest attempt with each ID. A retry waits for it, because it would conflict with its records. */
+  readonly #delegation: Delegation;
+  /** The latest attempt of each coordinator and ID. A retry waits for it, because it would conflict with its records. */
   readonly #attempts = new Map<string, Promise<unknown>>();
   /** The transactions whose commit may still be proposed. */
   readonly #running = new Set<string>();
@@ -47,6 +51,7 @@ export class NativeCoordinator {
     this.#calls = calls;
     this.#completer = completer;
     this.#retryClock = retryClock;
+    this.#delegation = new Delegation(node, calls, retryClock);
   }
 
   isRunning(key: TransactionKey): boolean {
@@ -59,7 +64,7 @@ export class NativeCoordinator {
     transaction: NativeTransaction,
     caller: Abortable,
   ): Promise<Committed> {
-    const { id } = transaction;
+    const id = `${coordinator.entry.id} ${transaction.id}`;
     const run = () => this.#commit(coordinator, transaction, caller);
     const attempt = this.#attempts.get(id)?.then(run, run) ?? run();
     this.#attempts.set(id, attempt);
@@ -76,21 +81,26 @@ export class NativeCoordinator {
     caller: Abortable,
   ): Promise<Committed> {
     const { state } = coordinator.partition.machine;
+    const delegateId = this.#delegation.find(coordinator, transaction);
+    if (delegateId !== undefined)
+      return await this.#delegation.repeat(coordinator, transaction, delegateId, caller);
     let number = state.decisions.numberOf(transaction.id);
-    let committed: Committed;
+    let result: Committed | Delegated;
     if (number === undefined) {
       const key = { coordinatorId: coordinator.entry.id, number: this.#node.random.safeInteger() };
       const used: number[] = [];
       this.#running.add(textOf(key));
       try {
-        committed = await this.#decide(coordinator, transaction, { key, used }, caller).finally(
-          () => this.#running.delete(textOf(key)),
+        result = await this.#decide(coordinator, transaction, { key, used }, caller).finally(() =>
+          this.#running.delete(textOf(key)),
         );
         number = key.number;
       } catch (error) {
         if (!(error instanceof ProglogError)) throw error;
         number = await this.#afterFailure(coordinator, transaction, { key, used });
-        if (number === undefined) throw withOutcome(error, "none");
+        // Another leader may have passed an attempt on.
+        const isDelegated = this.#delegation.find(coordinator, transaction) !== undefined;
+        if (number === undefined) throw withOutcome(error, isDelegated ? "unknown" : "none");
       }
     } else {
       await this.#keepIdOfRetry(coordinator, transaction, caller).catch((error: unknown) => {
@@ -98,17 +108,19 @@ export class NativeCoordinator {
         if (!(error instanceof ProglogError)) throw error;
       });
     }
+    if (result !== undefined && "delegateId" in result)
+      return await this.#delegation.send(result.delegateId, transaction, result.parts);
     await this.#completer.complete(coordinator, number);
-    return committed;
+    return result;
   }
 
-  /** Steps 2 to 4. */
+  /** Steps 2 to 4, unless the transaction gets a delegate. */
   async #decide(
     coordinator: OpenTopic,
     transaction: NativeTransaction,
     { key, used }: Attempt,
     caller: Abortable,
-  ): Promise<Committed> {
+  ): Promise<Committed | Delegated> {
     const { id, settlement, writer } = transaction;
     const { term } = coordinator.partition.raft;
     if (caller.reason !== undefined) throw caller.reason;
@@ -116,6 +128,8 @@ export class NativeCoordinator {
     if (settlement === undefined) this.#checkRemembered(coordinator, transaction);
     else checkHeld(coordinator, settlement);
     const parts = await transaction.plan();
+    const delegateId = await this.#delegation.appoint(coordinator, transaction, parts, caller);
+    if (delegateId !== undefined) return { delegateId, parts };
     if (parts.some(({ records }) => records.length > 0))
       await this.#keepIdOfRetry(coordinator, transaction, caller);
     // Otherwise the available partitions would hold up their readers while the transaction waits for another.
@@ -197,6 +211,11 @@ export class NativeCoordinator {
       "Cannot retry the transaction: the server no longer knows whether its first attempt was committed";
     throw new ProglogError("COMMIT_UNKNOWN", message, { metadata: { outcome: "unknown" } });
   }
+}
+
+interface Delegated {
+  readonly delegateId: number;
+  readonly parts: readonly TransactionPart[];
 }
 
 interface Attempt {

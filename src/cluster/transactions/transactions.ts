@@ -8,6 +8,7 @@ import { repeat } from "../waiting.ts";
 import { Administration } from "./administration.ts";
 import type { ClusterTransactions, Committed, NativeTransaction } from "./cluster-transactions.ts";
 import { Completer } from "./completer.ts";
+import { delegatedTransaction } from "./delegation.ts";
 import { decisionsOf } from "./deletion.ts";
 import { type GetLayout, KafkaCoordinator } from "./kafka-coordinator.ts";
 import type { Claim } from "./messages.ts";
@@ -43,6 +44,11 @@ export class Transactions implements ClusterTransactions {
       join: (_topic, request, caller) => this.kafka.join(request, caller),
       abort: (_topic, request, caller) => this.kafka.abort(request, caller),
       decisions: decisionsOf,
+      commit: async (topic, request, caller) => {
+        const transaction = delegatedTransaction(request, node.clock.monotonicMs());
+        const ranges = await this.#native.commit(topic, transaction, caller);
+        return ranges && Array.from(ranges, ([partitionId, range]) => ({ ...range, partitionId }));
+      },
       list: (topic, request) => this.administration.describe(topic, request),
       deleteId: (_topic, { name }, caller) => this.kafka.delete(name, caller).then(() => ({})),
     });

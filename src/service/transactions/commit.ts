@@ -26,7 +26,7 @@ interface CommittedRange {
   readonly lastOffset: number;
 }
 
-/** The topic of which a partition coordinates the transaction. Every attempt must find the same one. @throws FIELD_INVALID */
+/** The topic of which a partition coordinates or delegates the transaction. Every attempt must find the same one. @throws FIELD_INVALID */
 export function coordinatorOf({
   appends,
   conditions,

@@ -123,7 +123,7 @@ function forgetAborted({ transactions }: TopicData, endOffset: number): Transact
 function commit(data: TopicData, command: TransactionCommand<"commit">, clockUs: number) {
   const { id, number, partitionIds, settlement } = command;
   if (data.restore?.isDone === false) return refuse("TOPIC_RESTORING", {});
-  if (data.decisions.numberOf(id) !== undefined) return pending("it was committed already");
+  if (!data.decisions.mayCommit(id, number)) return pending("it was committed already");
   if (settlement !== undefined) {
     const refusal = data.groups.finish(settlement);
     if (refusal !== undefined) return refusal;

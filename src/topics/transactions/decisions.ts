@@ -28,6 +28,14 @@ const RETRY = struct({ id: TEXT, number: optional(INTEGER), timeUs: INTEGER });
 const RETRIES = listOf(RETRY);
 const TABLE = struct({ forgottenUs: INTEGER, pending: listOf(DECISION), commits: listOf(COMMIT) });
 
+/** The stored IDs of transactions are in Base64, so none begins with this. */
+const DELEGATION_PREFIX = ">";
+
+/** A delegation is stored as a commit with this ID, whose number is the delegate's partition ID. Of feature level 17. */
+export function delegationIdOf(id: string): string {
+  return `${DELEGATION_PREFIX}${id}`;
+}
+
 /**
  * The transactions that one partition has decided as their coordinator: a part of `TopicState`.
  *
@@ -80,6 +88,15 @@ export class DecisionTable {
     return this.#commits.get(id)?.number ?? this.#retries.get(id)?.number;
   }
 
+  /** A transaction is either committed here once, or delegated any number of times to the same partition. */
+  mayCommit(id: string, number: number): boolean {
+    const known = this.numberOf(id);
+    if (!id.startsWith(DELEGATION_PREFIX))
+      return known === undefined && this.numberOf(delegationIdOf(id)) === undefined;
+    const isCommitted = this.numberOf(id.slice(DELEGATION_PREFIX.length)) !== undefined;
+    return !isCommitted && (known ?? number) === number;
+  }
+
   add(decision: Decision): void {
     if (decision.partitionIds.length > 0) this.#pending.set(decision.number, decision);
   }
@@ -89,7 +106,8 @@ export class DecisionTable {
   }
 
   remember(commit: Decoded<typeof COMMIT>, replacesOldest: boolean): void {
-    if (this.#commits.size >= (replacesOldest ? COMMIT_IDS_MIN : COMMIT_IDS_MAX))
+    const isNew = !this.#commits.delete(commit.id);
+    if (isNew && this.#commits.size >= (replacesOldest ? COMMIT_IDS_MIN : COMMIT_IDS_MAX))
       this.#forgetOldest();
     this.#commits.set(commit.id, commit);
     if (this.#retries.delete(commit.id)) this.#retries.set(commit.id, commit);

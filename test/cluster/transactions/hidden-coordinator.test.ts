@@ -59,24 +59,18 @@ test("the coordinator gets three replicas, can be moved, and can be deleted when
   const coordinatorId = transactions.partitionIdOf(NAME) ?? assert.fail();
   for (const name of ["b", "c"]) await several.start(name);
   await several.until(() => several.isReplicated(NAME));
-  for (const name of ["d", "e"]) await several.start(name);
+  await several.start("d");
   const idOf = (name: string) => several.server(name).id;
-  for (const [source, target] of [
-    ["a", "d"],
-    ["b", "e"],
-  ] as const) {
-    const move = { topic: NAME, sourceNodeId: idOf(source), targetNodeId: idOf(target) };
-    await several.run((await several.leads("_cluster")).node.cluster.moveReplica(move, {}));
-    await several.until(
-      () =>
-        several.isReplicated(NAME) && several.replicas(NAME).some((one) => one.startsWith(target)),
-    );
-  }
+  const move = { topic: NAME, sourceNodeId: idOf("a"), targetNodeId: idOf("d") };
+  await several.run((await several.leads("_cluster")).node.cluster.moveReplica(move, {}));
+  await several.until(
+    () => several.isReplicated(NAME) && several.replicas(NAME).some((one) => one.startsWith("d")),
+  );
   await several.run(
     (await several.leads(NAME)).node.cluster.transferLeadership(NAME, idOf("d"), {}),
   );
 
-  for (const name of ["d", "e"]) several.kill(name);
+  for (const name of ["c", "d"]) several.kill(name);
   const opening = {
     owner: "",
     producer: { name: "etl", producerId: 1, epoch: 0 },
@@ -86,7 +80,7 @@ test("the coordinator gets three replicas, can be moved, and can be deleted when
   await several.run(topics.topic("orders").produce({ records: texts("x"), transaction }));
   await several.until(
     () =>
-      several.node("c").cluster.status().topicsLeaderless > 0 && cluster.status().membersDown === 2,
+      several.node("b").cluster.status().topicsLeaderless > 0 && cluster.status().membersDown === 2,
   );
   const { problems } = await several.run(cluster.survey());
   assert.match(problems[0]?.message ?? "", /^Partition _proglog_transactions has no leader/);

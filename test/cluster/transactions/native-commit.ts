@@ -23,7 +23,7 @@ export async function commit(
       readOnly: [],
     }));
   const transaction = { id, firstAttemptMs, writer: undefined, settlement: undefined, plan };
-  await cluster.run(
+  return await cluster.run(
     node.cluster.transactions.commit(cluster.topicId(topics[0]), transaction, caller),
   );
 }

@@ -11,7 +11,7 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { isRunning, type Machine } from "../../../src/testing/sim-machine.ts";
 import { Cluster } from "./product/cluster.ts";
 
-/* Three whole servers in simulated time, with the partitioned topic `events`. */
+/* Whole servers in simulated time, with the partitioned topic `events`. */
 
 export const COUNT = 6;
 export const NAMES = { topic: "events", group: "g" };
@@ -100,11 +100,12 @@ export async function simulated(
   seed: number,
   replicationFactor: number,
   play: (world: PartitionedClients) => Promise<void>,
+  serverCount = 3,
 ) {
   await import("../../../npm/gen/sdk/groups/group.js" as string);
   const failures: string[] = [];
   const cluster = new Cluster({
-    serverCount: 3,
+    serverCount,
     hasSmallCache: false,
     random: makeRandom(seed),
     core: await seededCore(seed),

@@ -1,0 +1,168 @@
+/*
+ * An open transaction holds up the readers of its partitions until its coordinator answers, so the coordinator should have
+ * as many voters as any of them. Every attempt must also find the same coordinator, even if replication factors change
+ * in between. A request therefore always goes to its first topic, the *home*. The home may record another partition as
+ * the transaction's *delegate*, and then passes every attempt on to it (ADR 82).
+ */
+import type { Abortable } from "../../base/abortable.ts";
+import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { DELEGATION_LEVEL } from "../../metadata/feature-levels.ts";
+import { delegationIdOf } from "../../topics/transactions/decisions.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
+import type { RequestOf } from "./messages.ts";
+import type { PartitionCalls } from "./partition-calls.ts";
+import { propose } from "./propose.ts";
+import type { RetryClock } from "./retry-clock.ts";
+
+export class Delegation {
+  readonly #node: LocalNode;
+  readonly #calls: PartitionCalls;
+  readonly #retryClock: RetryClock;
+  readonly #warned = new WeakSet<OpenTopic["partition"]>();
+
+  constructor(node: LocalNode, calls: PartitionCalls, retryClock: RetryClock) {
+    this.#node = node;
+    this.#calls = calls;
+    this.#retryClock = retryClock;
+  }
+
+  /** The partition ID of the delegate that an earlier attempt has recorded. */
+  find(home: OpenTopic, { id, isDelegated }: NativeTransaction): number | undefined {
+    return isDelegated
+      ? undefined
+      : home.partition.machine.state.decisions.numberOf(delegationIdOf(id));
+  }
+
+  /** Chooses and records a delegate, and returns its partition ID. Returns undefined if the home coordinates. */
+  async appoint(
+    home: OpenTopic,
+    transaction: NativeTransaction,
+    parts: readonly TransactionPart[],
+    caller: Abortable,
+  ): Promise<number | undefined> {
+    if (transaction.isDelegated || !this.#node.hasLevel(DELEGATION_LEVEL)) return undefined;
+    let delegateId = home.entry.id;
+    for (const { partitionId, records } of parts) {
+      if (records.length > 0 && this.#voterCount(partitionId) > this.#voterCount(delegateId))
+        delegateId = partitionId;
+    }
+    if (delegateId === home.entry.id) return undefined;
+    // A settlement is itself the decision, so only its own partition can make it.
+    if (transaction.settlement !== undefined) {
+      this.#warnOnce(home, delegateId);
+      return undefined;
+    }
+    await this.#calls.awaitLeader(delegateId);
+    await this.#record(home, transaction, delegateId, caller);
+    return delegateId;
+  }
+
+  /** Passes on a later attempt. If it cannot run, the delegate must still say whether an earlier one was committed. */
+  async repeat(
+    home: OpenTopic,
+    transaction: NativeTransaction,
+    delegateId: number,
+    caller: Abortable,
+  ): Promise<Committed> {
+    let parts: readonly TransactionPart[];
+    try {
+      parts = await transaction.plan();
+      // The home must remember the delegate for as long after this attempt as it would remember a commit.
+      await this.#record(home, transaction, delegateId, caller);
+    } catch (refusal) {
+      if (!(refusal instanceof ProglogError)) throw refusal;
+      return await this.send(delegateId, transaction, undefined).catch((error: unknown) => {
+        throw isUncommitted(error) ? withOutcome(refusal, "none") : error;
+      });
+    }
+    return await this.send(delegateId, transaction, parts);
+  }
+
+  /** An error has the outcome `none` only if the delegate has said that no attempt was committed. */
+  async send(
+    delegateId: number,
+    { firstAttemptMs, id, writer }: NativeTransaction,
+    parts: readonly TransactionPart[] | undefined,
+  ): Promise<Committed> {
+    const { catalogue, clock } = this.#node;
+    try {
+      await this.#calls.awaitLeader(delegateId);
+      const nowMs = clock.monotonicMs();
+      const retryAgeMs =
+        firstAttemptMs === undefined ? undefined : Math.ceil(nowMs - firstAttemptMs);
+      const ranges = await this.#calls.call(
+        delegateId,
+        "commit",
+        { id, parts, retryAgeMs, writer },
+        nowMs,
+      );
+      return ranges && new Map(ranges.map(({ partitionId, ...range }) => [partitionId, range]));
+    } catch (error) {
+      if (!(error instanceof ProglogError) || isUncommitted(error)) throw error;
+      // The call wraps those refusals of the delegate that are about an unavailable partition.
+      const isWrapped =
+        error.reason === "TRANSACTION_PENDING" && !hasReason(error.cause, "NOT_LEADER");
+      if (isWrapped && isUncommitted(error.cause)) throw error.cause;
+      if (!catalogue.state.wasDeleted(delegateId)) throw withOutcome(error, "unknown");
+      const message = "Cannot retry the transaction: the topic that had its outcome was deleted";
+      throw new ProglogError("COMMIT_UNKNOWN", message, { metadata: { outcome: "unknown" } });
+    }
+  }
+
+  async #record(
+    home: OpenTopic,
+    transaction: NativeTransaction,
+    delegateId: number,
+    caller: Abortable,
+  ): Promise<void> {
+    this.#retryClock.observe();
+    const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(home);
+    const record = { id: delegationIdOf(transaction.id), number: delegateId, replacesOldestId };
+    const { term } = home.partition.raft;
+    await propose(
+      home,
+      { kind: "commit", ...record, term, partitionIds: [], settlement: undefined },
+      "done",
+      caller,
+    );
+    if (transaction.firstAttemptMs !== undefined)
+      await propose(home, { kind: "keep-id", ...record }, "done", caller);
+  }
+
+  #voterCount(partitionId: number): number {
+    const replicas = this.#node.catalogue.state.byId(partitionId)?.replicas ?? [];
+    return replicas.filter(({ role }) => role === "voter").length;
+  }
+
+  #warnOnce({ entry, partition }: OpenTopic, outputId: number): void {
+    if (this.#warned.has(partition)) return;
+    this.#warned.add(partition);
+    this.#node.logger.warn(
+      "The input of a transaction has fewer replicas than its output, whose readers may have to wait while the input is unavailable. Raise the replication factor of the input",
+      { input: entry.name, output: this.#node.catalogue.state.byId(outputId)?.name ?? "" },
+    );
+  }
+}
+
+/** The transaction that a delegate runs for a request of the home. */
+export function delegatedTransaction(
+  { id, parts, retryAgeMs, writer }: RequestOf<"commit">,
+  nowMs: number,
+): NativeTransaction {
+  return {
+    id,
+    writer,
+    firstAttemptMs: retryAgeMs === undefined ? undefined : nowMs - retryAgeMs,
+    settlement: undefined,
+    isDelegated: true,
+    async plan() {
+      if (parts !== undefined) return parts;
+      throw new ProglogError("TRANSACTION_PENDING", "The transaction has not been committed");
+    },
+  };
+}
+
+function isUncommitted(error: unknown): boolean {
+  return error instanceof ProglogError && error.metadata["outcome"] === "none";
+}
