@@ -13,7 +13,7 @@ import {
 } from "../base/bytes.ts";
 import type { Generations } from "../base/generations.ts";
 import { KIB, MIB, type Offset } from "../base/units.ts";
-import { decompressStandard } from "../platform/codecs/decompress.ts";
+import { decompressOwnZstd } from "../platform/codecs/decompress.ts";
 import { compressZstd } from "../platform/codecs/zstd.ts";
 import { crc32 } from "../platform/crc32.ts";
 import { encodeBatch, encodeRemoved, encodeRun, type FrameBatch } from "./frame.ts";
@@ -287,8 +287,8 @@ function decompressedContent(
   bytes: Uint8Array,
   { contentStart, contentBytes }: BlockHeader,
 ): Uint8Array {
-  const content = decompressStandard("zstd", bytes.subarray(contentStart), contentBytes);
-  if (content?.bytes.length === contentBytes) return content.bytes;
+  const content = decompressOwnZstd(bytes.subarray(contentStart), contentBytes);
+  if (content?.length === contentBytes) return content;
   throw new MalformedBytesError(
     `A compressed block must contain one standard zstd frame that decompresses to ${contentBytes} bytes`,
   );

@@ -1,5 +1,6 @@
 /** Builds LZ4, snappy and zstd input piece by piece, including input that no compressor would write. */
-import { codecModule } from "../../src/platform/codecs/codec-module.ts";
+import assert from "node:assert/strict";
+import { loadCodecs } from "../../src/platform/codecs/codec-module.ts";
 
 /** A string stands for its bytes in Latin-1, and a number for one byte. */
 export function join(...parts: readonly (string | number | Uint8Array)[]): Buffer {
@@ -19,7 +20,8 @@ export function little(value: number, size: number): Buffer {
 
 /** The frames of real clients in `clients/kafka/steps.ts` verify this hash. */
 function xxh32(bytes: Uint8Array): Buffer {
-  const { decoderAt, exports, heap } = codecModule();
+  const { decoderAt, exports, heap } =
+    loadCodecs().module ?? assert.fail("The codecs cannot be loaded");
   heap.set(bytes, decoderAt);
   return little(exports.xxh32(decoderAt, bytes.length) >>> 0, 4);
 }

@@ -40,16 +40,26 @@ export type StrictDecoder = (
 
 export const REFUSED = -1;
 
-let loaded: CodecModule | undefined;
+let loaded: { readonly module?: CodecModule; readonly failure?: unknown } | undefined;
 
-/** Returns this thread's instance of liblz4, snappy and libzstd (ADR 69). The first call compiles them. */
-export function codecModule(): CodecModule {
-  if (loaded !== undefined) return loaded;
+/**
+ * Loads this thread's instance of liblz4, snappy and libzstd (ADR 69), once. It fails if the runtime has no WebAssembly,
+ * no SIMD on this processor, or no address space for the module's memory.
+ */
+export function loadCodecs(): NonNullable<typeof loaded> {
+  try {
+    loaded ??= { module: instantiate() };
+  } catch (failure) {
+    loaded = { failure };
+  }
+  return loaded;
+}
+
+function instantiate(): CodecModule {
   const module = new WebAssembly.Module(Buffer.from(MODULE_BASE64, "base64"));
   const exports = new WebAssembly.Instance(module, {}).exports as Exports;
   exports._initialize();
   const decoderAt = PAGE_BYTES * exports.memory.grow(DECODER_BYTES / PAGE_BYTES);
   const heap = Buffer.from(exports.memory.buffer);
-  loaded = { exports, heap, decoderAt };
-  return loaded;
+  return { exports, heap, decoderAt };
 }

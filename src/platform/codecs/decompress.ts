@@ -1,8 +1,9 @@
 /**
  * Decompresses the formats of Kafka's batches. A strict decoder gets the input first, and accepts it only if it is
  * standard (ADR 69). A lenient decoder decides about all other input, and explains what is wrong with it.
+ * Where the strict decoders cannot be loaded, the lenient ones get all input.
  */
-import { codecModule, DECODER_BYTES } from "./codec-module.ts";
+import { DECODER_BYTES, loadCodecs } from "./codec-module.ts";
 import { gzipMemberOf, isWholeMember } from "./gzip.ts";
 import { decodeLz4 } from "./lenient/lz4.ts";
 import { Lz77Output, OutputLimitError } from "./lenient/lz77.ts";
@@ -51,7 +52,7 @@ export function decompress(
   return output && { bytes: output, isStandard: false };
 }
 
-/** @returns undefined if the input is not standard, or if the result would exceed `bytesMax` */
+/** @returns undefined if the input is not known to be standard, or if the result would exceed `bytesMax` */
 export function decompressStandard(
   codec: CodecName,
   bytes: Uint8Array,
@@ -60,12 +61,27 @@ export function decompressStandard(
   if (codec === "gzip") return decompressMember(bytes, bytesMax);
   const capacity = Math.min(bytesMax, DECODER_BYTES - bytes.length);
   if (capacity <= 0) return undefined;
-  const module = codecModule();
+  const { module } = loadCodecs();
+  if (module === undefined) return undefined;
   const { decoderAt, heap } = module;
   const end = decoderAt + bytes.length;
   heap.set(bytes, decoderAt);
   const size = STRICT_DECODERS[codec](module, decoderAt, end, capacity);
   return size > 0 ? { bytes: heap.subarray(end, end + size), isStandard: true } : undefined;
+}
+
+/**
+ * Decodes a frame that `compressZstd` has written.
+ * @returns undefined if it is malformed, or if the result would exceed `bytesMax`
+ */
+export function decompressOwnZstd(bytes: Uint8Array, bytesMax: number): Uint8Array | undefined {
+  if (loadCodecs().module !== undefined) return decompressStandard("zstd", bytes, bytesMax)?.bytes;
+  try {
+    const inflated = inflate("zstd", bytes, bytesMax, bytesMax);
+    return inflated?.readBytes === bytes.length ? inflated.bytes : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 /** As {@link decompress}, on the thread pool. The caller owns the result. It recognizes only gzip as standard. */
