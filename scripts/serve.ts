@@ -2,12 +2,15 @@
 import { resolve } from "node:path";
 import { shellCommand } from "../npm/launcher.js";
 import { platformCode } from "../src/base/errors.ts";
-import { main } from "../src/cli/main.ts";
 import { ListenError } from "../src/platform/platform-errors.ts";
+import { enlargeThreadPool } from "../src/platform/thread-pool-size.ts";
 import type { Settings } from "../src/server/settings.ts";
 
 const PROGLOG = resolve(import.meta.dirname, "../bin/proglog");
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
+
+await enlargeThreadPool();
+const { main } = await import("../src/cli/main.ts");
 
 let isAddressInUse = false;
 const exitCode = await main(["serve", ...process.argv.slice(2)], process.env, undefined, {

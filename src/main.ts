@@ -1,18 +1,25 @@
 import { writeSync } from "node:fs";
-import { EXIT } from "./cli/errors.ts";
-import { main } from "./cli/main.ts";
+import { exitProcess } from "./platform/thread-pool.ts";
+import { enlargeThreadPool } from "./platform/thread-pool-size.ts";
 
-// A promise that nobody settles would end the process with 0, as if all were well.
-process.on("beforeExit", () => {
-  try {
-    writeSync(
-      2,
-      "proglog: Internal error: the command stopped before it finished. This is a bug in proglog; please report it.\n",
-    );
-  } finally {
-    process.exit(EXIT.bug);
-  }
-});
+async function run(args: readonly string[]): Promise<number> {
+  // This may start the program again, so the rest of it is loaded afterwards.
+  if (args[0] === "serve") await enlargeThreadPool();
+  const { main } = await import("./cli/main.ts");
+  const { EXIT } = await import("./cli/errors.ts");
+  // A promise that nobody settles would end the process with 0, as if all were well.
+  process.on("beforeExit", () => {
+    try {
+      writeSync(
+        2,
+        "proglog: Internal error: the command stopped before it finished. This is a bug in proglog; please report it.\n",
+      );
+    } finally {
+      process.exit(EXIT.bug);
+    }
+  });
+  return await main(args, process.env);
+}
 
 // No top-level await: the executable's bytecode format does not allow it.
-void main(process.argv.slice(2), process.env).then((exitCode) => process.exit(exitCode));
+void run(process.argv.slice(2)).then(exitProcess);

@@ -15,6 +15,7 @@ import type { Clock, Logger } from "../base/environment.ts";
 import { messageOf, ProglogError } from "../base/errors.ts";
 import { MIB, printDuration } from "../base/units.ts";
 import { whenNamesResolve } from "../platform/lookup.ts";
+import { QUOTAS } from "../platform/thread-pool.ts";
 import type { Grant } from "./grants.ts";
 import { type JsonObject, readGrants, readGroups, readName } from "./jwt-claims.ts";
 import type { EndUserRules } from "./named-callers.ts";
@@ -223,7 +224,16 @@ async function verify(
   options: Parameters<typeof jwtVerify>[2],
 ): Promise<{ readonly claims: JWTPayload; readonly signer: JwtSigner }> {
   const verifyWith = async (find: JWTVerifyGetKey) => {
-    const { key, payload, protectedHeader } = await jwtVerify(token, find, options);
+    // WebCrypto uses the thread pool. The turn is taken after the key is found, because that may need the network.
+    let endTurn = () => {};
+    const findInTurn: JWTVerifyGetKey = async (header, parts) => {
+      const found = await find(header, parts);
+      endTurn = await QUOTAS.computation.take("signatures");
+      return found;
+    };
+    const { key, payload, protectedHeader } = await jwtVerify(token, findInTurn, options).finally(
+      () => endTurn(),
+    );
     const { alg, kid } = protectedHeader;
     const thumbprint = await thumbprintOf(key as CryptoKey);
     const signer = { alg, kid: typeof kid === "string" ? kid : undefined, thumbprint };

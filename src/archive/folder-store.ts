@@ -3,9 +3,11 @@ import { link, mkdir, readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { ifThere, isNoSpace, ProglogError, platformCode } from "../base/errors.ts";
 import { DAY_MS, toPosition } from "../base/units.ts";
+import { untilAbandoned } from "../platform/abandon.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import { isPermissionError, stateOf } from "../platform/platform-errors.ts";
+import { QUOTAS } from "../platform/thread-pool.ts";
 import {
   type ArchiveStore,
   type ByteRange,
@@ -44,8 +46,9 @@ export class FolderStore implements ArchiveStore {
   }
 
   async putIfAbsent(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<boolean> {
+    const exists = await this.#do("write", key, () => this.#fs.exists(key).catch(() => undefined));
+    if (exists ?? (await isListed(this, key))) return false;
     return await this.#do("write", key, async () => {
-      if (await this.#fs.exists(key).catch(() => isListed(this, key))) return false;
       return await this.#write(body, async (written) => {
         await this.#makeFolder(dirname(key));
         if (!(await this.#link(written, key))) return false;
@@ -150,6 +153,7 @@ export class FolderStore implements ArchiveStore {
         await file.close();
       }
       await this.#tidy(written);
+      this.#signal?.throwIfAborted();
       return await place(written);
     } finally {
       await this.#fs.remove(written);
@@ -192,12 +196,16 @@ export class FolderStore implements ArchiveStore {
     }
   }
 
-  /** Runs `work`, and says what a failure means for the archive. */
+  /** Runs `work`, which makes one file call at a time, within the quota of archives. Says what a failure means for the archive. */
   async #do<T>(verb: string, key: string, work: () => Promise<T>): Promise<T> {
     if (verb !== "list") checkKey(key);
     this.#signal?.throwIfAborted();
     try {
-      return await work();
+      const done = QUOTAS.archives.run(this.name, () => {
+        this.#signal?.throwIfAborted();
+        return work();
+      });
+      return await untilAbandoned(done, this.#signal);
     } catch (cause) {
       // Others are the signal's reason, or what the source of the bytes has thrown.
       const code = platformCode(cause);

@@ -1,9 +1,9 @@
-import { readFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { S3Client } from "@aws-sdk/client-s3";
 import { ProglogError, platformCode, shortened } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { stateOf } from "../platform/platform-errors.ts";
+import { readSettingsFile } from "../platform/settings-files.ts";
 import { OBJECT_BYTES_MAX } from "./store.ts";
 
 /** Attempts of a request in all, with pauses as Amazon S3's documentation asks: at most 6 s, or a minute after SlowDown. */
@@ -40,7 +40,9 @@ export async function makeClient(region?: string): Promise<S3Client> {
     requestHandler: {
       connectionTimeout: CONNECT_MS_MAX,
       socketTimeout: IDLE_MS_MAX,
-      ...(authorities === undefined ? {} : { httpsAgent: { ca: readAuthorities(authorities) } }),
+      ...(authorities === undefined
+        ? {}
+        : { httpsAgent: { ca: await readAuthorities(authorities) } }),
     },
     ...(lacksChecksums() ? { requestChecksumCalculation: "WHEN_REQUIRED" } : {}),
     // Archives have better checksums of their own, and some services send wrong ones for objects of several parts.
@@ -81,9 +83,9 @@ function checkAddress(name: string): void {
   throw new ProglogError("ARCHIVE_REFUSED", message);
 }
 
-function readAuthorities(path: string): string {
+async function readAuthorities(path: string): Promise<string> {
   try {
-    return readFileSync(path, "utf8");
+    return String(await readSettingsFile(path));
   } catch (cause) {
     const message = `Cannot read ${path} (from AWS_CA_BUNDLE): ${stateOf(cause)}`;
     throw new ProglogError("ARCHIVE_REFUSED", message, { cause });

@@ -8,6 +8,7 @@ import {
   describePlatformError,
   isPermissionError,
   ListenError,
+  LoadError,
   stateOf,
 } from "../platform/platform-errors.ts";
 import { SettingError } from "../server/load-settings.ts";
@@ -94,7 +95,8 @@ export function endingOf(
     return { exitCode: EXIT.usage, lines: [thrown.message, hint] };
   }
   if (thrown instanceof SettingError) return { exitCode: EXIT.usage, lines: [thrown.message] };
-  if (thrown instanceof ListenError) return { exitCode: EXIT.failed, lines: [thrown.message] };
+  if (thrown instanceof ListenError || thrown instanceof LoadError)
+    return { exitCode: EXIT.failed, lines: [thrown.message] };
   if (thrown instanceof CommandError) {
     return { exitCode: thrown.exitCode, lines: [thrown.message] };
   }

@@ -1,3 +1,4 @@
+import { exitProcess, QUOTAS } from "../platform/thread-pool.ts";
 import { versionInfo } from "../server/version.ts";
 import {
   type Command,
@@ -237,8 +238,8 @@ export async function main(
   const onSignal = (signal: NodeJS.Signals) => {
     if (interrupt.signal.aborted) {
       if (performance.now() - interruptTimeMs < duplicateSignalMs) return;
-      context.say("Interrupted again: exiting immediately, without waiting for work in progress");
-      process.exit(EXIT.interrupted);
+      exitAfterSecondSignal(context);
+      return;
     }
     interruptTimeMs = performance.now();
     interrupt.abort(new Error("Interrupted", { cause: signal }));
@@ -260,6 +261,16 @@ export async function main(
     process.off("SIGINT", onSignal);
     process.off("SIGTERM", onSignal);
   }
+}
+
+/** The message waits for a server's log, and is left out if that is blocked for this long. */
+const LOG_WAIT_MS = 500;
+
+function exitAfterSecondSignal(context: CommandContext): void {
+  const exit = () => exitProcess(EXIT.interrupted);
+  setTimeout(exit, LOG_WAIT_MS);
+  const message = "Interrupted again: exiting immediately, without waiting for work in progress";
+  void QUOTAS.log.run("", async () => context.say(message)).then(exit);
 }
 
 async function run(args: readonly string[], context: CommandContext): Promise<void> {

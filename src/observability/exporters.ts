@@ -21,7 +21,11 @@ export function prometheusPage(sources: readonly MetricSource[]): () => Promise<
   };
   let printer: ReturnType<typeof load> | undefined;
   return async () => {
-    printer ??= load();
+    printer ??= load().catch((error: unknown) => {
+      // The cause may pass, such as a lack of descriptors.
+      printer = undefined;
+      throw error;
+    });
     return (await printer)();
   };
 }

@@ -1,41 +1,25 @@
 import { type Logger as Pino, pino } from "pino";
 import type { LogFields, Logger } from "../base/environment.ts";
 import { visibleLine, visibleText } from "../base/visible-text.ts";
+import { LogOutput } from "./log-output.ts";
 
 export type LogLevel = "debug" | "info" | "warn" | "error";
 
-/** Bytes of the log that wait while its reader is slow; later lines are dropped. */
-const WAITING_BYTES_MAX = 256 * 1024;
-
-/** Tries, a tenth of a second apart, before a line waits for the next one: its reader may be stuck. */
-const TRIES_MAX = 3;
-
 /**
- * Logs through pino, to standard error and nowhere else: data never shares it. Writes are synchronous,
- * so that the last words of a process that ends are not lost; the server logs events, never calls or
- * records, so this costs nothing that matters.
- *
- * A line that cannot be written, because the disk is full or the reader has ended, is tried again with the next
- * one: a log never ends the server.
+ * Logs through pino to standard error. Lines are written in the background, so call {@link flush} before the process
+ * exits. An output that is blocked or fails neither delays nor ends the server.
  *
  * Messages, fields and errors may contain text of callers, so both formats escape control characters.
  */
 export class ProcessLogger implements Logger {
   readonly #pino: Pino;
+  readonly #output: LogOutput;
 
   /** @param format JSON lines, or lines for people @param descriptor of the file that is written to, for tests */
   constructor(level: LogLevel, format: "text" | "json", descriptor = 2) {
-    let tries = 0;
-    const target = pino.destination({
-      dest: descriptor,
-      sync: true,
-      maxLength: WAITING_BYTES_MAX,
-      retryEAGAIN: () => {
-        tries = (tries + 1) % TRIES_MAX;
-        return tries !== 0;
-      },
-    });
-    target.on("error", () => {});
+    this.#output = new LogOutput(descriptor, (count) =>
+      this.error("Log lines were dropped because the output was blocked", { count }),
+    );
     // JSON itself escapes only the control characters below U+0020.
     const toLine = format === "json" ? visibleText : formatLogLine;
     this.#pino = pino(
@@ -47,8 +31,18 @@ export class ProcessLogger implements Logger {
         timestamp: pino.stdTimeFunctions.isoTime,
         formatters: { level: (name) => ({ level: name }) },
       },
-      { write: (line) => target.write(toLine(line)) },
+      { write: (line) => this.#output.write(toLine(line)) },
     );
+  }
+
+  /** Writes a line as it is, whatever the level and the format. */
+  print(line: string): void {
+    this.#output.write(`${line}\n`);
+  }
+
+  /** See {@link LogOutput.flush}. */
+  flush(waitMsMax?: number): Promise<void> {
+    return this.#output.flush(waitMsMax);
   }
 
   setLevel(level: LogLevel): void {

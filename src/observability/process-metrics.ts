@@ -1,4 +1,4 @@
-import { readdirSync, statfsSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { constants, PerformanceObserver } from "node:perf_hooks";
 import {
   type Clock,
@@ -7,7 +7,9 @@ import {
   type MetricTable,
   type Reading,
 } from "../base/environment.ts";
+import type { FileSystem } from "../platform/file-system.ts";
 import { openFilesMax } from "../platform/process.ts";
+import { droppedLineCount } from "./log-output.ts";
 
 export const PROCESS_METRICS = {
   process_cpu_time_seconds_total: {
@@ -52,12 +54,20 @@ export const PROCESS_METRICS = {
     kind: "gauge",
     help: "Total size of the disk that holds the data directory.",
   },
+  proglog_log_lines_dropped_total: {
+    kind: "counter",
+    help: "Number of log lines that were dropped because standard error was blocked or could not be written.",
+  },
 } as const satisfies MetricTable;
 
 type ProcessReading = Reading<keyof typeof PROCESS_METRICS>;
 
 /** Between two timers that are watched. */
 const INTERVAL_MS = 100;
+
+/** The disk is measured in the background, because it may stall. An old measurement is not reported. */
+const DISK_INTERVAL_MS = 2_000;
+const DISK_AGE_MS_MAX = 30_000;
 
 const COLLECTIONS: Readonly<Record<number, string>> = {
   [constants.NODE_PERFORMANCE_GC_MAJOR]: "major",
@@ -69,16 +79,21 @@ const COLLECTIONS: Readonly<Record<number, string>> = {
 export class ProcessMetrics implements MetricSource {
   readonly table = PROCESS_METRICS;
   readonly #clock: Clock;
-  readonly #dataDir: string;
+  readonly #fs: Pick<FileSystem, "space">;
   readonly #openFilesMax = openFilesMax();
   readonly #delays = new Histogram();
   readonly #collections = new Map<string, Histogram>();
   #observer: PerformanceObserver | undefined;
   #cancelTimer = () => {};
+  #disk:
+    | { readonly freeBytes: number; readonly totalBytes: number; readonly atMs: number }
+    | undefined;
+  /** Infinite while a measurement is in progress. */
+  #diskDueMs = 0;
 
-  constructor(clock: Clock, dataDir: string) {
+  constructor(clock: Clock, fs: Pick<FileSystem, "space">) {
     this.#clock = clock;
-    this.#dataDir = dataDir;
+    this.#fs = fs;
   }
 
   start(): void {
@@ -101,10 +116,19 @@ export class ProcessMetrics implements MetricSource {
     this.#observer?.disconnect();
   }
 
+  async measureDisk(): Promise<void> {
+    this.#diskDueMs = Number.POSITIVE_INFINITY;
+    const space = await this.#fs.space().catch(() => undefined);
+    const atMs = this.#clock.monotonicMs();
+    this.#disk = space && { ...space, atMs };
+    this.#diskDueMs = atMs + DISK_INTERVAL_MS;
+  }
+
   #watchDelay(): void {
     const dueMs = this.#clock.monotonicMs() + INTERVAL_MS;
     this.#cancelTimer = this.#clock.schedule(INTERVAL_MS, () => {
       this.#delays.add(Math.max(0, this.#clock.monotonicMs() - dueMs) / 1_000);
+      if (dueMs >= this.#diskDueMs) void this.measureDisk();
       this.#watchDelay();
     });
   }
@@ -119,6 +143,7 @@ export class ProcessMetrics implements MetricSource {
       })),
       { name: "process_uptime_seconds", value: process.uptime() },
       { name: "proglog_event_loop_delay_seconds", value: this.#delays },
+      { name: "proglog_log_lines_dropped_total", value: droppedLineCount() },
       ...this.#readSystem(),
     ];
     if (Number.isFinite(this.#openFilesMax)) {
@@ -144,14 +169,11 @@ export class ProcessMetrics implements MetricSource {
       const count = () => readdirSync("/proc/self/fd").length - 1;
       add("process_open_fds", count);
     }
-    add("proglog_disk_free_bytes", () => {
-      const { bavail, bsize } = statfsSync(this.#dataDir);
-      return bavail * bsize;
-    });
-    add("proglog_disk_size_bytes", () => {
-      const { blocks, bsize } = statfsSync(this.#dataDir);
-      return blocks * bsize;
-    });
+    const disk = this.#disk;
+    if (disk !== undefined && this.#clock.monotonicMs() - disk.atMs <= DISK_AGE_MS_MAX) {
+      add("proglog_disk_free_bytes", () => disk.freeBytes);
+      add("proglog_disk_size_bytes", () => disk.totalBytes);
+    }
     return readings;
   }
 }

@@ -1,5 +1,6 @@
 import { promisify } from "node:util";
 import { brotliCompress, brotliDecompressSync, constants, gunzipSync, gzip } from "node:zlib";
+import { QUOTAS } from "./thread-pool.ts";
 
 const DECOMPRESSORS = { gzip: gunzipSync, br: brotliDecompressSync };
 
@@ -14,8 +15,9 @@ export function compress(
   name: CompressionName,
   bytes: Uint8Array,
 ): Promise<Uint8Array<ArrayBuffer>> {
-  if (name === "gzip") return promisify(gzip)(bytes);
-  return promisify(brotliCompress)(bytes, BROTLI_OPTIONS);
+  return QUOTAS.computation.run("compression", () =>
+    name === "gzip" ? promisify(gzip)(bytes) : promisify(brotliCompress)(bytes, BROTLI_OPTIONS),
+  );
 }
 
 /**

@@ -12,11 +12,18 @@ const TABLES = makeTables();
 
 let loaded: { readonly addon: CrcAddon | undefined } | undefined;
 
+/** @returns undefined if the tables compute every checksum */
+export function loadCrcAddonOnce(): CrcAddon | undefined {
+  loaded ??= { addon: loadCrcAddon() };
+  return loaded.addon;
+}
+
 /** CRC-32C of `bytes[start, end)`, unsigned. No runtime provides it. */
 export function crc32c(bytes: Uint8Array, start: number, end: number): number {
   if (end - start < ADDON_BYTES_MIN) return crc32cByTables(bytes, start, end);
-  loaded ??= { addon: loadCrcAddon() };
-  return loaded.addon?.crc32c(bytes.subarray(start, end)) ?? crc32cByTables(bytes, start, end);
+  return (
+    loadCrcAddonOnce()?.crc32c(bytes.subarray(start, end)) ?? crc32cByTables(bytes, start, end)
+  );
 }
 
 /** As {@link crc32c}, without native code. It takes 16 bytes in each step. */

@@ -3,6 +3,7 @@ import { access, constants, unlink } from "node:fs/promises";
 import type { DatabaseSync } from "node:sqlite";
 import { messageOf } from "../base/errors.ts";
 import type { FileLock } from "./file-system.ts";
+import { LoadError } from "./platform-errors.ts";
 
 /** Keeps databases from being collected, which would close them and release their locks. */
 const HELD = new Set<DatabaseSync>();
@@ -47,6 +48,7 @@ export async function isFileLocked(path: string): Promise<boolean> {
     database.exec("SELECT 1 FROM sqlite_schema");
     return false;
   } catch (error) {
+    if (error instanceof LoadError) throw error;
     return isBusy(error);
   } finally {
     database?.close();
@@ -78,8 +80,16 @@ function openDatabase(path: string, readOnly: boolean): DatabaseSync {
   // Node 22 calls it experimental, on standard error; what is used here is as old as SQLite.
   process.emitWarning = () => undefined;
   try {
-    const { DatabaseSync } = process.getBuiltinModule("node:sqlite");
-    return new DatabaseSync(path, { readOnly });
+    const sqlite = process.getBuiltinModule("node:sqlite");
+    if (sqlite === undefined) {
+      const advice = "Use the executable, or a build of Node.js in which SQLite is enabled";
+      throw new LoadError(
+        "node:sqlite, which locks the data directory",
+        advice,
+        "the runtime lacks it",
+      );
+    }
+    return new sqlite.DatabaseSync(path, { readOnly });
   } finally {
     process.emitWarning = emitWarning;
   }

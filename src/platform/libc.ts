@@ -1,5 +1,5 @@
 /// <reference path="../../node_modules/bun-types/ffi.d.ts" />
-import { readFile } from "node:fs/promises";
+import { readFileSync } from "node:fs";
 import type { Server } from "node:net";
 import { IS_BUN } from "./runtime.ts";
 
@@ -8,9 +8,10 @@ const MAPPED_LIBC = /\S*\/(?:libc[.-]|ld-musl-)[^/\s]*$/m;
 const MACOS_LIBC = "/usr/lib/libSystem.B.dylib";
 
 /** A whole path: Bun looks for a bare name in the working directory too, where anything may lie. */
-export async function libcPath(): Promise<string> {
+export function libcPath(): string {
   if (process.platform === "darwin") return MACOS_LIBC;
-  const found = MAPPED_LIBC.exec(await readFile("/proc/self/maps", "utf8"))?.[0];
+  // An asynchronous read would start the thread pool before its size is set.
+  const found = MAPPED_LIBC.exec(readFileSync("/proc/self/maps", "utf8"))?.[0];
   if (found === undefined) throw new Error("No C library is mapped");
   return found;
 }
@@ -29,7 +30,7 @@ export async function limitReceiveBuffers(listener: Server, bytes: number): Prom
   if (!IS_BUN || process.platform !== "linux" || handle?.fd === undefined) return false;
   try {
     const { dlopen, ptr } = await import("bun:ffi");
-    const { symbols } = dlopen(await libcPath(), {
+    const { symbols } = dlopen(libcPath(), {
       setsockopt: { args: ["i32", "i32", "i32", "ptr", "u32"], returns: "i32" },
     });
     const value = Int32Array.of(bytes);

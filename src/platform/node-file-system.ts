@@ -9,6 +9,7 @@ import {
   fstat,
   fsync,
   ftruncate,
+  lstat,
   mkdir,
   readdir,
   rm,
@@ -80,8 +81,7 @@ export class NodeFileSystem implements FileSystem {
   }
 
   async removeDir(dir: string): Promise<void> {
-    const options = { recursive: true, force: true };
-    await patiently(() => call((done) => rm(this.#resolve(dir), options, done)));
+    await patiently(() => removeTree(this.#resolve(dir)));
   }
 
   async exists(path: string): Promise<boolean> {
@@ -278,8 +278,22 @@ export class NodeFile implements File {
   }
 
   #refuseClosed(): void {
-    if (this.#isClosed) throw Object.assign(new Error("EBADF: file is closed"), { code: "EBADF" });
+    if (this.#isClosed) throw closedFileError();
   }
+}
+
+export function closedFileError(): Error {
+  return Object.assign(new Error("EBADF: file is closed"), { code: "EBADF" });
+}
+
+/** Removes one entry at a time. A recursive `rm` of Node.js would fill the thread pool with a job for each file. */
+async function removeTree(path: string): Promise<void> {
+  const found = await ifThere(call<Stats>((done) => lstat(path, done)));
+  if (found?.isDirectory()) {
+    const names = await ifThere(call<string[]>((done) => readdir(path, done)));
+    for (const name of names ?? []) await removeTree(join(path, name));
+  }
+  await call((done) => rm(path, { recursive: true, force: true }, done));
 }
 
 /** Turns one call of `node:fs` with a callback into a promise. */

@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs";
-import { platformCode } from "../base/errors.ts";
+import { messageOf, platformCode } from "../base/errors.ts";
 import { type HostPort, printHostPort } from "../base/text.ts";
 
 /** What a platform's code means for the file that was named, and what to do about it. */
@@ -115,5 +115,14 @@ export class ListenError extends Error {
   constructor(address: HostPort, cause: unknown) {
     const code = platformCode(cause) ?? (cause instanceof Error ? cause.message : "unknown error");
     super(`Cannot listen on ${printHostPort(address)}: ${LISTEN_STATES[code] ?? code}`, { cause });
+  }
+}
+
+/** A part of the program that has no substitute cannot be loaded. This says nothing about any data. */
+export class LoadError extends Error {
+  override readonly name = "LoadError";
+
+  constructor(part: string, advice: string, cause: unknown) {
+    super(`Cannot load ${part}: ${messageOf(cause)}. ${advice}`, { cause });
   }
 }

@@ -235,7 +235,7 @@ async function loadPoll(): Promise<((descriptor: number) => number) | undefined>
   if (!IS_BUN) return undefined;
   try {
     const { dlopen, ptr } = await import("bun:ffi");
-    const { symbols } = dlopen(await libcPath(), {
+    const { symbols } = dlopen(libcPath(), {
       poll: { args: ["ptr", "u64", "i32"], returns: "i32" },
     });
     return (descriptor) => {

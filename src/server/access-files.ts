@@ -1,4 +1,4 @@
-import { readFile, stat } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { AccessRules } from "../access/access-control.ts";
 import { newSecret, readSecret } from "../access/access-state.ts";
@@ -9,6 +9,7 @@ import { platformCode } from "../base/errors.ts";
 import { decodeTextFile } from "../base/text.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
 import { describeUnreadable } from "../platform/platform-errors.ts";
+import { readSettingsFile, statSettingsFile } from "../platform/settings-files.ts";
 import { writeAtomically } from "../storage/atomic-file.ts";
 import { type IssuerSettings, parseIssuers } from "./jwt-issuers.ts";
 import { READ_ONCE, type ReadSetting } from "./last-usable.ts";
@@ -213,7 +214,7 @@ async function using<T>(what: string, read: () => Promise<T>): Promise<T> {
 
 async function readText(path: string, flag: string): Promise<string> {
   try {
-    return decodeTextFile(await readFile(path));
+    return decodeTextFile(await readSettingsFile(path));
   } catch (cause) {
     const why = cause instanceof RangeError ? cause.message : describeUnreadable(path, cause);
     throw new SettingError(`Cannot read ${path} for ${flag}: ${why}`, { cause });
@@ -236,7 +237,7 @@ export async function markOfFiles(settings: Settings): Promise<string> {
   ];
   const marks = paths.map(async (path) => {
     if (path === "" || isUrl(path)) return "";
-    const found = await stat(path).catch(() => undefined);
+    const found = await statSettingsFile(path).catch(() => undefined);
     return `${found?.ino} ${found?.mtimeMs} ${found?.ctimeMs} ${found?.size}`;
   });
   return (await Promise.all(marks)).join("\n");

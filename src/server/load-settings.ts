@@ -1,11 +1,11 @@
 import { existsSync } from "node:fs";
-import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { parse as parseToml, TomlError } from "smol-toml";
 import { platformCode } from "../base/errors.ts";
 import { decodeTextFile, didYouMean, isWildcard, printHostPort } from "../base/text.ts";
 import { printSize } from "../base/units.ts";
 import { COMMENT, checkPath, stateOf } from "../platform/platform-errors.ts";
+import { readSettingsFile } from "../platform/settings-files.ts";
 import { memoryBytesMin } from "./memory-budgets.ts";
 import type { SettingType } from "./setting-types.ts";
 import {
@@ -255,7 +255,7 @@ async function readConfigFile(named: string | undefined): Promise<SettingsFile |
   const path = named ?? CONFIG_FILE;
   let bytes: Uint8Array;
   try {
-    bytes = await readFile(path);
+    bytes = await readSettingsFile(path);
   } catch (cause) {
     if (named === undefined && platformCode(cause) === "ENOENT") return undefined;
     throw new SettingError(`Cannot read ${path}: ${stateOf(cause)}`, { cause });

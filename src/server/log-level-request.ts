@@ -1,8 +1,9 @@
-import { readFile, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { ifThere } from "../base/errors.ts";
 import type { LogLevel } from "../observability/logger.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
+import { readSettingsFile } from "../platform/settings-files.ts";
 import { writeAtomically } from "../storage/atomic-file.ts";
 
 export const LOG_LEVELS = ["debug", "info", "warn", "error"] as const satisfies readonly LogLevel[];
@@ -19,7 +20,7 @@ export async function requestLogLevel(dataDir: string, level: LogLevel): Promise
 /** Takes the level that was asked for, and removes the request; undefined when there is none. */
 export async function takeLogLevel(dataDir: string): Promise<LogLevel | undefined> {
   const path = join(dataDir, LOG_LEVEL_FILE);
-  const text = await ifThere(readFile(path, "utf8"));
+  const text = await ifThere(readSettingsFile(path).then(String));
   if (text === undefined) return undefined;
   await rm(path, { force: true });
   return LOG_LEVELS.find((level) => level === text.trim());

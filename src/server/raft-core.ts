@@ -1,6 +1,7 @@
 import { randomFillSync } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { Logger } from "../base/environment.ts";
+import { LoadError } from "../platform/platform-errors.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
 import { WasmCore } from "../raft/wasm-core.ts";
@@ -10,19 +11,28 @@ import { WasmCore } from "../raft/wasm-core.ts";
  *
  * @param onFailure the core is of no use any more: the process must end
  * @param isVerbose true when all that the library says is wanted: some lines for each entry
+ * @throws {LoadError}
  */
 export async function openRaftCore(
   logger: Logger,
   onFailure: (error: unknown) => void,
   isVerbose = false,
 ): Promise<RaftCore> {
-  return WasmCore.create(await loadRaftModule(), {
-    random: (bytes) => void randomFillSync(bytes),
-    monotonicNs: () => process.hrtime.bigint(),
-    log: (line, level) => logger.debug("Raft", { line, level }),
-    logLevel: isVerbose ? "info" : "warn",
-    onTrap: onFailure,
-  });
+  try {
+    return WasmCore.create(await loadRaftModule(), {
+      random: (bytes) => void randomFillSync(bytes),
+      monotonicNs: () => process.hrtime.bigint(),
+      log: (line, level) => logger.debug("Raft", { line, level }),
+      logLevel: isVerbose ? "info" : "warn",
+      onTrap: onFailure,
+    });
+  } catch (cause) {
+    throw new LoadError(
+      "the Raft module, which the servers of a cluster need",
+      "Check that the installation is complete, that WebAssembly is enabled, and that virtual memory is not limited (ulimit -v)",
+      cause,
+    );
+  }
 }
 
 let compiled: Promise<WebAssembly.Module> | undefined;

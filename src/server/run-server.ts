@@ -4,6 +4,7 @@ import { hasReason, platformCode } from "../base/errors.ts";
 import { printHostPort } from "../base/text.ts";
 import { ProcessLogger } from "../observability/logger.ts";
 import { IS_BUN } from "../platform/runtime.ts";
+import { enforceQuotas } from "../platform/thread-pool.ts";
 import { isLoopback, type LoadedSettings } from "./load-settings.ts";
 import { takeLogLevel } from "./log-level-request.ts";
 import { Server } from "./server.ts";
@@ -27,8 +28,9 @@ export async function runServer(
   load: () => Promise<LoadedSettings>,
   stopping: AbortSignal,
   isTerminal: boolean,
-  announce: (address: string) => void,
+  announce: (address: string, logger: ProcessLogger) => void,
 ): Promise<ServerFailure | undefined> {
+  enforceQuotas();
   const { settings, warnings } = await load();
   const { "log-format": format, "log-level": level } = settings;
   const isText = format === "text" || format === "pretty" || (format === "auto" && isTerminal);
@@ -46,7 +48,7 @@ export async function runServer(
     const server = await openUnlessStopped(settings, logger, stopping, onFailure);
     if (server === undefined) return undefined;
     warnOfUse(settings, server.isGuarded, logger);
-    announce(server.address);
+    announce(server.address, logger);
     const onHangUp = () => void reload(server, load, logger);
     process.on("SIGHUP", onHangUp);
     try {
@@ -55,6 +57,7 @@ export async function runServer(
       process.off("SIGHUP", onHangUp);
     }
   } finally {
+    await logger.flush();
     process.off("uncaughtException", onUncaught);
     process.off("unhandledRejection", onUncaught);
   }

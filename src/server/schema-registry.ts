@@ -1,6 +1,7 @@
-import { readFile } from "node:fs/promises";
 import { ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
+import { whenNamesResolve } from "../platform/lookup.ts";
+import { readSettingsFile } from "../platform/settings-files.ts";
 import type { Schema } from "../schemas/framing.ts";
 
 /* The limits of one schema together with its references. */
@@ -62,7 +63,7 @@ function problemOf(thrown: unknown): string {
 async function headersOf({ authFile }: RegistryOptions): Promise<Record<string, string>> {
   const accept = "application/vnd.schemaregistry.v1+json, application/json";
   if (authFile === "") return { accept };
-  const secret = (await readFile(authFile, "utf8").catch(() => "")).trim();
+  const secret = (await readSettingsFile(authFile).then(String, () => "")).trim();
   if (/^.+:.*$/.test(secret))
     return { accept, authorization: `Basic ${Buffer.from(secret).toString("base64")}` };
   if (/^[!-~]+$/.test(secret)) return { accept, authorization: `Bearer ${secret}` };
@@ -87,6 +88,7 @@ class SchemaDownload {
   }
 
   async run(): Promise<Schema> {
+    await whenNamesResolve(new URL(this.#url));
     const found = await this.#get(`schemas/ids/${this.#id}`, `schema ${this.#id}`);
     const type = found.schemaType ?? "AVRO";
     // JSON can be read without its schema.

@@ -27,6 +27,7 @@ import type { StreamHandler } from "../http/stream.ts";
 import { type OtlpSender, openOtlpSender, prometheusPage } from "../observability/exporters.ts";
 import { PROCESS_METRICS, ProcessMetrics } from "../observability/process-metrics.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
+import type { FileSystem } from "../platform/file-system.ts";
 import { availableMemoryBytes } from "../platform/memory-limit.ts";
 import { ListenError } from "../platform/platform-errors.ts";
 import {
@@ -36,15 +37,19 @@ import {
   processIdentity,
   relieveMemory,
 } from "../platform/process.ts";
+import { QuotaFileSystem } from "../platform/quota-file-system.ts";
 import { SystemClock, SystemRandom } from "../platform/runtime.ts";
+import { QUOTAS } from "../platform/thread-pool.ts";
 import { PeerNetwork } from "../rpc/peer/network.ts";
 import { BUDGET_METRICS, type BudgetUse, budgetMetrics } from "../service/admission/budget-use.ts";
 import { ServingState } from "../service/serving-state.ts";
 import { CALL_METRICS, CallStats } from "../service/stats.ts";
 import { tracingHook } from "../service/tracing.ts";
+import { JOURNAL_DIR } from "../storage/layout.ts";
 import { ApiServer, isFromServer } from "./api-server.ts";
 import { isGuarded, isLoopback } from "./load-settings.ts";
 import { budgetMemory, type MemoryBudgets, memoryBytesMin } from "./memory-budgets.ts";
+import { loadOptionalParts } from "./optional-parts.ts";
 import { openRaftCore } from "./raft-core.ts";
 import { fetchSchema } from "./schema-registry.ts";
 import { ServerAccess } from "./server-access.ts";
@@ -70,6 +75,7 @@ const COPY_BYTES_PER_SECOND = 160 * MIB;
 export class Server {
   readonly #settings: Settings;
   readonly #files: ReturnType<typeof budgetFiles>;
+  readonly #fs: FileSystem;
   readonly #memory: MemoryBudgets;
   readonly #buffers: BufferPool;
   readonly #logger: Logger;
@@ -153,7 +159,9 @@ export class Server {
       trust: this.#access.trust,
       limits: { ...this.#memory.peer, copyBytesPerSecond: COPY_BYTES_PER_SECOND },
     });
-    this.#process = new ProcessMetrics(this.#clock, resolve(settings["data-dir"]));
+    const disk = diskFileSystem(resolve(settings["data-dir"]), { mmap: settings.mmap });
+    this.#fs = new QuotaFileSystem(disk, QUOTAS, JOURNAL_DIR);
+    this.#process = new ProcessMetrics(this.#clock, this.#fs);
     const common = [
       buildMetrics(),
       this.#stats,
@@ -228,6 +236,7 @@ export class Server {
     const { connectionsMax, serverConnectionsMax } = this.#files;
     const { tls } = this.#access;
     this.#warnOfFewFiles();
+    loadOptionalParts(this.#logger);
     this.#port = await this.#listen(listen, this.#api.onStream, {
       isFromServer,
       isAnonymous: this.#api.isAnonymous,
@@ -247,6 +256,7 @@ export class Server {
       }
       const node = await this.#openNode();
       await this.#access.start(this.address, () => this.reloadFiles());
+      await this.#process.measureDisk();
       this.#node = node;
     } catch (error) {
       // Nothing was acknowledged yet.
@@ -297,14 +307,18 @@ export class Server {
   async #openNode(): Promise<Node> {
     const settings = this.#settings;
     const dataDir = resolve(settings["data-dir"]);
+    const openCore = () =>
+      openRaftCore(this.#logger, this.#onFailure, settings["log-level"] === "debug");
+    // A server that cannot replicate must fail before it becomes a member. A single server does not need the core.
+    const core = settings.join.length > 0 ? await openCore() : openCore;
     await mkdir(dataDir, { recursive: true, mode: DATA_DIR_MODE });
     return await Node.open({
       dataDir,
-      fs: diskFileSystem(dataDir, { mmap: settings.mmap }),
+      fs: this.#fs,
       clock: this.#clock,
       random: this.#random,
       logger: this.#logger,
-      core: () => openRaftCore(this.#logger, this.#onFailure, settings["log-level"] === "debug"),
+      core,
       network: this.#network,
       cluster: {
         // As `http/client.ts` reads them.

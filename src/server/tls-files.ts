@@ -1,5 +1,4 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
-import { readFile } from "node:fs/promises";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 import type { MetricSource, MetricTable } from "../base/environment.ts";
 import { messageOf } from "../base/errors.ts";
@@ -7,6 +6,7 @@ import { encodingOf } from "../base/text.ts";
 import { EXPIRES_SOON_MS } from "../cluster/status/problems.ts";
 import type { TlsMaterial } from "../http/port.ts";
 import { describeUnreadable } from "../platform/platform-errors.ts";
+import { readSettingsFile } from "../platform/settings-files.ts";
 import { READ_ONCE, type ReadSetting } from "./last-usable.ts";
 import { SettingError } from "./load-settings.ts";
 import type { Settings } from "./settings.ts";
@@ -231,7 +231,7 @@ async function readPrivateKey(file: NamedFile): Promise<KeyObject> {
 async function readBlocks(file: NamedFile) {
   let bytes: Buffer;
   try {
-    bytes = await readFile(file.path);
+    bytes = await readSettingsFile(file.path);
   } catch (cause) {
     const why = describeUnreadable(file.path, cause);
     throw new SettingError(`Cannot read ${file.path} for ${file.flag}: ${why}`, {

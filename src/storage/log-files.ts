@@ -38,6 +38,13 @@ export class LogFiles {
     this.#open.touch(segment, () => this.#syncSegments([segment]));
   }
 
+  /** Runs a read that may open the segment's files. */
+  read<T>(segment: Segment, read: (segment: Segment) => Promise<T>): Promise<T> {
+    return this.#open.read(this.#dir, segment, () =>
+      read(segment).finally(() => this.touch(segment)),
+    );
+  }
+
   /** Called when a file in the folder was created or deleted. */
   folderChanged(): void {
     this.#folder.mark();

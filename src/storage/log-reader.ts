@@ -26,13 +26,13 @@ const SCAN_BYTES = 1024 * 1024;
 export class LogReader {
   readonly #segments: SegmentList;
   readonly #pending: PendingQueue;
-  readonly #files: Pick<LogFiles, "touch">;
+  readonly #files: Pick<LogFiles, "touch" | "read">;
   readonly #check: LogOptions["check"];
 
   constructor(
     segments: SegmentList,
     pending: PendingQueue,
-    files: Pick<LogFiles, "touch">,
+    files: Pick<LogFiles, "touch" | "read">,
     check?: LogOptions["check"],
   ) {
     this.#segments = segments;
@@ -186,9 +186,8 @@ export class LogReader {
     const segment = this.#segments.find(offset);
     segment.lease();
     try {
-      return await read(segment);
+      return await this.#files.read(segment, read);
     } finally {
-      this.#files.touch(segment);
       segment.release();
     }
   }

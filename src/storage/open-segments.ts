@@ -1,3 +1,5 @@
+import { FairLimiter } from "../base/fair-limiter.ts";
+
 /** A segment as this sees it. */
 interface OpenSegment {
   readonly isOpen: boolean;
@@ -14,6 +16,9 @@ const OPEN_MAX_DEFAULT = 16;
 /** Writes that open their segment at the same time. By so many segments they can exceed the limit. */
 const OPENING_MAX = 16;
 
+/** The same for reads. With few descriptors, it is at most half of the limit. */
+const OPENING_READS_MAX = 32;
+
 /**
  * Segments whose files are open, of all logs that share this. When there are too many, the least recently used ones are
  * synced and closed. They are synced first because the system reports a failed write-back only to processes that have had
@@ -26,6 +31,7 @@ export class OpenSegments {
   /** The one that was used last is the last. */
   readonly #segments = new Map<OpenSegment, Sync>();
   #shrinking: Promise<void> | undefined;
+  readonly #openingReads: FairLimiter;
   #openingCount = 0;
   /** Writes that wait for their turn to open a segment, in order of arrival. */
   readonly #waiting = new Set<() => void>();
@@ -36,6 +42,7 @@ export class OpenSegments {
   /** @param max segments with open files: up to two each, and for a moment a few more while they are read */
   constructor(max: number = OPEN_MAX_DEFAULT) {
     this.#max = max;
+    this.#openingReads = new FairLimiter(Math.min(OPENING_READS_MAX, Math.ceil(max / 2)));
   }
 
   /** `segment` has been used: its files are open. */
@@ -85,6 +92,20 @@ export class OpenSegments {
     } finally {
       if (isOpening) this.#passTurn();
     }
+  }
+
+  /**
+   * Runs a read. Reads of closed segments take turns, and do not outrun the closing of others. Many readers of a slow
+   * disk would otherwise take the descriptors that the journal needs.
+   *
+   * @param read must {@link touch} the segment
+   */
+  read<T>(dir: string, segment: OpenSegment, read: () => Promise<T>): Promise<T> {
+    if (segment.isOpen) return read();
+    return this.#openingReads.run(dir, async () => {
+      if (this.#segments.size > this.#max + OPENING_MAX) await this.#shrinking;
+      return await read();
+    });
   }
 
   #passTurn(): void {

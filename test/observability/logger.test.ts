@@ -6,12 +6,17 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { formatLogLine, ProcessLogger } from "../../src/observability/logger.ts";
 
-function logged(format: "text" | "json", work: (logger: ProcessLogger) => void): string {
+async function logged(
+  format: "text" | "json",
+  work: (logger: ProcessLogger) => void,
+): Promise<string> {
   const dir = mkdtempSync(join(tmpdir(), "proglog-log-"));
   const file = join(dir, "log");
   const descriptor = openSync(file, "w");
   try {
-    work(new ProcessLogger("info", format, descriptor));
+    const logger = new ProcessLogger("info", format, descriptor);
+    work(logger);
+    await logger.flush(60_000);
     return readFileSync(file, "utf8");
   } finally {
     closeSync(descriptor);
@@ -19,8 +24,8 @@ function logged(format: "text" | "json", work: (logger: ProcessLogger) => void):
   }
 }
 
-test("JSON lines have time, level, message and fields, and an error with its causes", () => {
-  const text = logged("json", (logger) => {
+test("JSON lines have time, level, message and fields, and an error with its causes", async () => {
+  const text = await logged("json", (logger) => {
     logger.debug("not at this level");
     logger.info("Started", { port: 8400, dir: "a b", nothing: undefined });
     logger.error("Broke", { topic: "orders" }, new Error("outer", { cause: new Error("inner") }));
@@ -38,8 +43,8 @@ test("JSON lines have time, level, message and fields, and an error with its cau
   assert.match(error.stack, /inner/);
 });
 
-test("lines for people have the message first, then the fields, then the stack", () => {
-  const text = logged("text", (logger) => {
+test("lines for people have the message first, then the fields, then the stack", async () => {
+  const text = await logged("text", (logger) => {
     logger.warn("Disk is full", { topic: "orders", bytes: 4096, path: "a b", quote: 'x"y' });
     logger.error("Broke", {}, new Error("planted"));
   });
@@ -56,10 +61,10 @@ test("lines for people have the message first, then the fields, then the stack",
 const CONTROLS = "\u0000\u0007\t\n\r\u001b\u007f\u0085\u009b\u2028\u2029\u061c\u200f\u202e\u2066";
 
 for (const format of ["text", "json"] as const) {
-  test(`control characters are escaped wherever they are: ${format}`, () => {
+  test(`control characters are escaped wherever they are: ${format}`, async () => {
     for (const char of CONTROLS) {
       const foreign = `<${char}>`;
-      const text = logged(format, (logger) => {
+      const text = await logged(format, (logger) => {
         const nested = { [foreign]: [foreign] } as unknown as string;
         logger.info(foreign, { [foreign]: foreign, nested });
         logger.warn("Thrown", {}, foreign);
@@ -77,13 +82,13 @@ for (const format of ["text", "json"] as const) {
   });
 }
 
-test("text without control characters is logged as it is, and so is a thrown null", () => {
-  const text = logged("text", (logger) => logger.warn("Grüße", { name: "世界🙂\\n" }, null));
+test("text without control characters is logged as it is, and so is a thrown null", async () => {
+  const text = await logged("text", (logger) => logger.warn("Grüße", { name: "世界🙂\\n" }, null));
   assert.match(text, /Z WARN {2}Grüße {2}name=世界🙂\\n\n {4}null\n$/);
 });
 
-test("the level can be changed while it runs", () => {
-  const text = logged("text", (logger) => {
+test("the level can be changed while it runs", async () => {
+  const text = await logged("text", (logger) => {
     logger.setLevel("error");
     logger.info("quiet");
     logger.setLevel("debug");
@@ -107,11 +112,11 @@ test("a log that cannot be written ends nothing, and goes on when it can", {
     import { ProcessLogger } from ${JSON.stringify(module.href)};
     const full = openSync("/dev/full", "w");
     const logger = new ProcessLogger("info", "json", full);
-    for (let line = 0; line < 5000; line += 1) logger.info("x".repeat(100));
+    for (let line = 0; line < 5000; line += 1) logger.info("x".repeat(1000));
     await new Promise((resolve) => setTimeout(resolve, 20));
     closeSync(full);
     if (openSync(process.argv[1], "a") !== full) throw new Error("another descriptor");
-    logger.info("the last");
+    await logger.flush(60_000);
     console.log("alive");`;
   const dir = mkdtempSync(join(tmpdir(), "proglog-log-"));
   const file = join(dir, "log");
@@ -121,6 +126,9 @@ test("a log that cannot be written ends nothing, and goes on when it can", {
     assert.equal(stdout, "alive\n", stderr);
     const lines = readFileSync(file, "utf8").trimEnd().split("\n");
     assert.ok(lines.length > 100 && lines.length < 5000, `${lines.length} lines`);
+    const { count, message } = JSON.parse(lines.pop() ?? "");
+    assert.match(message, /^Log lines were dropped/);
+    assert.equal(lines.length + count, 5000);
   } finally {
     rmSync(dir, { recursive: true });
   }

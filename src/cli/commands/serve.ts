@@ -133,9 +133,9 @@ export const serveCommand: Command = {
     // Half of the program, which other commands do not need.
     const { runServer } = await import("../../server/run-server.ts");
     const { interrupted, isStderrTerminal } = context;
-    const failure = await runServer(load, interrupted, isStderrTerminal, (address) => {
-      context.sayRaw(`listening on ${address}\n`);
-      context.observer.onListening?.(address, loaded.settings);
+    const failure = await runServer(load, interrupted, isStderrTerminal, (address, logger) => {
+      logger.print(`listening on ${address}`);
+      void logger.flush().then(() => context.observer.onListening?.(address, loaded.settings));
     });
     if (failure !== undefined) context.exitCode = endingOf(failure.error).exitCode;
   },

@@ -11,7 +11,7 @@ const PAUSE_MS_MAX = 100;
 /** Time until a checkpoint that found no room is tried again. */
 const RETRY_MS = 1_000;
 
-/** Checkpoints side by side when the journal is long; less than the runtime's threads, for the journal needs one. */
+/** The number of concurrent checkpoints while the journal is long. */
 const SIDE_BY_SIDE_MAX = 3;
 
 type CheckpointedReplica = Pick<TopicPartition, "replicaId" | "isDirty" | "checkpoint">;

@@ -9,6 +9,7 @@ import {
 } from "node:zlib";
 import { platformCode } from "../../base/errors.ts";
 import { KIB, MIB } from "../../base/units.ts";
+import { QUOTAS } from "../thread-pool.ts";
 
 const FORMATS = {
   deflate: { now: inflateRawSync, later: promisify(inflateRaw) },
@@ -48,7 +49,9 @@ export function inflateInBackground(
 ): Promise<Inflated | undefined> {
   // Each chunk costs a round trip to the thread pool, and a small input can have a large output.
   const options = optionsFor(bytesMax, Math.max(expectedBytes, 512 * KIB));
-  return FORMATS[format].later(bytes, options).then(resultOf, ignoreLimit);
+  return QUOTAS.computation
+    .run("decompression", () => FORMATS[format].later(bytes, options))
+    .then(resultOf, ignoreLimit);
 }
 
 function optionsFor(bytesMax: number, expectedBytes: number) {

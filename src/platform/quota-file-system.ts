@@ -1,0 +1,151 @@
+import { posix } from "node:path";
+import type { FairLimiter } from "../base/fair-limiter.ts";
+import type { Position } from "../base/units.ts";
+import type { File, FileSystem, OpenOptions } from "./file-system.ts";
+import { closedFileError } from "./node-file-system.ts";
+
+type Operation = "reads" | "writes" | "syncs";
+
+export type FileQuotas = Readonly<Record<Operation | "journalReads", FairLimiter>>;
+
+/** Runs a job of one directory when its quota allows it. */
+type Schedule = <T>(operation: Operation, job: () => Promise<T>) => Promise<T>;
+
+/**
+ * A data directory whose operations stay within their quotas of the thread pool. Its directories, and therefore its
+ * partitions, take turns. The journal's writes and syncs never wait.
+ */
+export class QuotaFileSystem implements FileSystem {
+  readonly #base: FileSystem;
+  readonly #quotas: FileQuotas;
+  readonly #journalDir: string;
+
+  constructor(base: FileSystem, quotas: FileQuotas, journalDir: string) {
+    this.#base = base;
+    this.#quotas = quotas;
+    this.#journalDir = journalDir;
+  }
+
+  async open(path: string, options: OpenOptions): Promise<File> {
+    const dir = posix.dirname(path);
+    const operation = options.mode === "read" ? "reads" : "writes";
+    const file = await this.#run(dir, operation, () => this.#base.open(path, options));
+    // Flushes are the only use of such a file, and should not pay for a wrapper.
+    if (dir === this.#journalDir && options.syncWrites) return file;
+    return new QuotaFile(file, options, (kind, job) => this.#run(dir, kind, job));
+  }
+
+  list(dir: string) {
+    return this.#run(dir, "writes", () => this.#base.list(dir));
+  }
+
+  makeDir(dir: string) {
+    return this.#run(dir, "writes", () => this.#base.makeDir(dir));
+  }
+
+  rename(from: string, to: string) {
+    return this.#run(posix.dirname(to), "writes", () => this.#base.rename(from, to));
+  }
+
+  remove(path: string) {
+    return this.#run(posix.dirname(path), "writes", () => this.#base.remove(path));
+  }
+
+  removeDir(dir: string) {
+    return this.#run(posix.dirname(dir), "writes", () => this.#base.removeDir(dir));
+  }
+
+  exists(path: string) {
+    return this.#run(posix.dirname(path), "writes", () => this.#base.exists(path));
+  }
+
+  syncDir(dir: string) {
+    return this.#run(dir, "syncs", () => this.#base.syncDir(dir));
+  }
+
+  space() {
+    return this.#run("", "writes", () => this.#base.space());
+  }
+
+  isCopyOnWrite() {
+    return this.#run("", "writes", () => this.#base.isCopyOnWrite());
+  }
+
+  lock(path: string) {
+    return this.#base.lock(path);
+  }
+
+  isLocked(path: string) {
+    return this.#base.isLocked(path);
+  }
+
+  /** Queries of metadata count as writes, because they mostly precede one and must not wait for cold reads. */
+  #run<T>(dir: string, operation: Operation, job: () => Promise<T>): Promise<T> {
+    if (dir !== this.#journalDir) return this.#quotas[operation].run(dir, job);
+    return operation === "reads" ? this.#quotas.journalReads.run(dir, job) : job();
+  }
+}
+
+class QuotaFile implements File {
+  readonly #base: File;
+  readonly #options: OpenOptions;
+  readonly #schedule: Schedule;
+  /** The operations that run or wait. */
+  #pendingCount = 0;
+  #isClosed = false;
+  #whenIdle: (() => void) | undefined;
+
+  constructor(base: File, options: OpenOptions, schedule: Schedule) {
+    this.#base = base;
+    this.#options = options;
+    this.#schedule = schedule;
+  }
+
+  size() {
+    return this.#use(this.#options.mode === "read" ? "reads" : "writes", () => this.#base.size());
+  }
+
+  read(target: Uint8Array, at: Position) {
+    return this.#use("reads", () => this.#base.read(target, at));
+  }
+
+  write(parts: readonly Uint8Array[], at: Position) {
+    return this.#use(this.#options.syncWrites ? "syncs" : "writes", () =>
+      this.#base.write(parts, at),
+    );
+  }
+
+  truncate(sizeBytes: number) {
+    return this.#use("writes", () => this.#base.truncate(sizeBytes));
+  }
+
+  sync() {
+    return this.#use("syncs", () => this.#base.sync());
+  }
+
+  hasName() {
+    return this.#use("writes", () => this.#base.hasName());
+  }
+
+  async close(): Promise<void> {
+    if (this.#isClosed) throw closedFileError();
+    this.#isClosed = true;
+    if (this.#pendingCount > 0) {
+      await new Promise<void>((resolve) => {
+        this.#whenIdle = resolve;
+      });
+    }
+    await this.#schedule("writes", () => this.#base.close());
+  }
+
+  async #use<T>(operation: Operation, job: () => Promise<T>): Promise<T> {
+    if (this.#isClosed) throw closedFileError();
+    this.#pendingCount += 1;
+    try {
+      return await this.#schedule(operation, job);
+    } finally {
+      this.#pendingCount -= 1;
+      if (this.#pendingCount === 0) this.#whenIdle?.();
+    }
+  }
+}
