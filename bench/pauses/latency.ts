@@ -40,20 +40,21 @@ export async function measureColdReaders(testbed: Testbed, program: Program): Pr
   const cluster = await ProglogCluster.start(testbed, program, true);
   cluster.run("topic", "create", "history");
   await using appender = await startAppender(testbed, cluster);
-  const { leader, log } = appender;
-  await log.topic("history").appendAll(Array(HISTORY_RECORDS).fill(randomBytes(2_000)));
+  const { hosts } = testbed;
+  await appender.log.topic("history").appendAll(Array(HISTORY_RECORDS).fill(randomBytes(2_000)));
   const normalMs = await appender.normalMs(2);
+  // The readers use all servers, because an undisturbed majority would hide their effect.
   // The newer half of the topic may be in the server's memory.
-  const args = [addressList([leader]), "history", "read", `${HISTORY_RECORDS / 2}`];
+  const args = [addressList(hosts), "history", "read", `${HISTORY_RECORDS / 2}`];
   const load = await startLoad(testbed, cluster.token, args);
   const latencies: Latency[] = [];
   for (const readMs of [50, 5]) {
-    delayDisk(leader, "read", readMs);
+    for (const host of hosts) delayDisk(host, "read", readMs);
     await sleep(2_000);
     const before = load.count();
     const disturbedMs = await appender.medianMs(8);
     const reads = load.count() - before;
-    assertDelayed(leader, "read", Math.max(1, reads / 2));
+    for (const host of hosts) assertDelayed(host, "read", Math.max(1, reads / hosts.length / 2));
     const condition = `16 cold readers, with reads of ${readMs} ms and syncs of 2 ms (${Math.round(reads / 8)} reads/s)`;
     latencies.push({ condition, normalMs, disturbedMs });
   }

@@ -8,11 +8,11 @@ const urls = servers.split(",").map((address) => `http://${address}`);
 const token = process.env["BENCH_TOKEN"] ?? "";
 let count = 0;
 
-/** Reads single records among the first `size` from the first server. */
-async function readAtRandom(): Promise<void> {
+/** Reads single records among the first `size` from one server. */
+async function readAtRandom(reader: number): Promise<void> {
   for (;;) {
     const request = { topic: name, offset: randomInt(Number(size)), maxRecords: 1 };
-    await fetchJson(`${urls[0]}/proglog.v1.LogService/Consume`, request, token);
+    await fetchJson(`${urls[reader % urls.length]}/proglog.v1.LogService/Consume`, request, token);
     count += 1;
   }
 }
@@ -33,4 +33,4 @@ async function appendAtFullSpeed(): Promise<void> {
 
 process.stdin.on("end", () => process.exit()).resume();
 setInterval(() => process.stdout.write(`${count}\n`), 1_000);
-await Promise.all(Array.from({ length: 16 }, mode === "read" ? readAtRandom : appendAtFullSpeed));
+await Promise.all([...Array(16).keys()].map(mode === "read" ? readAtRandom : appendAtFullSpeed));
