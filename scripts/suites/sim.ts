@@ -16,6 +16,9 @@
  *   --transactions  runs only the part of that model that tests transactions, with faults at their steps
  *   --archive     runs only the part of that model that attacks the archive
  *   --attack NAME with --archive, uses only this attack (test/system/sim/product/archive/attacks.ts); may be repeated
+ *   --minority    runs only the part of that model in which a minority stays faulty, and all clients must make progress
+ *   --fault NAME  with --minority, uses only this fault (test/system/sim/product/minority/faults.ts); may be repeated
+ *   --check NAME  with --minority, runs only this check (test/system/sim/product/minority/features.ts); may be repeated
  *   --seed N      the first seed; default: one that nobody had before
  *   --seeds K     so many, one after the other; default 1
  *   --minutes M   as many as begin within that time
@@ -27,6 +30,8 @@ import { parseArgs } from "node:util";
 import type { LogFields, Logger } from "../../src/base/environment.ts";
 import { MUTANTS } from "../../test/system/sim/mutants.ts";
 import { ATTACKS } from "../../test/system/sim/product/archive/attacks.ts";
+import { LASTING_FAULTS } from "../../test/system/sim/product/minority/faults.ts";
+import { CHECKS } from "../../test/system/sim/product/minority/features.ts";
 import { runProduct, serverCountOf } from "../../test/system/sim/product/run.ts";
 import { describeScenario } from "../../test/system/sim/scenario.ts";
 import { runSeed, type SeedOptions, type SeedResult } from "../../test/system/sim/sim.ts";
@@ -42,6 +47,9 @@ const { values: options } = parseArgs({
     kafka: { type: "boolean" },
     archive: { type: "boolean" },
     attack: { type: "string", multiple: true },
+    minority: { type: "boolean" },
+    fault: { type: "string", multiple: true },
+    check: { type: "string", multiple: true },
     seed: { type: "string" },
     seeds: { type: "string" },
     minutes: { type: "string" },
@@ -56,7 +64,19 @@ const isGrowthOnly = options.growth === true;
 const isSettingsOnly = options.settings === true;
 const isTransactionsOnly = options.transactions === true;
 const attacks = options.attack ?? (options.archive === true ? Object.keys(ATTACKS) : undefined);
+/** The longest wait of each kind of client in all runs. */
+const waitsMs = new Map<string, number>();
+const minority =
+  (options.minority ?? options.fault ?? options.check)
+    ? {
+        faults: options.fault,
+        checks: options.check,
+        onWait: (kind: string, ms: number) =>
+          waitsMs.set(kind, Math.max(ms, waitsMs.get(kind) ?? 0)),
+      }
+    : undefined;
 const isProduct =
+  minority !== undefined ||
   options.product === true ||
   isKafkaOnly ||
   isGrowthOnly ||
@@ -119,10 +139,11 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     isSettingsOnly,
     isTransactionsOnly,
     attacks,
+    minority,
   });
   for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
   const verdict = violations.length === 0 ? "ok" : "FAILED";
-  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly, isSettingsOnly })}`;
+  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly, isSettingsOnly, minority })}`;
   process.stdout.write(`seed ${seed}: ${verdict} (${facts})\n`);
   for (const text of violations.slice(0, VIOLATIONS_SHOWN)) process.stdout.write(`  ${text}\n`);
   return violations;
@@ -130,12 +151,17 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka, --growth, --settings, --transactions or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth, --settings, --transactions, --minority or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }
-if (attacks?.some((name) => !Object.hasOwn(ATTACKS, name))) {
-  process.stderr.write(`No such attack: there are\n  ${Object.keys(ATTACKS).join("\n  ")}\n`);
+for (const [flag, known] of [
+  ["attack", ATTACKS],
+  ["fault", LASTING_FAULTS],
+  ["check", CHECKS],
+] as const) {
+  if ((options[flag] ?? []).every((name) => Object.hasOwn(known, name))) continue;
+  process.stderr.write(`No such ${flag}: there are\n  ${Object.keys(known).join("\n  ")}\n`);
   process.exit(2);
 }
 const first =
@@ -154,5 +180,7 @@ for (let seed = first; seed < first + count && performance.now() < endMs; seed +
   else failed += 1;
 }
 for (const name of [...totals.keys()].sort()) process.stdout.write(`${totals.get(name)} ${name}\n`);
+for (const [kind, ms] of [...waitsMs].sort())
+  process.stdout.write(`longest wait: ${kind}, ${(ms / 1_000).toFixed(1)} s\n`);
 process.stdout.write(`${passed} passed, ${failed} failed\n`);
 process.exitCode = failed === 0 ? 0 : 1;

@@ -68,6 +68,8 @@ export class SimLifeClock implements Clock {
   readonly #wall: { offsetUs: number };
   readonly #cancels = new Set<() => void>();
   #isOver = false;
+  /** The events that wait while the process is frozen. */
+  #deferred: (() => void)[] | undefined;
 
   /** @param wall what the machine's wall clock is ahead; may be changed while it runs */
   constructor(base: SimClock, wall: { offsetUs: number }) {
@@ -89,12 +91,33 @@ export class SimLifeClock implements Clock {
       cancelBase();
       this.#cancels.delete(cancel);
     };
-    const cancelBase = this.#base.schedule(delayMs, () => {
-      this.#cancels.delete(cancel);
-      callback();
-    });
+    const fire = () => {
+      if (this.#cancels.delete(cancel)) callback();
+    };
+    const cancelBase = this.#base.schedule(delayMs, () => this.whenRunning(fire));
     this.#cancels.add(cancel);
     return cancel;
+  }
+
+  get isFrozen(): boolean {
+    return this.#deferred !== undefined;
+  }
+
+  /** Suspends the process, as SIGSTOP does. Time continues to pass. */
+  freeze(): void {
+    this.#deferred ??= [];
+  }
+
+  /** Resumes the process, which handles the deferred events in their order. */
+  thaw(): void {
+    for (const event of this.#deferred ?? []) this.schedule(0, event);
+    this.#deferred = undefined;
+  }
+
+  /** Handles an event at once, or defers it if the process is frozen. */
+  whenRunning(event: () => void): void {
+    if (this.#deferred === undefined) event();
+    else this.#deferred.push(event);
   }
 
   /** The machine stops: nothing fires any more. */

@@ -314,7 +314,10 @@ export class Machine {
     const isFile = op === "write" && path.startsWith(TOPICS_DIR);
     const delayMs =
       (DISK_MS_MIN + this.#random() * spreadMs) * this.slowness + (isFile ? this.fileDelayMs : 0);
-    return new Promise((resolve) => this.#parts.clock.schedule(delayMs, resolve));
+    const { life } = this;
+    return new Promise((resolve) =>
+      this.#parts.clock.schedule(delayMs, life ? () => life.clock.whenRunning(resolve) : resolve),
+    );
   }
 
   /** No simulated fault loses synced data on a majority, so a replica that reports such a loss is wrong. */

@@ -51,6 +51,8 @@ export interface NetworkPort {
   readonly isOver: boolean;
   /** This life ends: nothing is sent or told any more. */
   end(): void;
+  /** Handles an event at once, or defers it if the process is frozen. */
+  whenRunning(event: () => void): void;
   hasDialled(address: string): boolean;
   /** The connection to whatever was at that address is of no use any more. */
   broke(address: string): void;
@@ -262,7 +264,7 @@ export class SimNetwork {
         this.trace(`gone ${from.name}>${target.name} ${item.label}`);
       } else {
         this.trace(`came ${from.name}>${target.name} ${item.label}`);
-        item.arrive();
+        target.whenRunning(item.arrive);
       }
     });
   }

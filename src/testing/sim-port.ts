@@ -4,18 +4,23 @@ import type { HttpConnection, StreamHandler } from "../http/stream.ts";
 import { crc32 } from "../platform/crc32.ts";
 import type { RaftEnvelope } from "../raft/state-machine.ts";
 import { addLength, SimCalls } from "./sim-calls.ts";
+import { SimLifeClock } from "./sim-clock.ts";
 import { copyEnvelope, deliverEnvelope } from "./sim-envelopes.ts";
 import type { NetworkPort, SimNetwork } from "./sim-network.ts";
 
 /** A peer that was not heard of for so long is taken to be down, in milliseconds. */
 const SILENCE_MS_MAX = 3_000;
 const PING_MS = 1_000;
+/** After this many pings without a response, the connections to a peer are closed, as in `rpc/peer/raft-stream.ts`. */
+const UNANSWERED_PINGS_MAX = 2;
 const PING_BYTES = 32;
 /** Between two attempts to dial a peer that does not answer. */
 const REDIAL_MS = 200;
 
 interface Peer {
   heardMs?: number;
+  /** The pings that were sent since the peer became unable to respond. */
+  unansweredCount: number;
   clockOffsetUs?: number;
   /** Nothing is dialled before. */
   redialMs: number;
@@ -71,6 +76,8 @@ export class SimPort implements NodeNetwork, NetworkPort {
     if (nodeId === this.#self().nodeId) return true;
     const peer = this.#peers.get(nodeId);
     if (peer === undefined) return undefined;
+    // A peer is up only if messages pass in both directions.
+    if (peer.unansweredCount > UNANSWERED_PINGS_MAX && this.#isBlocked(peer)) return false;
     const nowMs = this.clock.monotonicMs();
     return peer.heardMs !== undefined && nowMs - peer.heardMs < SILENCE_MS_MAX;
   }
@@ -89,6 +96,11 @@ export class SimPort implements NodeNetwork, NetworkPort {
     this.peers.end();
   }
 
+  whenRunning(event: () => void): void {
+    if (this.clock instanceof SimLifeClock) this.clock.whenRunning(event);
+    else event();
+  }
+
   hasDialled(address: string): boolean {
     for (const peer of this.#peers.values()) if (peer.address === address) return true;
     return this.peers.hasDialled(address);
@@ -96,10 +108,12 @@ export class SimPort implements NodeNetwork, NetworkPort {
 
   broke(address: string): void {
     if (this.isOver) return;
-    this.peers.broke(address);
-    for (const [nodeId, peer] of this.#peers) {
-      if (peer.address === address) this.#unreachable(nodeId);
-    }
+    this.whenRunning(() => {
+      this.peers.broke(address);
+      for (const [nodeId, peer] of this.#peers) {
+        if (peer.address === address) this.#unreachable(nodeId);
+      }
+    });
   }
 
   #send(nodeId: string, envelope: RaftEnvelope): boolean {
@@ -185,6 +199,10 @@ export class SimPort implements NodeNetwork, NetworkPort {
   #pingOne(nodeId: string): void {
     const target = this.#dial(nodeId);
     if (target === undefined) return;
+    const peer = this.#peer(nodeId);
+    peer.unansweredCount = this.#isBlocked(peer) ? peer.unansweredCount + 1 : 0;
+    const missedCount = peer.unansweredCount - 1;
+    if (missedCount > 0 && missedCount % UNANSWERED_PINGS_MAX === 0) this.broke(target.address);
     const self = this.#self();
     const carry = (from: SimPort, to: SimPort, arrive: () => void) =>
       this.network.transit(from, to, { bytes: PING_BYTES, label: "ping", arrive });
@@ -199,10 +217,19 @@ export class SimPort implements NodeNetwork, NetworkPort {
     });
   }
 
+  /** A slow or lossy link does not count, because real pings have their own connection and are retransmitted. */
+  #isBlocked({ address = "" }: Peer): boolean {
+    const { network, name } = this;
+    const target = network.at(address);
+    if (target === undefined) return false;
+    const isFrozen = target.clock instanceof SimLifeClock && target.clock.isFrozen;
+    return isFrozen || network.isCut(name, target.name) || network.isCut(target.name, name);
+  }
+
   #peer(nodeId: string): Peer {
     const known = this.#peers.get(nodeId);
     if (known !== undefined) return known;
-    const made: Peer = { redialMs: 0 };
+    const made: Peer = { redialMs: 0, unansweredCount: 0 };
     this.#peers.set(nodeId, made);
     return made;
   }

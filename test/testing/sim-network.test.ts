@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Clock } from "../../src/base/environment.ts";
 import { hasReason, ProglogError } from "../../src/base/errors.ts";
 import type { CopyPiece, JoinRequest, PeerHost } from "../../src/cluster/peers/peers.ts";
 import type { RaftEnvelope } from "../../src/raft/state-machine.ts";
-import { SimClock } from "../../src/testing/sim-clock.ts";
+import { SimClock, SimLifeClock } from "../../src/testing/sim-clock.ts";
 import { copyEnvelope } from "../../src/testing/sim-envelopes.ts";
 import { GOOD_LINK, type LinkSettings, SimNetwork } from "../../src/testing/sim-network.ts";
 import { SimPort } from "../../src/testing/sim-port.ts";
@@ -123,8 +124,8 @@ class NetworkFixture {
     this.network = new SimNetwork({ clock: this.clock, random: makeRandom(seed), trace });
   }
 
-  machine(name: string, host = new Host(name)): Machine {
-    const port = new SimPort(this.network, { name, address: `${name}:1`, clock: this.clock });
+  machine(name: string, host = new Host(name), clock: Clock = this.clock): Machine {
+    const port = new SimPort(this.network, { name, address: `${name}:1`, clock });
     port.attach({ host, addressOf: (nodeId) => `${nodeId}:1` });
     return { host, port };
   }
@@ -291,7 +292,25 @@ test("who was heard of lately is up, and clocks are compared", async () => {
   world.network.cut("b", "a");
   await world.clock.advance(5_000);
   assert.equal(a.port.isUp("b"), false);
-  assert.equal(b.port.isUp("a"), true);
+  assert.equal(b.port.isUp("a"), false, "messages must pass in both directions");
+});
+
+test("a frozen machine is found unreachable, and handles its messages and timers when it is thawed", async () => {
+  const world = new NetworkFixture();
+  const a = world.machine("a");
+  const clock = new SimLifeClock(world.clock, { offsetUs: 0 });
+  const b = world.machine("b", new Host("b"), clock);
+  const fired: string[] = [];
+  clock.schedule(10, () => cancel());
+  const cancel = clock.schedule(20, () => fired.push("canceled"));
+  clock.schedule(30, () => fired.push("due"));
+  clock.freeze();
+  for (const number of [1, 2]) a.port.transport.send("b", envelope(number));
+  await world.clock.advance(3_500);
+  assert.deepEqual([numbers(b), fired, a.host.lost], [[], [], ["b"]]);
+  clock.thaw();
+  await world.clock.advance(10);
+  assert.deepEqual([numbers(b), fired, a.port.isUp("b")], [[1, 2], ["due"], true]);
 });
 
 test("calls are answered, with the peer's own errors", async () => {

@@ -145,11 +145,11 @@ export class Cluster {
     return server && this.#nodes.get(server);
   }
 
-  /** Adds a machine for clients. They try the servers in turn, starting at a random one. */
-  addHost(name: string): Host {
+  /** Adds a machine for clients. They try the servers in turn, starting at the index `first`. */
+  addHost(name: string, first = integerFrom(this.#random, 0, this.machines.length - 1)): Host {
     const port = new SimPort(this.network, { name, address: name, clock: this.clock });
     const urls = this.machines.map(({ address }) => `http://${address}`);
-    urls.push(...urls.splice(0, integerFrom(this.#random, 0, urls.length - 1)));
+    urls.push(...urls.splice(0, first));
     const host = new Host(port, urls);
     this.hosts.push(host);
     return host;
@@ -181,10 +181,18 @@ export class Cluster {
     const others = this.machines.map((machine) => machine.name).filter((other) => other !== name);
     if (isHeard) for (const other of others) this.network.cut(other, name);
     else this.network.partition([[name], others]);
-    const isolation = { address, untilUs: Number.POSITIVE_INFINITY };
-    if (others.length > 0) this.#isolations.push(isolation);
+    const endIsolation = this.recordIsolation(address);
     return () => {
       this.network.heal();
+      endIsolation();
+    };
+  }
+
+  /** Records for {@link wasIsolated} that a server does not hear its peers. @returns what records the end of that */
+  recordIsolation(address: string): () => void {
+    const isolation = { address, untilUs: Number.POSITIVE_INFINITY };
+    if (this.machines.length > 1) this.#isolations.push(isolation);
+    return () => {
       isolation.untilUs = this.clock.wallUs() + REJOIN_MS * 1_000;
     };
   }
@@ -286,10 +294,11 @@ export class Host {
   async request(
     url: string,
     token: string,
-    { method = "GET", headers = {}, body }: PlainRequest = {},
+    { method = "GET", headers = {}, body, timeout }: PlainRequest = {},
   ): Promise<PlainResponse | undefined> {
     const late = new AbortController();
-    const cancel = this.port.clock.schedule(TIMEOUT_MS, () => late.abort());
+    const abort = () => late.abort();
+    const cancel = timeout?.(abort) ?? this.port.clock.schedule(TIMEOUT_MS, abort);
     try {
       const response = await simFetch(this.http, url, {
         method,
@@ -311,6 +320,8 @@ export interface PlainRequest {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
+  /** Replaces the timer of {@link TIMEOUT_MS}. @returns what cancels it */
+  readonly timeout?: (abort: () => void) => () => void;
 }
 
 export interface PlainResponse {

@@ -17,6 +17,7 @@ import {
   KAFKA_FEATURES,
   TRANSACTION_FEATURES,
 } from "./features.ts";
+import { type MinorityOptions, minorityFeatures } from "./minority/features.ts";
 import { simulateProcess } from "./process.ts";
 import { observeSteps } from "./transactions/steps.ts";
 
@@ -36,6 +37,7 @@ const LAZY_MODULES = [
     "keys/keys",
     "keys/partitioned-keys",
     "values/schema",
+    "transactions/run",
   ].map((name) => `npm/gen/sdk/${name}.js`),
   "src/archive/folder-store.ts",
   "src/kafka/kafka-server.ts",
@@ -54,6 +56,8 @@ export interface ProductOptions {
   readonly script?: Feature;
   /** Runs only {@link archiveFeatures}, with these attacks. */
   readonly attacks?: readonly string[] | undefined;
+  /** Runs only {@link minorityFeatures}, on three or five servers. */
+  readonly minority?: MinorityOptions | undefined;
   /** A file that gets every command, fault and violation. */
   readonly tracePath?: string;
   readonly logger?: (machine: string) => Logger;
@@ -69,8 +73,9 @@ export interface ProductResult {
 
 export function serverCountOf(
   seed: number,
-  { isKafkaOnly, isSettingsOnly }: ProductOptions = {},
+  { isKafkaOnly, isSettingsOnly, minority }: ProductOptions = {},
 ): number {
+  if (minority !== undefined) return seed % 2 === 0 ? 3 : 5;
   return isKafkaOnly || isSettingsOnly || seed % 2 === 0 ? 3 : 1;
 }
 
@@ -136,7 +141,8 @@ export async function runProduct(
   return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
 }
 
-function featuresOf(options: ProductOptions): readonly Feature[] {
+function featuresOf(world: ActorContext, options: ProductOptions): readonly Feature[] {
+  if (options.minority !== undefined) return minorityFeatures(world, options.minority);
   if (options.script !== undefined) return [options.script];
   if (options.attacks !== undefined) return archiveFeatures(options.attacks);
   if (options.isSettingsOnly) return [SETTINGS];
@@ -150,10 +156,10 @@ async function play(world: ActorContext, options: ProductOptions): Promise<void>
   for (const machine of machines) machine.start();
   while (!machines.every(isRunning)) await world.sleep(20);
   const { actors } = world;
-  actors.push(...featuresOf(options).map((feature) => feature.create(world)));
+  actors.push(...featuresOf(world, options).map((feature) => feature.create(world)));
   for (const actor of actors) await actor.prepare?.();
-  // Scripts and attacks on the archive end the run themselves.
-  if (options.attacks === undefined && options.script === undefined)
+  // Scripts, attacks on the archive and faulty minorities end the run themselves.
+  if ((options.attacks ?? options.script ?? options.minority) === undefined)
     world.cluster.clock.schedule(WORK_MS, () => {
       world.isEnding = true;
     });

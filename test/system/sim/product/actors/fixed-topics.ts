@@ -1,3 +1,4 @@
+import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
 import { Action } from "../../../../../src/gen/proglog/v1/access_service_pb.ts";
 import type { Feature } from "../actor-context.ts";
 import { tidyTopics } from "../topics.ts";
@@ -10,12 +11,14 @@ export const FIXED_TOPICS: Feature = {
     return {
       async prepare() {
         await tidyTopics(world, admin);
-        const grants = [{ topic: "*", actions: [Action.PRODUCE, Action.CONSUME] }];
-        world.applicationToken = (
-          await admin.access.createToken({ name: "application", grants })
-        ).secret;
+        world.applicationToken = await createApplicationToken(admin);
       },
       async run() {},
     };
   },
 };
+
+export async function createApplicationToken({ access }: ServerConnection): Promise<string> {
+  const grants = [{ topic: "*", actions: [Action.PRODUCE, Action.CONSUME] }];
+  return (await access.createToken({ name: "application", grants })).secret;
+}

@@ -5,9 +5,8 @@ import { ConnectionClosed, WireClient } from "../../../../kafka/support/wire-cli
 import type { ActorContext } from "../actor-context.ts";
 import { type Host, TIMEOUT_MS } from "../cluster.ts";
 import type { TopicHistory } from "../history.ts";
+import { type BrokerPolicy, randomBrokers } from "./broker-policy.ts";
 
-/** Much less than Java's five minutes, so that a client learns of a new leader while requests hang at the old one. */
-const METADATA_AGE_MS_MAX = 1_500;
 const METADATA_AGE_MS_MIN = 100;
 
 /** A partition as Metadata has described it. */
@@ -51,6 +50,7 @@ interface Link {
 /** The connections and the metadata of one Kafka client. */
 export class KafkaClient {
   readonly world: ActorContext;
+  readonly policy: BrokerPolicy;
   /** A server has refused its token. */
   isRejected = false;
   readonly #host: Host;
@@ -63,7 +63,14 @@ export class KafkaClient {
   #refreshing: Promise<void> | undefined;
 
   /** @param topics those whose metadata it follows */
-  constructor(world: ActorContext, host: Host, token: string, topics: readonly string[] = []) {
+  constructor(
+    world: ActorContext,
+    host: Host,
+    token: string,
+    topics: readonly string[] = [],
+    policy = randomBrokers(world),
+  ) {
+    this.policy = policy;
     this.world = world;
     this.#host = host;
     this.#token = token;
@@ -73,7 +80,8 @@ export class KafkaClient {
   /** The partitions of a topic as last heard. If that is outdated, a refresh begins. */
   placesOf(name: string): readonly Place[] {
     const ageMs = this.world.cluster.clock.monotonicMs() - this.#refreshedMs;
-    if (ageMs > (this.#isStale ? METADATA_AGE_MS_MIN : METADATA_AGE_MS_MAX)) void this.refresh();
+    if (ageMs > (this.#isStale ? METADATA_AGE_MS_MIN : this.policy.metadataAgeMsMax))
+      void this.refresh();
     return this.#places.get(name) ?? [];
   }
 
@@ -98,7 +106,7 @@ export class KafkaClient {
     this.#isStale = true;
   }
 
-  /** Asks any server for metadata. That may be older than what the client has, because there are no leader epochs. */
+  /** Asks a broker for metadata. That may be older than what the client has, because there are no leader epochs. */
   refresh(): Promise<void> {
     this.#refreshing ??= this.#askForMetadata().finally(() => {
       this.#refreshedMs = this.world.cluster.clock.monotonicMs();
@@ -118,7 +126,7 @@ export class KafkaClient {
     { version = spec.last, timeoutMs = TIMEOUT_MS, purpose = "" } = {},
   ): Promise<Response | undefined> {
     const link = this.#linkTo(address, purpose);
-    const cancel = this.world.cluster.clock.schedule(timeoutMs, () => link?.wire.close());
+    const cancel = this.policy.startTimeout(address, timeoutMs, () => link?.wire.close());
     try {
       if (link === undefined) await this.world.sleep(1);
       else if (await link.authenticated) return await link.wire.call(spec, request, version);
@@ -127,6 +135,7 @@ export class KafkaClient {
     } finally {
       cancel();
     }
+    this.policy.onDisconnected(address);
     this.distrust();
     return undefined;
   }
@@ -143,12 +152,13 @@ export class KafkaClient {
 
   async #askForMetadata(): Promise<void> {
     this.#isStale = false;
-    const { address } = this.world.pick(this.world.cluster.machines);
+    const address = this.policy.pickBroker();
     const request = { topics: Array.from(this.#topics, (name) => ({ name })) };
     const response = await this.call(address, METADATA, request, { purpose: "metadata" });
     const addresses = new Map(
       response?.brokers.map(({ nodeId, host, port }) => [nodeId, `${host}:${port}`]),
     );
+    if (addresses.size > 0) this.policy.onListed([...addresses.values()]);
     for (const topic of response?.topics ?? []) {
       const { topicId, partitions } = topic;
       const name = topic.name ?? "";

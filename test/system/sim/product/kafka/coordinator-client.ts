@@ -62,7 +62,7 @@ export class CoordinatorClient {
   }
 
   async #findCoordinator(): Promise<string | undefined> {
-    const { address } = this.client.world.pick(this.client.world.cluster.machines);
+    const address = this.client.policy.pickBroker();
     const request = { keyType: KEY_TYPES[this.#kind], coordinatorKeys: [this.#key] };
     const response = await this.client.call(address, FIND_COORDINATOR, request, {
       purpose: "metadata",

@@ -12,9 +12,6 @@ import { codeOf, type KafkaClient, type Place } from "./client.ts";
 /** The last version that addresses topics by name. */
 export const PRODUCE_BY_NAME = 12;
 
-/** Less than the client's timeout, so that the server's can be seen too. */
-const SERVER_TIMEOUT_MS = 2_500;
-
 /** An attribute of a batch. */
 const TRANSACTIONAL = 16;
 
@@ -49,7 +46,7 @@ export async function produceOnce(
   const attributes = (codec.attributes ?? 0) | (transactionalId === undefined ? 0 : TRANSACTIONAL);
   const batch = batchOf(records.map(toRecord), { ...options, ...codec, attributes });
   const topicData = [{ name, topicId, partitionData: [{ index, records: batch }] }];
-  const request = { transactionalId, acks, timeoutMs: SERVER_TIMEOUT_MS, topicData };
+  const request = { transactionalId, acks, timeoutMs: client.policy.serverTimeoutMs, topicData };
   const response = await client.call(address, PRODUCE, request, { version });
   const result = response?.responses[0]?.partitionResponses[0];
   const code = result && codeOf(result);

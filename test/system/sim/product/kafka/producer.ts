@@ -24,7 +24,7 @@ export class Producer {
     this.#purgesTopics = purgesTopics;
     this.client = new KafkaClient(world, host, world.applicationToken, RECORD_TOPICS);
     this.#version = purgesTopics ? PRODUCE.last : world.pick([PRODUCE_BY_NAME, PRODUCE.last]);
-    this.id = this.#initialize();
+    this.id = initProducerId(this.client);
   }
 
   /** Sends some batches to any partition of a topic. */
@@ -54,17 +54,16 @@ export class Producer {
     const sent = Array.from({ length }, () => partition.send(newRecords(world, place)));
     return (await Promise.all(sent)).every(Boolean);
   }
+}
 
-  async #initialize(): Promise<number> {
-    const { client } = this;
-    const { world } = client;
-    for (await client.refresh(); ; await world.sleep(100)) {
-      const { address } = world.pick(world.cluster.machines);
-      const response = await client.call(address, INIT_PRODUCER_ID, { transactionalId: null });
-      if (response?.errorCode === 0) return response.producerId;
-      if (response !== undefined)
-        client.expect("InitProducerId", codeOf(response), ["COORDINATOR_LOAD_IN_PROGRESS"]);
-    }
+/** Retries until a broker assigns an ID. */
+export async function initProducerId(client: KafkaClient): Promise<number> {
+  for (await client.refresh(); ; await client.world.sleep(100)) {
+    const address = client.policy.pickBroker();
+    const response = await client.call(address, INIT_PRODUCER_ID, { transactionalId: null });
+    if (response?.errorCode === 0) return response.producerId;
+    if (response !== undefined)
+      client.expect("InitProducerId", codeOf(response), ["COORDINATOR_LOAD_IN_PROGRESS"]);
   }
 }
 

@@ -68,7 +68,7 @@ export class Reader {
       replicaId: -1,
       isolationLevel,
       topics: [{ name, partitions }],
-      timeoutMs: 2_500,
+      timeoutMs: this.#client.policy.serverTimeoutMs,
     };
     const response = await this.#client.call(leader, LIST_OFFSETS, request);
     const found = response?.topics[0]?.partitions[0];
@@ -100,7 +100,9 @@ export class Reader {
     const world = this.#world;
     const sinceUs = world.nowUs;
     // Small limits cut responses short, which must not skip records.
-    const [maxBytes, partitionMaxBytes] = [world.pick([300, 1e6, 1e6]), world.pick([1, 200, 1e6])];
+    const [maxBytes, partitionMaxBytes] = this.#client.policy.hasSmallFetches
+      ? [world.pick([300, 1e6, 1e6]), world.pick([1, 200, 1e6])]
+      : [1e6, 1e6];
     const byTopic = [...Map.groupBy(cursors, ({ place }) => place.topicId)];
     const topics = byTopic.map(([topicId, some]) => ({
       topicId,
