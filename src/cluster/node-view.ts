@@ -363,7 +363,9 @@ export class NodeView implements ClusterView {
     const { voters } = raft.conf;
     // One that is alone answers for itself, also when it cannot lead.
     if (voters.length === 1 && voters[0] === replicaId) return HERE;
-    if (raft.isLeaderReady) return { kind: "here", term: raft.term };
+    // A cut-off leader is about to step down. A write that it accepted would wait, and end with an unknown outcome.
+    const isCutOff = raft.freshness.isStale && raft.isIsolated;
+    if (raft.isLeaderReady && !isCutOff) return { kind: "here", term: raft.term };
     // After a start with many partitions, its election may not have begun yet.
     if (raft.leaderReplicaId === undefined) raft.wake();
     const isReadable = need === "replica" && raft.appliedIndex > 0;
