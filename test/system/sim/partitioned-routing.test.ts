@@ -17,14 +17,14 @@ import {
 } from "./partitioned-clients.ts";
 
 // Goal: a server whose cluster metadata is behind does not route a request by the partitions of a deleted topic.
-// Method: the server cannot reach the leader of the catalogue until the requests have been in flight for a while.
+// Method: the server's disk stalls until the requests have been in flight for a while.
 
 /** Creates a topic, and deletes `events` first if it has that name. One server learns of that late. */
 async function createUnseen(world: PartitionedClients, topic: string, settings: object) {
   // The replicas of `events` are still being created.
   await world.sleep(1_000);
   const { cluster } = world;
-  const { administratorToken: token, machines, network } = cluster;
+  const { administratorToken: token, machines } = cluster;
   const leader = machines.find((machine) => {
     const view = cluster.nodeOf(machine)?.cluster;
     return view?.routePartition({ topic: CLUSTER_TOPIC_NAME }, "leader").kind === "here";
@@ -38,13 +38,13 @@ async function createUnseen(world: PartitionedClients, topic: string, settings: 
     .flatMap((partition) => keysIn(partition).slice(0, 4));
   const host = cluster.addHost("unlucky");
   const at = ({ address }: typeof leader) => host.connection(`http://${address}`, token).transport;
-  network.partition([[leader.name], [stale.name]]);
+  const release = stale.disk.hold({ op: "write" });
   const topics = createClient(TopicService, at(leader));
   if (topic === "events") await topics.deleteTopic({ topic });
   await topics.createTopic({ topic, settings: { replicationFactor: 1, ...settings } });
   await world.sleep(200);
   // A server holds requests back for a second while it expects changes of the catalogue.
-  cluster.clock.schedule(2_500, () => network.heal());
+  cluster.clock.schedule(2_500, release);
   return { keys, log: createClient(LogService, at(stale)) };
 }
 
