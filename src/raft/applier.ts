@@ -133,7 +133,7 @@ export class Applier<O, C> {
   }
 
   /**
-   * Applies the leader's own entries up to `commit` without waiting for its journal: the followers alone are a majority that
+   * Applies entries that were proposed here, up to `commit`, without waiting for the journal: the others are a majority that
    * has synced them (ADR 83). Their bytes stay in the proposal budget until they are written, which bounds the lead.
    *
    * Only commands that can share an entry qualify. Others, such as trims, change files by themselves.

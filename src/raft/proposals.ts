@@ -306,6 +306,11 @@ export class ProposalQueue<O, C> {
     this.#tellDrained();
   }
 
+  /** Rejects the proposals that wait for memory. */
+  rejectWaiting(errorOf: () => ProglogError): void {
+    for (const proposal of this.#waiting) this.#abandon(proposal, errorOf());
+  }
+
   /** Rejects all proposals that were made at that tick or earlier, since no entry makes progress. */
   rejectSince(tick: number, error: ProglogError): void {
     const proposed = this.#proposed.flatMap(({ batch }) => batch);

@@ -590,7 +590,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       assert(ready.commitLast <= this.hardState.commit, "An uncommitted entry would be applied");
       this.#applier.commit(ready.commitLast, ready.applyJob);
     }
-    if (this.#isLeader && !this.#writer.isHeld) this.#applier.applyEarly(this.hardState.commit);
+    if (this.#proposals.proposedCount > 0 && !this.#writer.isHeld)
+      this.#applier.applyEarly(this.hardState.commit);
     return true;
   }
 
@@ -606,6 +607,9 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#role = role;
     this.#isLeader = role === CoreRole.leader;
     this.leaderReplicaId = leader === 0 ? undefined : leader;
+    // The memory that they wait for may be held by a stalled disk.
+    if (!this.#isLeader && !this.#isOnlyVoter)
+      this.#proposals.rejectWaiting(() => this.#notLeader());
     this.#unquiesce();
     this.#hasNews = true;
     this.#changed();
@@ -1206,7 +1210,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** True while the disk has no room for entries that are applied already. */
   get isJournalBlocked(): boolean {
-    return this.#writer.isHeld && !this.#applier.isJournalled(this.appliedIndex);
+    const isFull = this.#writer.isHeld || this.#journal.isDiskFull;
+    return isFull && !this.#applier.isJournalled(this.appliedIndex);
   }
 
   /** Term, vote and commit index, as the journal has them when all writes in progress are done. */

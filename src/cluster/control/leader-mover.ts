@@ -103,7 +103,13 @@ export class LeaderMover {
     const voters = raft.conf.voters.filter(isFitter);
     if (voters.length === 0) return undefined;
     const { commit } = raft.hardState;
-    const candidates = (raft.status()?.progress ?? [])
+    const progress = raft.status()?.progress ?? [];
+    // A link that still carries a snapshot is congested by it, and the next leader's link would be too.
+    const isCongested = progress.some(
+      ({ state, replicaId }) => state === "snapshot" && fitness.isSeparatedFrom(nodeOf(replicaId)),
+    );
+    if (isCongested && fitness.own === Fitness.separated) return undefined;
+    const candidates = progress
       .filter(({ replicaId }) => voters.includes(replicaId))
       .filter(({ state, match }) => state === "replicate" || match >= commit)
       .map(({ replicaId, match }) => ({ replicaId, match, nodeId: nodeOf(replicaId) }));

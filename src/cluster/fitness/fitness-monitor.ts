@@ -83,6 +83,10 @@ export class FitnessMonitor implements NodeFitness {
     return this.of(nodeId) === Fitness.stalled;
   }
 
+  isSeparatedFrom(nodeId: string): boolean {
+    return this.#links.broken.includes(nodeId);
+  }
+
   get arePeersHung(): boolean {
     return (this.#disk.peersMs ?? 0) >= HUNG_PEERS_MS;
   }

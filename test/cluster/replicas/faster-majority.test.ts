@@ -77,3 +77,47 @@ test("a leader is ahead of its journal by no more than its memory for appends", 
   Object.assign(cluster.syncMs, { a: 10 });
   await cluster.run(Promise.all(calls));
 });
+
+for (const ending of ["gets room", "is restarted"]) {
+  test(`a leader whose full journal refuses acknowledged entries has them when it ${ending}`, async () => {
+    const cluster = await SlowDisks.of();
+    const { fs, failures } = cluster.server("a");
+    Object.assign(cluster.syncMs, { a: STALLED });
+    fs.failNext({ op: "write", path: /\.wal$/, times: 1_000 }, "ENOSPC");
+    for (const text of "xyz") await cluster.append(TOPIC, text);
+    Object.assign(cluster.syncMs, { a: 0 });
+    assert.equal(await cluster.run(replicaOf(cluster, "a").checkpoint()), false);
+    assert.equal(storedBytes(cluster), 0);
+    if (ending === "gets room") fs.clearFaults();
+    else {
+      await cluster.stop("a");
+      assert.equal(storedBytes(cluster), 0);
+      await cluster.start("a");
+    }
+    await cluster.clock.advance(15_000);
+    assert.equal(await cluster.run(replicaOf(cluster, "a").checkpoint()), true);
+    assert.equal(replicaOf(cluster, "a").machine.state.nextOffset, 3);
+    assert.deepEqual(failures, []);
+  });
+}
+
+test("appends that wait for memory at a stalled leader are refused when its leadership moves", async () => {
+  const cluster = await SlowDisks.of("abc", { settings: { topicInFlightBytesMax: 5_000 } });
+  Object.assign(cluster.syncMs, { a: STALLED });
+  const topic = cluster.node("a").topics.topic(TOPIC);
+  const produce = () => topic.produce({ records: texts("x".repeat(900)) });
+  const calls = Promise.all(Array.from({ length: 20 }, produce));
+  await assert.rejects(cluster.run(calls, 4_500), { reason: "NOT_LEADER" });
+});
+
+test("a stalled leader acknowledges an append that its successor commits", async () => {
+  const cluster = await SlowDisks.of();
+  Object.assign(cluster.syncMs, { a: STALLED, c: 80 });
+  const call = cluster
+    .node("a")
+    .topics.topic(TOPIC)
+    .produce({ records: texts("x") });
+  await cluster.clock.advance(20);
+  await cluster.lead(TOPIC, "b");
+  await cluster.run(call, 1_000);
+});
