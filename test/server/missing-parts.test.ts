@@ -21,7 +21,7 @@ writeFileSync(
   PRELOAD,
   `WebAssembly.Instance = new Proxy(WebAssembly.Instance, {
     construct(Instance, args) {
-      if (/codec-module|wasm-module/.test(new Error().stack)) throw new RangeError("Out of memory");
+      if (/loadCodecs|openRaftCore/.test(new Error().stack)) throw new RangeError("Out of memory");
       return new Instance(...args);
     },
   });`,
@@ -96,6 +96,7 @@ test("without the Raft module, a server neither joins a cluster nor starts as a 
   await (await RealServer.start(dir, ["--join", seed.address])).kill();
   await seed.stop();
   await assertRefused("serve", "--listen", seed.address, "--data-dir", seedDir);
+  await assertRefused("backup", join(root, "rescue"), "--from-dir", seedDir);
 });
 
 test("without SQLite, a server refuses to use a directory that it cannot lock", {
