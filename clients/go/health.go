@@ -24,7 +24,7 @@ const (
 	firstProbeTime = 500 * time.Millisecond
 	witnessTime    = 2 * time.Second
 	graceTime      = time.Second
-	// recheckTime replaces the first and the third limit for an address that was found silent within silentTime.
+	// recheckTime replaces the first and the third limit for an address that is suspect, or was silent within silentTime.
 	recheckTime = 100 * time.Millisecond
 	silentTime  = 30 * time.Second
 	// lateTime is the last part of each limit. After a pause of the process, it lets responses be read.
@@ -54,6 +54,8 @@ type health struct {
 	mu       sync.Mutex
 	records  map[string]*healthRecord
 	failedAt time.Time
+	// leaderLostAt is when a server last reported that the leader had not responded to a forwarded call.
+	leaderLostAt time.Time
 }
 
 type healthRecord struct {
@@ -90,10 +92,20 @@ func (h *health) heard(url string) {
 }
 
 // failed notes that a call has found a server unavailable.
-func (h *health) failed() {
+func (h *health) failed(err *Error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.failedAt = time.Now()
+	if err.Reason == ReasonNoQuorum && err.Metadata["leaderId"] != "" {
+		h.leaderLostAt = h.failedAt
+	}
+}
+
+// isSuspect reports whether an address may be that of a leader that was just lost.
+func (h *health) isSuspect(record healthRecord) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return record.heardAt.Before(h.leaderLostAt) && time.Since(h.leaderLostAt) < failoverTime
 }
 
 // watch returns the context for a call to url, which ends if the address fails a check. If it has already ended, the
@@ -111,7 +123,7 @@ func (h *health) watch(ctx context.Context, url string, c *call) (context.Contex
 	// A repeated creation may fail because of its own first attempt.
 	isUnsafe := c.isUnsafe || strings.Contains(c.method, "/Create")
 	record, failedAt := h.snapshot(url)
-	if !record.silentAt.IsZero() || isUnsafe && time.Since(record.heardAt) > recentTime {
+	if !record.silentAt.IsZero() || h.isSuspect(record) || isUnsafe && time.Since(record.heardAt) > recentTime {
 		check()
 	}
 	if isUnsafe {
@@ -206,7 +218,7 @@ func (h *health) findFault(url string) error {
 	}
 	hasAnswered := func() bool { return !slices.Contains(pending, url) }
 	first, grace := firstProbeTime, graceTime
-	isRecheck := time.Since(before.silentAt) < silentTime
+	isRecheck := h.isSuspect(before) || time.Since(before.silentAt) < silentTime
 	if isRecheck {
 		first, grace = recheckTime, recheckTime
 	}

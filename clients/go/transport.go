@@ -276,7 +276,7 @@ func (t *transport) attemptAt(
 	if err == nil {
 		t.health.heard(server)
 	} else if err.isUnavailable() {
-		t.health.failed()
+		t.health.failed(err)
 	}
 	return header, err
 }

@@ -12,9 +12,11 @@
  * Any successful response of the address ends the check. The records are plain data, and every timer and promise belongs
  * to one call, because the requests of a Cloudflare Worker can share nothing else.
  */
+
 import { onAbort } from "../base/abortable.ts";
 import type { Clock } from "../base/environment.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
+import type { CallFailure } from "./servers.ts";
 
 /** How long a call waits before its address is checked. Tails and long polls are usually quiet. */
 const QUIET_MS = 1_000;
@@ -29,7 +31,7 @@ const FAILOVER_QUIET_MS = 250;
 const PROBE_MS = 500;
 const WITNESS_MS = 2_000;
 const GRACE_MS = 1_000;
-/** Replaces the first and the third limit for an address that was found silent within {@link SILENT_MS}. */
+/** Replaces the first and the third limit for an address that is suspect, or was found silent within {@link SILENT_MS}. */
 const RECHECK_MS = 100;
 const SILENT_MS = 30_000;
 /** A check that has not ended after this time was dropped by the runtime. */
@@ -75,6 +77,8 @@ export class AddressHealth {
   readonly #clock: Clock;
   readonly #records = new Map<string, HealthRecord>();
   #failedMs = Number.NEGATIVE_INFINITY;
+  /** When a server last reported that the leader had not responded to a forwarded call. */
+  #leaderLostMs = Number.NEGATIVE_INFINITY;
 
   /** @param urls the listed addresses. Calls may also go to the advertised addresses of leaders */
   constructor(urls: readonly string[], probe: Probe, clock: Clock) {
@@ -97,14 +101,16 @@ export class AddressHealth {
   }
 
   /** Reports that a call has found a server unavailable. */
-  failed(): void {
+  failed(failure?: CallFailure): void {
     this.#failedMs = this.#clock.monotonicMs();
+    if (failure?.reason === "NO_QUORUM" && failure.metadata?.["leaderId"])
+      this.#leaderLostMs = this.#failedMs;
   }
 
   /** Whether a call may be sent only after {@link check}. */
   needsCheck(url: string, isRepeatable: boolean): boolean {
     const record = this.#records.get(url);
-    if (record?.silentMs !== undefined) return true;
+    if (record?.silentMs !== undefined || this.#isSuspect(record)) return true;
     return !isRepeatable && !(record && this.#ageMs(record.heardMs) < RECENT_MS);
   }
 
@@ -160,7 +166,8 @@ export class AddressHealth {
 
   async #findFault(url: string, record: HealthRecord, signal: AbortSignal) {
     const { heardCount, silentMs } = record;
-    const isRecheck = silentMs !== undefined && this.#ageMs(silentMs) < SILENT_MS;
+    const isRecheck =
+      this.#isSuspect(record) || (silentMs !== undefined && this.#ageMs(silentMs) < SILENT_MS);
     const isOver = () => signal.aborted || record.heardCount !== heardCount;
     const first = this.#ask(url, signal);
     await this.#within(isRecheck ? RECHECK_MS : PROBE_MS, signal, first);
@@ -196,6 +203,12 @@ export class AddressHealth {
     // After a blocked event loop, timers fire before the responses that have arrived meanwhile are read.
     const late = wait(ms - POLL_MS).then(() => wait(POLL_MS));
     return (await Promise.race([answer, late])) === true;
+  }
+
+  /** Any address may be that of a leader that was just lost, until it responds. */
+  #isSuspect(record: HealthRecord | undefined): boolean {
+    const hasResponded = record !== undefined && record.heardMs >= this.#leaderLostMs;
+    return !hasResponded && this.#ageMs(this.#leaderLostMs) < FAILOVER_MS;
   }
 
   #ageMs(timeMs: number): number {

@@ -20,8 +20,11 @@ import "../../src/sdk/read/follow.ts";
 
 const PAUSE_MS_MAX = 5_000;
 
-function refusal(reason: string): Response {
-  const info = toBinary(ErrorInfoSchema, create(ErrorInfoSchema, { reason }));
+function refusal(reason: string, leaderId: string): Response {
+  const info = toBinary(
+    ErrorInfoSchema,
+    create(ErrorInfoSchema, { reason, metadata: { leaderId } }),
+  );
   const details = [{ type: "google.rpc.ErrorInfo", value: Buffer.from(info).toString("base64") }];
   return Response.json({ code: "unavailable", details }, { status: 503 });
 }
@@ -64,7 +67,7 @@ function cluster(t: TestContext, hosts: string, { open = connect, scheme = "http
       return new Response(Uint8Array.of(8, 1), { headers });
     }
     const reason = world.refusals.shift();
-    if (reason !== undefined) return refusal(reason);
+    if (reason !== undefined) return refusal(reason, world.leader);
     if (method === "Follow")
       return new Response(follow(host, signal), {
         headers: { "content-type": "application/connect+proto" },
@@ -115,6 +118,15 @@ test("a silent leader is left in any position of the list, and the usual server 
     world.silent.add("a");
     assert.equal(await append(), "ab", hosts);
   }
+});
+
+test("a call that was forwarded to a silent leader is not repeated at that leader", async (t) => {
+  const { world, append } = cluster(t, "ba");
+  world.leader = "a";
+  await append();
+  world.silent.add("a");
+  world.refusals.push("NO_QUORUM");
+  assert.equal(await append("x", 1_000), "bb");
 });
 
 test("a page does not return to a silent address until it responds", async (t) => {

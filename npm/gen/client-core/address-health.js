@@ -27,7 +27,7 @@ const FAILOVER_QUIET_MS = 250;
 const PROBE_MS = 500;
 const WITNESS_MS = 2_000;
 const GRACE_MS = 1_000;
-/** Replaces the first and the third limit for an address that was found silent within {@link SILENT_MS}. */
+/** Replaces the first and the third limit for an address that is suspect, or was found silent within {@link SILENT_MS}. */
 const RECHECK_MS = 100;
 const SILENT_MS = 30_000;
 /** A check that has not ended after this time was dropped by the runtime. */
@@ -63,6 +63,8 @@ export class AddressHealth {
     #clock;
     #records = new Map();
     #failedMs = Number.NEGATIVE_INFINITY;
+    /** When a server last reported that the leader had not responded to a forwarded call. */
+    #leaderLostMs = Number.NEGATIVE_INFINITY;
     /** @param urls the listed addresses. Calls may also go to the advertised addresses of leaders */
     constructor(urls, probe, clock) {
         this.#urls = urls;
@@ -81,13 +83,15 @@ export class AddressHealth {
         record.silentMs = undefined;
     }
     /** Reports that a call has found a server unavailable. */
-    failed() {
+    failed(failure) {
         this.#failedMs = this.#clock.monotonicMs();
+        if (failure?.reason === "NO_QUORUM" && failure.metadata?.["leaderId"])
+            this.#leaderLostMs = this.#failedMs;
     }
     /** Whether a call may be sent only after {@link check}. */
     needsCheck(url, isRepeatable) {
         const record = this.#records.get(url);
-        if (record?.silentMs !== undefined)
+        if (record?.silentMs !== undefined || this.#isSuspect(record))
             return true;
         return !isRepeatable && !(record && this.#ageMs(record.heardMs) < RECENT_MS);
     }
@@ -146,7 +150,7 @@ export class AddressHealth {
     }
     async #findFault(url, record, signal) {
         const { heardCount, silentMs } = record;
-        const isRecheck = silentMs !== undefined && this.#ageMs(silentMs) < SILENT_MS;
+        const isRecheck = this.#isSuspect(record) || (silentMs !== undefined && this.#ageMs(silentMs) < SILENT_MS);
         const isOver = () => signal.aborted || record.heardCount !== heardCount;
         const first = this.#ask(url, signal);
         await this.#within(isRecheck ? RECHECK_MS : PROBE_MS, signal, first);
@@ -182,6 +186,11 @@ export class AddressHealth {
         // After a blocked event loop, timers fire before the responses that have arrived meanwhile are read.
         const late = wait(ms - POLL_MS).then(() => wait(POLL_MS));
         return (await Promise.race([answer, late])) === true;
+    }
+    /** Any address may be that of a leader that was just lost, until it responds. */
+    #isSuspect(record) {
+        const hasResponded = record !== undefined && record.heardMs >= this.#leaderLostMs;
+        return !hasResponded && this.#ageMs(this.#leaderLostMs) < FAILOVER_MS;
     }
     #ageMs(timeMs) {
         return this.#clock.monotonicMs() - timeMs;

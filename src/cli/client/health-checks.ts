@@ -102,7 +102,8 @@ function watched(
         health.heard(url);
         return result;
       } catch (thrown) {
-        if (!own?.aborted && isUnavailable(failureOf(thrown))) health.failed();
+        const failure = failureOf(thrown);
+        if (!own?.aborted && isUnavailable(failure)) health.failed(failure);
         if (!ending.signal.aborted) throw thrown;
         // After lost packets, a connection stays stalled for longer than its server.
         if (mayClose && waitingCount === 1) connection.close();

@@ -28,7 +28,7 @@ _FAILOVER_QUIET_SECONDS = 0.25
 _PROBE_SECONDS = 0.5
 _WITNESS_SECONDS = 2.0
 _GRACE_SECONDS = 1.0
-# Replaces the first and the third limit for an address that was found silent recently.
+# Replaces the first and the third limit for an address that is suspect, or was silent recently.
 _RECHECK_SECONDS = 0.1
 _SILENT_SECONDS = 30.0
 # The last part of each limit. After a blocked event loop, it lets responses be read.
@@ -63,6 +63,7 @@ class Health:
         self._on_silent = on_silent
         self._records: dict[str, _Record] = {}
         self._failed_at = -math.inf
+        self._leader_lost_at = -math.inf
         self._tasks = Tasks()
 
     async def watch(
@@ -77,7 +78,8 @@ class Health:
             return await call()
         record = self._record(url)
         is_risky = not is_repeatable and monotonic() - record.heard_at > _RECENT_SECONDS
-        if (is_risky or record.silent_at is not None) and (fault := await self._check(url)):
+        is_doubted = record.silent_at is not None or self._is_suspect(record)
+        if (is_risky or is_doubted) and (fault := await self._check(url)):
             raise _unavailable(url, fault, may_be_done=False)
         quiet = _IDLE_QUIET_SECONDS if is_idle else _QUIET_SECONDS
         failure = asyncio.create_task(self._wait_for_fault(url, quiet))
@@ -89,6 +91,9 @@ class Health:
         except LogError as error:
             if is_unavailable(error):
                 self._failed_at = monotonic()
+            # The leader has not responded to a forwarded call.
+            if error.reason == "NO_QUORUM" and "leaderId" in error.metadata:
+                self._leader_lost_at = monotonic()
             raise
         finally:
             failure.cancel()
@@ -116,6 +121,7 @@ class Health:
     async def _find_fault(self, url: str, record: _Record, probes: Tasks) -> str | None:
         heard_count, silent_at = record.heard_count, record.silent_at
         is_recheck = silent_at is not None and monotonic() - silent_at < _SILENT_SECONDS
+        is_recheck |= self._is_suspect(record)
         first = probes.start(self._ask(url))
         await _any_true([first], _RECHECK_SECONDS if is_recheck else _PROBE_SECONDS)
         if record.heard_count != heard_count:
@@ -144,6 +150,10 @@ class Health:
         if is_serving:
             self._record(url).hear()
         return is_serving
+
+    def _is_suspect(self, record: _Record) -> bool:
+        """Any address may be that of a leader that was just lost, until it responds."""
+        return max(record.heard_at, monotonic() - _FAILOVER_SECONDS) < self._leader_lost_at
 
     def _record(self, url: str) -> _Record:
         if url not in self._records:

@@ -2,7 +2,7 @@
 /** Applies `client-core/address-health.ts` to every request of a client. A page loads this only if it has several URLs. */
 import { onAbort } from "../../base/abortable.js";
 import { AddressHealth, isRepeatableMethod, quietMsOf } from "../../client-core/address-health.js";
-import { LogError } from "../log-error.js";
+import { decodeError, LogError } from "../log-error.js";
 import { SLOW_LINE_BYTES_PER_MS } from "./fetch-calls.js";
 /** A HealthCheckResponse has two bytes: a tag, and the status. */
 const STATUS_BYTES = "2";
@@ -72,8 +72,11 @@ export function watchHealth(calls) {
         const mayDelayProbes = length > SMALL_BYTES && url.startsWith("https:");
         const sent = send(target, { ...init, signal: ending.signal });
         const answer = await waitFor(sent, mayDelayProbes ? length : 0);
-        if (answer.status >= 500)
-            health.failed();
+        if (answer.status >= 500) {
+            const text = await waitFor(answer.text());
+            health.failed(await new Response(text).json().then(decodeError, () => undefined));
+            return new Response(text, { status: answer.status });
+        }
         if (!answer.ok)
             return answer;
         health.heard(url);
