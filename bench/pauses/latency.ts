@@ -48,7 +48,8 @@ export async function measureColdReaders(testbed: Testbed, program: Program): Pr
   const args = [addressList(hosts), "history", "read", `${HISTORY_RECORDS / 2}`];
   const load = await startLoad(testbed, cluster.token, args);
   const latencies: Latency[] = [];
-  for (const readMs of [50, 5]) {
+  // Slow reads show whether appends queue behind them. Fast ones also compete for the CPU.
+  for (const readMs of [5, 50, 500]) {
     for (const host of hosts) delayDisk(host, "read", readMs);
     await sleep(2_000);
     const before = load.count();
