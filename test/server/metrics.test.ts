@@ -39,6 +39,7 @@ async function startServer(t: TestContext): Promise<{ address: string; probeAddr
 
 /** Metrics that only some servers have. */
 const RARE = new Set([
+  "proglog_cluster_tolerated_zone_failures",
   "proglog_tls_certificate_expiry_seconds",
   "proglog_raft_peer_lag_entries",
   "proglog_kafka_group_lag_records",

@@ -266,7 +266,8 @@ class LargeCluster {
     for (const { name, replicas } of [...this.#entries(), { ...state.cluster, name: "_cluster" }]) {
       const voters = replicas.filter(({ role }) => role === "voter");
       const machines = voters.map(({ nodeId }) => machineOf(state.member(nodeId)?.address ?? ""));
-      assert.equal(new Set(machines).size, 3, `${name} is on ${machines}`);
+      const wanted = Math.min(Math.max(3, voters.length), new Set(this.names.map(machineOf)).size);
+      assert.equal(new Set(machines).size, wanted, `${name} is on ${machines}`);
     }
   }
 
