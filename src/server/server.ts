@@ -21,6 +21,7 @@ import {
   TopicMetrics,
 } from "../cluster/status/metrics.ts";
 import { OWNER_METRICS, ownerMetrics } from "../cluster/status/transaction-metrics.ts";
+import { atMost } from "../cluster/waiting.ts";
 import { HTTP_LIMITS } from "../http/limits.ts";
 import { openPort, type Port, type PortOptions } from "../http/port.ts";
 import type { StreamHandler } from "../http/stream.ts";
@@ -60,6 +61,9 @@ import { BUILD_METRICS, buildMetrics, versionInfo } from "./version.ts";
 
 /** Time for sending the last responses after the disk has failed. */
 const FAILED_CLOSE_MS = 250;
+
+/** How long a stopping server keeps accepting calls while it transfers its leaderships. */
+const EARLY_HAND_OVER_MS = 500;
 
 const PROBE_CONNECTIONS_MAX = 64;
 
@@ -366,10 +370,7 @@ export class Server {
    * finish within the drain time-out, everything is checkpointed.
    */
   async stop(): Promise<void> {
-    this.#state.drain();
-    this.#cancelWaiting();
-    // While calls are still answered here: the other servers lead the topics before this one refuses calls.
-    await this.#node?.handOver();
+    await this.#handOverAndDrain();
     const closed = this.#port?.close(this.#settings["drain-timeout"]);
     // Calls in progress may need the other servers, which would never end their streams to this one.
     await Promise.race([closed, this.#api.whenIdle()]);
@@ -379,6 +380,19 @@ export class Server {
     await this.#node?.close();
     await this.#probePort?.close(0);
     this.#release();
+  }
+
+  /**
+   * Clients that are refused while this server still leads are sent back here, and back off. So the transfers begin first,
+   * unless they must wait for the last upload to the archive, which has to include every append.
+   */
+  async #handOverAndDrain(): Promise<void> {
+    const node = this.#node;
+    const early = node?.work.archiver.isArchived === false ? node.handOver() : undefined;
+    if (early !== undefined) await atMost(this.#clock, EARLY_HAND_OVER_MS, early);
+    this.#state.drain();
+    this.#cancelWaiting();
+    await (early ?? node?.handOver());
   }
 
   /** After a failure: sends the last responses, and saves nothing. */
