@@ -300,6 +300,8 @@ export class Node implements NodeListener {
     await this.#catalogueArrived(signal);
     await this.#loop.start();
     this.#freshness.start();
+    // An only voter was elected before the recovery of its topics, during which no member of a group could reach it.
+    this.#kafka.controllerChanged();
     this.work.fitness.start();
     await this.work.reserve.fill();
     if (this.#failure.reason !== undefined) throw this.#failure.error;

@@ -8,11 +8,13 @@ import type { CoordinatorTerm } from "./kafka-cluster.ts";
 /** The term that is current when it is created. The node must lead the catalogue. */
 export class CatalogueTerm implements CoordinatorTerm {
   readonly term: number;
+  readonly startMs: number;
   readonly random: Random;
   readonly #node: LocalNode;
   readonly #ended = new AbortSource();
 
-  constructor(node: LocalNode) {
+  constructor(node: LocalNode, startMs: number) {
+    this.startMs = startMs;
     this.#node = node;
     this.term = node.catalogue.replica.raft.term;
     this.random = node.random;

@@ -154,6 +154,8 @@ export interface KafkaCluster {
 /** One term in which this server leads the catalogue, and therefore coordinates Kafka's groups. */
 export interface CoordinatorTerm {
   readonly term: number;
+  /** When this server was elected, in monotonic time. */
+  readonly startMs: number;
   readonly random: Random;
   /** Aborted with NOT_LEADER when the term has ended, or {@link end} was called. */
   readonly ended: Abortable;

@@ -44,7 +44,8 @@ export class KafkaView implements KafkaCluster {
   readonly missingTopics: MissingTopics;
   readonly #node: LocalNode;
   readonly #leaders: PartitionLeaders;
-  #failOverEndMs = 0;
+  /** The time of the latest {@link controllerChanged}. */
+  #controllerChangedMs = Number.NEGATIVE_INFINITY;
 
   constructor(node: LocalNode) {
     this.#node = node;
@@ -71,7 +72,7 @@ export class KafkaView implements KafkaCluster {
 
   beginCoordinating(): CoordinatorTerm {
     if (!this.#node.catalogue.isLedHere) throw notCoordinator();
-    return new CatalogueTerm(this.#node);
+    return new CatalogueTerm(this.#node, this.#controllerChangedMs);
   }
 
   storedGroup(group: string): GroupParts | undefined {
@@ -105,7 +106,7 @@ export class KafkaView implements KafkaCluster {
 
   /** The role, the term or the leader of the catalogue's replica has changed. */
   controllerChanged(): void {
-    this.#failOverEndMs = this.#node.clock.monotonicMs() + FAIL_OVER_MS;
+    this.#controllerChangedMs = this.#node.clock.monotonicMs();
   }
 
   async awaitController(): Promise<void> {
@@ -119,7 +120,8 @@ export class KafkaView implements KafkaCluster {
     const { catalogue, clock } = this.#node;
     const isFailingOver =
       this.#usesTransactions &&
-      (this.controllerId === undefined || clock.monotonicMs() < this.#failOverEndMs);
+      (this.controllerId === undefined ||
+        clock.monotonicMs() < this.#controllerChangedMs + FAIL_OVER_MS);
     // Clients forget the brokers that are not listed. If this server is cut off, those are the ones that they need.
     const listsAll = isFailingOver || catalogue.replica.raft.isIsolated;
     const members = catalogue.state

@@ -128,6 +128,15 @@ test("a static member restarts without a rebalance and fences its former self, a
   assert.notEqual(old.leaderId, old.memberId);
 });
 
+test("after a fail-over, sessions count from the election and not from the first request", async () => {
+  const { beat, cluster, pair } = setUp();
+  const { leader } = await pair();
+  cluster.failOver(1_000);
+  assert.equal(await beat(leader), "NONE");
+  cluster.failOver(60_000);
+  assert.equal(await beat(leader), "UNKNOWN_MEMBER_ID");
+});
+
 test("a fail-over ends waits, and continues a rebalance", async () => {
   const { beat, cluster, join, pair } = setUp();
   const { leader } = await pair();

@@ -30,6 +30,13 @@ function owning(...partitions: number[]) {
   return [{ topicId: 1, partitions }];
 }
 
+test("a member whose session has ended since the election does not hold its partitions", async () => {
+  const { beat, cluster } = setUp();
+  await beat("a");
+  cluster.failOver(60_000);
+  assert.deepEqual((await beat("b")).partitions, [0, 1, 2, 3]);
+});
+
 test("a partition moves only after its owner has released it, also across a fail-over", async () => {
   const { beat, cluster, commit } = setUp();
   const { epoch, partitions } = await beat("a");

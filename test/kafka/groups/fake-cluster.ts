@@ -143,8 +143,8 @@ export class FakeCluster {
     this.topics.set(name, { name, partitionCount, id: this.#topicId });
   }
 
-  /** The new coordinator starts from a snapshot. */
-  failOver(): Coordinator {
+  /** The new coordinator starts from a snapshot. @param unusedMs the time from its election to its first request */
+  failOver(unusedMs = 0): Coordinator {
     this.#ended.abort(new ProglogError("NOT_LEADER", "The term has ended"));
     const ended = new AbortSource();
     this.#ended = ended;
@@ -159,7 +159,8 @@ export class FakeCluster {
         this.writes.push(change);
         assert.equal(this.stored.change(change), undefined);
       });
-    const term = { term: this.#term, random: this.#random, ended, save, end() {} };
+    const startMs = this.clock.monotonicMs() - unusedMs;
+    const term = { term: this.#term, startMs, random: this.#random, ended, save, end() {} };
     this.coordinator = new Coordinator({
       term: { ...term, groups: () => this.stored.all, confirm: async () => {} },
       offsets: this.offsets,

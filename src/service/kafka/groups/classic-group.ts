@@ -109,7 +109,7 @@ export class ClassicGroup extends Group<Member> {
   /** IDs that were given out with MEMBER_ID_REQUIRED, and not used yet. */
   readonly #reserved = new Map<string, { readonly owner: string; readonly expireMs: number }>();
 
-  /** Continues from the host's record. Every member gets a whole session to find this coordinator. */
+  /** Continues from the host's record. As in Kafka, each session restarts with the coordinator's term. */
   constructor(host: GroupHost) {
     super(host);
     const stored = host.record.parts.get(HEADER_KEY);
@@ -124,7 +124,7 @@ export class ClassicGroup extends Group<Member> {
       if (memberId === HEADER_KEY) continue;
       const fields = decoded(CLASSIC_MEMBER, value);
       const topics = topicsOf(host.id, header.protocolType, fields.protocols);
-      const expireMs = this.nowMs + fields.sessionTimeoutMs;
+      const expireMs = host.termStartMs + fields.sessionTimeoutMs;
       const member = { ...fields, memberId, topics, expireMs, isNew: false };
       this.add(member);
       host.account.charge(memberId, member.owner, sizeOf(member));

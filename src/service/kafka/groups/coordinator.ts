@@ -101,6 +101,9 @@ export class Coordinator {
       const header = parts.get(HEADER_KEY);
       this.#open(id, header === undefined ? "classic" : decoded(GROUP_TYPE, header), parts);
     }
+    // The first request may come long after the election, and must not renew a session that has ended since.
+    this.#cancelTick?.();
+    this.#tick();
     this.#expireLater();
     term.ended.whenAborted(() => this.#end());
   }
@@ -266,7 +269,8 @@ export class Coordinator {
   #open(id: string, type: AnyGroup["type"], parts: GroupParts | undefined): Entry {
     const { clock, term } = this.#options;
     const record = new GroupRecord((change) => term.save({ group: id, ...change }), parts);
-    const host = { id, clock, random: term.random, record, account: new GroupAccount(this.#room) };
+    const account = new GroupAccount(this.#room);
+    const host = { id, clock, random: term.random, termStartMs: term.startMs, record, account };
     const entry = { host, group: this.#create(host, type) };
     this.#entries.set(id, entry);
     this.#cancelTick ??= clock.schedule(TICK_MS, () => this.#tick());

@@ -26,6 +26,8 @@ export interface BaseMember extends MemberName {
 
 export interface GroupHost {
   readonly id: string;
+  /** See `CoordinatorTerm.startMs`. */
+  readonly termStartMs: number;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly random: Random;
   readonly record: GroupRecord;

@@ -115,7 +115,7 @@ export class IncrementalGroup extends Group<Member> {
   /** The partitions for which the group has room, and the caller that it counts against. */
   #reserved = { count: 0, owner: "" };
 
-  /** Continues from the host's record. Every member gets a whole session to find this coordinator. */
+  /** Continues from the host's record. As in Kafka, each session restarts with the coordinator's term. */
   constructor(
     host: GroupHost,
     findTopic: (name: string) => AssignedTopic | undefined,
@@ -142,7 +142,7 @@ export class IncrementalGroup extends Group<Member> {
         revoking,
         target: new Set(assigned),
         isInformed: false,
-        expireMs: this.nowMs + CONSUMER_SESSION_MS,
+        expireMs: host.termStartMs + CONSUMER_SESSION_MS,
         revokeEndMs: this.nowMs + fields.rebalanceTimeoutMs,
       };
       this.add(member);

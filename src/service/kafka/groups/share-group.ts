@@ -60,11 +60,11 @@ export class ShareGroup extends Group<Member> {
   /** They outlast the members. */
   #used: Decoded<typeof SHARE_TOPICS> = { owner: "", names: [] };
 
-  /** Continues from the host's record. Every member gets a whole session to find this coordinator. */
+  /** Continues from the host's record. As in Kafka, each session restarts with the coordinator's term. */
   constructor(host: GroupHost, findTopic: (name: string) => KafkaTopic | undefined) {
     super(host);
     this.#findTopic = findTopic;
-    const expireMs = this.nowMs + CONSUMER_SESSION_MS;
+    const expireMs = host.termStartMs + CONSUMER_SESSION_MS;
     for (const [key, value] of host.record.parts) {
       if (key === HEADER_KEY) this.#epoch = decoded(CONSUMER_HEADER, value).epoch;
       else if (key === TOPICS_KEY) {
