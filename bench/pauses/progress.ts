@@ -61,7 +61,7 @@ export class Progress {
   }
 
   isSteady(nowMs: number): boolean {
-    return this.#clients.values().every((client) => client.isSteady(nowMs));
+    return [...this.#clients.values()].every((client) => client.isSteady(nowMs));
   }
 
   /** @returns the longest time since `faultMs` without a new record, or null if the client has not recovered */

@@ -1,9 +1,16 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Progress } from "../../bench/pauses/progress.ts";
-import { type Result, sectionsOf } from "../../bench/pauses/report.ts";
+import {
+  publishedFiles,
+  RESULTS_PATH,
+  type Result,
+  readResults,
+  sectionsOf,
+} from "../../bench/pauses/report.ts";
 
 // Goal: the table of pauses reports what the clients experienced, and shows nothing unknown as a number.
 // Method: the accounting and the writers run on invented and on recorded results. Nothing is measured.
@@ -91,4 +98,10 @@ test("a row that is measured again replaces the earlier one", () => {
     ),
     rowsOf(later),
   );
+});
+
+test("the manual shows the recorded results", () => {
+  for (const [path, content] of publishedFiles(readResults(RESULTS_PATH))) {
+    assert.equal(readFileSync(path, "utf8"), content, path);
+  }
 });
