@@ -19,6 +19,7 @@
  *   --minority    runs only the part of that model in which a minority stays faulty, and all clients must make progress
  *   --fault NAME  with --minority, uses only this fault (test/system/sim/product/minority/faults.ts); may be repeated
  *   --check NAME  with --minority, runs only this check (test/system/sim/product/minority/features.ts); may be repeated
+ *   --episodes N  with --minority, how often faults begin and are repaired in each run; default 2
  *   --seed N      the first seed; default: one that nobody had before
  *   --seeds K     so many, one after the other; default 1
  *   --minutes M   as many as begin within that time
@@ -50,6 +51,7 @@ const { values: options } = parseArgs({
     minority: { type: "boolean" },
     fault: { type: "string", multiple: true },
     check: { type: "string", multiple: true },
+    episodes: { type: "string" },
     seed: { type: "string" },
     seeds: { type: "string" },
     minutes: { type: "string" },
@@ -71,6 +73,8 @@ const minority =
     ? {
         faults: options.fault,
         checks: options.check,
+        episodeCount:
+          options.episodes === undefined ? undefined : integer(options.episodes, "episodes"),
         onWait: (kind: string, ms: number) =>
           waitsMs.set(kind, Math.max(ms, waitsMs.get(kind) ?? 0)),
       }

@@ -14,7 +14,7 @@ import { runProduct, serverCountOf } from "./product/run.ts";
 
 /** Each of these runs fails with version 0.12.1. Even seeds have three servers, and odd ones five. */
 const REGRESSIONS = [
-  ["five servers tolerate the loss of two", 1, "kill", "appends"],
+  ["five servers tolerate the loss of two", 11, "kill", "appends"],
   ["a cut-off server traps no Kafka producer", 2, "cut-off", "kafka-producers"],
   ["a broken link starves no tail", 2, "broken-link", "tails"],
   ["a stalled disk does not delay a revocation", 2, "stalled-disk", "revoked-tokens"],
@@ -25,8 +25,10 @@ const REGRESSIONS = [
 const reached = new Set<string>();
 
 async function run(seed: number, minority: MinorityOptions = {}) {
-  const result = await runProduct(seed, { minority });
+  const episodeCount = isAtLeast("release") ? 2 : 1;
+  const result = await runProduct(seed, { minority: { ...minority, episodeCount } });
   const flags = [
+    ` --episodes ${episodeCount}`,
     ...(minority.faults ?? []).map((name) => ` --fault ${name}`),
     ...(minority.checks ?? []).map((name) => ` --check ${name}`),
   ];

@@ -4,8 +4,6 @@ import type { ActorContext } from "../actor-context.ts";
 import type { FaultKind } from "./faults.ts";
 import { READ_TOPICS, type Stage } from "./stage.ts";
 
-const EPISODE_COUNT = 2;
-
 /** Idle partitions quiesce within this time, and repaired servers catch up. */
 const CALM_MS = 15_000;
 
@@ -16,9 +14,10 @@ const FAULTY_MS = 35_000;
 export async function runEpisodes(
   { world, faults, replicationFactor }: Stage,
   kinds: readonly FaultKind[],
+  episodeCount: number,
 ): Promise<void> {
   const { machines } = world.cluster;
-  for (let episode = 0; episode < EPISODE_COUNT; episode += 1) {
+  for (let episode = 0; episode < episodeCount; episode += 1) {
     await world.sleep(CALM_MS, CALM_MS + 2_000);
     let healthy = machines;
     for (let left = (replicationFactor - 1) / 2; left > 0; left -= 1) {

@@ -68,6 +68,8 @@ export interface MinorityOptions {
   readonly faults?: readonly string[] | undefined;
   /** The names in {@link CHECKS} to run. By default the seed selects some, because one client's traffic can rescue another. */
   readonly checks?: readonly string[] | undefined;
+  /** How often faults begin and are repaired. Default: 2, so that faults also meet servers that have just recovered. */
+  readonly episodeCount?: number | undefined;
   readonly onWait?: OnWait;
 }
 
@@ -97,7 +99,7 @@ function withoutWork(feature: Feature): Feature {
   return { counts: [], create: (world) => ({ ...feature.create(world), async run() {} }) };
 }
 
-const minority = ({ faults, checks, onWait }: MinorityOptions): Feature => ({
+const minority = ({ faults, checks, episodeCount = 2, onWait }: MinorityOptions): Feature => ({
   counts: MINORITY_COUNTS,
   create(world) {
     const share = world.pick([0.15, 0.4, 0.4, 1]);
@@ -112,7 +114,7 @@ const minority = ({ faults, checks, onWait }: MinorityOptions): Feature => ({
       async run() {
         world.trace(`replication factor ${stage.replicationFactor}, checks: ${names.join(", ")}`);
         await Promise.all([
-          runEpisodes(stage, kinds),
+          runEpisodes(stage, kinds, episodeCount),
           feed(stage),
           ...names.map((name) => CHECKS[name]?.(stage)),
         ]);
