@@ -78,7 +78,7 @@ async function failAtEachStep(
   const { cluster } = world;
   const process = await pipeline.start(stage);
   const steps: Step["name"][] = [];
-  for (let wanted = 0; wanted === steps.length; wanted += 1) {
+  const failAt = async (wanted: number | Step["name"]) => {
     const leaders = await Promise.all([
       stage.lead(pipeline.coordinator, 0),
       stage.lead(left.name, 1),
@@ -90,7 +90,7 @@ async function failAtEachStep(
     let repaired: Promise<void> | undefined;
     cluster.onStep = ({ name }) => {
       count += 1;
-      if (count !== wanted + 1) return undefined;
+      if (repaired !== undefined || (wanted !== count - 1 && wanted !== name)) return undefined;
       steps.push(name);
       repaired = world.sleep(FAULT_MS).then(fail(world, leaders[victim] ?? assert.fail()));
       return undefined;
@@ -106,7 +106,10 @@ async function failAtEachStep(
     );
     await world.transactions.verify();
     outputs.verify(source, source.between(0, source.now.nextOffset));
-  }
+  };
+  for (let index = 0; index === steps.length; index += 1) await failAt(index);
+  // Concurrent steps have another order in each transaction, so their indexes may all miss one.
+  for (const name of pipeline.steps) if (!steps.includes(name)) await failAt(name);
   return steps;
 }
 
