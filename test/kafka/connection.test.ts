@@ -86,15 +86,20 @@ test("with --kafka off the port speaks only HTTP", async (t) => {
   await assert.rejects(client.call(API_VERSIONS, {}, 0), ConnectionClosed);
 });
 
-/** Stops a server, and connects while it transfers its leadership. @returns the code of the connection's error */
+/** Stops a server, and connects while its transfers take too long. @returns the code of the connection's error */
 async function errorWhileStopping(
   t: TestContext,
   server: { stop(): Promise<void> },
   connect: () => Promise<WireClient>,
 ) {
   let code: string | undefined;
+  const earlier = await connect();
+  await earlier.call(API_VERSIONS, {});
   const handOver = t.mock.method(Node.prototype, "handOver", async () => {
     handOver.mock.restore();
+    // The server keeps serving for the time that transfers normally take.
+    await earlier.call(API_VERSIONS, {});
+    await earlier.closed;
     const client = await connect();
     (client.socket as Socket).on("error", (error: NodeJS.ErrnoException) => {
       code = error.code;

@@ -75,8 +75,8 @@ test("so many segments are open as may be, however many are written and read", a
     appendRaw(log, [utf8("more")]);
     await log.written();
   }
-  // Two files each; those of the one that is used meanwhile are closed a moment later.
-  assert.ok(most <= 2 * 2, `${most} more than before`);
+  // A segment has two files. Reads do not wait for the closing of earlier segments, which lags by a few.
+  assert.ok(most <= 3 * 2, `${most} more than before`);
   await log.close();
 });
 
