@@ -15,6 +15,9 @@ const SHARED_BYTES_MAX = MIB;
 export interface ProposalOwner<O, C> {
   /** The partition has no other member. */
   readonly isSole: boolean;
+  /** The journal lacks entries that are applied already. */
+  readonly isAheadOfJournal: boolean;
+  whenJournalled(): Promise<unknown>;
   proposeEntry(batch: Batch<O, C>, makesRoom: boolean): void;
   /** The reason why nothing can be proposed now; undefined when there is none. */
   refusal(makesRoom: boolean): ProglogError | undefined;
@@ -358,7 +361,11 @@ export class ProposalQueue<O, C> {
     const bytes = this.#unwrittenBytes;
     this.#unwrittenBytes = 0;
     this.#isWriteWatched = true;
-    this.#machine.written().then(
+    let written: Promise<unknown> = this.#machine.written();
+    // An entry that adds no records leaves nothing for the files, but stays in memory until the journal has it.
+    if (this.#owner.isAheadOfJournal)
+      written = Promise.all([written, this.#owner.whenJournalled()]);
+    written.then(
       () => {
         this.#isWriteWatched = false;
         this.#leave(bytes);

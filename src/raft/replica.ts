@@ -751,8 +751,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#appliedTick = this.#node.tick;
     const keptBytes = this.#isLeader && !this.isSole ? this.#node.limits.keptBytesMax : 0;
     // An entry that the journal lacks can be sent, or written again, only from memory.
-    const isAhead = !this.#applier.isJournalled(this.appliedIndex);
-    this.#log.dropApplied(isAhead ? this.#applier.coreIndex : this.appliedIndex, keptBytes);
+    const lastDropped = this.isAheadOfJournal ? this.#applier.coreIndex : this.appliedIndex;
+    this.#log.dropApplied(lastDropped, keptBytes);
     this.#reads.applied(this.appliedIndex);
     this.freshness.applied();
     this.#node.options.listener.entriesApplied?.();
@@ -1200,6 +1200,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     return this.#slot.core === undefined ? this.appliedIndex : this.#applier.coreIndex;
   }
 
+  get isAheadOfJournal(): boolean {
+    return !this.#applier.isJournalled(this.appliedIndex);
+  }
+
   /** Resolves when the journal has every entry that is applied now, or with false if the replica stops before. */
   async whenJournalled(): Promise<boolean> {
     const { appliedIndex } = this;
@@ -1211,7 +1215,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   /** True while the disk has no room for entries that are applied already. */
   get isJournalBlocked(): boolean {
     const isFull = this.#writer.isHeld || this.#journal.isDiskFull;
-    return isFull && !this.#applier.isJournalled(this.appliedIndex);
+    return isFull && this.isAheadOfJournal;
   }
 
   /** Term, vote and commit index, as the journal has them when all writes in progress are done. */

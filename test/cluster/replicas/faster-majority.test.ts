@@ -121,3 +121,17 @@ test("a stalled leader acknowledges an append that its successor commits", async
   await cluster.lead(TOPIC, "b");
   await cluster.run(call, 1_000);
 });
+
+test("entries that add no records also count as memory until the journal has them", async () => {
+  const cluster = await SlowDisks.of("abc", { settings: { topicInFlightBytesMax: 5_000 } });
+  Object.assign(cluster.syncMs, { a: STALLED });
+  const { topics, work } = cluster.node("a");
+  const batch = { records: texts("x".repeat(900)), expectedNextOffset: 7 };
+  const calls = Array.from({ length: 50 }, () =>
+    assert.rejects(topics.topic(TOPIC).produce(batch), { reason: "OFFSET_MISMATCH" }),
+  );
+  await cluster.clock.advance(1_000);
+  assert.ok(work.raft.cacheBudget.bytes < 10_000, `${work.raft.cacheBudget.bytes} bytes`);
+  Object.assign(cluster.syncMs, { a: 10 });
+  await cluster.run(Promise.all(calls));
+});
