@@ -136,7 +136,9 @@ export class PartitionCalls {
     if (nodeId === this.#node.server.nodeId)
       return await this.#serveHere(partitionId, kind, request);
     const format = formatOf(kind);
-    const batch = this.#batchFor(nodeId);
+    // A call responds when all of its requests are done. If a whole transaction shared it with steps of others, each
+    // transaction would wait for later ones.
+    const batch = this.#batchFor(nodeId, kind === "commit" ? `${nodeId} ${partitionId}` : nodeId);
     const index = addTo(batch, {
       partitionId,
       tag: format.tag,
@@ -149,19 +151,22 @@ export class PartitionCalls {
     throw new ProglogError(isReason(reason) ? reason : "INTERNAL", message, { metadata });
   }
 
-  #batchFor(nodeId: string): Batch {
-    const open = this.#batches.get(nodeId);
+  /** @param key only requests with the same key share a call */
+  #batchFor(nodeId: string, key: string): Batch {
+    const open = this.#batches.get(key);
     if (open && open.requests.length < CALL_REQUESTS_MAX && open.bytes < CALL_BYTES_MAX)
       return open;
     const requests: Request[] = [];
-    const responses = pause(this.#node.clock, 0).then(() => this.#send(nodeId, requests));
+    const responses = pause(this.#node.clock, 0).then(() => {
+      if (this.#batches.get(key)?.requests === requests) this.#batches.delete(key);
+      return this.#send(nodeId, requests);
+    });
     const batch = { requests, bytes: 0, responses };
-    this.#batches.set(nodeId, batch);
+    this.#batches.set(key, batch);
     return batch;
   }
 
   async #send(nodeId: string, requests: Request[]): Promise<readonly Response[]> {
-    if (this.#batches.get(nodeId)?.requests === requests) this.#batches.delete(nodeId);
     const [bytes, options] = [encode(REQUESTS, requests.splice(0)), { timeoutMs: CALL_MS_MAX }];
     try {
       return decode(RESPONSES, await this.#node.peers.callTransactions(nodeId, bytes, options));

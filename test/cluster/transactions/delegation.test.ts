@@ -144,3 +144,26 @@ test("a commit, a delegation and another delegation of one transaction exclude e
   assert.equal(table.mayCommit(delegationIdOf("delegated"), 8), false);
   assert.equal(table.mayCommit(delegationIdOf("delegated"), 7), true);
 });
+
+test("the steps of a transaction do not wait for a delegated one that is sent at the same moment", async (t) => {
+  const { cluster, home, other } = await begin(t);
+  await cluster.lead("default", home.name);
+  const { handle } = home.node.work.replicas.find("debug");
+  t.mock.method(handle, "produce", () => new Promise(() => {}));
+  // On a busy server, a turn of the event loop collects the requests of many transactions.
+  const { clock } = home.node.work;
+  const schedule = clock.schedule.bind(clock);
+  t.mock.method(clock, "schedule", (ms: number, run: () => void) => schedule(ms || 50, run));
+  const start = (id: string, ...names: [string, string]) => {
+    const part = { records: texts(id), conditions: [], readOnly: [] };
+    const plan = async () => names.map((name) => ({ ...part, partitionId: cluster.topicId(name) }));
+    return home.node.cluster.transactions.commit(
+      cluster.topicId(names[0]),
+      { id, plan, firstAttemptMs: undefined, writer: undefined, settlement: undefined },
+      new AbortSource(),
+    );
+  };
+  start("delegated", ...topics).catch(() => {});
+  assert.equal((await cluster.run(start("direct", "default", "orders"), 1_000))?.size, 2);
+  assert.equal(cluster.leader("orders"), other);
+});
