@@ -38,7 +38,6 @@ import type {
   ReplicaRoleInfo,
   TopicNeed,
 } from "./cluster-view.ts";
-import { Fitness } from "./fitness/vitals.ts";
 import { KafkaView } from "./kafka/kafka-view.ts";
 import { KnownAccess } from "./known-access.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
@@ -305,7 +304,7 @@ export class NodeView implements ClusterView {
     const layout = this.layout();
     const { proposals, moves } = planRebalance(layout);
     const { fitness, pins } = this.#node;
-    const transfers = planLeaders(layout, (nodeId) => fitness.of(nodeId) === Fitness.fit);
+    const transfers = planLeaders(layout, (nodeId) => fitness.isEligible(nodeId));
     if (!validateOnly) {
       await forEachOf(proposals, PROPOSALS_AT_ONCE, (change) =>
         this.#node.catalogue.propose({ kind: "place", ...change }, { caller }),

@@ -372,6 +372,8 @@ export const PEER_VITALS_SYNC_MS_NUMBER = 2;
 export const PEER_VITALS_SYNC_MS_TAG = 0x10;
 export const PEER_VITALS_UNREACHED_SERVER_IDS_NUMBER = 3;
 export const PEER_VITALS_UNREACHED_SERVER_IDS_TAG = 0x1a;
+export const PEER_VITALS_DISK_FULL_NUMBER = 4;
+export const PEER_VITALS_DISK_FULL_TAG = 0x20;
 
 // proglog.internal.v1.ControlResponse
 export const PEER_CONTROL_RESPONSE_RECEIVED_BYTES_NUMBER = 1;

@@ -96,7 +96,9 @@ export interface NodeFitness {
   of(nodeId: string): number;
   /** The node responds, but stores nothing. */
   isStalled(nodeId: string): boolean;
-  /** The disks of most other nodes hang, so they would lead no better. */
+  /** The node's journal has no room for entries. */
+  isFull(nodeId: string): boolean;
+  /** The disks of most other nodes hang, or are full like this one, so they would lead no better. */
   readonly arePeersHung: boolean;
 }
 
@@ -313,8 +315,14 @@ export class RaftNode implements RaftReceiver {
     return members.isUp?.(nodeId) === false || fitness?.isStalled(nodeId) === true;
   }
 
-  /** See {@link NodeFitness.of}. */
+  /** See {@link NodeFitness.isFull}. */
+  isFull(partitionId: number, replicaId: number): boolean {
+    return this.options.fitness?.isFull(this.nodeOf(partitionId, replicaId) ?? "") === true;
+  }
+
+  /** See {@link NodeFitness.of}. A node with a full disk ranks last. */
   fitnessOf(partitionId: number, replicaId: number): number {
+    if (this.isFull(partitionId, replicaId)) return Number.MAX_SAFE_INTEGER;
     return this.options.fitness?.of(this.nodeOf(partitionId, replicaId) ?? "") ?? 0;
   }
 

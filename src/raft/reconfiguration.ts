@@ -188,7 +188,8 @@ export class Reconfiguration {
     const next = this.#eviction.next(tick, isHung, limits.electionTicks);
     if (next === "step-down") this.#replica.stepDown();
     const best = next === "transfer" ? this.#replica.successor : undefined;
-    if (best === undefined) return;
+    // Elections among full disks would use up the journals' reserves, and then leave the partition without a leader.
+    if (best === undefined || this.#node.isFull(this.#replica.partitionId, best)) return;
     const fields = { topicId: this.#replica.partitionId, toReplica: best };
     options.logger.warn(
       "The disk is full or unresponsive; transferring leadership to another replica",

@@ -416,7 +416,7 @@ export class ControlLoop {
     const { catalogue, fitness } = this.#node;
     const members = catalogue.state.members();
     if (!this.#isCatalogueCurrent || this.#isLeaving || members.length < 2) return;
-    const fitnesses = members.map(({ nodeId }) => fitness.of(nodeId));
+    const fitnesses = members.map(({ nodeId }) => fitness.isEligible(nodeId));
     const now = `${this.#changeCount} ${this.#membersUp()} ${fitnesses}`;
     if (now === this.#balancedAt) return;
     if (await this.#leaders.balance(this.#view.layout())) this.#balancedAt = now;

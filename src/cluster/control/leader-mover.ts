@@ -36,7 +36,7 @@ export class LeaderMover {
   async balance(layout: ClusterLayout): Promise<boolean> {
     const { catalogue, clock, directory, fitness, pins, replicas, server } = this.#node;
     const isActive = catalogue.state.member(server.nodeId)?.state === "active";
-    const transfers = planLeaders(layout, (nodeId) => fitness.of(nodeId) === Fitness.fit);
+    const transfers = planLeaders(layout, (nodeId) => fitness.isEligible(nodeId));
     await forEachOf(transfers, BALANCED_AT_ONCE, async ({ partitionId, targetNodeId }) => {
       const partition = replicas.replica(partitionId);
       if (partition === undefined || !partition.raft.isLeaderReady || this.#isStopping()) return;
@@ -98,6 +98,7 @@ export class LeaderMover {
     if (fitness.own !== Fitness.separated && !isMajority(raft.conf, isOtherUp)) return undefined;
     const isFitter = (voter: number) =>
       isOtherUp(voter) &&
+      !fitness.isFull(nodeOf(voter)) &&
       fitness.of(nodeOf(voter)) < fitness.own &&
       catalogue.state.member(nodeOf(voter))?.state === "active";
     const voters = raft.conf.voters.filter(isFitter);

@@ -17,7 +17,7 @@ const HUNG_PEERS_MS = 2_500;
 interface MonitorOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly journal: Pick<Journal, "meter" | "probe">;
+  readonly journal: Pick<Journal, "isDiskFull" | "meter" | "probe">;
   readonly network: Pick<NodeNetwork, "isUp">;
   readonly server: { readonly nodeId: string };
   readonly catalogue: Pick<CatalogueState, "members">;
@@ -66,7 +66,8 @@ export class FitnessMonitor implements NodeFitness {
     const unreached = this.#others.filter(
       (nodeId) => this.#options.network.isUp(nodeId) !== true || isLate(nodeId),
     );
-    return { fitness: this.own, syncMs: Math.round(this.#disk.syncMs), unreached };
+    const isFull = this.#options.journal.isDiskFull;
+    return { fitness: this.own, syncMs: Math.round(this.#disk.syncMs), unreached, isFull };
   }
 
   received(nodeId: string, vitals: Vitals): void {
@@ -83,12 +84,26 @@ export class FitnessMonitor implements NodeFitness {
     return this.of(nodeId) === Fitness.stalled;
   }
 
+  isFull(nodeId: string): boolean {
+    const { journal, server } = this.#options;
+    if (nodeId === server.nodeId) return journal.isDiskFull;
+    return this.#peers.get(nodeId)?.vitals.isFull === true;
+  }
+
+  /** Whether the balancer may give leaderships to a member. */
+  isEligible(nodeId: string): boolean {
+    return this.of(nodeId) === Fitness.fit && !this.isFull(nodeId);
+  }
+
   isSeparatedFrom(nodeId: string): boolean {
     return this.#links.broken.includes(nodeId);
   }
 
   get arePeersHung(): boolean {
-    return (this.#disk.peersMs ?? 0) >= HUNG_PEERS_MS;
+    if ((this.#disk.peersMs ?? 0) >= HUNG_PEERS_MS) return true;
+    if (!this.#options.journal.isDiskFull) return false;
+    const fullCount = [...this.#peers.values()].filter(({ vitals }) => vitals.isFull).length;
+    return fullCount > 0 && 2 * fullCount >= this.#peers.size;
   }
 
   /** Undefined unless this server's disk is slow or stalled. */

@@ -19,6 +19,8 @@ export interface Vitals {
   readonly syncMs: number;
   /** The members with which it is not in contact. */
   readonly unreached: readonly string[];
+  /** Its journal refuses entries because the disk is full. */
+  readonly isFull: boolean;
 }
 
 /** The interval at which a server checks its fitness. Durations are counted in checks, so a paused process loses none. */

@@ -493,12 +493,12 @@ export function fromRoute({ partitionId, fromReplica, toReplica }: Route) {
   };
 }
 
-export function fromVitals({ fitness, syncMs, unreached }: Vitals) {
-  return { fitness, syncMs: BigInt(syncMs), unreachedServerIds: [...unreached] };
+export function fromVitals({ fitness, syncMs, unreached, isFull }: Vitals) {
+  return { fitness, syncMs: BigInt(syncMs), unreachedServerIds: [...unreached], diskFull: isFull };
 }
 
-function toVitals({ fitness, syncMs, unreachedServerIds }: wire.Vitals): Vitals {
-  return { fitness, syncMs: Number(syncMs), unreached: unreachedServerIds };
+function toVitals({ fitness, syncMs, unreachedServerIds, diskFull }: wire.Vitals): Vitals {
+  return { fitness, syncMs: Number(syncMs), unreached: unreachedServerIds, isFull: diskFull };
 }
 
 function toSlowDisk({ directory, syncMs, isStalled }: wire.SlowDisk): SlowDisk {

@@ -134,7 +134,7 @@ export class FakeHost implements PeerHost {
 
   readonly peerVitals = new Map<string, unknown>();
   readonly fitness = {
-    vitals: { fitness: 2, syncMs: 500, unreached: ["three"] },
+    vitals: { fitness: 2, syncMs: 500, unreached: ["three"], isFull: true },
     received: (nodeId: string, vitals: unknown) => void this.peerVitals.set(nodeId, vitals),
   };
   readonly pins: unknown[] = [];
