@@ -11,9 +11,9 @@ export const MOVING_PARTITIONS_MAX = 4;
 /** Returns a test of whether another server, even one that is down, would spread some replicas better. */
 export function misplacementTest(
   layout: ClusterLayout,
+  targets = targetsOf(layout),
 ): (places: readonly WantedPlace[]) => boolean {
   const model = new PlacementModel(layout);
-  const targets = targetsOf(layout);
   // Thousands of partitions usually share a few combinations of servers.
   const verdicts = new Map<string, boolean>();
   return (places) => {
@@ -25,8 +25,8 @@ export function misplacementTest(
   };
 }
 
-export function misplacedTopics(layout: ClusterLayout): PlannedPartition[] {
-  const isMisplaced = misplacementTest(layout);
+export function misplacedTopics(layout: ClusterLayout, targets?: string[]): PlannedPartition[] {
+  const isMisplaced = misplacementTest(layout, targets);
   return layout.topics().filter(({ replicas }) => isMisplaced(replicas));
 }
 
@@ -46,7 +46,7 @@ export function planRepairs(
   const moving = layout.topics().filter((one) => one.leaving.length > 0 && isUp(one));
   const targets = targetsOf(layout).filter((nodeId) => model.isUp(nodeId) && hasRoom(nodeId));
   const proposals: PlaceProposal[] = [];
-  for (const partition of misplacedTopics(layout)) {
+  for (const partition of misplacedTopics(layout, targets)) {
     if (moving.length + proposals.length >= MOVING_PARTITIONS_MAX) break;
     if (partition.isPinned || partition.leaving.length > 0 || !isUp(partition)) continue;
     const { partitionId, topic, replicas } = partition;
