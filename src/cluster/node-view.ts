@@ -100,15 +100,15 @@ export class NodeView implements ClusterView {
   }
 
   /** The cluster as plans see it: who leads what, and which servers are up, as far as it is known here. */
-  layout(dead?: KnownServers["dead"]): ClusterLayout {
+  layout(overrides?: Partial<KnownServers>): ClusterLayout {
     const { directory, replicas, settings, catalogue } = this.#node;
     const known: KnownServers = {
-      dead,
       isUp: (nodeId) => directory.isUp(nodeId) !== false,
       leaderOf: (partitionId) => {
         const leader = replicas.replica(partitionId)?.raft.leaderReplicaId;
         return leader === undefined ? undefined : directory.nodeOf(partitionId, leader);
       },
+      ...overrides,
     };
     const { replicationFactor } = settings.topicDefaults;
     return new ClusterLayout(catalogue.state, replicationFactor, known, directory.preferredLeaders);

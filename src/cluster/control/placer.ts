@@ -11,7 +11,7 @@ import type { LocalNode } from "../replicas/reconciler.ts";
 /** Placements that are changed in one round: moving their replicas takes longer than a round. */
 const CHANGES_PER_ROUND = 8;
 
-/** A server that has been down for this long loses its votes in the system partitions. A restart takes less. */
+/** A server that has been down or stalled for this long loses its votes in the system partitions. A restart takes less. */
 export const DEAD_AFTER_MS = 30_000;
 
 /** Repairs wait until no server has joined, failed, returned or changed its zone for this long. */
@@ -72,6 +72,10 @@ export class Placer {
     }
   }
 
+  /** A server whose disk has stalled responds, but its vote would never count. */
+  readonly #isUp = (nodeId: string): boolean =>
+    !this.#view.isDown(nodeId) && !this.#node.fitness.isStalled(nodeId);
+
   #observeMembers(): void {
     const { catalogue, clock } = this.#node;
     const nowMs = clock.monotonicMs();
@@ -81,12 +85,12 @@ export class Placer {
     this.#term = term;
     const members = this.#view.members();
     const down = members
-      .filter(({ isUp }) => isUp === false)
+      .filter(({ nodeId }) => !this.#isUp(nodeId))
       .map(({ nodeId }) => [nodeId, this.#downSinceMs.get(nodeId) ?? nowMs] as const);
     const dead = down.filter(([, sinceMs]) => nowMs - sinceMs >= DEAD_AFTER_MS).map(([id]) => id);
     this.#downSinceMs = new Map(down);
     this.#dead = new Set(dead);
-    const text = JSON.stringify([term, members, dead]);
+    const text = JSON.stringify([term, members, down, dead]);
     if (text === this.#members.text) return;
     this.#members = { text, sinceMs: nowMs };
     this.changed(CATALOGUE_PARTITION_ID);
@@ -96,7 +100,7 @@ export class Placer {
   /** Checks partitions until one has to be placed again. That one is checked again by the next call. */
   #nextChange(): PlaceProposal | undefined {
     if (this.#unplaced.size === 0) return undefined;
-    const layout = this.#view.layout(this.#dead);
+    const layout = this.#view.layout({ dead: this.#dead, isUp: this.#isUp });
     const model = new PlacementModel(layout);
     const changeOf = (partitionId: number | undefined) => {
       const partition = partitionId === undefined ? undefined : layout.partition(partitionId);

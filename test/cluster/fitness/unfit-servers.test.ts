@@ -150,3 +150,18 @@ test("quiesced partitions elect a leader within a second of learning that theirs
       .length;
   await cluster.until(() => ledCount() === TOPICS.length, 1_100);
 });
+
+test("a stalled server gets no vote in the catalogue, and loses the one it has", async () => {
+  const cluster = await SlowDisks.of("abcd");
+  const isLearner = (name: string) => cluster.replicas("_cluster").includes(`${name} learner`);
+  Object.assign(cluster.syncMs, { d: STALLED });
+  await cluster.create("one");
+  cluster.kill("c");
+  await cluster.clock.advance(40_000);
+  assert.ok(isLearner("d"));
+  await cluster.start("c");
+  await cluster.clock.advance(3_000);
+  Object.assign(cluster.syncMs, { c: STALLED, d: 10 });
+  await cluster.create("two");
+  await cluster.until(() => isLearner("c"));
+});
