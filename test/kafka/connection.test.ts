@@ -94,11 +94,11 @@ async function errorWhileStopping(
 ) {
   let code: string | undefined;
   const earlier = await connect();
-  await earlier.call(API_VERSIONS, {});
+  await earlier.call(API_VERSIONS, {}, 0);
   const handOver = t.mock.method(Node.prototype, "handOver", async () => {
     handOver.mock.restore();
     // The server keeps serving for the time that transfers normally take.
-    await earlier.call(API_VERSIONS, {});
+    await earlier.call(API_VERSIONS, {}, 0);
     await earlier.closed;
     const client = await connect();
     (client.socket as Socket).on("error", (error: NodeJS.ErrnoException) => {
