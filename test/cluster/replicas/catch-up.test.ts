@@ -127,6 +127,8 @@ test("A replica catches up with who goes on to append, by one copy however long 
   let count = COUNT;
   while (node.topics.topic("events").status().nextOffset < count) {
     assert(count < 2 * COUNT, "it does not catch up");
+    // The entries that follow the copy would delay pings for seconds, so the link would count as broken.
+    if (copied >= COUNT - 20) cluster.network.setAll(GOOD_LINK);
     try {
       await cluster.append("events", recordOf(count));
       count += 1;
