@@ -22,6 +22,11 @@ export class FlushMeter {
     this.#clock = clock;
   }
 
+  /** Identifies the flush in flight, if there is one. */
+  get pendingFlush(): number | undefined {
+    return this.#dueMs;
+  }
+
   begin(nowMs: number, bytes: number): void {
     this.#dueMs = nowMs + bytes / BYTES_PER_MS;
   }

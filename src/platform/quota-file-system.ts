@@ -19,11 +19,19 @@ export class QuotaFileSystem implements FileSystem {
   readonly #base: FileSystem;
   readonly #quotas: FileQuotas;
   readonly #journalDir: string;
+  /** The numbers of the writes and syncs that run, the oldest first. */
+  readonly #writes = new Set<number>();
+  #writeCount = 0;
 
   constructor(base: FileSystem, quotas: FileQuotas, journalDir: string) {
     this.#base = base;
     this.#quotas = quotas;
     this.#journalDir = journalDir;
+  }
+
+  /** Identifies the oldest write or sync in flight, except for the journal's flushes. */
+  get oldestWrite(): number | undefined {
+    return this.#writes.values().next().value;
   }
 
   async open(path: string, options: OpenOptions): Promise<File> {
@@ -81,8 +89,20 @@ export class QuotaFileSystem implements FileSystem {
 
   /** Queries of metadata count as writes, because they mostly precede one and must not wait for cold reads. */
   #run<T>(dir: string, operation: Operation, job: () => Promise<T>): Promise<T> {
-    if (dir !== this.#journalDir) return this.#quotas[operation].run(dir, job);
-    return operation === "reads" ? this.#quotas.journalReads.run(dir, job) : job();
+    const isJournal = dir === this.#journalDir;
+    if (operation === "reads")
+      return this.#quotas[isJournal ? "journalReads" : "reads"].run(dir, job);
+    return isJournal ? this.#write(job) : this.#quotas[operation].run(dir, () => this.#write(job));
+  }
+
+  async #write<T>(job: () => Promise<T>): Promise<T> {
+    const id = this.#writeCount++;
+    this.#writes.add(id);
+    try {
+      return await job();
+    } finally {
+      this.#writes.delete(id);
+    }
   }
 }
 

@@ -28,7 +28,6 @@ import type { StreamHandler } from "../http/stream.ts";
 import { type OtlpSender, openOtlpSender, prometheusPage } from "../observability/exporters.ts";
 import { PROCESS_METRICS, ProcessMetrics } from "../observability/process-metrics.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
-import type { FileSystem } from "../platform/file-system.ts";
 import { availableMemoryBytes } from "../platform/memory-limit.ts";
 import { ListenError } from "../platform/platform-errors.ts";
 import {
@@ -56,6 +55,7 @@ import { fetchSchema } from "./schema-registry.ts";
 import { ServerAccess } from "./server-access.ts";
 import { printSeed } from "./setting-types.ts";
 import type { Settings } from "./settings.ts";
+import { unlessDiskStalls } from "./stalled-stop.ts";
 import { certificateExpireMs, TLS_METRICS, tlsMetrics } from "./tls-files.ts";
 import { BUILD_METRICS, buildMetrics, versionInfo } from "./version.ts";
 
@@ -79,7 +79,7 @@ const COPY_BYTES_PER_SECOND = 160 * MIB;
 export class Server {
   readonly #settings: Settings;
   readonly #files: ReturnType<typeof budgetFiles>;
-  readonly #fs: FileSystem;
+  readonly #fs: QuotaFileSystem;
   readonly #memory: MemoryBudgets;
   readonly #buffers: BufferPool;
   readonly #logger: Logger;
@@ -368,8 +368,14 @@ export class Server {
   /**
    * Stops cleanly: health says NOT_SERVING, streams end with DRAINING, calls in flight
    * finish within the drain time-out, everything is checkpointed.
+   * @throws DISK_FAILED if the disk has stalled
    */
-  async stop(): Promise<void> {
+  stop(): Promise<void> {
+    const inFlight = () => [this.#fs.oldestWrite, this.#node?.work.journal.meter.pendingFlush];
+    return unlessDiskStalls(this.#stop(), this.#clock, inFlight);
+  }
+
+  async #stop(): Promise<void> {
     await this.#handOverAndDrain();
     const closed = this.#port?.close(this.#settings["drain-timeout"]);
     // Calls in progress may need the other servers, which would never end their streams to this one.
