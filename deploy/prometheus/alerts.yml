@@ -32,6 +32,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that server {{ $labels.server_id }} is down."
           description: "Find the server's address with `proglog cluster status`, and restart it before another server fails. If its disk is lost, add a new server, and then remove the old one with `proglog cluster remove`."
+      - alert: ProglogServerStale
+        expr: proglog_server_stale == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is stale, and is not ready for clients."
+          description: "Run `proglog cluster status` against another server. Check the stale server's disk, and its network connections to the others."
       - alert: ProglogTopicsUnderReplicated
         expr: proglog_cluster_topics_under_replicated > 0
         for: 15m
@@ -59,6 +66,14 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has less than 10% free space, or is predicted to be full within a day."
           description: "Set a retention limit on the largest topics with `proglog topic update`, or expand the disk."
+      # A sync that never ends does not appear in the histogram of the next rule.
+      - alert: ProglogDiskSlow
+        expr: proglog_disk_slow == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has stalled, or is much slower than those of the other servers."
+          description: "Check the volume for throttling, errors and other users. Do not restart another server until `proglog cluster status` reports no problem."
       - alert: ProglogSyncSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(proglog_journal_sync_duration_seconds_bucket[5m]))) > 0.1
         for: 10m

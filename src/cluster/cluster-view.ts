@@ -93,6 +93,8 @@ export interface ServerReport {
   /** Undefined: not known. */
   readonly disk: DiskState | undefined;
   readonly slowDisk?: SlowDisk;
+  /** Its view of the cluster may be out of date, so it sends its clients away. */
+  readonly isStale?: boolean;
   /** When its certificate expires, in milliseconds since 1970; undefined: it has none. */
   readonly certificateExpireMs: number | undefined;
   /** Members that it sees as down. */

@@ -16,6 +16,7 @@ import type { Quarantine } from "./quarantines.ts";
 export const EXPIRES_SOON_MS = 14 * DAY_MS;
 const PROBLEMS_MAX = 100;
 const TOPICS_NAMED_MAX = 5;
+const IS_STALE = "is stale: it is not ready for clients, and what it reports may be out of date";
 const RETENTION_FLAGS = [
   ["retentionAgeMs", "--topic-retention-age"],
   ["retentionBytes", "--topic-retention-bytes"],
@@ -81,7 +82,11 @@ export function problemsOf(
     if (answer.disk?.isFull === true) {
       add("diskFull", `The disk of ${name} is full: free up space or trim topics`, nodeId);
     }
-    if (answer.slowDisk) add("diskSlow", describeSlowDisk(name, answer.slowDisk), nodeId);
+    // A disk that explains the staleness is the only problem, so that its server may be restarted.
+    if (answer.slowDisk) {
+      const effect = answer.isStale ? `. The server ${IS_STALE}` : "";
+      add("diskSlow", describeSlowDisk(name, answer.slowDisk) + effect, nodeId);
+    } else if (answer.isStale) add("serverNotReady", `${name} ${IS_STALE}`, nodeId);
     for (const other of answer.downNodes) {
       // A server that is down here has a line already.
       if (!answers.has(other)) continue;

@@ -114,6 +114,7 @@ export class Survey {
       isReady: this.isReady,
       disk: this.disk,
       ...(slowDisk && { slowDisk }),
+      ...(this.#view.freshness.isStale && { isStale: true }),
       certificateExpireMs: this.#node.server.certificateExpireMs,
       downNodes: down.map(({ nodeId }) => nodeId),
       leaderless: topicSetOf(this.#view.leaderless()),

@@ -23,10 +23,15 @@ export function localTolerance(
   node: LocalNode,
   behind: readonly Behind[],
 ): FailureTolerance | undefined {
-  return toleranceWith(node, behind.map(outageOfLag));
+  // The replicas of idle partitions do not lag, even on a stalled disk.
+  const stalled = node.catalogue.state
+    .members()
+    .filter(({ nodeId }) => node.fitness.isStalled(nodeId))
+    .map(({ nodeId }) => ({ nodeId, topicIds: undefined }));
+  return toleranceWith(node, [...behind.map(outageOfLag), ...stalled]);
 }
 
-/** @param reports by node ID. The result is unknown if a server that is not down has reported no figure */
+/** @param reports by node ID. The result is unknown if this server is stale, or a working one has reported no figure */
 export function clusterTolerance(
   node: LocalNode,
   reports: ReadonlyMap<string, ServerReport>,
@@ -36,6 +41,10 @@ export function clusterTolerance(
   for (const { nodeId } of node.catalogue.state.members()) {
     if (node.directory.isUp(nodeId) === false) continue;
     const report = reports.get(nodeId);
+    if (report?.isStale && nodeId !== node.server.nodeId) {
+      outages.push({ nodeId, topicIds: undefined });
+      continue;
+    }
     if (report?.tolerance === undefined) return undefined;
     const { behind, disk, isReady, quarantined, tolerance } = report;
     figures.push(tolerance);

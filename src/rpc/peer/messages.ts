@@ -511,6 +511,7 @@ export function fromServerReport(report: ServerReport) {
     isReady,
     ...(disk && { disk: toDiskMessage(disk) }),
     certificateExpireMs: BigInt(certificateExpireMs),
+    isStale: report.isStale === true,
     ...(report.slowDisk && {
       slowDisk: { ...report.slowDisk, syncMs: BigInt(report.slowDisk.syncMs) },
     }),
@@ -549,6 +550,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     isReady,
     disk: fromDiskMessage(disk),
     certificateExpireMs: certificateExpireMs === 0n ? undefined : Number(certificateExpireMs),
+    ...(message.isStale && { isStale: true }),
     ...(message.slowDisk && { slowDisk: toSlowDisk(message.slowDisk) }),
     downNodes: downServerIds,
     leaderless: toTopicSet(message.leaderless),

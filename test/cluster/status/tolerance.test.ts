@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { describeTolerance } from "../../../src/base/failure-tolerance.ts";
 import { Several } from "../../support/simulated/cluster.ts";
+import { SlowDisks, STALLED } from "../../support/simulated/slow-disks.ts";
 
 async function begin(t: TestContext) {
   const cluster = await Several.three();
@@ -21,6 +22,26 @@ test("the tolerance falls with each failure, and is unknown on a stale server", 
   cluster.kill("b");
   await cluster.until(() => cluster.node("a").cluster.freshness.isStale);
   assert.equal(await tolerance(), "unknown");
+});
+
+test("a server with a stalled disk counts as failed, although no replica lags", async () => {
+  const cluster = await SlowDisks.of();
+  Object.assign(cluster.syncMs, { c: STALLED });
+  cluster.node("c").work.journal.probe(() => {});
+  await cluster.clock.advance(10_000);
+  assert.equal(cluster.node("a").work.survey.tolerance()?.servers, 0);
+  const { tolerance, problems } = await cluster.run(cluster.node("a").cluster.survey());
+  assert.equal(tolerance?.servers, 0);
+  assert.match(problems[0]?.message ?? "", /c:7420 has stalled.* is stale/);
+});
+
+test("the status of a server that is cut off says that it may be out of date", async (t) => {
+  const { cluster } = await begin(t);
+  for (const name of "bc") cluster.kill(name);
+  await cluster.clock.advance(10_000);
+  const { problems } = await cluster.run(cluster.node("a").cluster.survey());
+  const problem = problems.find(({ kind }) => kind === "serverNotReady");
+  assert.match(problem?.message ?? "", /a:7420 is stale/);
 });
 
 test("zones are counted once every server has one", async (t) => {

@@ -1259,7 +1259,7 @@ export const ProblemKind = {
   SERVERS_SEPARATED: 2,
 
   /**
-   * The server is recovering, or did not report its status.
+   * The server is recovering or stale, or did not report its status.
    *
    * @generated from enum value: PROBLEM_KIND_SERVER_NOT_READY = 3;
    */

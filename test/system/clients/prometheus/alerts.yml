@@ -17,6 +17,10 @@ tests:
         values: 1x180
       - series: 'proglog_disk_full{instance="a"}'
         values: 1x180
+      - series: 'proglog_disk_slow{instance="a"}'
+        values: 1x180
+      - series: 'proglog_server_stale{instance="a"}'
+        values: 1x180
       - series: 'proglog_raft_peer_lag_entries{instance="a", server_id="b"}'
         values: 5000x180
       - series: 'proglog_raft_apply_lag_entries{instance="a"}'
@@ -125,6 +129,8 @@ tests:
             value: 1
           - labels: '{alertname="ProglogDiskFull"}'
             value: 1
+          - labels: '{alertname="ProglogDiskSlow"}'
+            value: 1
           - labels: '{alertname="ProglogEntriesRefused"}'
             value: 1
           - labels: '{alertname="ProglogFewFilesLeft"}'
@@ -146,6 +152,8 @@ tests:
           - labels: '{alertname="ProglogRecordsLost"}'
             value: 1
           - labels: '{alertname="ProglogServerDown"}'
+            value: 1
+          - labels: '{alertname="ProglogServerStale"}'
             value: 1
           - labels: '{alertname="ProglogSyncSlow"}'
             value: 1
@@ -227,6 +235,10 @@ tests:
       - series: 'proglog_cluster_topics_lacking_servers{instance="a"}'
         values: 0x180
       - series: 'proglog_disk_full{instance="a"}'
+        values: 0x180
+      - series: 'proglog_disk_slow{instance="a"}'
+        values: 0x180
+      - series: 'proglog_server_stale{instance="a"}'
         values: 0x180
       - series: 'proglog_raft_peer_lag_entries{instance="a", server_id="b"}'
         values: 3x180
