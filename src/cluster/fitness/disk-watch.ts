@@ -30,8 +30,16 @@ export class DiskWatch {
     return this.#pendingChecks >= STALLED_CHECKS;
   }
 
-  /** @param lateMs how late the timer of this check was */
-  check({ endedMs, pendingMs }: FlushSample, peersMs: readonly number[], lateMs: number): void {
+  /**
+   * @param lateMs how late the timer of this check was
+   * @param hasSlowPeer keeps this disk measured, because one outlier that stayed its latest value would clear that peer
+   */
+  check(
+    { endedMs, pendingMs }: FlushSample,
+    peersMs: readonly number[],
+    lateMs: number,
+    hasSlowPeer = false,
+  ): void {
     const isPending = endedMs === undefined && pendingMs !== undefined;
     this.#pendingChecks = isPending ? this.#pendingChecks + 1 : 0;
     this.#lateMs = [lateMs, ...this.#lateMs].slice(0, LATENESS_CHECKS);
@@ -43,7 +51,8 @@ export class DiskWatch {
     this.#score = Math.min(Math.max(this.#score + (isSlower ? 1 : -1), 0), SLOW_CHECKS);
     if (this.#score === 0) this.isSlow = false;
     else if (this.#score === SLOW_CHECKS) this.isSlow = true;
-    const isInDoubt = this.#score > 0 || peersMs.some((ms) => isMuchSlower(ms, this.syncMs));
+    const isInDoubt =
+      this.#score > 0 || hasSlowPeer || peersMs.some((ms) => isMuchSlower(ms, this.syncMs));
     // An old high value would hide a slow peer, so it is measured again too.
     const mayHide = this.peersMs !== undefined && SLOW_FACTOR * this.syncMs > SLOW_MS_MIN;
     const isIdle = endedMs === undefined && pendingMs === undefined;

@@ -157,7 +157,8 @@ export class FitnessMonitor implements NodeFitness {
     const { journal, logger, dataDir: directory } = this.#options;
     const before = this.slowDisk;
     const peersMs = [...reports.values()].map(({ syncMs }) => syncMs);
-    this.#disk.check(journal.meter.takeSample(), peersMs, lateMs);
+    const hasSlowPeer = [...reports.values()].some(({ fitness }) => fitness === Fitness.slow);
+    this.#disk.check(journal.meter.takeSample(), peersMs, lateMs, hasSlowPeer);
     if (this.#disk.needsProbe) this.#probe();
     const now = this.slowDisk;
     if (now?.isStalled === before?.isStalled) return;

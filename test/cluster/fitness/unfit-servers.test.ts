@@ -55,6 +55,18 @@ test("leaders leave a slow disk, stay away while it is idle, and return well aft
   assert.equal((await cluster.start("a")).topics.topic("default").status().nextOffset, 2);
 });
 
+test("one slow flush at an idle peer does not clear a slow disk", async () => {
+  const cluster = await SlowDisks.of();
+  Object.assign(cluster.syncMs, { a: 500 });
+  await cluster.append("default", "x");
+  await cluster.clock.advance(6_000);
+  Object.assign(cluster.syncMs, { b: 240 });
+  await cluster.clock.advance(1_000);
+  Object.assign(cluster.syncMs, { b: 10 });
+  await cluster.clock.advance(6_000);
+  assert.match(await diskProblem(cluster, "c"), /at a:7420 is much slower/);
+});
+
 test("a stalled disk is named by every server, makes its server stale, and keeps no leader awake", async () => {
   const cluster = await balanced();
   Object.assign(cluster.syncMs, { a: STALLED });
