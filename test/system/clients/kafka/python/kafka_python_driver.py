@@ -45,7 +45,8 @@ def produce(request):
 def collect(consumer, count):
     records = []
     while len(records) < count:
-        records += polled_records(consumer.poll(1_000))
+        # kafka-python 3.0 can lose its assignment if a poll times out while it rejoins.
+        records += polled_records(consumer.poll(30_000))
     return {"records": records}
 
 
