@@ -34,6 +34,7 @@ export const RELEASES = [
   { version: "0.11.0", revision: "3aef8f58", featureLevel: 15 },
   { version: "0.12.0", revision: "e32a5704", featureLevel: 16 },
   { version: "0.12.1", revision: "7e607f83", featureLevel: 16 },
+  { version: "0.13.0", revision: "6e8faf32", featureLevel: 17 },
 ] as const;
 
 /**
