@@ -143,6 +143,12 @@ type GroupSettings struct {
 	ContinuePastDeadLetters *bool
 	// HoldsRetention keeps retention from removing records that the group has not processed.
 	HoldsRetention *bool
+	// Paused stops deliveries. Records in flight can finish, and appends continue.
+	Paused *bool
+	// MaxExpiries is the number of crashes of its worker after which an isolated record is dead-lettered.
+	MaxExpiries *int
+	// DecodeGrace is how long workers leave a record that they cannot decode for a newer worker.
+	DecodeGrace *time.Duration
 	// Order is OrderPerKey by default. It cannot be changed later.
 	Order Order
 }
@@ -158,6 +164,9 @@ func (s GroupSettings) encode() (*pb.GroupSettings, *Error) {
 		MaxKeysBehind:     unsigned[uint32](s.MaxBlockedKeys, "MaxBlockedKeys", &err),
 		ContinuePastAside: s.ContinuePastDeadLetters,
 		HoldsRetention:    s.HoldsRetention,
+		Paused:            s.Paused,
+		MaxExpiries:       unsigned[uint32](s.MaxExpiries, "MaxExpiries", &err),
+		DecodeGrace:       duration(s.DecodeGrace, "DecodeGrace", &err),
 	}
 	encoded.Order = pb.GroupOrder(s.Order)
 	return encoded, err
@@ -176,6 +185,9 @@ func decodeGroupSettings(s *pb.GroupSettings) GroupSettings {
 		MaxBlockedKeys:          signed[int](s.MaxKeysBehind),
 		ContinuePastDeadLetters: s.ContinuePastAside,
 		HoldsRetention:          s.HoldsRetention,
+		Paused:                  s.Paused,
+		MaxExpiries:             signed[int](s.MaxExpiries),
+		DecodeGrace:             durationOf(s.DecodeGrace),
 		Order:                   Order(s.Order),
 	}
 }

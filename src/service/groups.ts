@@ -6,7 +6,12 @@ import type { Settlement } from "../topics/groups/commands.ts";
 import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
 import { isWideGroupName } from "../topics/names.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
-import { type GroupSettingName, type GroupSettings, ORDER_TOTAL } from "../topics/settings.ts";
+import {
+  type EffectiveGroupSettings,
+  type GroupSettingName,
+  type GroupSettings,
+  ORDER_TOTAL,
+} from "../topics/settings.ts";
 import type {
   MemberCall,
   ReceiveResult,
@@ -185,8 +190,8 @@ export interface ReceiveRequest extends SettleRequest {
 export interface Receipt {
   readonly result: ReceiveResult;
   readonly topic: TopicInfo;
-  /** The setting of the consumer group, or 0 if the group has just been deleted. */
-  readonly attemptsMax: number;
+  /** It is undefined if the consumer group has just been deleted. */
+  readonly settings: EffectiveGroupSettings | undefined;
 }
 
 /** Applies a member's settlements, and then waits for records to deliver to it. */
@@ -222,8 +227,7 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
       return receive().finally(cancel);
     };
     const toReceipt = (result: ReceiveResult) => {
-      const attemptsMax = groups.settingsOf(call.group)?.attemptsMax ?? 0;
-      return { result, topic: topic.info, attemptsMax };
+      return { result, topic: topic.info, settings: groups.settingsOf(call.group) };
     };
     // The reservations of idle members would keep all other reads of their caller waiting.
     if (groups.hasNothingFor(call)) return toReceipt(await receive());

@@ -8,9 +8,9 @@ import {
 import { KEPT_COPIES_MAX } from "./delays/erasure.ts";
 import { IN_FLIGHT, type OpenRecord, WAITING } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
-import type { Group } from "./groups/table.ts";
+import type { Group, GroupTable } from "./groups/table.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "./kafka-offsets.ts";
-import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "./settings.ts";
+import { GROUP_SETTING_TABLE, QUEUE_SETTING_NAMES, TOPIC_SETTING_TABLE } from "./settings.ts";
 import type { TopicState } from "./topic-state.ts";
 
 /*
@@ -67,6 +67,12 @@ export function checkRestoredState(state: TopicState): void {
 export function needsJobsLevel({ state }: Group): boolean {
   if (state.settings.attemptsMax > OLD_ATTEMPTS_MAX) return true;
   return state.openRecords().some(({ status, reason }) => status === WAITING && reason !== "");
+}
+
+/** Whether the consumer groups have a format or a setting that requires feature level 18. */
+export function needsQueuesLevel(groups: GroupTable): boolean {
+  const hasSetting = ({ settings }: Group) => QUEUE_SETTING_NAMES.some((name) => name in settings);
+  return groups.counters.hasQueueRules === true || [...groups.all()].some(hasSetting);
 }
 
 function checkGroup({ settings, state }: Group, lastDeliveryId: number): void {

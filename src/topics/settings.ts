@@ -213,3 +213,8 @@ export const GROUP_SETTING_TABLE = new SettingTable<GroupSettingName>(GROUP_SETT
 export function effectiveGroupSettings(settings: GroupSettings): EffectiveGroupSettings {
   return { ...GROUP_SETTING_TABLE.fallbacks, ...settings };
 }
+
+/** The settings of a group that feature level 18 has added. */
+export const QUEUE_SETTING_NAMES = GROUP_SETTING_TABLE.names.filter(
+  (name) => "level" in GROUP_SETTINGS[name],
+);

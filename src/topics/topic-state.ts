@@ -385,7 +385,7 @@ export class TopicState {
           change.isEarly &&
           (change.to !== data.nextOffset || change.to !== removableEndOf(data));
         if (!isLate) return this.#changeGroups(change, clock, clockUs);
-        data.groups.apply({ kind: "tick", storesFailures: change.storesFailures }, clock, clockUs);
+        data.groups.apply({ ...change, kind: "tick" }, clock, clockUs);
         return { kind: "delivered", delivered: undefined };
       }
       case "compact":

@@ -775,6 +775,10 @@ export interface TopicLevels {
   needRecordOptions(): void;
   /** @throws FEATURE_LEVEL_LOW in a cluster that cannot cancel waiting records */
   needJobs(what: string): void;
+  /** @throws FEATURE_LEVEL_LOW unless {@link hasQueueRules} */
+  needQueues(what: string): void;
+  /** See `GroupCounters.hasQueueRules`. */
+  hasQueueRules(): boolean;
   /** See `groups/failures.ts`. */
   mayStoreFailures(): boolean;
   /** See `GroupState.leaveBehind`. */

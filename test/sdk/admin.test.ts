@@ -88,6 +88,9 @@ test("a consumer group takes every setting, shows its lag, and can be moved", as
     maxBlockedKeys: 5,
     continuePastDeadLetters: true,
     holdsRetention: true,
+    paused: false,
+    maxExpiries: 6,
+    decodeGrace: 7_000,
   };
   assert.equal(Object.keys(settings).length, GroupSettingsSchema.fields.length);
   await (await log.createTopic("lag")).appendAll(["a", "b", "c"]);

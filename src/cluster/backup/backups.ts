@@ -31,6 +31,7 @@ import {
   needLevel,
   needLevelOfSettings,
   PART_LISTS_LEVEL,
+  QUEUES_LEVEL,
   RECORD_OPTIONS_LEVEL,
   RESTORE_LEVEL,
   RETENTION_LEVEL,
@@ -63,6 +64,7 @@ import {
   checkRestoredBlock,
   checkRestoredState,
   needsJobsLevel,
+  needsQueuesLevel,
 } from "../../topics/restore-limits.ts";
 import { storedIdsOf } from "../../topics/server-headers.ts";
 import {
@@ -329,6 +331,9 @@ export class ClusterBackups implements TopicBackups {
     const { groups } = archived;
     if ([...groups.all()].some(needsJobsLevel)) {
       needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore the retries of a job queue");
+    }
+    if (needsQueuesLevel(groups)) {
+      needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore the state of this job queue");
     }
     if (groups.limits.isOversubscribed) {
       needLevel(this.#node.hasLevel, MANY_GROUPS_LEVEL, "restore so many consumer groups");

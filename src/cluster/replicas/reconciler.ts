@@ -9,6 +9,7 @@ import {
   LEAVE_BEHIND_LEVEL,
   MANY_GROUPS_LEVEL,
   needLevel,
+  QUEUES_LEVEL,
   RECORD_OPTIONS_LEVEL,
 } from "../../metadata/feature-levels.ts";
 import { placeOn } from "../../metadata/members.ts";
@@ -526,6 +527,8 @@ export class Reconciler {
       needRecordOptions: () =>
         needLevel(hasLevel, RECORD_OPTIONS_LEVEL, "append a record with an ID or a delay"),
       needJobs: (what: string) => needLevel(hasLevel, JOBS_LEVEL, what),
+      needQueues: (what: string) => needLevel(hasLevel, QUEUES_LEVEL, what),
+      hasQueueRules: () => hasLevel(QUEUES_LEVEL),
       mayStoreFailures: () => hasLevel(JOBS_LEVEL),
       mayLeaveBehind: () => hasLevel(LEAVE_BEHIND_LEVEL),
       mayOversubscribe: () => hasLevel(MANY_GROUPS_LEVEL),

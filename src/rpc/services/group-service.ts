@@ -197,8 +197,8 @@ const RECEIVE_METHOD: UnaryMethod<ReceiveRequest, Receipt> = {
       waitMs: message.wait === undefined ? 0 : toMilliseconds(message.wait, "wait"),
     };
   },
-  encode: ({ result, topic, attemptsMax }, { group }) =>
-    encodeReceiveResponse(result, topic, group, attemptsMax),
+  encode: ({ result, topic, settings }, { group }) =>
+    encodeReceiveResponse(result, topic, group, settings),
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
   countRelayed: recordsAt(RECEIVE_RESPONSE_RECORDS_NUMBER),
 };
@@ -221,6 +221,7 @@ function toSettlement(
 
 const REACHED_LIMITS = {
   moving: ReachedLimit.UNSPECIFIED,
+  paused: ReachedLimit.UNSPECIFIED,
   aside: ReachedLimit.ASIDE_RECORDS,
   open: ReachedLimit.OPEN_RECORDS,
   keys: ReachedLimit.KEYS_BEHIND,

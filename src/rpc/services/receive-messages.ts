@@ -118,7 +118,7 @@ export function encodeReceiveResponse(
   result: ReceiveResult,
   topic: Pick<TopicInfo, "name" | "id" | "settings">,
   group: string,
-  attemptsMax = 0,
+  { attemptsMax, decodeGraceMs } = { attemptsMax: 0, decodeGraceMs: 0 },
 ): Encoded {
   const { settled, received, leaseEndsAfterMs } = result;
   const { delivered, records, allSettled } = received;
@@ -139,6 +139,8 @@ export function encodeReceiveResponse(
       lostCount: settled.lostCount,
       allSettled,
       maxAttempts: delivered === undefined ? 0 : attemptsMax,
+      ...(delivered !== undefined &&
+        decodeGraceMs > 0 && { decodeGrace: toDuration(decodeGraceMs) }),
       topicId: BigInt(topic.id),
       originalName: named?.partition === 0 ? named.topic : "",
     }),

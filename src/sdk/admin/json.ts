@@ -97,6 +97,9 @@ export const GROUP_FIELDS: Fields<GroupSettings> = {
   maxBlockedKeys: [COUNT, "maxKeysBehind"],
   continuePastDeadLetters: [FLAG, "continuePastAside"],
   holdsRetention: [FLAG],
+  paused: [FLAG],
+  maxExpiries: [COUNT],
+  decodeGrace: [DURATION],
 };
 
 export const LIMIT_FIELDS: Fields<Limits> = {

@@ -24,6 +24,8 @@ const KIND_CREATE_ABOVE = 10;
 const KIND_OVERSUBSCRIBE = 32;
 /** Precedes a command with `storesFailures`. */
 const KIND_STORE_FAILURES = 33;
+/** Precedes a command with `hasQueueRules` and `storesFailures`. */
+const KIND_QUEUE_RULES = 34;
 
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
@@ -123,6 +125,8 @@ export interface CreateGroupCommand {
 export type GroupCommand = GroupChange & {
   /** Failures are stored with their details (`failures.ts`). Any command can end a lease. Of feature level 14. */
   readonly storesFailures?: boolean | undefined;
+  /** See `GroupCounters.hasQueueRules`. It requires `storesFailures`. Of feature level 18. */
+  readonly hasQueueRules?: boolean | undefined;
 };
 
 type GroupChange =
@@ -188,13 +192,15 @@ const KINDS = [
  *     11, 12    as 7 and 8, also for records that await a retry. Since feature level 14
  *     32        a command of kind 10 or 2, which may oversubscribe the topic. Since feature level 9
  *     33        a command of another kind, which stores the details of failures. Since feature level 14
+ *     34        as 33, and the rules of feature level 18 apply from this command on
  *
  *     offsets   [count][first one][differences]
  *
  * Texts have their length before them; numbers are varints.
  */
 export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): void {
-  if (command.storesFailures === true) writer.u8(KIND_STORE_FAILURES);
+  if (command.hasQueueRules === true) writer.u8(KIND_QUEUE_RULES);
+  else if (command.storesFailures === true) writer.u8(KIND_STORE_FAILURES);
   const isSetting = command.kind === "create-group" || command.kind === "update-group";
   if (isSetting && command.mayOversubscribe === true) writer.u8(KIND_OVERSUBSCRIBE);
   if (command.kind === "create-group" && command.idBase !== undefined) {
@@ -248,6 +254,9 @@ function readCreate(reader: ByteReader, group: string): CreateGroupCommand {
 /** Reads what {@link writeGroupCommand} wrote. @throws NewerFormatError for an unknown kind or setting */
 export function readGroupCommand(reader: ByteReader): GroupCommand {
   const number = reader.u8();
+  if (number === KIND_QUEUE_RULES) {
+    return { ...readChange(reader, reader.u8()), storesFailures: true, hasQueueRules: true };
+  }
   if (number !== KIND_STORE_FAILURES) return readChange(reader, number);
   return { ...readChange(reader, reader.u8()), storesFailures: true };
 }

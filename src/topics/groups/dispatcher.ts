@@ -312,13 +312,21 @@ export class Dispatcher implements WaitingReader {
     const { halt } = state;
     this.#roundMs = this.#groups.nowMs;
     this.#respondToRetries(state);
+    if (halt !== undefined && !state.hasQueueRules && this.#groups.levels.hasQueueRules()) {
+      // The limit may not apply under the new rules, which any command brings into force.
+      await this.#groups.propose({ kind: "tick" }, "ticked");
+      return true;
+    }
     if (halt === "aside") {
       const metadata = { asideCount: `${state.aside}`, offset: `${blockingOffsetOf(state)}` };
       throw this.#groups.refusal("GROUP_ASIDE_FULL", { group: this.#name, ...metadata });
     }
-    if (halt === "moving" || !this.#groups.isCurrent(this.#name, state)) {
+    if (halt === "moving" || halt === "paused" || !this.#groups.isCurrent(this.#name, state)) {
       this.polls.settleAll();
-      this.polls.expire(false);
+      for (const poll of this.polls) if (poll.triesOnce) this.giveUp(poll);
+      const isAtEnd = this.#groups.replica.state.countDeliverable(state.position) === 0;
+      const isSettled = state.isQuiet && isAtEnd && !this.#isHeldBack(state.position);
+      this.polls.expire(halt === "paused" && isSettled);
       return false;
     }
     if (this.#shouldLeaveBehind(state)) {

@@ -3,6 +3,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
+import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
 import { toOffset } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
@@ -12,6 +13,7 @@ import {
   GROUP_SETTING_TABLE,
   type GroupSettingName,
   type GroupSettings,
+  QUEUE_SETTING_NAMES,
 } from "../settings.ts";
 import type { TopicOutcome } from "../topic-state.ts";
 import type {
@@ -50,7 +52,11 @@ const POSTPONED_MS_MIN = 1_000;
 function toLogged(settlement: Settlement, levels: TopicLevels): Settlement {
   const { outcome, delayMs = 0, reason } = settlement;
   if (outcome === OUTCOME_RELEASED && delayMs >= POSTPONED_MS_MIN && levels.mayPostpone()) {
-    return { ...settlement, outcome: OUTCOME_POSTPONED, reason: "" };
+    return {
+      ...settlement,
+      outcome: OUTCOME_POSTPONED,
+      reason: levels.hasQueueRules() ? reason : "",
+    };
   }
   if (reason === "" || levels.mayStoreFailures()) return settlement;
   return { ...settlement, reason: shortReason(reason, SHORT_REASON_BYTES_MAX) };
@@ -113,9 +119,9 @@ export class GroupsHandle implements TopicGroups {
     return this.#replica.state.kafkaOffsets.count > 0;
   }
 
-  async create(group: string, offset: number, settings: GroupSettings): Promise<GroupInfo> {
+  async create(group: string, offset: number, given: GroupSettings): Promise<GroupInfo> {
     this.#led.levels.needKeys("create a consumer group");
-    this.#checkSettings(settings);
+    const settings = this.#toStored(given);
     const topicsBefore = this.#topicsBefore;
     const idBase = this.#led.levels.mayUseIdBase() ? this.#idBase : undefined;
     const command = {
@@ -131,11 +137,19 @@ export class GroupsHandle implements TopicGroups {
     return await this.#describe(outcome.group);
   }
 
-  #checkSettings(settings: GroupSettings): void {
+  /** Checks settings. Below feature level 18, it omits that level's settings, which must have their defaults. */
+  #toStored(settings: GroupSettings): GroupSettings {
     const { attemptsMax = 0 } = GROUP_SETTING_TABLE.check(settings);
     if (attemptsMax > OLD_ATTEMPTS_MAX) {
       this.#led.levels.needJobs(`retry a record for more than ${OLD_ATTEMPTS_MAX} attempts`);
     }
+    if (this.#led.levels.hasQueueRules()) return settings;
+    for (const name of QUEUE_SETTING_NAMES) {
+      const { field, fallback } = GROUP_SETTINGS[name];
+      if ((settings[name] ?? fallback) === fallback) continue;
+      this.#led.levels.needQueues(`set "${field}" for a consumer group`);
+    }
+    return GROUP_SETTING_TABLE.change(settings, {}, QUEUE_SETTING_NAMES);
   }
 
   /** Reports that an append of these records was just proposed. */
@@ -163,10 +177,12 @@ export class GroupsHandle implements TopicGroups {
 
   async update(
     group: string,
-    changes: GroupSettings,
-    cleared: readonly GroupSettingName[],
+    given: GroupSettings,
+    reset: readonly GroupSettingName[],
   ): Promise<GroupInfo> {
-    this.#checkSettings(changes);
+    const changes = this.#toStored(given);
+    const knowsAll = this.#led.levels.hasQueueRules();
+    const cleared = reset.filter((name) => knowsAll || !QUEUE_SETTING_NAMES.includes(name));
     const mayOversubscribe = this.#led.levels.mayOversubscribe();
     const command = { kind: "update-group", group, changes, cleared, mayOversubscribe } as const;
     const outcome = await this.#led.propose(command, "group-changed");

@@ -47,7 +47,7 @@ function oldestOf(state: GroupState, records: readonly Readonly<OpenRecord>[]): 
 /** Returns the record that must be settled, retried or skipped before a halted consumer group continues. */
 export function blockingOffsetOf(state: GroupState): number | undefined {
   const { halt } = state;
-  if (halt === undefined) return undefined;
+  if (halt === undefined || halt === "paused") return undefined;
   if (halt === "keys") return oldestOpenOf(state);
   let oldest = Number.POSITIVE_INFINITY;
   for (const record of state.openRecords()) {

@@ -128,7 +128,11 @@ export class LedGroups {
     wanted: K,
     offsetCount = 0,
   ): Promise<OutcomeOf<K>> {
-    const command = { ...change, storesFailures: this.levels.mayStoreFailures() };
+    const command = {
+      ...change,
+      storesFailures: this.levels.mayStoreFailures(),
+      hasQueueRules: this.levels.hasQueueRules(),
+    };
     const bytes = PROPOSAL_BYTES + offsetCount * OFFSET_BYTES;
     const outcome = await this.#raft.propose({ kind: "group", command }, { bytes });
     if (outcome.kind === wanted) return outcome as OutcomeOf<K>;

@@ -42,7 +42,8 @@ export class Readiness implements WaitingReader {
     const { state } = this.#groups.group(this.#name);
     const { halt } = state;
     if (halt === "aside") return true;
-    if (halt === "moving" || !this.#groups.isCurrent(this.#name, state)) return false;
+    if (halt === "moving" || halt === "paused") return false;
+    if (!this.#groups.isCurrent(this.#name, state)) return false;
     const round = this.#emptyRound;
     const seenOffset = Math.max(state.position, round?.seenOffset ?? 0);
     if (halt === undefined && this.#groups.replica.state.stableOffset > seenOffset) return true;

@@ -3,6 +3,7 @@ import { readOffsets, writeOffsets } from "./commands.ts";
 import type { Lane } from "./lane.ts";
 import { type Member, NOTHING_SETTLED, type SettledCall } from "./members.ts";
 import { ASIDE, IN_FLIGHT, type LaneState, type OpenRecord, WAITING } from "./open-record.ts";
+import type { Sections } from "./state-sections.ts";
 
 /** The fields of a `GroupState` that cannot be derived from others. */
 export interface SavedState {
@@ -19,6 +20,8 @@ export interface SavedState {
   readonly records: readonly SavedRecord[];
   /** The lanes that are behind, by rising lane. */
   readonly behind: readonly Pick<LaneState, "lane" | "next">[];
+  /** Only a state with `GroupCounters.hasQueueRules` has any. */
+  readonly sections?: Sections;
 }
 
 interface SavedMember extends Readonly<Omit<Member, "inFlight">> {

@@ -61,6 +61,8 @@ export interface GroupCounters {
   nowMs: number;
   lastDeliveryId: number;
   lastFencingToken: number;
+  /** The rules of feature level 18 apply. The first command with this flag sets it for good, and it is saved. */
+  hasQueueRules?: boolean;
   /** It is set by each command, and is not saved. */
   failures?: FailureContext | undefined;
 }
@@ -90,7 +92,7 @@ export interface Settled extends SettledCall {
 }
 
 /** The reason for which a consumer group delivers no new records. */
-export type Halt = "moving" | "aside" | "open" | "keys";
+export type Halt = "moving" | "paused" | "aside" | "open" | "keys";
 
 /**
  * The replicated progress of one consumer group. It is deterministic, does no I/O, and has no clock of its own.
@@ -189,6 +191,11 @@ export class GroupState {
     return this.#unordered;
   }
 
+  /** See `GroupCounters`. */
+  get hasQueueRules(): boolean {
+    return this.#counters.hasQueueRules === true;
+  }
+
   get isMoving(): boolean {
     return this.#moveTo >= 0;
   }
@@ -222,6 +229,7 @@ export class GroupState {
   get halt(): Halt | undefined {
     const { openMax, asideMax, keysBehindMax } = this.settings;
     if (this.isMoving) return "moving";
+    if (this.settings.paused === 1) return "paused";
     if (this.#aside >= asideMax) return "aside";
     if (this.openCount >= openMax) return "open";
     return this.behind >= keysBehindMax ? "keys" : undefined;
@@ -446,7 +454,7 @@ export class GroupState {
     if (this.isMoving || revision !== this.#revision || this.#aside >= this.settings.asideMax) {
       return undefined;
     }
-    if (!fitsLimits(this, this.#kept, recipients)) return undefined;
+    if (this.settings.paused === 1 || !fitsLimits(this, this.#kept, recipients)) return undefined;
     const result: Delivered[] = [];
     const openBefore = this.#inFlight + this.#waiting;
     for (const { member: name, sequence, picks, singles } of recipients) {
@@ -633,7 +641,8 @@ export class GroupState {
       this.#setAside(record, reason);
       return;
     }
-    if (counts) this.#storeReason(record, reason, false);
+    const isExplained = this.hasQueueRules && reason !== "" && (delayMs ?? 0) > 0;
+    if (counts || isExplained) this.#storeReason(record, reason, false);
     const usualMs = counts ? retryDelayMs(this.settings.retryDelayMs, record.attempts) : 0;
     record.readyMs = this.#counters.nowMs + (delayMs ?? usualMs);
     this.#setStatus(record, WAITING, cause === "postponed");
@@ -869,6 +878,7 @@ export class GroupState {
         return { ...record, isOrdered };
       }),
       behind: this.#lanes.behind().sort((left, right) => left.lane - right.lane),
+      sections: {},
     };
   }
 

@@ -9,6 +9,7 @@ import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
 import { type Delivered, type GroupCounters, GroupState, type Settled } from "./state.ts";
 import { forBackup, readGroupState, writeGroupState } from "./state-format.ts";
+import { countSections, readSections, writeSections } from "./state-sections.ts";
 import { planSettlement } from "./strict-settlement.ts";
 
 /** A topic issues fewer fencing tokens between its last backup and its loss. */
@@ -138,6 +139,10 @@ export class GroupTable {
   apply(command: GroupCommand, clock: LeaderClock, clockUs: number): GroupOutcome {
     this.#counters.nowMs = this.nowMs(clock);
     this.#clock = clock;
+    if (command.hasQueueRules && !this.#counters.hasQueueRules) {
+      this.#counters.hasQueueRules = true;
+      this.#reset();
+    }
     this.#counters.failures = command.storesFailures
       ? { timeUs: clockUs, groupCount: this.#groups.size }
       : undefined;
@@ -304,17 +309,31 @@ export class GroupTable {
   }
 
   /**
-   * Bytes: `[version u8 = 1][now ms][term][leader's clock, ms][last delivery id][last fencing token][count]`, then per
+   * Bytes: `[version u8][now ms][term][leader's clock, ms][last delivery id][last fencing token][count]`, then per
    * group, by name, `[name: text][create time us][settings: see GROUP_SETTING_TABLE.write][state: see writeGroupState]`.
+   *
+   * Version 2 stands for `GroupCounters.hasQueueRules`, and each state is followed by its sections (`state-sections.ts`).
+   * A backup without sections has version 1, so that older versions can restore it.
    */
   encode(writer: ByteWriter, isBackup = false): void {
     const { nowMs, lastDeliveryId, lastFencingToken } = this.#counters;
-    writer.u8(1).varint(nowMs).varint(this.#clock.term).varint(this.#clock.atMs);
+    const saved = Array.from(this.#groups.values(), ({ state, ...group }) => {
+      return { ...group, state: isBackup ? forBackup(state.save()) : state.save() };
+    });
+    const hasSections = isBackup
+      ? saved.some(({ state }) => countSections(state.sections) > 0)
+      : this.#counters.hasQueueRules;
+    writer
+      .u8(hasSections ? 2 : 1)
+      .varint(nowMs)
+      .varint(this.#clock.term)
+      .varint(this.#clock.atMs);
     writer.varint(lastDeliveryId).varint(lastFencingToken).varint(this.#groups.size);
-    for (const { name, createTimeUs, settings, state } of this.#groups.values()) {
+    for (const { name, createTimeUs, settings, state } of saved) {
       writer.text(name).varint(createTimeUs);
       GROUP_SETTING_TABLE.write(writer, settings);
-      writeGroupState(writer, isBackup ? forBackup(state.save()) : state.save(), lastDeliveryId);
+      writeGroupState(writer, state, lastDeliveryId);
+      if (hasSections) writeSections(writer, state.sections);
     }
   }
 
@@ -322,7 +341,8 @@ export class GroupTable {
     const table = new GroupTable();
     const counters = table.#counters;
     const version = reader.u8();
-    if (version !== 1)
+    if (version === 2) counters.hasQueueRules = true;
+    else if (version !== 1)
       throw new NewerFormatError(`The consumer group state has the unknown version ${version}`);
     counters.nowMs = reader.varint();
     table.#clock = { term: reader.varint(), atMs: reader.varint() };
@@ -331,7 +351,10 @@ export class GroupTable {
     for (let left = reader.varint(); left > 0; left -= 1) {
       const [name, createTimeUs] = [reader.text(), reader.varint()];
       const settings = GROUP_SETTING_TABLE.read(reader);
-      const saved = readGroupState(reader, counters.lastDeliveryId);
+      const saved = {
+        ...readGroupState(reader, counters.lastDeliveryId),
+        sections: version === 2 ? readSections(reader) : {},
+      };
       const state = GroupState.restore(saved, effectiveGroupSettings(settings), counters);
       table.#groups.set(name, { name, createTimeUs, settings, state });
     }

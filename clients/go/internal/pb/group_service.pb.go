@@ -373,6 +373,9 @@ type GroupSettings struct {
 	MaxKeysBehind     *uint32                `protobuf:"varint,7,opt,name=max_keys_behind,json=maxKeysBehind,proto3,oneof" json:"max_keys_behind,omitempty"`
 	ContinuePastAside *bool                  `protobuf:"varint,8,opt,name=continue_past_aside,json=continuePastAside,proto3,oneof" json:"continue_past_aside,omitempty"`
 	HoldsRetention    *bool                  `protobuf:"varint,9,opt,name=holds_retention,json=holdsRetention,proto3,oneof" json:"holds_retention,omitempty"`
+	Paused            *bool                  `protobuf:"varint,10,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	MaxExpiries       *uint32                `protobuf:"varint,11,opt,name=max_expiries,json=maxExpiries,proto3,oneof" json:"max_expiries,omitempty"`
+	DecodeGrace       *durationpb.Duration   `protobuf:"bytes,12,opt,name=decode_grace,json=decodeGrace,proto3" json:"decode_grace,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -468,6 +471,27 @@ func (x *GroupSettings) GetHoldsRetention() bool {
 		return *x.HoldsRetention
 	}
 	return false
+}
+
+func (x *GroupSettings) GetPaused() bool {
+	if x != nil && x.Paused != nil {
+		return *x.Paused
+	}
+	return false
+}
+
+func (x *GroupSettings) GetMaxExpiries() uint32 {
+	if x != nil && x.MaxExpiries != nil {
+		return *x.MaxExpiries
+	}
+	return 0
+}
+
+func (x *GroupSettings) GetDecodeGrace() *durationpb.Duration {
+	if x != nil {
+		return x.DecodeGrace
+	}
+	return nil
 }
 
 type GroupStatus struct {
@@ -2608,6 +2632,7 @@ type ReceiveResponse struct {
 	RenewedLeaseEndsAfter *durationpb.Duration   `protobuf:"bytes,10,opt,name=renewed_lease_ends_after,json=renewedLeaseEndsAfter,proto3" json:"renewed_lease_ends_after,omitempty"`
 	MaxAttempts           uint32                 `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	OriginalName          string                 `protobuf:"bytes,12,opt,name=original_name,json=originalName,proto3" json:"original_name,omitempty"`
+	DecodeGrace           *durationpb.Duration   `protobuf:"bytes,13,opt,name=decode_grace,json=decodeGrace,proto3" json:"decode_grace,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -2724,6 +2749,13 @@ func (x *ReceiveResponse) GetOriginalName() string {
 		return x.OriginalName
 	}
 	return ""
+}
+
+func (x *ReceiveResponse) GetDecodeGrace() *durationpb.Duration {
+	if x != nil {
+		return x.DecodeGrace
+	}
+	return nil
 }
 
 type SettleRequest struct {
@@ -4238,7 +4270,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.GroupStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x18\n" +
 	"\amissing\x18\x04 \x01(\bR\amissing\x12'\n" +
-	"\x0fsettings_differ\x18\x05 \x01(\bR\x0esettingsDiffer\"\xbe\x04\n" +
+	"\x0fsettings_differ\x18\x05 \x01(\bR\x0esettingsDiffer\"\xdd\x05\n" +
 	"\rGroupSettings\x12,\n" +
 	"\x05order\x18\x01 \x01(\x0e2\x16.proglog_go.GroupOrderR\x05order\x12/\n" +
 	"\x05lease\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12&\n" +
@@ -4249,13 +4281,19 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x11max_aside_records\x18\x06 \x01(\rH\x02R\x0fmaxAsideRecords\x88\x01\x01\x12+\n" +
 	"\x0fmax_keys_behind\x18\a \x01(\rH\x03R\rmaxKeysBehind\x88\x01\x01\x123\n" +
 	"\x13continue_past_aside\x18\b \x01(\bH\x04R\x11continuePastAside\x88\x01\x01\x12,\n" +
-	"\x0fholds_retention\x18\t \x01(\bH\x05R\x0eholdsRetention\x88\x01\x01B\x0f\n" +
+	"\x0fholds_retention\x18\t \x01(\bH\x05R\x0eholdsRetention\x88\x01\x01\x12\x1b\n" +
+	"\x06paused\x18\n" +
+	" \x01(\bH\x06R\x06paused\x88\x01\x01\x12&\n" +
+	"\fmax_expiries\x18\v \x01(\rH\aR\vmaxExpiries\x88\x01\x01\x12<\n" +
+	"\fdecode_grace\x18\f \x01(\v2\x19.google.protobuf.DurationR\vdecodeGraceB\x0f\n" +
 	"\r_max_attemptsB\x13\n" +
 	"\x11_max_open_recordsB\x14\n" +
 	"\x12_max_aside_recordsB\x12\n" +
 	"\x10_max_keys_behindB\x16\n" +
 	"\x14_continue_past_asideB\x12\n" +
-	"\x10_holds_retention\"\xa2\x06\n" +
+	"\x10_holds_retentionB\t\n" +
+	"\a_pausedB\x0f\n" +
+	"\r_max_expiries\"\xa2\x06\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -4448,7 +4486,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"\x91\x04\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xcf\x04\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ReceivedRecordR\arecords\x12\x1f\n" +
 	"\vdelivery_id\x18\x02 \x01(\x04R\n" +
@@ -4465,7 +4503,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x18renewed_lease_ends_after\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x15renewedLeaseEndsAfter\x12!\n" +
 	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\x12#\n" +
-	"\roriginal_name\x18\f \x01(\tR\foriginalName\"\xc4\x01\n" +
+	"\roriginal_name\x18\f \x01(\tR\foriginalName\x12<\n" +
+	"\fdecode_grace\x18\r \x01(\v2\x19.google.protobuf.DurationR\vdecodeGrace\"\xc4\x01\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
@@ -4716,89 +4755,91 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	0,  // 6: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
 	60, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
 	60, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
-	2,  // 9: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
-	5,  // 10: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	3,  // 11: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
-	3,  // 12: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
-	13, // 13: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
-	11, // 14: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	60, // 15: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
-	12, // 16: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
-	3,  // 17: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
-	18, // 18: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
-	18, // 19: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
-	21, // 20: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
-	23, // 21: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
-	11, // 22: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	22, // 23: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
-	24, // 24: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
-	44, // 25: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
-	44, // 26: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
-	5,  // 27: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	61, // 28: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
-	3,  // 29: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
-	1,  // 30: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	60, // 31: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
-	33, // 32: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	60, // 33: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	62, // 34: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
-	35, // 35: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	60, // 36: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	60, // 37: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	33, // 38: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	60, // 39: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	60, // 40: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
-	41, // 41: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	63, // 42: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
-	44, // 43: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	62, // 44: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
-	45, // 45: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
-	45, // 46: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	62, // 47: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
-	54, // 48: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	7,  // 49: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	9,  // 50: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	14, // 51: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	16, // 52: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	19, // 53: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
-	25, // 54: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
-	27, // 55: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
-	29, // 56: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	31, // 57: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	34, // 58: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	37, // 59: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	39, // 60: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	42, // 61: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	46, // 62: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	48, // 63: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	50, // 64: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	52, // 65: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	55, // 66: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	57, // 67: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	8,  // 68: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	10, // 69: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	15, // 70: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	17, // 71: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	20, // 72: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
-	26, // 73: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
-	28, // 74: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
-	30, // 75: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	32, // 76: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	36, // 77: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	38, // 78: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	40, // 79: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	43, // 80: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	47, // 81: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	49, // 82: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	51, // 83: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	53, // 84: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	56, // 85: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	58, // 86: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	68, // [68:87] is the sub-list for method output_type
-	49, // [49:68] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	60, // 9: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
+	2,  // 10: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
+	5,  // 11: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	3,  // 12: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
+	3,  // 13: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
+	13, // 14: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
+	11, // 15: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	60, // 16: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	12, // 17: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
+	3,  // 18: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
+	18, // 19: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
+	18, // 20: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
+	21, // 21: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
+	23, // 22: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
+	11, // 23: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	22, // 24: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
+	24, // 25: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
+	44, // 26: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
+	44, // 27: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
+	5,  // 28: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	61, // 29: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	3,  // 30: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
+	1,  // 31: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
+	60, // 32: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	33, // 33: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
+	60, // 34: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	62, // 35: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	35, // 36: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
+	60, // 37: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	60, // 38: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	60, // 39: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
+	33, // 40: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
+	60, // 41: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	60, // 42: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	41, // 43: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
+	63, // 44: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	44, // 45: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
+	62, // 46: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	45, // 47: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
+	45, // 48: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
+	62, // 49: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	54, // 50: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	7,  // 51: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	9,  // 52: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	14, // 53: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	16, // 54: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	19, // 55: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	25, // 56: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	27, // 57: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	29, // 58: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	31, // 59: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	34, // 60: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	37, // 61: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	39, // 62: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	42, // 63: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	46, // 64: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	48, // 65: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	50, // 66: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	52, // 67: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	55, // 68: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	57, // 69: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	8,  // 70: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	10, // 71: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	15, // 72: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	17, // 73: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	20, // 74: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	26, // 75: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	28, // 76: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	30, // 77: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	32, // 78: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	36, // 79: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	38, // 80: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	40, // 81: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	43, // 82: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	47, // 83: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	49, // 84: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	51, // 85: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	53, // 86: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	56, // 87: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	58, // 88: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	70, // [70:89] is the sub-list for method output_type
+	51, // [51:70] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }

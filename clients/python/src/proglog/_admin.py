@@ -68,6 +68,9 @@ class GroupSettings(TypedDict, total=False):
     max_blocked_keys: int | None
     continue_past_dead_letters: bool | None
     holds_retention: bool | None
+    paused: bool | None
+    max_expiries: int | None
+    decode_grace: Duration | None
 
 
 @dataclass(frozen=True)

@@ -52,6 +52,9 @@ export const GROUP_FIELDS = {
     maxBlockedKeys: [COUNT, "maxKeysBehind"],
     continuePastDeadLetters: [FLAG, "continuePastAside"],
     holdsRetention: [FLAG],
+    paused: [FLAG],
+    maxExpiries: [COUNT],
+    decodeGrace: [DURATION],
 };
 export const LIMIT_FIELDS = {
     callsPerSecond: [QUOTA],

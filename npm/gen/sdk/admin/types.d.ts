@@ -22,6 +22,12 @@ export interface GroupSettings {
     readonly continuePastDeadLetters?: boolean;
     /** Keeps retention from removing records that the group has not processed. Defaults to false. */
     readonly holdsRetention?: boolean;
+    /** Stops deliveries. Records in flight can finish, and appends continue. Defaults to false. */
+    readonly paused?: boolean;
+    /** The number of crashes of its worker after which an isolated record is dead-lettered. Defaults to 3. */
+    readonly maxExpiries?: number;
+    /** How long workers leave a record that they cannot decode for a newer worker. Defaults to 0. */
+    readonly decodeGrace?: Duration;
 }
 /** Settings as the server reports them, with durations in milliseconds and sizes in bytes. */
 export type Reported<Settings> = {

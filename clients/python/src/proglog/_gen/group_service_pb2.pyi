@@ -82,7 +82,7 @@ class GroupPartition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., error: _Optional[str] = ..., missing: bool = ..., settings_differ: bool = ...) -> None: ...
 
 class GroupSettings(_message.Message):
-    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention")
+    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention", "paused", "max_expiries", "decode_grace")
     ORDER_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -92,6 +92,9 @@ class GroupSettings(_message.Message):
     MAX_KEYS_BEHIND_FIELD_NUMBER: _ClassVar[int]
     CONTINUE_PAST_ASIDE_FIELD_NUMBER: _ClassVar[int]
     HOLDS_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    MAX_EXPIRIES_FIELD_NUMBER: _ClassVar[int]
+    DECODE_GRACE_FIELD_NUMBER: _ClassVar[int]
     order: GroupOrder
     lease: _duration_pb2.Duration
     max_attempts: int
@@ -101,7 +104,10 @@ class GroupSettings(_message.Message):
     max_keys_behind: int
     continue_past_aside: bool
     holds_retention: bool
-    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ...) -> None: ...
+    paused: bool
+    max_expiries: int
+    decode_grace: _duration_pb2.Duration
+    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ..., paused: bool = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
     __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocked_records", "failed", "delayed_records", "held_back_records")
@@ -466,7 +472,7 @@ class ReceivedRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name")
+    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
@@ -479,6 +485,7 @@ class ReceiveResponse(_message.Message):
     RENEWED_LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     ORIGINAL_NAME_FIELD_NUMBER: _ClassVar[int]
+    DECODE_GRACE_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     delivery_id: int
     lease_ends_after: _duration_pb2.Duration
@@ -491,7 +498,8 @@ class ReceiveResponse(_message.Message):
     renewed_lease_ends_after: _duration_pb2.Duration
     max_attempts: int
     original_name: str
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ...) -> None: ...
+    decode_grace: _duration_pb2.Duration
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id")

@@ -68,6 +68,9 @@ const GROUP_CHOICES: Choices<GroupSettingName> = {
   keysBehindMax: [1, 10_000],
   continuesPastAside: [0, 1],
   holdsRetention: [0, 1],
+  paused: [0, 0],
+  expiriesMax: [1, 100],
+  decodeGraceMs: [0, 1_000],
 };
 
 /** The other configs are only stored, or take effect through a setting above. */

@@ -1,0 +1,38 @@
+/*
+ * The optional parts of a consumer group's saved state, since feature level 18. Each part defines its own bytes.
+ *
+ *     [count] per section, by rising tag  [tag][length][bytes]
+ */
+import { type ByteReader, type ByteWriter, NewerFormatError } from "../../base/bytes.ts";
+
+/** The index is the section's tag. Tags are never changed or reused. */
+const NAMES = ["suspects"] as const;
+
+/** A section with nothing to store is undefined. */
+export type Sections = { [Name in (typeof NAMES)[number]]?: Uint8Array | undefined };
+
+export function countSections(sections: Sections = {}): number {
+  return NAMES.filter((name) => sections[name] !== undefined).length;
+}
+
+export function writeSections(writer: ByteWriter, sections: Sections = {}): void {
+  writer.varint(countSections(sections));
+  for (const [tag, name] of NAMES.entries()) {
+    const bytes = sections[name];
+    if (bytes !== undefined) writer.varint(tag).sized(bytes);
+  }
+}
+
+/** The sections are views of the reader's bytes. @throws NewerFormatError for an unknown tag */
+export function readSections(reader: ByteReader): Sections {
+  const sections: Sections = {};
+  for (let left = reader.varint(); left > 0; left -= 1) {
+    const tag = reader.varint();
+    const name = NAMES[tag];
+    if (name === undefined) {
+      throw new NewerFormatError(`The consumer group state has the unknown section ${tag}`);
+    }
+    sections[name] = reader.sized();
+  }
+  return sections;
+}
