@@ -86,6 +86,15 @@ const ReasonDelayTooLong Reason = "DELAY_TOO_LONG"
 // ReasonDelayedRecordsFull: The topic would have more than 2,000,000 delayed records that are not due yet. Nothing was appended.
 const ReasonDelayedRecordsFull Reason = "DELAYED_RECORDS_FULL"
 
+// ReasonJobNotWaiting: A job cannot be rescheduled, because it is running, done, canceled or unknown. Nothing was changed.
+const ReasonJobNotWaiting Reason = "JOB_NOT_WAITING"
+
+// ReasonJobShared: A delayed job can only be canceled or rescheduled for all consumer groups, and the topic has several. Nothing was changed.
+const ReasonJobShared Reason = "JOB_SHARED"
+
+// ReasonJobChangesFull: A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, or the group cannot postpone more jobs. Nothing was changed.
+const ReasonJobChangesFull Reason = "JOB_CHANGES_FULL"
+
 // ReasonGroupLimit: The topic would have more than 1,000 consumer groups. Below feature level 9, the limit is 100, and their combined limits must not exceed 100,000 `max_aside_records` (dead letters) or 1,000,000 `max_keys_behind` (blocked keys).
 const ReasonGroupLimit Reason = "GROUP_LIMIT"
 
@@ -372,6 +381,8 @@ func (r Reason) code() string {
 		ReasonTopicNotEmpty,
 		ReasonArchiveIncomplete,
 		ReasonArchiveInexact,
+		ReasonJobNotWaiting,
+		ReasonJobShared,
 		ReasonGroupAsideFull,
 		ReasonGroupInUse,
 		ReasonSchemaRegistryFailed,
@@ -431,6 +442,7 @@ func (r Reason) code() string {
 		return "data_loss"
 	case ReasonTopicLimit,
 		ReasonDelayedRecordsFull,
+		ReasonJobChangesFull,
 		ReasonGroupLimit,
 		ReasonGroupMembersFull,
 		ReasonTransactionLimit,
@@ -500,6 +512,9 @@ func (r Reason) retry() string {
 		ReasonGroupExists,
 		ReasonDelayTooLong,
 		ReasonDelayedRecordsFull,
+		ReasonJobNotWaiting,
+		ReasonJobShared,
+		ReasonJobChangesFull,
 		ReasonGroupLimit,
 		ReasonGroupAsideFull,
 		ReasonGroupInUse,

@@ -198,6 +198,24 @@ const TABLE = {
     fix: "Append again when some of them are due, or spread the records over several topics. Records without a delay are still accepted.",
     metadata: ["topic", "recordCountMax"],
   },
+  JOB_NOT_WAITING: {
+    code: "failed_precondition",
+    when: "A job cannot be rescheduled, because it is running, done, canceled or unknown. Nothing was changed.",
+    fix: "To run the job again, append a new one.",
+    metadata: ["topic", "group", "offset", "state"],
+  },
+  JOB_SHARED: {
+    code: "failed_precondition",
+    when: "A delayed job can only be canceled or rescheduled for all consumer groups, and the topic has several. Nothing was changed.",
+    fix: "To change the job for all groups, set `all_groups`, or `--all-groups` in the CLI.",
+    metadata: ["topic", "group", "offset"],
+  },
+  JOB_CHANGES_FULL: {
+    code: "resource_exhausted",
+    when: "A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, or the group cannot postpone more jobs. Nothing was changed.",
+    fix: "Let the workers catch up, or skip a backlog with `proglog group move`. To postpone more jobs, cancel them and append them with a delay.",
+    metadata: ["topic", "group", "limitMax"],
+  },
   GROUP_LIMIT: {
     code: "resource_exhausted",
     when: "The topic would have more than 1,000 consumer groups. Below feature level 9, the limit is 100, and their combined limits must not exceed 100,000 `max_aside_records` (dead letters) or 1,000,000 `max_keys_behind` (blocked keys).",

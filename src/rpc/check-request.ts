@@ -197,6 +197,11 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.ListRetryingRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
   "proglog.v1.ListDelayedRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
   "proglog.v1.CancelDelayedRequest": { topic: TOPIC, offsets: { ...SETTLED_OFFSETS, min: 1 } },
+  "proglog.v1.GetJobRequest": IN_GROUP,
+  "proglog.v1.CancelJobRequest": IN_GROUP,
+  "proglog.v1.RescheduleJobRequest": { ...IN_GROUP, request_id: { min: 0, max: 64 } },
+  "proglog.v1.ListRunningRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
+  "proglog.v1.ListBlockingRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
 
   "proglog.v1.CommitRequest": {
     id: { min: 1, max: RECORD_ID_LENGTH_MAX },

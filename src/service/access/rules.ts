@@ -180,6 +180,11 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.GroupService/ListRetrying": CONSUME,
   "proglog.v1.GroupService/ListDelayed": CONSUME,
   "proglog.v1.GroupService/CancelDelayed": CHANGE_GROUP,
+  "proglog.v1.GroupService/GetJob": WORK,
+  "proglog.v1.GroupService/CancelJob": CHANGE_GROUP,
+  "proglog.v1.GroupService/RescheduleJob": CHANGE_GROUP,
+  "proglog.v1.GroupService/ListRunning": CONSUME,
+  "proglog.v1.GroupService/ListBlocking": CONSUME,
 
   // Its resource lists the action that it needs on each topic.
   "proglog.v1.TransactionService/Commit": { ...WORK, needs: "some topic", orAction: "produce" },

@@ -186,6 +186,137 @@ func (ReachedLimit) EnumDescriptor() ([]byte, []int) {
 	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{2}
 }
 
+type JobState int32
+
+const (
+	JobState_JOB_STATE_UNSPECIFIED JobState = 0
+	JobState_JOB_STATE_DELAYED     JobState = 1
+	JobState_JOB_STATE_QUEUED      JobState = 2
+	JobState_JOB_STATE_BLOCKED     JobState = 3
+	JobState_JOB_STATE_RUNNING     JobState = 4
+	JobState_JOB_STATE_RETRYING    JobState = 5
+	JobState_JOB_STATE_DEAD_LETTER JobState = 6
+	JobState_JOB_STATE_DONE        JobState = 7
+	JobState_JOB_STATE_CANCELED    JobState = 8
+	JobState_JOB_STATE_UNKNOWN     JobState = 9
+)
+
+// Enum value maps for JobState.
+var (
+	JobState_name = map[int32]string{
+		0: "JOB_STATE_UNSPECIFIED",
+		1: "JOB_STATE_DELAYED",
+		2: "JOB_STATE_QUEUED",
+		3: "JOB_STATE_BLOCKED",
+		4: "JOB_STATE_RUNNING",
+		5: "JOB_STATE_RETRYING",
+		6: "JOB_STATE_DEAD_LETTER",
+		7: "JOB_STATE_DONE",
+		8: "JOB_STATE_CANCELED",
+		9: "JOB_STATE_UNKNOWN",
+	}
+	JobState_value = map[string]int32{
+		"JOB_STATE_UNSPECIFIED": 0,
+		"JOB_STATE_DELAYED":     1,
+		"JOB_STATE_QUEUED":      2,
+		"JOB_STATE_BLOCKED":     3,
+		"JOB_STATE_RUNNING":     4,
+		"JOB_STATE_RETRYING":    5,
+		"JOB_STATE_DEAD_LETTER": 6,
+		"JOB_STATE_DONE":        7,
+		"JOB_STATE_CANCELED":    8,
+		"JOB_STATE_UNKNOWN":     9,
+	}
+)
+
+func (x JobState) Enum() *JobState {
+	p := new(JobState)
+	*p = x
+	return p
+}
+
+func (x JobState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (JobState) Descriptor() protoreflect.EnumDescriptor {
+	return file_proglog_go_group_service_proto_enumTypes[3].Descriptor()
+}
+
+func (JobState) Type() protoreflect.EnumType {
+	return &file_proglog_go_group_service_proto_enumTypes[3]
+}
+
+func (x JobState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use JobState.Descriptor instead.
+func (JobState) EnumDescriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{3}
+}
+
+type UnknownCause int32
+
+const (
+	UnknownCause_UNKNOWN_CAUSE_UNSPECIFIED  UnknownCause = 0
+	UnknownCause_UNKNOWN_CAUSE_REMOVED      UnknownCause = 1
+	UnknownCause_UNKNOWN_CAUSE_BEFORE_START UnknownCause = 2
+	UnknownCause_UNKNOWN_CAUSE_MOVED_PAST   UnknownCause = 3
+	UnknownCause_UNKNOWN_CAUSE_NOT_RECORDED UnknownCause = 4
+	UnknownCause_UNKNOWN_CAUSE_ABORTED      UnknownCause = 5
+	UnknownCause_UNKNOWN_CAUSE_UNCOMMITTED  UnknownCause = 6
+)
+
+// Enum value maps for UnknownCause.
+var (
+	UnknownCause_name = map[int32]string{
+		0: "UNKNOWN_CAUSE_UNSPECIFIED",
+		1: "UNKNOWN_CAUSE_REMOVED",
+		2: "UNKNOWN_CAUSE_BEFORE_START",
+		3: "UNKNOWN_CAUSE_MOVED_PAST",
+		4: "UNKNOWN_CAUSE_NOT_RECORDED",
+		5: "UNKNOWN_CAUSE_ABORTED",
+		6: "UNKNOWN_CAUSE_UNCOMMITTED",
+	}
+	UnknownCause_value = map[string]int32{
+		"UNKNOWN_CAUSE_UNSPECIFIED":  0,
+		"UNKNOWN_CAUSE_REMOVED":      1,
+		"UNKNOWN_CAUSE_BEFORE_START": 2,
+		"UNKNOWN_CAUSE_MOVED_PAST":   3,
+		"UNKNOWN_CAUSE_NOT_RECORDED": 4,
+		"UNKNOWN_CAUSE_ABORTED":      5,
+		"UNKNOWN_CAUSE_UNCOMMITTED":  6,
+	}
+)
+
+func (x UnknownCause) Enum() *UnknownCause {
+	p := new(UnknownCause)
+	*p = x
+	return p
+}
+
+func (x UnknownCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (UnknownCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_proglog_go_group_service_proto_enumTypes[4].Descriptor()
+}
+
+func (UnknownCause) Type() protoreflect.EnumType {
+	return &file_proglog_go_group_service_proto_enumTypes[4]
+}
+
+func (x UnknownCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use UnknownCause.Descriptor instead.
+func (UnknownCause) EnumDescriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{4}
+}
+
 type Group struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Topic             string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -513,6 +644,7 @@ type GroupStatus struct {
 	Failed               bool                   `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
 	DelayedRecords       *uint64                `protobuf:"varint,16,opt,name=delayed_records,json=delayedRecords,proto3,oneof" json:"delayed_records,omitempty"`
 	HeldBackRecords      uint64                 `protobuf:"varint,17,opt,name=held_back_records,json=heldBackRecords,proto3" json:"held_back_records,omitempty"`
+	JobCounts            *JobCounts             `protobuf:"bytes,18,opt,name=job_counts,json=jobCounts,proto3" json:"job_counts,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -664,6 +796,13 @@ func (x *GroupStatus) GetHeldBackRecords() uint64 {
 		return x.HeldBackRecords
 	}
 	return 0
+}
+
+func (x *GroupStatus) GetJobCounts() *JobCounts {
+	if x != nil {
+		return x.JobCounts
+	}
+	return nil
 }
 
 type CreateGroupRequest struct {
@@ -4244,6 +4383,964 @@ func (x *CancelDelayedResponse) GetCount() uint32 {
 	return 0
 }
 
+type Job struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Offset             uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Attempts           uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Reason             string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Record             *ConsumedRecord        `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
+	Partition          *uint32                `protobuf:"varint,5,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	FailTimeUnixUs     *int64                 `protobuf:"varint,6,opt,name=fail_time_unix_us,json=failTimeUnixUs,proto3,oneof" json:"fail_time_unix_us,omitempty"`
+	Member             string                 `protobuf:"bytes,7,opt,name=member,proto3" json:"member,omitempty"`
+	DueTimeUnixUs      *int64                 `protobuf:"varint,8,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3,oneof" json:"due_time_unix_us,omitempty"`
+	State              JobState               `protobuf:"varint,9,opt,name=state,proto3,enum=proglog_go.JobState" json:"state,omitempty"`
+	Ended              bool                   `protobuf:"varint,10,opt,name=ended,proto3" json:"ended,omitempty"`
+	UnknownCause       UnknownCause           `protobuf:"varint,11,opt,name=unknown_cause,json=unknownCause,proto3,enum=proglog_go.UnknownCause" json:"unknown_cause,omitempty"`
+	OriginalOffset     *uint64                `protobuf:"varint,12,opt,name=original_offset,json=originalOffset,proto3,oneof" json:"original_offset,omitempty"`
+	LeaseEndTimeUnixUs *int64                 `protobuf:"varint,13,opt,name=lease_end_time_unix_us,json=leaseEndTimeUnixUs,proto3,oneof" json:"lease_end_time_unix_us,omitempty"`
+	BlockingOffset     *uint64                `protobuf:"varint,14,opt,name=blocking_offset,json=blockingOffset,proto3,oneof" json:"blocking_offset,omitempty"`
+	BlockingState      JobState               `protobuf:"varint,15,opt,name=blocking_state,json=blockingState,proto3,enum=proglog_go.JobState" json:"blocking_state,omitempty"`
+	BlockedRecords     *uint64                `protobuf:"varint,16,opt,name=blocked_records,json=blockedRecords,proto3,oneof" json:"blocked_records,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *Job) Reset() {
+	*x = Job{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Job) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Job) ProtoMessage() {}
+
+func (x *Job) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Job.ProtoReflect.Descriptor instead.
+func (*Job) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Job) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Job) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *Job) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Job) GetRecord() *ConsumedRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *Job) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *Job) GetFailTimeUnixUs() int64 {
+	if x != nil && x.FailTimeUnixUs != nil {
+		return *x.FailTimeUnixUs
+	}
+	return 0
+}
+
+func (x *Job) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *Job) GetDueTimeUnixUs() int64 {
+	if x != nil && x.DueTimeUnixUs != nil {
+		return *x.DueTimeUnixUs
+	}
+	return 0
+}
+
+func (x *Job) GetState() JobState {
+	if x != nil {
+		return x.State
+	}
+	return JobState_JOB_STATE_UNSPECIFIED
+}
+
+func (x *Job) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+func (x *Job) GetUnknownCause() UnknownCause {
+	if x != nil {
+		return x.UnknownCause
+	}
+	return UnknownCause_UNKNOWN_CAUSE_UNSPECIFIED
+}
+
+func (x *Job) GetOriginalOffset() uint64 {
+	if x != nil && x.OriginalOffset != nil {
+		return *x.OriginalOffset
+	}
+	return 0
+}
+
+func (x *Job) GetLeaseEndTimeUnixUs() int64 {
+	if x != nil && x.LeaseEndTimeUnixUs != nil {
+		return *x.LeaseEndTimeUnixUs
+	}
+	return 0
+}
+
+func (x *Job) GetBlockingOffset() uint64 {
+	if x != nil && x.BlockingOffset != nil {
+		return *x.BlockingOffset
+	}
+	return 0
+}
+
+func (x *Job) GetBlockingState() JobState {
+	if x != nil {
+		return x.BlockingState
+	}
+	return JobState_JOB_STATE_UNSPECIFIED
+}
+
+func (x *Job) GetBlockedRecords() uint64 {
+	if x != nil && x.BlockedRecords != nil {
+		return *x.BlockedRecords
+	}
+	return 0
+}
+
+type JobCounts struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Running             uint64                 `protobuf:"varint,1,opt,name=running,proto3" json:"running,omitempty"`
+	Retrying            uint64                 `protobuf:"varint,2,opt,name=retrying,proto3" json:"retrying,omitempty"`
+	BlockedByDeadLetter uint64                 `protobuf:"varint,3,opt,name=blocked_by_dead_letter,json=blockedByDeadLetter,proto3" json:"blocked_by_dead_letter,omitempty"`
+	BlockedByRetry      uint64                 `protobuf:"varint,4,opt,name=blocked_by_retry,json=blockedByRetry,proto3" json:"blocked_by_retry,omitempty"`
+	Queued              uint64                 `protobuf:"varint,5,opt,name=queued,proto3" json:"queued,omitempty"`
+	BlockedKeys         uint64                 `protobuf:"varint,6,opt,name=blocked_keys,json=blockedKeys,proto3" json:"blocked_keys,omitempty"`
+	Estimated           bool                   `protobuf:"varint,7,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *JobCounts) Reset() {
+	*x = JobCounts{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobCounts) ProtoMessage() {}
+
+func (x *JobCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobCounts.ProtoReflect.Descriptor instead.
+func (*JobCounts) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *JobCounts) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *JobCounts) GetRetrying() uint64 {
+	if x != nil {
+		return x.Retrying
+	}
+	return 0
+}
+
+func (x *JobCounts) GetBlockedByDeadLetter() uint64 {
+	if x != nil {
+		return x.BlockedByDeadLetter
+	}
+	return 0
+}
+
+func (x *JobCounts) GetBlockedByRetry() uint64 {
+	if x != nil {
+		return x.BlockedByRetry
+	}
+	return 0
+}
+
+func (x *JobCounts) GetQueued() uint64 {
+	if x != nil {
+		return x.Queued
+	}
+	return 0
+}
+
+func (x *JobCounts) GetBlockedKeys() uint64 {
+	if x != nil {
+		return x.BlockedKeys
+	}
+	return 0
+}
+
+func (x *JobCounts) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
+}
+
+type GetJobRequest struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Topic            string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group            string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Offset           *uint64                `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	AppendTimeUnixUs int64                  `protobuf:"varint,4,opt,name=append_time_unix_us,json=appendTimeUnixUs,proto3" json:"append_time_unix_us,omitempty"`
+	IncludeRecord    bool                   `protobuf:"varint,5,opt,name=include_record,json=includeRecord,proto3" json:"include_record,omitempty"`
+	TopicId          uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Wait             *durationpb.Duration   `protobuf:"bytes,9,opt,name=wait,proto3" json:"wait,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *GetJobRequest) Reset() {
+	*x = GetJobRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetJobRequest) ProtoMessage() {}
+
+func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
+func (*GetJobRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *GetJobRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *GetJobRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *GetJobRequest) GetOffset() uint64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
+func (x *GetJobRequest) GetAppendTimeUnixUs() int64 {
+	if x != nil {
+		return x.AppendTimeUnixUs
+	}
+	return 0
+}
+
+func (x *GetJobRequest) GetIncludeRecord() bool {
+	if x != nil {
+		return x.IncludeRecord
+	}
+	return false
+}
+
+func (x *GetJobRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *GetJobRequest) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+type GetJobResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetJobResponse) Reset() {
+	*x = GetJobResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetJobResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetJobResponse) ProtoMessage() {}
+
+func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
+func (*GetJobResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *GetJobResponse) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+type CancelJobRequest struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Topic            string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group            string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Offset           *uint64                `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	AppendTimeUnixUs int64                  `protobuf:"varint,4,opt,name=append_time_unix_us,json=appendTimeUnixUs,proto3" json:"append_time_unix_us,omitempty"`
+	TopicId          uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	AllGroups        bool                   `protobuf:"varint,7,opt,name=all_groups,json=allGroups,proto3" json:"all_groups,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *CancelJobRequest) Reset() {
+	*x = CancelJobRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelJobRequest) ProtoMessage() {}
+
+func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
+func (*CancelJobRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *CancelJobRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *CancelJobRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *CancelJobRequest) GetOffset() uint64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
+func (x *CancelJobRequest) GetAppendTimeUnixUs() int64 {
+	if x != nil {
+		return x.AppendTimeUnixUs
+	}
+	return 0
+}
+
+func (x *CancelJobRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *CancelJobRequest) GetAllGroups() bool {
+	if x != nil {
+		return x.AllGroups
+	}
+	return false
+}
+
+type CancelJobResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelJobResponse) Reset() {
+	*x = CancelJobResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelJobResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelJobResponse) ProtoMessage() {}
+
+func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
+func (*CancelJobResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *CancelJobResponse) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+type RescheduleJobRequest struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Topic            string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group            string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Offset           *uint64                `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	AppendTimeUnixUs int64                  `protobuf:"varint,4,opt,name=append_time_unix_us,json=appendTimeUnixUs,proto3" json:"append_time_unix_us,omitempty"`
+	TopicId          uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	AllGroups        bool                   `protobuf:"varint,7,opt,name=all_groups,json=allGroups,proto3" json:"all_groups,omitempty"`
+	RequestId        string                 `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Types that are valid to be assigned to Due:
+	//
+	//	*RescheduleJobRequest_Delay
+	//	*RescheduleJobRequest_NotBeforeUnixUs
+	Due           isRescheduleJobRequest_Due `protobuf_oneof:"due"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RescheduleJobRequest) Reset() {
+	*x = RescheduleJobRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RescheduleJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RescheduleJobRequest) ProtoMessage() {}
+
+func (x *RescheduleJobRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RescheduleJobRequest.ProtoReflect.Descriptor instead.
+func (*RescheduleJobRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *RescheduleJobRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RescheduleJobRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RescheduleJobRequest) GetOffset() uint64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
+func (x *RescheduleJobRequest) GetAppendTimeUnixUs() int64 {
+	if x != nil {
+		return x.AppendTimeUnixUs
+	}
+	return 0
+}
+
+func (x *RescheduleJobRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *RescheduleJobRequest) GetAllGroups() bool {
+	if x != nil {
+		return x.AllGroups
+	}
+	return false
+}
+
+func (x *RescheduleJobRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *RescheduleJobRequest) GetDue() isRescheduleJobRequest_Due {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *RescheduleJobRequest) GetDelay() *durationpb.Duration {
+	if x != nil {
+		if x, ok := x.Due.(*RescheduleJobRequest_Delay); ok {
+			return x.Delay
+		}
+	}
+	return nil
+}
+
+func (x *RescheduleJobRequest) GetNotBeforeUnixUs() int64 {
+	if x != nil {
+		if x, ok := x.Due.(*RescheduleJobRequest_NotBeforeUnixUs); ok {
+			return x.NotBeforeUnixUs
+		}
+	}
+	return 0
+}
+
+type isRescheduleJobRequest_Due interface {
+	isRescheduleJobRequest_Due()
+}
+
+type RescheduleJobRequest_Delay struct {
+	Delay *durationpb.Duration `protobuf:"bytes,10,opt,name=delay,proto3,oneof"`
+}
+
+type RescheduleJobRequest_NotBeforeUnixUs struct {
+	NotBeforeUnixUs int64 `protobuf:"varint,11,opt,name=not_before_unix_us,json=notBeforeUnixUs,proto3,oneof"`
+}
+
+func (*RescheduleJobRequest_Delay) isRescheduleJobRequest_Due() {}
+
+func (*RescheduleJobRequest_NotBeforeUnixUs) isRescheduleJobRequest_Due() {}
+
+type RescheduleJobResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RescheduleJobResponse) Reset() {
+	*x = RescheduleJobResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RescheduleJobResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RescheduleJobResponse) ProtoMessage() {}
+
+func (x *RescheduleJobResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RescheduleJobResponse.ProtoReflect.Descriptor instead.
+func (*RescheduleJobResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *RescheduleJobResponse) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+type ListRunningRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group          string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	PageSize       int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken      string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	IncludeRecords bool                   `protobuf:"varint,5,opt,name=include_records,json=includeRecords,proto3" json:"include_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListRunningRequest) Reset() {
+	*x = ListRunningRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRunningRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRunningRequest) ProtoMessage() {}
+
+func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRunningRequest.ProtoReflect.Descriptor instead.
+func (*ListRunningRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *ListRunningRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListRunningRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListRunningRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListRunningRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListRunningRequest) GetIncludeRecords() bool {
+	if x != nil {
+		return x.IncludeRecords
+	}
+	return false
+}
+
+type ListRunningResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*Job                 `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRunningResponse) Reset() {
+	*x = ListRunningResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRunningResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRunningResponse) ProtoMessage() {}
+
+func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRunningResponse.ProtoReflect.Descriptor instead.
+func (*ListRunningResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *ListRunningResponse) GetRecords() []*Job {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ListRunningResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type ListBlockingRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group          string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	PageSize       int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken      string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	IncludeRecords bool                   `protobuf:"varint,5,opt,name=include_records,json=includeRecords,proto3" json:"include_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListBlockingRequest) Reset() {
+	*x = ListBlockingRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBlockingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBlockingRequest) ProtoMessage() {}
+
+func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBlockingRequest.ProtoReflect.Descriptor instead.
+func (*ListBlockingRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *ListBlockingRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListBlockingRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListBlockingRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListBlockingRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListBlockingRequest) GetIncludeRecords() bool {
+	if x != nil {
+		return x.IncludeRecords
+	}
+	return false
+}
+
+type ListBlockingResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*Job                 `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBlockingResponse) Reset() {
+	*x = ListBlockingResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBlockingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBlockingResponse) ProtoMessage() {}
+
+func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBlockingResponse.ProtoReflect.Descriptor instead.
+func (*ListBlockingResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *ListBlockingResponse) GetRecords() []*Job {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ListBlockingResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
 var File_proglog_go_group_service_proto protoreflect.FileDescriptor
 
 const file_proglog_go_group_service_proto_rawDesc = "" +
@@ -4293,7 +5390,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x14_continue_past_asideB\x12\n" +
 	"\x10_holds_retentionB\t\n" +
 	"\a_pausedB\x0f\n" +
-	"\r_max_expiries\"\xa2\x06\n" +
+	"\r_max_expiries\"\xd8\x06\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -4314,7 +5411,9 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x0fblocked_records\x18\x0e \x01(\x04H\x02R\x0eblockedRecords\x88\x01\x01\x12\x16\n" +
 	"\x06failed\x18\x0f \x01(\bR\x06failed\x12,\n" +
 	"\x0fdelayed_records\x18\x10 \x01(\x04H\x03R\x0edelayedRecords\x88\x01\x01\x12*\n" +
-	"\x11held_back_records\x18\x11 \x01(\x04R\x0fheldBackRecordsB\x1b\n" +
+	"\x11held_back_records\x18\x11 \x01(\x04R\x0fheldBackRecords\x124\n" +
+	"\n" +
+	"job_counts\x18\x12 \x01(\v2\x15.proglog_go.JobCountsR\tjobCountsB\x1b\n" +
 	"\x19_oldest_open_time_unix_usB\x12\n" +
 	"\x10_blocking_offsetB\x12\n" +
 	"\x10_blocked_recordsB\x12\n" +
@@ -4623,7 +5722,100 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"-\n" +
 	"\x15CancelDelayedResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count*o\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"\xaf\x06\n" +
+	"\x03Job\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1a\n" +
+	"\battempts\x18\x02 \x01(\rR\battempts\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x122\n" +
+	"\x06record\x18\x04 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12!\n" +
+	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01\x12.\n" +
+	"\x11fail_time_unix_us\x18\x06 \x01(\x03H\x01R\x0efailTimeUnixUs\x88\x01\x01\x12\x16\n" +
+	"\x06member\x18\a \x01(\tR\x06member\x12,\n" +
+	"\x10due_time_unix_us\x18\b \x01(\x03H\x02R\rdueTimeUnixUs\x88\x01\x01\x12*\n" +
+	"\x05state\x18\t \x01(\x0e2\x14.proglog_go.JobStateR\x05state\x12\x14\n" +
+	"\x05ended\x18\n" +
+	" \x01(\bR\x05ended\x12=\n" +
+	"\runknown_cause\x18\v \x01(\x0e2\x18.proglog_go.UnknownCauseR\funknownCause\x12,\n" +
+	"\x0foriginal_offset\x18\f \x01(\x04H\x03R\x0eoriginalOffset\x88\x01\x01\x127\n" +
+	"\x16lease_end_time_unix_us\x18\r \x01(\x03H\x04R\x12leaseEndTimeUnixUs\x88\x01\x01\x12,\n" +
+	"\x0fblocking_offset\x18\x0e \x01(\x04H\x05R\x0eblockingOffset\x88\x01\x01\x12;\n" +
+	"\x0eblocking_state\x18\x0f \x01(\x0e2\x14.proglog_go.JobStateR\rblockingState\x12,\n" +
+	"\x0fblocked_records\x18\x10 \x01(\x04H\x06R\x0eblockedRecords\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partitionB\x14\n" +
+	"\x12_fail_time_unix_usB\x13\n" +
+	"\x11_due_time_unix_usB\x12\n" +
+	"\x10_original_offsetB\x19\n" +
+	"\x17_lease_end_time_unix_usB\x12\n" +
+	"\x10_blocking_offsetB\x12\n" +
+	"\x10_blocked_records\"\xf9\x01\n" +
+	"\tJobCounts\x12\x18\n" +
+	"\arunning\x18\x01 \x01(\x04R\arunning\x12\x1a\n" +
+	"\bretrying\x18\x02 \x01(\x04R\bretrying\x123\n" +
+	"\x16blocked_by_dead_letter\x18\x03 \x01(\x04R\x13blockedByDeadLetter\x12(\n" +
+	"\x10blocked_by_retry\x18\x04 \x01(\x04R\x0eblockedByRetry\x12\x16\n" +
+	"\x06queued\x18\x05 \x01(\x04R\x06queued\x12!\n" +
+	"\fblocked_keys\x18\x06 \x01(\x04R\vblockedKeys\x12\x1c\n" +
+	"\testimated\x18\a \x01(\bR\testimated\"\x83\x02\n" +
+	"\rGetJobRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
+	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12-\n" +
+	"\x13append_time_unix_us\x18\x04 \x01(\x03R\x10appendTimeUnixUs\x12%\n" +
+	"\x0einclude_record\x18\x05 \x01(\bR\rincludeRecord\x12\x19\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12-\n" +
+	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04waitB\t\n" +
+	"\a_offset\"3\n" +
+	"\x0eGetJobResponse\x12!\n" +
+	"\x03job\x18\x01 \x01(\v2\x0f.proglog_go.JobR\x03job\"\xcf\x01\n" +
+	"\x10CancelJobRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
+	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12-\n" +
+	"\x13append_time_unix_us\x18\x04 \x01(\x03R\x10appendTimeUnixUs\x12\x19\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\x1d\n" +
+	"\n" +
+	"all_groups\x18\a \x01(\bR\tallGroupsB\t\n" +
+	"\a_offset\"6\n" +
+	"\x11CancelJobResponse\x12!\n" +
+	"\x03job\x18\x01 \x01(\v2\x0f.proglog_go.JobR\x03job\"\xdb\x02\n" +
+	"\x14RescheduleJobRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
+	"\x06offset\x18\x03 \x01(\x04H\x01R\x06offset\x88\x01\x01\x12-\n" +
+	"\x13append_time_unix_us\x18\x04 \x01(\x03R\x10appendTimeUnixUs\x12\x19\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\x1d\n" +
+	"\n" +
+	"all_groups\x18\a \x01(\bR\tallGroups\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\b \x01(\tR\trequestId\x121\n" +
+	"\x05delay\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationH\x00R\x05delay\x12-\n" +
+	"\x12not_before_unix_us\x18\v \x01(\x03H\x00R\x0fnotBeforeUnixUsB\x05\n" +
+	"\x03dueB\t\n" +
+	"\a_offset\":\n" +
+	"\x15RescheduleJobResponse\x12!\n" +
+	"\x03job\x18\x01 \x01(\v2\x0f.proglog_go.JobR\x03job\"\xa5\x01\n" +
+	"\x12ListRunningRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12'\n" +
+	"\x0finclude_records\x18\x05 \x01(\bR\x0eincludeRecords\"h\n" +
+	"\x13ListRunningResponse\x12)\n" +
+	"\arecords\x18\x01 \x03(\v2\x0f.proglog_go.JobR\arecords\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa6\x01\n" +
+	"\x13ListBlockingRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12'\n" +
+	"\x0finclude_records\x18\x05 \x01(\bR\x0eincludeRecords\"i\n" +
+	"\x14ListBlockingResponse\x12)\n" +
+	"\arecords\x18\x01 \x03(\v2\x0f.proglog_go.JobR\arecords\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken*o\n" +
 	"\n" +
 	"GroupOrder\x12\x1b\n" +
 	"\x17GROUP_ORDER_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -4641,7 +5833,26 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x19REACHED_LIMIT_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aREACHED_LIMIT_OPEN_RECORDS\x10\x01\x12\x1f\n" +
 	"\x1bREACHED_LIMIT_ASIDE_RECORDS\x10\x02\x12\x1d\n" +
-	"\x19REACHED_LIMIT_KEYS_BEHIND\x10\x032\xc4\f\n" +
+	"\x19REACHED_LIMIT_KEYS_BEHIND\x10\x03*\xf6\x01\n" +
+	"\bJobState\x12\x19\n" +
+	"\x15JOB_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11JOB_STATE_DELAYED\x10\x01\x12\x14\n" +
+	"\x10JOB_STATE_QUEUED\x10\x02\x12\x15\n" +
+	"\x11JOB_STATE_BLOCKED\x10\x03\x12\x15\n" +
+	"\x11JOB_STATE_RUNNING\x10\x04\x12\x16\n" +
+	"\x12JOB_STATE_RETRYING\x10\x05\x12\x19\n" +
+	"\x15JOB_STATE_DEAD_LETTER\x10\x06\x12\x12\n" +
+	"\x0eJOB_STATE_DONE\x10\a\x12\x16\n" +
+	"\x12JOB_STATE_CANCELED\x10\b\x12\x15\n" +
+	"\x11JOB_STATE_UNKNOWN\x10\t*\xe0\x01\n" +
+	"\fUnknownCause\x12\x1d\n" +
+	"\x19UNKNOWN_CAUSE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15UNKNOWN_CAUSE_REMOVED\x10\x01\x12\x1e\n" +
+	"\x1aUNKNOWN_CAUSE_BEFORE_START\x10\x02\x12\x1c\n" +
+	"\x18UNKNOWN_CAUSE_MOVED_PAST\x10\x03\x12\x1e\n" +
+	"\x1aUNKNOWN_CAUSE_NOT_RECORDED\x10\x04\x12\x19\n" +
+	"\x15UNKNOWN_CAUSE_ABORTED\x10\x05\x12\x1d\n" +
+	"\x19UNKNOWN_CAUSE_UNCOMMITTED\x10\x062\xd7\x0f\n" +
 	"\fGroupService\x12N\n" +
 	"\vCreateGroup\x12\x1e.proglog_go.CreateGroupRequest\x1a\x1f.proglog_go.CreateGroupResponse\x12J\n" +
 	"\bGetGroup\x12\x1b.proglog_go.GetGroupRequest\x1a\x1c.proglog_go.GetGroupResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -4663,7 +5874,12 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\tSkipAside\x12\x1c.proglog_go.SkipAsideRequest\x1a\x1d.proglog_go.SkipAsideResponse\x12V\n" +
 	"\fListRetrying\x12\x1f.proglog_go.ListRetryingRequest\x1a .proglog_go.ListRetryingResponse\"\x03\x90\x02\x01\x12S\n" +
 	"\vListDelayed\x12\x1e.proglog_go.ListDelayedRequest\x1a\x1f.proglog_go.ListDelayedResponse\"\x03\x90\x02\x01\x12T\n" +
-	"\rCancelDelayed\x12 .proglog_go.CancelDelayedRequest\x1a!.proglog_go.CancelDelayedResponseB!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
+	"\rCancelDelayed\x12 .proglog_go.CancelDelayedRequest\x1a!.proglog_go.CancelDelayedResponse\x12D\n" +
+	"\x06GetJob\x12\x19.proglog_go.GetJobRequest\x1a\x1a.proglog_go.GetJobResponse\"\x03\x90\x02\x01\x12H\n" +
+	"\tCancelJob\x12\x1c.proglog_go.CancelJobRequest\x1a\x1d.proglog_go.CancelJobResponse\x12T\n" +
+	"\rRescheduleJob\x12 .proglog_go.RescheduleJobRequest\x1a!.proglog_go.RescheduleJobResponse\x12S\n" +
+	"\vListRunning\x12\x1e.proglog_go.ListRunningRequest\x1a\x1f.proglog_go.ListRunningResponse\"\x03\x90\x02\x01\x12V\n" +
+	"\fListBlocking\x12\x1f.proglog_go.ListBlockingRequest\x1a .proglog_go.ListBlockingResponse\"\x03\x90\x02\x01B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
 
 var (
 	file_proglog_go_group_service_proto_rawDescOnce sync.Once
@@ -4677,169 +5893,205 @@ func file_proglog_go_group_service_proto_rawDescGZIP() []byte {
 	return file_proglog_go_group_service_proto_rawDescData
 }
 
-var file_proglog_go_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_proglog_go_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_proglog_go_group_service_proto_goTypes = []any{
 	(GroupOrder)(0),                     // 0: proglog_go.GroupOrder
 	(Outcome)(0),                        // 1: proglog_go.Outcome
 	(ReachedLimit)(0),                   // 2: proglog_go.ReachedLimit
-	(*Group)(nil),                       // 3: proglog_go.Group
-	(*GroupPartition)(nil),              // 4: proglog_go.GroupPartition
-	(*GroupSettings)(nil),               // 5: proglog_go.GroupSettings
-	(*GroupStatus)(nil),                 // 6: proglog_go.GroupStatus
-	(*CreateGroupRequest)(nil),          // 7: proglog_go.CreateGroupRequest
-	(*CreateGroupResponse)(nil),         // 8: proglog_go.CreateGroupResponse
-	(*GetGroupRequest)(nil),             // 9: proglog_go.GetGroupRequest
-	(*GetGroupResponse)(nil),            // 10: proglog_go.GetGroupResponse
-	(*LagHistory)(nil),                  // 11: proglog_go.LagHistory
-	(*LagSample)(nil),                   // 12: proglog_go.LagSample
-	(*GroupMember)(nil),                 // 13: proglog_go.GroupMember
-	(*ListGroupsRequest)(nil),           // 14: proglog_go.ListGroupsRequest
-	(*ListGroupsResponse)(nil),          // 15: proglog_go.ListGroupsResponse
-	(*ListKafkaGroupsRequest)(nil),      // 16: proglog_go.ListKafkaGroupsRequest
-	(*ListKafkaGroupsResponse)(nil),     // 17: proglog_go.ListKafkaGroupsResponse
-	(*KafkaGroup)(nil),                  // 18: proglog_go.KafkaGroup
-	(*GetKafkaGroupRequest)(nil),        // 19: proglog_go.GetKafkaGroupRequest
-	(*GetKafkaGroupResponse)(nil),       // 20: proglog_go.GetKafkaGroupResponse
-	(*KafkaGroupPartition)(nil),         // 21: proglog_go.KafkaGroupPartition
-	(*KafkaPartitionStatus)(nil),        // 22: proglog_go.KafkaPartitionStatus
-	(*KafkaMembership)(nil),             // 23: proglog_go.KafkaMembership
-	(*KafkaMember)(nil),                 // 24: proglog_go.KafkaMember
-	(*ResetKafkaOffsetsRequest)(nil),    // 25: proglog_go.ResetKafkaOffsetsRequest
-	(*ResetKafkaOffsetsResponse)(nil),   // 26: proglog_go.ResetKafkaOffsetsResponse
-	(*DeleteKafkaOffsetsRequest)(nil),   // 27: proglog_go.DeleteKafkaOffsetsRequest
-	(*DeleteKafkaOffsetsResponse)(nil),  // 28: proglog_go.DeleteKafkaOffsetsResponse
-	(*UpdateGroupRequest)(nil),          // 29: proglog_go.UpdateGroupRequest
-	(*UpdateGroupResponse)(nil),         // 30: proglog_go.UpdateGroupResponse
-	(*DeleteGroupRequest)(nil),          // 31: proglog_go.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),         // 32: proglog_go.DeleteGroupResponse
-	(*Settlement)(nil),                  // 33: proglog_go.Settlement
-	(*ReceiveRequest)(nil),              // 34: proglog_go.ReceiveRequest
-	(*ReceivedRecord)(nil),              // 35: proglog_go.ReceivedRecord
-	(*ReceiveResponse)(nil),             // 36: proglog_go.ReceiveResponse
-	(*SettleRequest)(nil),               // 37: proglog_go.SettleRequest
-	(*SettleResponse)(nil),              // 38: proglog_go.SettleResponse
-	(*FindReadyPartitionsRequest)(nil),  // 39: proglog_go.FindReadyPartitionsRequest
-	(*FindReadyPartitionsResponse)(nil), // 40: proglog_go.FindReadyPartitionsResponse
-	(*UnavailablePartition)(nil),        // 41: proglog_go.UnavailablePartition
-	(*MoveGroupRequest)(nil),            // 42: proglog_go.MoveGroupRequest
-	(*MoveGroupResponse)(nil),           // 43: proglog_go.MoveGroupResponse
-	(*MovedPartition)(nil),              // 44: proglog_go.MovedPartition
-	(*AsideRecord)(nil),                 // 45: proglog_go.AsideRecord
-	(*ListAsideRequest)(nil),            // 46: proglog_go.ListAsideRequest
-	(*ListAsideResponse)(nil),           // 47: proglog_go.ListAsideResponse
-	(*RetryAsideRequest)(nil),           // 48: proglog_go.RetryAsideRequest
-	(*RetryAsideResponse)(nil),          // 49: proglog_go.RetryAsideResponse
-	(*SkipAsideRequest)(nil),            // 50: proglog_go.SkipAsideRequest
-	(*SkipAsideResponse)(nil),           // 51: proglog_go.SkipAsideResponse
-	(*ListRetryingRequest)(nil),         // 52: proglog_go.ListRetryingRequest
-	(*ListRetryingResponse)(nil),        // 53: proglog_go.ListRetryingResponse
-	(*DelayedRecord)(nil),               // 54: proglog_go.DelayedRecord
-	(*ListDelayedRequest)(nil),          // 55: proglog_go.ListDelayedRequest
-	(*ListDelayedResponse)(nil),         // 56: proglog_go.ListDelayedResponse
-	(*CancelDelayedRequest)(nil),        // 57: proglog_go.CancelDelayedRequest
-	(*CancelDelayedResponse)(nil),       // 58: proglog_go.CancelDelayedResponse
-	(*timestamppb.Timestamp)(nil),       // 59: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 60: google.protobuf.Duration
-	(*fieldmaskpb.FieldMask)(nil),       // 61: google.protobuf.FieldMask
-	(*ConsumedRecord)(nil),              // 62: proglog_go.ConsumedRecord
-	(*LeaderHint)(nil),                  // 63: proglog_go.LeaderHint
+	(JobState)(0),                       // 3: proglog_go.JobState
+	(UnknownCause)(0),                   // 4: proglog_go.UnknownCause
+	(*Group)(nil),                       // 5: proglog_go.Group
+	(*GroupPartition)(nil),              // 6: proglog_go.GroupPartition
+	(*GroupSettings)(nil),               // 7: proglog_go.GroupSettings
+	(*GroupStatus)(nil),                 // 8: proglog_go.GroupStatus
+	(*CreateGroupRequest)(nil),          // 9: proglog_go.CreateGroupRequest
+	(*CreateGroupResponse)(nil),         // 10: proglog_go.CreateGroupResponse
+	(*GetGroupRequest)(nil),             // 11: proglog_go.GetGroupRequest
+	(*GetGroupResponse)(nil),            // 12: proglog_go.GetGroupResponse
+	(*LagHistory)(nil),                  // 13: proglog_go.LagHistory
+	(*LagSample)(nil),                   // 14: proglog_go.LagSample
+	(*GroupMember)(nil),                 // 15: proglog_go.GroupMember
+	(*ListGroupsRequest)(nil),           // 16: proglog_go.ListGroupsRequest
+	(*ListGroupsResponse)(nil),          // 17: proglog_go.ListGroupsResponse
+	(*ListKafkaGroupsRequest)(nil),      // 18: proglog_go.ListKafkaGroupsRequest
+	(*ListKafkaGroupsResponse)(nil),     // 19: proglog_go.ListKafkaGroupsResponse
+	(*KafkaGroup)(nil),                  // 20: proglog_go.KafkaGroup
+	(*GetKafkaGroupRequest)(nil),        // 21: proglog_go.GetKafkaGroupRequest
+	(*GetKafkaGroupResponse)(nil),       // 22: proglog_go.GetKafkaGroupResponse
+	(*KafkaGroupPartition)(nil),         // 23: proglog_go.KafkaGroupPartition
+	(*KafkaPartitionStatus)(nil),        // 24: proglog_go.KafkaPartitionStatus
+	(*KafkaMembership)(nil),             // 25: proglog_go.KafkaMembership
+	(*KafkaMember)(nil),                 // 26: proglog_go.KafkaMember
+	(*ResetKafkaOffsetsRequest)(nil),    // 27: proglog_go.ResetKafkaOffsetsRequest
+	(*ResetKafkaOffsetsResponse)(nil),   // 28: proglog_go.ResetKafkaOffsetsResponse
+	(*DeleteKafkaOffsetsRequest)(nil),   // 29: proglog_go.DeleteKafkaOffsetsRequest
+	(*DeleteKafkaOffsetsResponse)(nil),  // 30: proglog_go.DeleteKafkaOffsetsResponse
+	(*UpdateGroupRequest)(nil),          // 31: proglog_go.UpdateGroupRequest
+	(*UpdateGroupResponse)(nil),         // 32: proglog_go.UpdateGroupResponse
+	(*DeleteGroupRequest)(nil),          // 33: proglog_go.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),         // 34: proglog_go.DeleteGroupResponse
+	(*Settlement)(nil),                  // 35: proglog_go.Settlement
+	(*ReceiveRequest)(nil),              // 36: proglog_go.ReceiveRequest
+	(*ReceivedRecord)(nil),              // 37: proglog_go.ReceivedRecord
+	(*ReceiveResponse)(nil),             // 38: proglog_go.ReceiveResponse
+	(*SettleRequest)(nil),               // 39: proglog_go.SettleRequest
+	(*SettleResponse)(nil),              // 40: proglog_go.SettleResponse
+	(*FindReadyPartitionsRequest)(nil),  // 41: proglog_go.FindReadyPartitionsRequest
+	(*FindReadyPartitionsResponse)(nil), // 42: proglog_go.FindReadyPartitionsResponse
+	(*UnavailablePartition)(nil),        // 43: proglog_go.UnavailablePartition
+	(*MoveGroupRequest)(nil),            // 44: proglog_go.MoveGroupRequest
+	(*MoveGroupResponse)(nil),           // 45: proglog_go.MoveGroupResponse
+	(*MovedPartition)(nil),              // 46: proglog_go.MovedPartition
+	(*AsideRecord)(nil),                 // 47: proglog_go.AsideRecord
+	(*ListAsideRequest)(nil),            // 48: proglog_go.ListAsideRequest
+	(*ListAsideResponse)(nil),           // 49: proglog_go.ListAsideResponse
+	(*RetryAsideRequest)(nil),           // 50: proglog_go.RetryAsideRequest
+	(*RetryAsideResponse)(nil),          // 51: proglog_go.RetryAsideResponse
+	(*SkipAsideRequest)(nil),            // 52: proglog_go.SkipAsideRequest
+	(*SkipAsideResponse)(nil),           // 53: proglog_go.SkipAsideResponse
+	(*ListRetryingRequest)(nil),         // 54: proglog_go.ListRetryingRequest
+	(*ListRetryingResponse)(nil),        // 55: proglog_go.ListRetryingResponse
+	(*DelayedRecord)(nil),               // 56: proglog_go.DelayedRecord
+	(*ListDelayedRequest)(nil),          // 57: proglog_go.ListDelayedRequest
+	(*ListDelayedResponse)(nil),         // 58: proglog_go.ListDelayedResponse
+	(*CancelDelayedRequest)(nil),        // 59: proglog_go.CancelDelayedRequest
+	(*CancelDelayedResponse)(nil),       // 60: proglog_go.CancelDelayedResponse
+	(*Job)(nil),                         // 61: proglog_go.Job
+	(*JobCounts)(nil),                   // 62: proglog_go.JobCounts
+	(*GetJobRequest)(nil),               // 63: proglog_go.GetJobRequest
+	(*GetJobResponse)(nil),              // 64: proglog_go.GetJobResponse
+	(*CancelJobRequest)(nil),            // 65: proglog_go.CancelJobRequest
+	(*CancelJobResponse)(nil),           // 66: proglog_go.CancelJobResponse
+	(*RescheduleJobRequest)(nil),        // 67: proglog_go.RescheduleJobRequest
+	(*RescheduleJobResponse)(nil),       // 68: proglog_go.RescheduleJobResponse
+	(*ListRunningRequest)(nil),          // 69: proglog_go.ListRunningRequest
+	(*ListRunningResponse)(nil),         // 70: proglog_go.ListRunningResponse
+	(*ListBlockingRequest)(nil),         // 71: proglog_go.ListBlockingRequest
+	(*ListBlockingResponse)(nil),        // 72: proglog_go.ListBlockingResponse
+	(*timestamppb.Timestamp)(nil),       // 73: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 74: google.protobuf.Duration
+	(*fieldmaskpb.FieldMask)(nil),       // 75: google.protobuf.FieldMask
+	(*ConsumedRecord)(nil),              // 76: proglog_go.ConsumedRecord
+	(*LeaderHint)(nil),                  // 77: proglog_go.LeaderHint
 }
 var file_proglog_go_group_service_proto_depIdxs = []int32{
-	59, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
-	5,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
-	5,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
-	6,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
-	4,  // 4: proglog_go.Group.partitions:type_name -> proglog_go.GroupPartition
-	6,  // 5: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
+	73, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
+	7,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
+	7,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
+	8,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
+	6,  // 4: proglog_go.Group.partitions:type_name -> proglog_go.GroupPartition
+	8,  // 5: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
 	0,  // 6: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
-	60, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
-	60, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
-	60, // 9: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
+	74, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
+	74, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
+	74, // 9: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
 	2,  // 10: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
-	5,  // 11: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	3,  // 12: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
-	3,  // 13: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
-	13, // 14: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
-	11, // 15: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	60, // 16: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
-	12, // 17: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
-	3,  // 18: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
-	18, // 19: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
-	18, // 20: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
-	21, // 21: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
-	23, // 22: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
-	11, // 23: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	22, // 24: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
-	24, // 25: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
-	44, // 26: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
-	44, // 27: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
-	5,  // 28: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	61, // 29: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
-	3,  // 30: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
-	1,  // 31: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	60, // 32: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
-	33, // 33: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	60, // 34: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	62, // 35: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
-	35, // 36: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	60, // 37: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	60, // 38: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	60, // 39: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
-	33, // 40: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	60, // 41: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	60, // 42: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
-	41, // 43: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	63, // 44: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
-	44, // 45: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	62, // 46: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
-	45, // 47: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
-	45, // 48: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	62, // 49: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
-	54, // 50: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	7,  // 51: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	9,  // 52: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	14, // 53: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	16, // 54: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	19, // 55: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
-	25, // 56: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
-	27, // 57: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
-	29, // 58: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	31, // 59: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	34, // 60: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	37, // 61: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	39, // 62: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	42, // 63: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	46, // 64: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	48, // 65: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	50, // 66: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	52, // 67: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	55, // 68: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	57, // 69: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	8,  // 70: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	10, // 71: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	15, // 72: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	17, // 73: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	20, // 74: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
-	26, // 75: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
-	28, // 76: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
-	30, // 77: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	32, // 78: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	36, // 79: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	38, // 80: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	40, // 81: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	43, // 82: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	47, // 83: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	49, // 84: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	51, // 85: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	53, // 86: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	56, // 87: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	58, // 88: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	70, // [70:89] is the sub-list for method output_type
-	51, // [51:70] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	62, // 11: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
+	7,  // 12: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	5,  // 13: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
+	5,  // 14: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
+	15, // 15: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
+	13, // 16: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	74, // 17: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	14, // 18: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
+	5,  // 19: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
+	20, // 20: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
+	20, // 21: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
+	23, // 22: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
+	25, // 23: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
+	13, // 24: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	24, // 25: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
+	26, // 26: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
+	46, // 27: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
+	46, // 28: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
+	7,  // 29: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	75, // 30: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	5,  // 31: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
+	1,  // 32: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
+	74, // 33: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	35, // 34: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
+	74, // 35: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	76, // 36: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	37, // 37: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
+	74, // 38: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	74, // 39: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	74, // 40: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
+	35, // 41: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
+	74, // 42: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	74, // 43: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	43, // 44: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
+	77, // 45: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	46, // 46: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
+	76, // 47: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	47, // 48: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
+	47, // 49: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
+	76, // 50: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	56, // 51: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	76, // 52: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
+	3,  // 53: proglog_go.Job.state:type_name -> proglog_go.JobState
+	4,  // 54: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
+	3,  // 55: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
+	74, // 56: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
+	61, // 57: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
+	61, // 58: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
+	74, // 59: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
+	61, // 60: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
+	61, // 61: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
+	61, // 62: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
+	9,  // 63: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	11, // 64: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	16, // 65: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	18, // 66: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	21, // 67: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	27, // 68: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	29, // 69: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	31, // 70: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	33, // 71: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	36, // 72: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	39, // 73: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	41, // 74: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	44, // 75: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	48, // 76: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	50, // 77: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	52, // 78: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	54, // 79: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	57, // 80: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	59, // 81: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	63, // 82: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
+	65, // 83: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
+	67, // 84: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
+	69, // 85: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
+	71, // 86: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
+	10, // 87: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	12, // 88: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	17, // 89: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	19, // 90: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	22, // 91: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	28, // 92: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	30, // 93: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	32, // 94: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	34, // 95: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	38, // 96: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	40, // 97: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	42, // 98: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	45, // 99: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	49, // 100: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	51, // 101: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	53, // 102: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	55, // 103: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	58, // 104: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	60, // 105: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	64, // 106: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
+	66, // 107: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
+	68, // 108: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
+	70, // 109: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
+	72, // 110: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
+	87, // [87:111] is the sub-list for method output_type
+	63, // [63:87] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }
@@ -4870,13 +6122,20 @@ func file_proglog_go_group_service_proto_init() {
 	}
 	file_proglog_go_group_service_proto_msgTypes[42].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[51].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[56].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[58].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[60].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[62].OneofWrappers = []any{
+		(*RescheduleJobRequest_Delay)(nil),
+		(*RescheduleJobRequest_NotBeforeUnixUs)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_group_service_proto_rawDesc), len(file_proglog_go_group_service_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   56,
+			NumEnums:      5,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

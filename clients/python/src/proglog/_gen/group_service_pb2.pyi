@@ -32,6 +32,29 @@ class ReachedLimit(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REACHED_LIMIT_OPEN_RECORDS: _ClassVar[ReachedLimit]
     REACHED_LIMIT_ASIDE_RECORDS: _ClassVar[ReachedLimit]
     REACHED_LIMIT_KEYS_BEHIND: _ClassVar[ReachedLimit]
+
+class JobState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    JOB_STATE_UNSPECIFIED: _ClassVar[JobState]
+    JOB_STATE_DELAYED: _ClassVar[JobState]
+    JOB_STATE_QUEUED: _ClassVar[JobState]
+    JOB_STATE_BLOCKED: _ClassVar[JobState]
+    JOB_STATE_RUNNING: _ClassVar[JobState]
+    JOB_STATE_RETRYING: _ClassVar[JobState]
+    JOB_STATE_DEAD_LETTER: _ClassVar[JobState]
+    JOB_STATE_DONE: _ClassVar[JobState]
+    JOB_STATE_CANCELED: _ClassVar[JobState]
+    JOB_STATE_UNKNOWN: _ClassVar[JobState]
+
+class UnknownCause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    UNKNOWN_CAUSE_UNSPECIFIED: _ClassVar[UnknownCause]
+    UNKNOWN_CAUSE_REMOVED: _ClassVar[UnknownCause]
+    UNKNOWN_CAUSE_BEFORE_START: _ClassVar[UnknownCause]
+    UNKNOWN_CAUSE_MOVED_PAST: _ClassVar[UnknownCause]
+    UNKNOWN_CAUSE_NOT_RECORDED: _ClassVar[UnknownCause]
+    UNKNOWN_CAUSE_ABORTED: _ClassVar[UnknownCause]
+    UNKNOWN_CAUSE_UNCOMMITTED: _ClassVar[UnknownCause]
 GROUP_ORDER_UNSPECIFIED: GroupOrder
 GROUP_ORDER_PER_KEY: GroupOrder
 GROUP_ORDER_TOTAL: GroupOrder
@@ -46,6 +69,23 @@ REACHED_LIMIT_UNSPECIFIED: ReachedLimit
 REACHED_LIMIT_OPEN_RECORDS: ReachedLimit
 REACHED_LIMIT_ASIDE_RECORDS: ReachedLimit
 REACHED_LIMIT_KEYS_BEHIND: ReachedLimit
+JOB_STATE_UNSPECIFIED: JobState
+JOB_STATE_DELAYED: JobState
+JOB_STATE_QUEUED: JobState
+JOB_STATE_BLOCKED: JobState
+JOB_STATE_RUNNING: JobState
+JOB_STATE_RETRYING: JobState
+JOB_STATE_DEAD_LETTER: JobState
+JOB_STATE_DONE: JobState
+JOB_STATE_CANCELED: JobState
+JOB_STATE_UNKNOWN: JobState
+UNKNOWN_CAUSE_UNSPECIFIED: UnknownCause
+UNKNOWN_CAUSE_REMOVED: UnknownCause
+UNKNOWN_CAUSE_BEFORE_START: UnknownCause
+UNKNOWN_CAUSE_MOVED_PAST: UnknownCause
+UNKNOWN_CAUSE_NOT_RECORDED: UnknownCause
+UNKNOWN_CAUSE_ABORTED: UnknownCause
+UNKNOWN_CAUSE_UNCOMMITTED: UnknownCause
 
 class Group(_message.Message):
     __slots__ = ("topic", "name", "create_time", "settings", "effective_settings", "status", "partitions", "incomplete")
@@ -110,7 +150,7 @@ class GroupSettings(_message.Message):
     def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ..., paused: bool = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocked_records", "failed", "delayed_records", "held_back_records")
+    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocked_records", "failed", "delayed_records", "held_back_records", "job_counts")
     POSITION_FIELD_NUMBER: _ClassVar[int]
     LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
     OLDEST_OPEN_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -128,6 +168,7 @@ class GroupStatus(_message.Message):
     FAILED_FIELD_NUMBER: _ClassVar[int]
     DELAYED_RECORDS_FIELD_NUMBER: _ClassVar[int]
     HELD_BACK_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    JOB_COUNTS_FIELD_NUMBER: _ClassVar[int]
     position: int
     lag_records: int
     oldest_open_offset: int
@@ -145,7 +186,8 @@ class GroupStatus(_message.Message):
     failed: bool
     delayed_records: int
     held_back_records: int
-    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: bool = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., blocking_offset: _Optional[int] = ..., blocked_records: _Optional[int] = ..., failed: bool = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ...) -> None: ...
+    job_counts: JobCounts
+    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: bool = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., blocking_offset: _Optional[int] = ..., blocked_records: _Optional[int] = ..., failed: bool = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ..., job_counts: _Optional[_Union[JobCounts, _Mapping]] = ...) -> None: ...
 
 class CreateGroupRequest(_message.Message):
     __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "settings", "include_partitions")
@@ -752,3 +794,175 @@ class CancelDelayedResponse(_message.Message):
     COUNT_FIELD_NUMBER: _ClassVar[int]
     count: int
     def __init__(self, count: _Optional[int] = ...) -> None: ...
+
+class Job(_message.Message):
+    __slots__ = ("offset", "attempts", "reason", "record", "partition", "fail_time_unix_us", "member", "due_time_unix_us", "state", "ended", "unknown_cause", "original_offset", "lease_end_time_unix_us", "blocking_offset", "blocking_state", "blocked_records")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FAIL_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    DUE_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_CAUSE_FIELD_NUMBER: _ClassVar[int]
+    ORIGINAL_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LEASE_END_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    BLOCKING_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    BLOCKING_STATE_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    attempts: int
+    reason: str
+    record: _record_pb2.ConsumedRecord
+    partition: int
+    fail_time_unix_us: int
+    member: str
+    due_time_unix_us: int
+    state: JobState
+    ended: bool
+    unknown_cause: UnknownCause
+    original_offset: int
+    lease_end_time_unix_us: int
+    blocking_offset: int
+    blocking_state: JobState
+    blocked_records: int
+    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., ended: bool = ..., unknown_cause: _Optional[_Union[UnknownCause, str]] = ..., original_offset: _Optional[int] = ..., lease_end_time_unix_us: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_state: _Optional[_Union[JobState, str]] = ..., blocked_records: _Optional[int] = ...) -> None: ...
+
+class JobCounts(_message.Message):
+    __slots__ = ("running", "retrying", "blocked_by_dead_letter", "blocked_by_retry", "queued", "blocked_keys", "estimated")
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
+    RETRYING_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_BY_DEAD_LETTER_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_BY_RETRY_FIELD_NUMBER: _ClassVar[int]
+    QUEUED_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    ESTIMATED_FIELD_NUMBER: _ClassVar[int]
+    running: int
+    retrying: int
+    blocked_by_dead_letter: int
+    blocked_by_retry: int
+    queued: int
+    blocked_keys: int
+    estimated: bool
+    def __init__(self, running: _Optional[int] = ..., retrying: _Optional[int] = ..., blocked_by_dead_letter: _Optional[int] = ..., blocked_by_retry: _Optional[int] = ..., queued: _Optional[int] = ..., blocked_keys: _Optional[int] = ..., estimated: bool = ...) -> None: ...
+
+class GetJobRequest(_message.Message):
+    __slots__ = ("topic", "group", "offset", "append_time_unix_us", "include_record", "topic_id", "wait")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RECORD_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    offset: int
+    append_time_unix_us: int
+    include_record: bool
+    topic_id: int
+    wait: _duration_pb2.Duration
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., include_record: bool = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+
+class GetJobResponse(_message.Message):
+    __slots__ = ("job",)
+    JOB_FIELD_NUMBER: _ClassVar[int]
+    job: Job
+    def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ...) -> None: ...
+
+class CancelJobRequest(_message.Message):
+    __slots__ = ("topic", "group", "offset", "append_time_unix_us", "topic_id", "all_groups")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    ALL_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    offset: int
+    append_time_unix_us: int
+    topic_id: int
+    all_groups: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., all_groups: bool = ...) -> None: ...
+
+class CancelJobResponse(_message.Message):
+    __slots__ = ("job",)
+    JOB_FIELD_NUMBER: _ClassVar[int]
+    job: Job
+    def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ...) -> None: ...
+
+class RescheduleJobRequest(_message.Message):
+    __slots__ = ("topic", "group", "offset", "append_time_unix_us", "topic_id", "all_groups", "request_id", "delay", "not_before_unix_us")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    ALL_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    DELAY_FIELD_NUMBER: _ClassVar[int]
+    NOT_BEFORE_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    offset: int
+    append_time_unix_us: int
+    topic_id: int
+    all_groups: bool
+    request_id: str
+    delay: _duration_pb2.Duration
+    not_before_unix_us: int
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., all_groups: bool = ..., request_id: _Optional[str] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., not_before_unix_us: _Optional[int] = ...) -> None: ...
+
+class RescheduleJobResponse(_message.Message):
+    __slots__ = ("job",)
+    JOB_FIELD_NUMBER: _ClassVar[int]
+    job: Job
+    def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ...) -> None: ...
+
+class ListRunningRequest(_message.Message):
+    __slots__ = ("topic", "group", "page_size", "page_token", "include_records")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    page_size: int
+    page_token: str
+    include_records: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ...) -> None: ...
+
+class ListRunningResponse(_message.Message):
+    __slots__ = ("records", "next_page_token")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[Job]
+    next_page_token: str
+    def __init__(self, records: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class ListBlockingRequest(_message.Message):
+    __slots__ = ("topic", "group", "page_size", "page_token", "include_records")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    page_size: int
+    page_token: str
+    include_records: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ...) -> None: ...
+
+class ListBlockingResponse(_message.Message):
+    __slots__ = ("records", "next_page_token")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[Job]
+    next_page_token: str
+    def __init__(self, records: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
