@@ -95,6 +95,9 @@ const ReasonJobShared Reason = "JOB_SHARED"
 // ReasonJobChangesFull: A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, or the group cannot postpone more jobs. Nothing was changed.
 const ReasonJobChangesFull Reason = "JOB_CHANGES_FULL"
 
+// ReasonScheduleLimit: The partition has 1,000 schedules, or the topic has used its share of the server's memory for schedules. The libraries run such a schedule without storing it.
+const ReasonScheduleLimit Reason = "SCHEDULE_LIMIT"
+
 // ReasonGroupLimit: The topic would have more than 1,000 consumer groups. Below feature level 9, the limit is 100, and their combined limits must not exceed 100,000 `max_aside_records` (dead letters) or 1,000,000 `max_keys_behind` (blocked keys).
 const ReasonGroupLimit Reason = "GROUP_LIMIT"
 
@@ -443,6 +446,7 @@ func (r Reason) code() string {
 	case ReasonTopicLimit,
 		ReasonDelayedRecordsFull,
 		ReasonJobChangesFull,
+		ReasonScheduleLimit,
 		ReasonGroupLimit,
 		ReasonGroupMembersFull,
 		ReasonTransactionLimit,
@@ -515,6 +519,7 @@ func (r Reason) retry() string {
 		ReasonJobNotWaiting,
 		ReasonJobShared,
 		ReasonJobChangesFull,
+		ReasonScheduleLimit,
 		ReasonGroupLimit,
 		ReasonGroupAsideFull,
 		ReasonGroupInUse,

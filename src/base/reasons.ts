@@ -216,6 +216,12 @@ const TABLE = {
     fix: "Let the workers catch up, or skip a backlog with `proglog group move`. To postpone more jobs, cancel them and append them with a delay.",
     metadata: ["topic", "group", "limitMax"],
   },
+  SCHEDULE_LIMIT: {
+    code: "resource_exhausted",
+    when: "The partition has 1,000 schedules, or the topic has used its share of the server's memory for schedules. The libraries run such a schedule without storing it.",
+    fix: "Delete retired schedules with `proglog schedule delete`, spread the schedules over more topics, or raise `--memory-limit`.",
+    metadata: ["topic", "why"],
+  },
   GROUP_LIMIT: {
     code: "resource_exhausted",
     when: "The topic would have more than 1,000 consumer groups. Below feature level 9, the limit is 100, and their combined limits must not exceed 100,000 `max_aside_records` (dead letters) or 1,000,000 `max_keys_behind` (blocked keys).",

@@ -236,9 +236,6 @@ export class Node implements NodeListener {
     this.#lock = folder.lock;
     this.#failure = failure;
     const catalogue = new CatalogueClient(state, context);
-    const replicas = new Reconciler(context, catalogue);
-    catalogue.beforeOverwrite = (cause, names) =>
-      replicas.diverged.keepAccess(catalogue.replica.replicaId, cause, names);
     const kafkaMemory = new KafkaStateMemory({
       clock,
       logger,
@@ -246,6 +243,9 @@ export class Node implements NodeListener {
       bytesMax: settings.kafkaStateBytesMax,
       replicas: () => replicas.topics(),
     });
+    const replicas: Reconciler = new Reconciler(context, catalogue, kafkaMemory);
+    catalogue.beforeOverwrite = (cause, names) =>
+      replicas.diverged.keepAccess(catalogue.replica.replicaId, cause, names);
     const kafkaLag = new KafkaLagSamples(() => replicas.topics());
     const local: LocalNode = { ...context, catalogue, replicas, kafkaMemory, kafkaLag };
     this.#bootstrap = new Bootstrap(context, catalogue, (what) => options.onWaiting?.(what));

@@ -39,6 +39,7 @@ import {
   TOPIC_NAME_LENGTH,
   ZONE,
 } from "../topics/names.ts";
+import { SCHEDULE_LIMITS } from "../topics/schedules/table.ts";
 import { toMilliseconds, unknownFieldError } from "./fields.ts";
 import { decodeRequest } from "./protobuf.ts";
 import { hasTooManyFields, tooManyValues } from "./value-count.ts";
@@ -88,6 +89,7 @@ const ANY = {
 const PAGE_TOKEN = { min: 0, max: 4_096 };
 
 const IN_GROUP = { topic: TOPIC, group: GROUP_NAME };
+const OF_SCHEDULE = { topic: TOPIC, name: { min: 1, max: SCHEDULE_LIMITS.nameLength } };
 const IN_KAFKA_GROUP = { topic: TOPIC, group: { min: 1, max: NAME_BYTES_MAX } };
 /** A member of a group is named as a producer is. */
 const MEMBER = PRODUCER_ID;
@@ -195,6 +197,14 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.RetryAsideRequest": { ...IN_GROUP, offsets: SETTLED_OFFSETS },
   "proglog.v1.SkipAsideRequest": { ...IN_GROUP, offsets: { ...SETTLED_OFFSETS, min: 1 } },
   "proglog.v1.ListRetryingRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
+  "proglog.v1.ListSchedulesRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
+  "proglog.v1.RegisterScheduleRequest": {
+    ...OF_SCHEDULE,
+    cron: { min: 0, max: SCHEDULE_LIMITS.cronLength },
+    time_zone: { min: 0, max: SCHEDULE_LIMITS.timeZoneLength },
+    next_times_unix_us: { min: 0, max: SCHEDULE_LIMITS.nextTimes },
+  },
+  "proglog.v1.DeleteScheduleRequest": OF_SCHEDULE,
   "proglog.v1.ListDelayedRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
   "proglog.v1.CancelDelayedRequest": { topic: TOPIC, offsets: { ...SETTLED_OFFSETS, min: 1 } },
   "proglog.v1.GetJobRequest": IN_GROUP,

@@ -39,6 +39,7 @@ import { ERASURE_RANGE } from "./delays/erasure.ts";
 import { type GroupCommand, readGroupCommand, writeGroupCommand } from "./groups/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
+import { SCHEDULE_REGISTRATION } from "./schedules/table.ts";
 import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
 import { TRANSACTION_COMMAND, type TransactionCommand } from "./transactions/commands.ts";
 
@@ -198,6 +199,9 @@ const SINGLE_COMMANDS = {
   archived: [22, struct({ generation: INTEGER, endOffset: INTEGER })],
   /** Erases copies of delayed records (`delays/erasure.ts`). Of feature level 12. */
   "erase-copies": [26, ERASURE_RANGE],
+  /** Stores the definition of a schedule, or its next times. Of feature level 18, like the next. */
+  "register-schedule": [40, SCHEDULE_REGISTRATION],
+  "delete-schedule": [41, struct({ name: TEXT })],
   /** Replaces the sizes that retention uses. Of feature level 16. */
   sizes: [29, struct({ sizes: RECORD_SIZES })],
   /** As `restore`. Consecutive offsets without a record share one frame. Of feature level 16. */

@@ -48,6 +48,7 @@ const REFUSALS: Readonly<Partial<Record<Reason, string>>> = {
   SEQUENCE_TOO_OLD: `${APPEND}: sequence number {sequence} of producer "{producerId}" was already appended, and its response is no longer stored`,
   NOT_LEADER: `${APPEND}: its leader had not applied the setting stamp_writer yet; try again`,
   WRITER_UNKNOWN: `${APPEND}: the topic stamps its writers, but its leader cannot verify the caller of this forwarded request`,
+  SCHEDULE_LIMIT: 'Cannot store the schedule in topic "{topic}": {why}',
   DELAYED_RECORDS_FULL: `${APPEND}: it would have more than {recordCountMax} delayed records that are not due yet`,
   OFFSET_OUT_OF_RANGE: `Cannot trim topic "{topic}" before offset {offset}: the topic's next offset is only {nextOffset}`,
   TOPIC_EXISTS: 'Cannot create topic "{topic}": the topic already exists',

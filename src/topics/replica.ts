@@ -16,6 +16,7 @@ import { emptyExtent, extentFrom, type LogExtent } from "../storage/log-types.ts
 import { endOfFrames } from "../storage/peer-frames.ts";
 import { framesOfBlock, type RecordBlock } from "../storage/record-block.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
+import type { AppendCommand } from "./batches.ts";
 import {
   canShare,
   encodeEntry,
@@ -207,8 +208,10 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
         for (const part of accepted.parts) conflicts.add(part);
       const outcome = this.state.apply(command, index, term, conflicts);
       outcomes.push(outcome);
-      if (command.kind === "append") accepted.judged(command, outcome);
-      else if (outcome.kind === "restored")
+      if (command.kind === "append") {
+        accepted.judged(command, outcome);
+        if (command.marks?.ids.length) this.#noteOccurrences(command, outcome, accepted);
+      } else if (outcome.kind === "restored")
         this.#restored(outcome.block, index, command.kind === "restore" && command.usesRuns);
       else if (outcome.kind !== "due") this.#carryOut(outcome);
       else if (outcome.copies.length > 0)
@@ -220,6 +223,18 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
     if (wasPlain && this.state.transactions.lastUseUs > 0) this.#options.onCheckpointDue();
     return outcomes;
+  }
+
+  /** An occurrence has an ID, so other appends cost nothing. It is never in a transaction, which could abort. */
+  #noteOccurrences(
+    command: AppendCommand,
+    outcome: TopicOutcome,
+    { parts }: AcceptedRecords,
+  ): void {
+    const { schedules } = this.state;
+    if (schedules.count === 0 || command.transaction !== undefined) return;
+    if (outcome.kind !== "appended" || outcome.duplicate) return;
+    schedules.noteAppended(elementAt(parts, parts.length - 1), outcome.firstOffset);
   }
 
   /** The log must have all records of the state. */

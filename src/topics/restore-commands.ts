@@ -147,6 +147,7 @@ function merged(end: RestoreEnd): TopicData {
     delays,
     kafkaProducers: archived.kafkaProducers.restored(nextOffset),
     kafkaOffsets: archived.kafkaOffsets.restored(nextOffset, clockUs),
+    schedules: archived.schedules.restored(nextOffset),
     archived: own.archived,
     sizes: own.sizes,
     transactions: own.transactions,

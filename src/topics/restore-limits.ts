@@ -10,6 +10,7 @@ import { IN_FLIGHT, type OpenRecord, WAITING } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
 import type { Group, GroupTable } from "./groups/table.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "./kafka-offsets.ts";
+import { SCHEDULE_LIMITS, type StoredSchedule } from "./schedules/table.ts";
 import { GROUP_SETTING_TABLE, QUEUE_SETTING_NAMES, TOPIC_SETTING_TABLE } from "./settings.ts";
 import type { TopicState } from "./topic-state.ts";
 
@@ -59,8 +60,20 @@ export function checkRestoredState(state: TopicState): void {
     state.kafkaOffsets.bytes,
     OVERDRAFT * KAFKA_OFFSETS_BYTES_MAX,
   );
+  checkRange("number of schedules", state.schedules.count, SCHEDULE_LIMITS.count);
+  for (const schedule of state.schedules.all()) checkSchedule(schedule);
   checkRange("number of kept copies", state.erasure.kept.length, KEPT_COPIES_MAX);
   for (const group of state.groups.all()) checkGroup(group, lastDeliveryId);
+}
+
+function checkSchedule(schedule: StoredSchedule): void {
+  const { name, cron, timeZone, nextTimesUs, occurrences, replaced } = schedule;
+  checkRange("length of a schedule's name", name.length, SCHEDULE_LIMITS.nameLength);
+  checkRange("length of a cron expression", cron.length, SCHEDULE_LIMITS.cronLength);
+  checkRange("length of a time zone", timeZone.length, SCHEDULE_LIMITS.timeZoneLength);
+  checkRange("number of next times", nextTimesUs.length, SCHEDULE_LIMITS.nextTimes);
+  checkRange("number of occurrences", occurrences.length, SCHEDULE_LIMITS.occurrences);
+  checkRange("number of replaced definitions", replaced.length, SCHEDULE_LIMITS.replaced);
 }
 
 /** Whether the consumer group has a setting or a reason that requires feature level 14. */

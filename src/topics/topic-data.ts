@@ -24,6 +24,7 @@ import { ProducerTable } from "./producers.ts";
 import { RecordIdTable } from "./record-ids.ts";
 import { RECORD_SIZES, type RecordSizes } from "./record-sizes.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore.ts";
+import { ScheduleTable } from "./schedules/table.ts";
 import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
 import { DecisionTable } from "./transactions/decisions.ts";
 import { TransactionTable } from "./transactions/table.ts";
@@ -101,6 +102,7 @@ interface SectionData {
   transactionalIds: TransactionalIdTable;
   /** As the leader has last recorded them. A trim does not change them. */
   sizes: RecordSizes;
+  schedules: ScheduleTable;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -135,6 +137,7 @@ export function newTopicData(extent: TopicExtent): TopicData {
     decisions: new DecisionTable(),
     transactionalIds: new TransactionalIdTable(),
     sizes: [],
+    schedules: new ScheduleTable(),
   };
 }
 
@@ -228,6 +231,13 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     codec: RECORD_SIZES,
     isUsed: ({ length }) => length > 0,
     isOmittedFromBackups: true,
+  },
+  // Since feature level 18.
+  schedules: {
+    tag: 20,
+    codec: codecOf(ScheduleTable),
+    isUsed: ({ count }) => count > 0,
+    isLarge: true,
   },
 };
 

@@ -18,6 +18,7 @@ import { type AppendedBatch, ProducerTable } from "./producers.ts";
 import type { RecordSizes } from "./record-sizes.ts";
 import type { RestoredOutcome, RestorePoint } from "./restore.ts";
 import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
+import type { ScheduleOutcome, ScheduleTable } from "./schedules/table.ts";
 import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
 import {
   type ArchivedPoint,
@@ -57,6 +58,7 @@ export type TopicOutcome =
   | { readonly kind: "archived" }
   | { readonly kind: "sizes" }
   | TransactionOutcome
+  | ScheduleOutcome
   | RestoredOutcome
   | Refusal;
 
@@ -292,6 +294,10 @@ export class TopicState {
     return transactions.lastUseUs > 0 || !decisions.isUnused || !transactionalIds.isUnused;
   }
 
+  get schedules(): ScheduleTable {
+    return this.#data.schedules;
+  }
+
   get delays(): DelayTable {
     return this.#data.delays;
   }
@@ -398,6 +404,10 @@ export class TopicState {
       case "forget-kafka-producers":
         data.kafkaProducers.forgetIdle(command.beforeUs, data.transactions);
         return { kind: "forgotten" };
+      case "register-schedule":
+        return data.schedules.register(command);
+      case "delete-schedule":
+        return data.schedules.delete(command.name);
       case "kafka-offset": {
         const verdict = data.kafkaOffsets.apply(command, command.clockUs);
         if (verdict === "done") data.transactions.supersede(command);

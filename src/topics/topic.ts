@@ -37,6 +37,7 @@ import { clientTimeBytesOf } from "./record.ts";
 import type { TopicReplica } from "./replica.ts";
 import { hasArchivedName } from "./restore.ts";
 import { confirmRetry, repeatsArchived } from "./restored-retries.ts";
+import { Schedules } from "./schedules/schedules.ts";
 import { type MarkedBatch, markBatch } from "./server-headers.ts";
 import type { StoredSettingName, TopicSettings } from "./settings.ts";
 import type { TopicOutcome } from "./topic-state.ts";
@@ -102,6 +103,8 @@ interface TopicHandleOptions {
   readonly topicsBefore: number;
   readonly onGroupBug: GroupBugListener;
   readonly delayHost: DelayHost;
+  /** See `ScheduleHost.admit`. */
+  readonly admitSchedule: (bytes: number) => void;
 }
 
 /** The API of one topic. It turns calls into commands, and their outcomes into responses. */
@@ -122,6 +125,7 @@ export class TopicHandle implements Topic {
   readonly #delayHost: DelayHost;
   readonly #dueTimes: DueTimes;
   readonly delays: Releaser;
+  readonly schedules: Schedules;
   /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
   #held: Promise<unknown> | undefined;
   #gone: ProglogError | undefined;
@@ -134,6 +138,16 @@ export class TopicHandle implements Topic {
       options;
     this.#delayHost = delayHost;
     this.delays = new Releaser(replica, raft, clock, delayHost, levels);
+    this.schedules = new Schedules({
+      clock,
+      table: () => {
+        this.#checkReadable();
+        return replica.state.schedules;
+      },
+      term: () => raft.term,
+      admit: options.admitSchedule,
+      propose: (command) => this.#propose(command, "schedule"),
+    });
     this.#dueTimes = new DueTimes(entry.name);
     replica.onDelayed = () => this.delays.update();
     this.#levels = levels;

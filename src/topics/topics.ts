@@ -14,6 +14,7 @@ import type { Failure } from "./groups/failures.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Delivered, Halt, HeldRecords } from "./groups/state.ts";
 import type { Partition } from "./partitioning.ts";
+import type { Schedules } from "./schedules/schedules.ts";
 import type {
   EffectiveGroupSettings,
   EffectiveSettings,
@@ -495,6 +496,7 @@ export interface Topic extends TopicView {
   readonly deduplication: DeduplicationStatus | undefined;
   readonly groups: TopicGroups;
   readonly delays: TopicDelays;
+  readonly schedules: Schedules;
   /**
    * Appends a batch, all or none, and resolves when it is durable and applied. Batches that a caller sends without
    * waiting are appended in the order of the calls.

@@ -87,6 +87,10 @@ export class FakeTopic implements Topic {
     };
   }
 
+  get schedules(): never {
+    throw new Error("A fake topic has no schedules");
+  }
+
   get delays(): never {
     throw new Error("A fake topic has no delayed records");
   }

@@ -63,6 +63,17 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   compact: { kind: "compact", endOffset: 2, cleanOffset: 0, marksBefore: 0 },
   restore: { kind: "restore", source: "c/1", block: BLOCK },
   "restore-sparse": { kind: "restore-sparse", source: "c/1", block: BLOCK },
+  "register-schedule": {
+    kind: "register-schedule",
+    name: "report",
+    cron: "@daily",
+    timeZone: "UTC",
+    startTimeUs: 1,
+    nextTimesUs: [3, 4],
+    found: { timeUs: 2, offset: 0 },
+    mayRevert: false,
+  },
+  "delete-schedule": { kind: "delete-schedule", name: "report" },
   sizes: {
     kind: "sizes",
     sizes: [{ first: 0, end: 3, bytes: 200 }],

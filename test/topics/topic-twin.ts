@@ -53,6 +53,8 @@ export class TopicTwin {
         this.clocks.push({ batch: this.batches.length, clockUs: command.clockUs });
         return { kind: "clock" };
       case "archived":
+      case "register-schedule":
+      case "delete-schedule":
       case "sizes":
       case "compact":
       case "restore":

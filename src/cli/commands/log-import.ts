@@ -444,6 +444,8 @@ function warningsOf(
     warnings.push("the topic was being restored, and has only some of its records");
   }
   if (state?.groups.isEmpty === false) warnings.push("consumer groups are not imported");
+  if ((state?.schedules.count ?? 0) > 0)
+    warnings.push("the definitions of schedules are not imported");
   if ((state?.kafkaOffsets.count ?? 0) > 0)
     warnings.push("the committed offsets of Kafka's consumer groups are not imported");
   if (orphanCount > 0) {

@@ -325,6 +325,9 @@ export class ClusterBackups implements TopicBackups {
     if (archived.erasure.id > 0) {
       needLevel(this.#node.hasLevel, ERASURE_LEVEL, "restore a topic with erased delayed records");
     }
+    if (archived.schedules.count > 0) {
+      needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore a topic with schedules");
+    }
     if (archived.usesKafka) {
       needLevel(this.#node.hasLevel, KAFKA_LEVEL, "restore a topic that Kafka's clients have used");
     }

@@ -1,7 +1,13 @@
 import type { Clock, Logger } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { printSize } from "../../base/units.ts";
-import { type HasLevel, KAFKA_IDLE_PRODUCERS_LEVEL } from "../../metadata/feature-levels.ts";
+import {
+  type HasLevel,
+  KAFKA_IDLE_PRODUCERS_LEVEL,
+  needLevel,
+  QUEUES_LEVEL,
+} from "../../metadata/feature-levels.ts";
+import { refusalError, refuse } from "../../topics/errors.ts";
 import { KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { PendingOffset, TransactionKey } from "../../topics/transactions/commands.ts";
@@ -35,6 +41,7 @@ const PROPOSAL_BYTES = 256;
 const TRANSACTIONS_PART = 1 / 2;
 const TRANSACTIONAL_IDS_PART = 1 / 2;
 const COMMIT_IDS_PART = 1 / 4;
+const SCHEDULES_PART = 1 / 2;
 /** Aborted records are erased early when their ranges use more than this part. */
 const ABORTED_PART = TRANSACTIONS_PART / 4;
 
@@ -122,7 +129,7 @@ class StateBudget {
 }
 
 /**
- * Bounds the memory of the committed offsets, idempotent producers and transactions that clients leave in partitions. That
+ * Bounds the memory of the committed offsets, producers, transactions and schedules that clients leave in partitions. That
  * state is replicated, so a replica cannot refuse or drop any of it. The leader of a partition decides before it proposes,
  * by what all replicas on its own node hold.
  */
@@ -132,6 +139,7 @@ export class KafkaStateMemory {
   readonly #producers: StateBudget;
   readonly #transactions: StateBudget;
   readonly #commitIds: StateBudget;
+  readonly #schedules: StateBudget;
   /** The batches of idempotent producers that were admitted, and have no result yet. */
   readonly #pendingBatches = new WeakMap<TopicPartition, { count: number }>();
   #isForgetting = false;
@@ -154,6 +162,18 @@ export class KafkaStateMemory {
       { ...options, bytesMax: options.bytesMax * COMMIT_IDS_PART },
       ({ partition }) => partition.machine.state.decisions.memoryBytes,
     );
+    this.#schedules = new StateBudget(
+      { ...options, bytesMax: options.bytesMax * SCHEDULES_PART },
+      ({ partition }) => partition.machine.state.schedules.memoryBytes,
+    );
+  }
+
+  /** @throws FEATURE_LEVEL_LOW, SCHEDULE_LIMIT */
+  admitSchedule(replica: LocalReplica, bytes: number): void {
+    needLevel(this.#options.hasLevel, QUEUES_LEVEL, "store a schedule");
+    if (this.#schedules.take(replica, bytes)) return;
+    const why = "the topic has used its share of the memory for schedules";
+    throw refusalError(refuse("SCHEDULE_LIMIT", { why }), replica.entry.name);
   }
 
   get transactionalIdBytesMax(): number {

@@ -92,6 +92,7 @@ export class Reconciler {
   readonly diverged: DivergedReplicas;
   readonly #context: NodeContext;
   readonly #catalogue: CatalogueClient;
+  readonly #memory: KafkaStateMemory;
   readonly #topics = new Map<number, OpenTopic>();
   readonly #damaged = new Map<number, DamagedReplica>();
   /** Topics whose replica could not be created or deleted yet because of the disk. */
@@ -107,7 +108,8 @@ export class Reconciler {
   readonly #elections = new Map<number, () => void>();
   #isClosing = false;
 
-  constructor(context: NodeContext, catalogue: CatalogueClient) {
+  constructor(context: NodeContext, catalogue: CatalogueClient, memory: KafkaStateMemory) {
+    this.#memory = memory;
     this.#context = context;
     this.#catalogue = catalogue;
     this.diverged = new DivergedReplicas(context);
@@ -555,6 +557,7 @@ export class Reconciler {
       topicsBefore: before,
       onGroupBug,
       delayHost: delayHostOf(this.#context, entry.name),
+      admitSchedule: (bytes) => this.#memory.admitSchedule({ entry, partition }, bytes),
     });
     this.#topics.set(entry.id, { entry, partition, handle });
     this.noteGrowth([entry.id]);

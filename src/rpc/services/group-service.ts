@@ -53,6 +53,7 @@ import {
 } from "./partitioned-groups.ts";
 import { findReadyPartitions } from "./ready-partitions.ts";
 import { encodeReceiveResponse, takeSettlements } from "./receive-messages.ts";
+import { SCHEDULE_METHODS } from "./schedules.ts";
 import { GROUP_FIELDS } from "./setting-fields.ts";
 import { WAITING_RECORD_METHODS } from "./waiting-records.ts";
 
@@ -172,6 +173,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
       moveInPartitions,
     ),
 
+    ...SCHEDULE_METHODS,
     ...WAITING_RECORD_METHODS,
   };
 }

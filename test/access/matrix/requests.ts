@@ -207,6 +207,11 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
   MoveGroup: ({ isPartitioned }) => ({
     start: isPartitioned ? { case: "lastRecords", value: 0n } : { case: "offset", value: 10n },
   }),
+  DeleteSchedule: async ({ cluster, name: topic }) => {
+    const name = newName();
+    await cluster.admin(GroupService).registerSchedule({ topic, name });
+    return { name };
+  },
   GetKafkaGroup: existingKafkaGroup,
   ResetKafkaOffsets: () => ({ group: newName() }),
   DeleteKafkaOffsets: existingKafkaGroup,

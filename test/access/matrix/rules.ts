@@ -27,6 +27,7 @@ const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
   [/\/(?:Consume|ConsumeStream|Follow|CreateTicket)$/, "consume"],
   [/\/(?:CreateGroup|Receive|Settle|MoveGroup|RetryAside|SkipAside|CancelDelayed)$/, "consume"],
   [/\/(?:Reset|Delete)KafkaOffsets$/, "consume"],
+  [/\/(?:Register|Delete)Schedule$/, "produce"],
   // It is a step of a restore, and returns no records.
   [/\/GetRestore$/, "manage"],
   // It needs the secret id of a stream, and each subscription is authorized as in Follow.
@@ -53,6 +54,7 @@ export type NarrowRule = readonly [NarrowAction, "whole" | "own" | "any"];
 const NARROW_RULES: readonly (readonly [RegExp, NarrowRule])[] = [
   [/^log\.v1\.Log\/Produce$/, ["append", "whole"]],
   [/\/(?:Produce|ProduceStream)$/, ["append", "own"]],
+  [/\/RegisterSchedule$/, ["append", "whole"]],
   [/\/OpenProducer$/, ["append", "any"]],
   [/\/(?:Consume|ConsumeStream|Follow)$/, ["read", "whole"]],
   [/\/(?:GetLatest|CreateTicket)$/, ["read", "own"]],
@@ -97,11 +99,11 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|Commit|ListTransactions|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|Commit|ListTransactions|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Schedules?|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],
-  [/\/FindReadyPartitions$/, "FIELD_INVALID"],
+  [/\/(?:FindReadyPartitions|(?:Register|Delete)Schedule)$/, "FIELD_INVALID"],
   [/\/(?:AddPartitions|(?:Update|Delete)Topic|(?:Create|Update|Delete)Group)$/, "FIELD_INVALID"],
 ];
 

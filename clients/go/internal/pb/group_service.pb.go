@@ -4159,6 +4159,490 @@ func (x *DelayedRecord) GetPartition() uint32 {
 	return 0
 }
 
+type Schedule struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Cron              string                 `protobuf:"bytes,2,opt,name=cron,proto3" json:"cron,omitempty"`
+	TimeZone          string                 `protobuf:"bytes,3,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
+	StartTimeUnixUs   int64                  `protobuf:"varint,4,opt,name=start_time_unix_us,json=startTimeUnixUs,proto3" json:"start_time_unix_us,omitempty"`
+	LastRunTimeUnixUs *int64                 `protobuf:"varint,5,opt,name=last_run_time_unix_us,json=lastRunTimeUnixUs,proto3,oneof" json:"last_run_time_unix_us,omitempty"`
+	LastOffset        *uint64                `protobuf:"varint,6,opt,name=last_offset,json=lastOffset,proto3,oneof" json:"last_offset,omitempty"`
+	NextRunTimeUnixUs *int64                 `protobuf:"varint,7,opt,name=next_run_time_unix_us,json=nextRunTimeUnixUs,proto3,oneof" json:"next_run_time_unix_us,omitempty"`
+	Overdue           bool                   `protobuf:"varint,8,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	Partition         *uint32                `protobuf:"varint,9,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Schedule) Reset() {
+	*x = Schedule{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Schedule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Schedule) ProtoMessage() {}
+
+func (x *Schedule) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
+func (*Schedule) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *Schedule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Schedule) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *Schedule) GetTimeZone() string {
+	if x != nil {
+		return x.TimeZone
+	}
+	return ""
+}
+
+func (x *Schedule) GetStartTimeUnixUs() int64 {
+	if x != nil {
+		return x.StartTimeUnixUs
+	}
+	return 0
+}
+
+func (x *Schedule) GetLastRunTimeUnixUs() int64 {
+	if x != nil && x.LastRunTimeUnixUs != nil {
+		return *x.LastRunTimeUnixUs
+	}
+	return 0
+}
+
+func (x *Schedule) GetLastOffset() uint64 {
+	if x != nil && x.LastOffset != nil {
+		return *x.LastOffset
+	}
+	return 0
+}
+
+func (x *Schedule) GetNextRunTimeUnixUs() int64 {
+	if x != nil && x.NextRunTimeUnixUs != nil {
+		return *x.NextRunTimeUnixUs
+	}
+	return 0
+}
+
+func (x *Schedule) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *Schedule) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+type ListSchedulesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	PageSize      int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListSchedulesRequest) Reset() {
+	*x = ListSchedulesRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSchedulesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSchedulesRequest) ProtoMessage() {}
+
+func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
+func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ListSchedulesRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListSchedulesRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListSchedulesRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListSchedulesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schedules     []*Schedule            `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListSchedulesResponse) Reset() {
+	*x = ListSchedulesResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSchedulesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSchedulesResponse) ProtoMessage() {}
+
+func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
+func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *ListSchedulesResponse) GetSchedules() []*Schedule {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *ListSchedulesResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type RegisterScheduleRequest struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Topic           string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Name            string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Cron            string                 `protobuf:"bytes,3,opt,name=cron,proto3" json:"cron,omitempty"`
+	TimeZone        string                 `protobuf:"bytes,4,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
+	StartTimeUnixUs int64                  `protobuf:"varint,5,opt,name=start_time_unix_us,json=startTimeUnixUs,proto3" json:"start_time_unix_us,omitempty"`
+	NextTimesUnixUs []int64                `protobuf:"varint,6,rep,packed,name=next_times_unix_us,json=nextTimesUnixUs,proto3" json:"next_times_unix_us,omitempty"`
+	CheckUnfinished bool                   `protobuf:"varint,7,opt,name=check_unfinished,json=checkUnfinished,proto3" json:"check_unfinished,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *RegisterScheduleRequest) Reset() {
+	*x = RegisterScheduleRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegisterScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegisterScheduleRequest) ProtoMessage() {}
+
+func (x *RegisterScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegisterScheduleRequest.ProtoReflect.Descriptor instead.
+func (*RegisterScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *RegisterScheduleRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RegisterScheduleRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RegisterScheduleRequest) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *RegisterScheduleRequest) GetTimeZone() string {
+	if x != nil {
+		return x.TimeZone
+	}
+	return ""
+}
+
+func (x *RegisterScheduleRequest) GetStartTimeUnixUs() int64 {
+	if x != nil {
+		return x.StartTimeUnixUs
+	}
+	return 0
+}
+
+func (x *RegisterScheduleRequest) GetNextTimesUnixUs() []int64 {
+	if x != nil {
+		return x.NextTimesUnixUs
+	}
+	return nil
+}
+
+func (x *RegisterScheduleRequest) GetCheckUnfinished() bool {
+	if x != nil {
+		return x.CheckUnfinished
+	}
+	return false
+}
+
+type RegisterScheduleResponse struct {
+	state                  protoimpl.MessageState `protogen:"open.v1"`
+	Schedule               *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Superseded             bool                   `protobuf:"varint,2,opt,name=superseded,proto3" json:"superseded,omitempty"`
+	Changed                bool                   `protobuf:"varint,3,opt,name=changed,proto3" json:"changed,omitempty"`
+	LastAppendedTimeUnixUs *int64                 `protobuf:"varint,4,opt,name=last_appended_time_unix_us,json=lastAppendedTimeUnixUs,proto3,oneof" json:"last_appended_time_unix_us,omitempty"`
+	LastUnfinished         bool                   `protobuf:"varint,5,opt,name=last_unfinished,json=lastUnfinished,proto3" json:"last_unfinished,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
+}
+
+func (x *RegisterScheduleResponse) Reset() {
+	*x = RegisterScheduleResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegisterScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegisterScheduleResponse) ProtoMessage() {}
+
+func (x *RegisterScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegisterScheduleResponse.ProtoReflect.Descriptor instead.
+func (*RegisterScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *RegisterScheduleResponse) GetSchedule() *Schedule {
+	if x != nil {
+		return x.Schedule
+	}
+	return nil
+}
+
+func (x *RegisterScheduleResponse) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
+}
+
+func (x *RegisterScheduleResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *RegisterScheduleResponse) GetLastAppendedTimeUnixUs() int64 {
+	if x != nil && x.LastAppendedTimeUnixUs != nil {
+		return *x.LastAppendedTimeUnixUs
+	}
+	return 0
+}
+
+func (x *RegisterScheduleResponse) GetLastUnfinished() bool {
+	if x != nil {
+		return x.LastUnfinished
+	}
+	return false
+}
+
+type DeleteScheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteScheduleRequest) Reset() {
+	*x = DeleteScheduleRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteScheduleRequest) ProtoMessage() {}
+
+func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
+func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *DeleteScheduleRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DeleteScheduleRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type DeleteScheduleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Deleted       bool                   `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteScheduleResponse) Reset() {
+	*x = DeleteScheduleResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteScheduleResponse) ProtoMessage() {}
+
+func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
+func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *DeleteScheduleResponse) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 type ListDelayedRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -4171,7 +4655,7 @@ type ListDelayedRequest struct {
 
 func (x *ListDelayedRequest) Reset() {
 	*x = ListDelayedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[52]
+	mi := &file_proglog_go_group_service_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4183,7 +4667,7 @@ func (x *ListDelayedRequest) String() string {
 func (*ListDelayedRequest) ProtoMessage() {}
 
 func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[52]
+	mi := &file_proglog_go_group_service_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4196,7 +4680,7 @@ func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDelayedRequest.ProtoReflect.Descriptor instead.
 func (*ListDelayedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{52}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListDelayedRequest) GetTopic() string {
@@ -4237,7 +4721,7 @@ type ListDelayedResponse struct {
 
 func (x *ListDelayedResponse) Reset() {
 	*x = ListDelayedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[53]
+	mi := &file_proglog_go_group_service_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4249,7 +4733,7 @@ func (x *ListDelayedResponse) String() string {
 func (*ListDelayedResponse) ProtoMessage() {}
 
 func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[53]
+	mi := &file_proglog_go_group_service_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4262,7 +4746,7 @@ func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDelayedResponse.ProtoReflect.Descriptor instead.
 func (*ListDelayedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{53}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListDelayedResponse) GetRecords() []*DelayedRecord {
@@ -4290,7 +4774,7 @@ type CancelDelayedRequest struct {
 
 func (x *CancelDelayedRequest) Reset() {
 	*x = CancelDelayedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[54]
+	mi := &file_proglog_go_group_service_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4302,7 +4786,7 @@ func (x *CancelDelayedRequest) String() string {
 func (*CancelDelayedRequest) ProtoMessage() {}
 
 func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[54]
+	mi := &file_proglog_go_group_service_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4315,7 +4799,7 @@ func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDelayedRequest.ProtoReflect.Descriptor instead.
 func (*CancelDelayedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{54}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CancelDelayedRequest) GetTopic() string {
@@ -4348,7 +4832,7 @@ type CancelDelayedResponse struct {
 
 func (x *CancelDelayedResponse) Reset() {
 	*x = CancelDelayedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[55]
+	mi := &file_proglog_go_group_service_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +4844,7 @@ func (x *CancelDelayedResponse) String() string {
 func (*CancelDelayedResponse) ProtoMessage() {}
 
 func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[55]
+	mi := &file_proglog_go_group_service_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4857,7 @@ func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDelayedResponse.ProtoReflect.Descriptor instead.
 func (*CancelDelayedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{55}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CancelDelayedResponse) GetCount() uint32 {
@@ -4407,7 +4891,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	mi := &file_proglog_go_group_service_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4419,7 +4903,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	mi := &file_proglog_go_group_service_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4432,7 +4916,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{56}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Job) GetOffset() uint64 {
@@ -4562,7 +5046,7 @@ type JobCounts struct {
 
 func (x *JobCounts) Reset() {
 	*x = JobCounts{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	mi := &file_proglog_go_group_service_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,7 +5058,7 @@ func (x *JobCounts) String() string {
 func (*JobCounts) ProtoMessage() {}
 
 func (x *JobCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	mi := &file_proglog_go_group_service_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,7 +5071,7 @@ func (x *JobCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCounts.ProtoReflect.Descriptor instead.
 func (*JobCounts) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{57}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *JobCounts) GetRunning() uint64 {
@@ -4654,7 +5138,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	mi := &file_proglog_go_group_service_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4666,7 +5150,7 @@ func (x *GetJobRequest) String() string {
 func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	mi := &file_proglog_go_group_service_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4679,7 +5163,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{58}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetJobRequest) GetTopic() string {
@@ -4740,7 +5224,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[59]
+	mi := &file_proglog_go_group_service_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4752,7 +5236,7 @@ func (x *GetJobResponse) String() string {
 func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[59]
+	mi := &file_proglog_go_group_service_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4765,7 +5249,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{59}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -4789,7 +5273,7 @@ type CancelJobRequest struct {
 
 func (x *CancelJobRequest) Reset() {
 	*x = CancelJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[60]
+	mi := &file_proglog_go_group_service_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4801,7 +5285,7 @@ func (x *CancelJobRequest) String() string {
 func (*CancelJobRequest) ProtoMessage() {}
 
 func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[60]
+	mi := &file_proglog_go_group_service_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4814,7 +5298,7 @@ func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{60}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CancelJobRequest) GetTopic() string {
@@ -4868,7 +5352,7 @@ type CancelJobResponse struct {
 
 func (x *CancelJobResponse) Reset() {
 	*x = CancelJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[61]
+	mi := &file_proglog_go_group_service_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +5364,7 @@ func (x *CancelJobResponse) String() string {
 func (*CancelJobResponse) ProtoMessage() {}
 
 func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[61]
+	mi := &file_proglog_go_group_service_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +5377,7 @@ func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{61}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CancelJobResponse) GetJob() *Job {
@@ -4923,7 +5407,7 @@ type RescheduleJobRequest struct {
 
 func (x *RescheduleJobRequest) Reset() {
 	*x = RescheduleJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[62]
+	mi := &file_proglog_go_group_service_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4935,7 +5419,7 @@ func (x *RescheduleJobRequest) String() string {
 func (*RescheduleJobRequest) ProtoMessage() {}
 
 func (x *RescheduleJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[62]
+	mi := &file_proglog_go_group_service_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4948,7 +5432,7 @@ func (x *RescheduleJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleJobRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{62}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RescheduleJobRequest) GetTopic() string {
@@ -5050,7 +5534,7 @@ type RescheduleJobResponse struct {
 
 func (x *RescheduleJobResponse) Reset() {
 	*x = RescheduleJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[63]
+	mi := &file_proglog_go_group_service_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5062,7 +5546,7 @@ func (x *RescheduleJobResponse) String() string {
 func (*RescheduleJobResponse) ProtoMessage() {}
 
 func (x *RescheduleJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[63]
+	mi := &file_proglog_go_group_service_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5075,7 +5559,7 @@ func (x *RescheduleJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleJobResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{63}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RescheduleJobResponse) GetJob() *Job {
@@ -5098,7 +5582,7 @@ type ListRunningRequest struct {
 
 func (x *ListRunningRequest) Reset() {
 	*x = ListRunningRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[64]
+	mi := &file_proglog_go_group_service_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5110,7 +5594,7 @@ func (x *ListRunningRequest) String() string {
 func (*ListRunningRequest) ProtoMessage() {}
 
 func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[64]
+	mi := &file_proglog_go_group_service_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5123,7 +5607,7 @@ func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunningRequest.ProtoReflect.Descriptor instead.
 func (*ListRunningRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{64}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ListRunningRequest) GetTopic() string {
@@ -5171,7 +5655,7 @@ type ListRunningResponse struct {
 
 func (x *ListRunningResponse) Reset() {
 	*x = ListRunningResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[65]
+	mi := &file_proglog_go_group_service_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5183,7 +5667,7 @@ func (x *ListRunningResponse) String() string {
 func (*ListRunningResponse) ProtoMessage() {}
 
 func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[65]
+	mi := &file_proglog_go_group_service_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5196,7 +5680,7 @@ func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunningResponse.ProtoReflect.Descriptor instead.
 func (*ListRunningResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{65}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ListRunningResponse) GetRecords() []*Job {
@@ -5226,7 +5710,7 @@ type ListBlockingRequest struct {
 
 func (x *ListBlockingRequest) Reset() {
 	*x = ListBlockingRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[66]
+	mi := &file_proglog_go_group_service_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5238,7 +5722,7 @@ func (x *ListBlockingRequest) String() string {
 func (*ListBlockingRequest) ProtoMessage() {}
 
 func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[66]
+	mi := &file_proglog_go_group_service_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5251,7 +5735,7 @@ func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlockingRequest.ProtoReflect.Descriptor instead.
 func (*ListBlockingRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{66}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ListBlockingRequest) GetTopic() string {
@@ -5299,7 +5783,7 @@ type ListBlockingResponse struct {
 
 func (x *ListBlockingResponse) Reset() {
 	*x = ListBlockingResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[67]
+	mi := &file_proglog_go_group_service_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5311,7 +5795,7 @@ func (x *ListBlockingResponse) String() string {
 func (*ListBlockingResponse) ProtoMessage() {}
 
 func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[67]
+	mi := &file_proglog_go_group_service_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5324,7 +5808,7 @@ func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlockingResponse.ProtoReflect.Descriptor instead.
 func (*ListBlockingResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{67}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListBlockingResponse) GetRecords() []*Job {
@@ -5707,7 +6191,53 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12!\n" +
 	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
 	"\n" +
-	"_partition\"\x8f\x01\n" +
+	"_partition\"\x9f\x03\n" +
+	"\bSchedule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
+	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\x12+\n" +
+	"\x12start_time_unix_us\x18\x04 \x01(\x03R\x0fstartTimeUnixUs\x125\n" +
+	"\x15last_run_time_unix_us\x18\x05 \x01(\x03H\x00R\x11lastRunTimeUnixUs\x88\x01\x01\x12$\n" +
+	"\vlast_offset\x18\x06 \x01(\x04H\x01R\n" +
+	"lastOffset\x88\x01\x01\x125\n" +
+	"\x15next_run_time_unix_us\x18\a \x01(\x03H\x02R\x11nextRunTimeUnixUs\x88\x01\x01\x12\x18\n" +
+	"\aoverdue\x18\b \x01(\bR\aoverdue\x12!\n" +
+	"\tpartition\x18\t \x01(\rH\x03R\tpartition\x88\x01\x01B\x18\n" +
+	"\x16_last_run_time_unix_usB\x0e\n" +
+	"\f_last_offsetB\x18\n" +
+	"\x16_next_run_time_unix_usB\f\n" +
+	"\n" +
+	"_partition\"h\n" +
+	"\x14ListSchedulesRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"s\n" +
+	"\x15ListSchedulesResponse\x122\n" +
+	"\tschedules\x18\x01 \x03(\v2\x14.proglog_go.ScheduleR\tschedules\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xf9\x01\n" +
+	"\x17RegisterScheduleRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04cron\x18\x03 \x01(\tR\x04cron\x12\x1b\n" +
+	"\ttime_zone\x18\x04 \x01(\tR\btimeZone\x12+\n" +
+	"\x12start_time_unix_us\x18\x05 \x01(\x03R\x0fstartTimeUnixUs\x12+\n" +
+	"\x12next_times_unix_us\x18\x06 \x03(\x03R\x0fnextTimesUnixUs\x12)\n" +
+	"\x10check_unfinished\x18\a \x01(\bR\x0fcheckUnfinished\"\x8f\x02\n" +
+	"\x18RegisterScheduleResponse\x120\n" +
+	"\bschedule\x18\x01 \x01(\v2\x14.proglog_go.ScheduleR\bschedule\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\x02 \x01(\bR\n" +
+	"superseded\x12\x18\n" +
+	"\achanged\x18\x03 \x01(\bR\achanged\x12?\n" +
+	"\x1alast_appended_time_unix_us\x18\x04 \x01(\x03H\x00R\x16lastAppendedTimeUnixUs\x88\x01\x01\x12'\n" +
+	"\x0flast_unfinished\x18\x05 \x01(\bR\x0elastUnfinishedB\x1d\n" +
+	"\x1b_last_appended_time_unix_us\"A\n" +
+	"\x15DeleteScheduleRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"2\n" +
+	"\x16DeleteScheduleResponse\x12\x18\n" +
+	"\adeleted\x18\x01 \x01(\bR\adeleted\"\x8f\x01\n" +
 	"\x12ListDelayedRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -5852,7 +6382,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x18UNKNOWN_CAUSE_MOVED_PAST\x10\x03\x12\x1e\n" +
 	"\x1aUNKNOWN_CAUSE_NOT_RECORDED\x10\x04\x12\x19\n" +
 	"\x15UNKNOWN_CAUSE_ABORTED\x10\x05\x12\x1d\n" +
-	"\x19UNKNOWN_CAUSE_UNCOMMITTED\x10\x062\xd7\x0f\n" +
+	"\x19UNKNOWN_CAUSE_UNCOMMITTED\x10\x062\xef\x11\n" +
 	"\fGroupService\x12N\n" +
 	"\vCreateGroup\x12\x1e.proglog_go.CreateGroupRequest\x1a\x1f.proglog_go.CreateGroupResponse\x12J\n" +
 	"\bGetGroup\x12\x1b.proglog_go.GetGroupRequest\x1a\x1c.proglog_go.GetGroupResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -5872,7 +6402,10 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\n" +
 	"RetryAside\x12\x1d.proglog_go.RetryAsideRequest\x1a\x1e.proglog_go.RetryAsideResponse\x12H\n" +
 	"\tSkipAside\x12\x1c.proglog_go.SkipAsideRequest\x1a\x1d.proglog_go.SkipAsideResponse\x12V\n" +
-	"\fListRetrying\x12\x1f.proglog_go.ListRetryingRequest\x1a .proglog_go.ListRetryingResponse\"\x03\x90\x02\x01\x12S\n" +
+	"\fListRetrying\x12\x1f.proglog_go.ListRetryingRequest\x1a .proglog_go.ListRetryingResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\rListSchedules\x12 .proglog_go.ListSchedulesRequest\x1a!.proglog_go.ListSchedulesResponse\"\x03\x90\x02\x01\x12b\n" +
+	"\x10RegisterSchedule\x12#.proglog_go.RegisterScheduleRequest\x1a$.proglog_go.RegisterScheduleResponse\"\x03\x90\x02\x02\x12W\n" +
+	"\x0eDeleteSchedule\x12!.proglog_go.DeleteScheduleRequest\x1a\".proglog_go.DeleteScheduleResponse\x12S\n" +
 	"\vListDelayed\x12\x1e.proglog_go.ListDelayedRequest\x1a\x1f.proglog_go.ListDelayedResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\rCancelDelayed\x12 .proglog_go.CancelDelayedRequest\x1a!.proglog_go.CancelDelayedResponse\x12D\n" +
 	"\x06GetJob\x12\x19.proglog_go.GetJobRequest\x1a\x1a.proglog_go.GetJobResponse\"\x03\x90\x02\x01\x12H\n" +
@@ -5894,7 +6427,7 @@ func file_proglog_go_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_proglog_go_group_service_proto_goTypes = []any{
 	(GroupOrder)(0),                     // 0: proglog_go.GroupOrder
 	(Outcome)(0),                        // 1: proglog_go.Outcome
@@ -5953,47 +6486,54 @@ var file_proglog_go_group_service_proto_goTypes = []any{
 	(*ListRetryingRequest)(nil),         // 54: proglog_go.ListRetryingRequest
 	(*ListRetryingResponse)(nil),        // 55: proglog_go.ListRetryingResponse
 	(*DelayedRecord)(nil),               // 56: proglog_go.DelayedRecord
-	(*ListDelayedRequest)(nil),          // 57: proglog_go.ListDelayedRequest
-	(*ListDelayedResponse)(nil),         // 58: proglog_go.ListDelayedResponse
-	(*CancelDelayedRequest)(nil),        // 59: proglog_go.CancelDelayedRequest
-	(*CancelDelayedResponse)(nil),       // 60: proglog_go.CancelDelayedResponse
-	(*Job)(nil),                         // 61: proglog_go.Job
-	(*JobCounts)(nil),                   // 62: proglog_go.JobCounts
-	(*GetJobRequest)(nil),               // 63: proglog_go.GetJobRequest
-	(*GetJobResponse)(nil),              // 64: proglog_go.GetJobResponse
-	(*CancelJobRequest)(nil),            // 65: proglog_go.CancelJobRequest
-	(*CancelJobResponse)(nil),           // 66: proglog_go.CancelJobResponse
-	(*RescheduleJobRequest)(nil),        // 67: proglog_go.RescheduleJobRequest
-	(*RescheduleJobResponse)(nil),       // 68: proglog_go.RescheduleJobResponse
-	(*ListRunningRequest)(nil),          // 69: proglog_go.ListRunningRequest
-	(*ListRunningResponse)(nil),         // 70: proglog_go.ListRunningResponse
-	(*ListBlockingRequest)(nil),         // 71: proglog_go.ListBlockingRequest
-	(*ListBlockingResponse)(nil),        // 72: proglog_go.ListBlockingResponse
-	(*timestamppb.Timestamp)(nil),       // 73: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 74: google.protobuf.Duration
-	(*fieldmaskpb.FieldMask)(nil),       // 75: google.protobuf.FieldMask
-	(*ConsumedRecord)(nil),              // 76: proglog_go.ConsumedRecord
-	(*LeaderHint)(nil),                  // 77: proglog_go.LeaderHint
+	(*Schedule)(nil),                    // 57: proglog_go.Schedule
+	(*ListSchedulesRequest)(nil),        // 58: proglog_go.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),       // 59: proglog_go.ListSchedulesResponse
+	(*RegisterScheduleRequest)(nil),     // 60: proglog_go.RegisterScheduleRequest
+	(*RegisterScheduleResponse)(nil),    // 61: proglog_go.RegisterScheduleResponse
+	(*DeleteScheduleRequest)(nil),       // 62: proglog_go.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),      // 63: proglog_go.DeleteScheduleResponse
+	(*ListDelayedRequest)(nil),          // 64: proglog_go.ListDelayedRequest
+	(*ListDelayedResponse)(nil),         // 65: proglog_go.ListDelayedResponse
+	(*CancelDelayedRequest)(nil),        // 66: proglog_go.CancelDelayedRequest
+	(*CancelDelayedResponse)(nil),       // 67: proglog_go.CancelDelayedResponse
+	(*Job)(nil),                         // 68: proglog_go.Job
+	(*JobCounts)(nil),                   // 69: proglog_go.JobCounts
+	(*GetJobRequest)(nil),               // 70: proglog_go.GetJobRequest
+	(*GetJobResponse)(nil),              // 71: proglog_go.GetJobResponse
+	(*CancelJobRequest)(nil),            // 72: proglog_go.CancelJobRequest
+	(*CancelJobResponse)(nil),           // 73: proglog_go.CancelJobResponse
+	(*RescheduleJobRequest)(nil),        // 74: proglog_go.RescheduleJobRequest
+	(*RescheduleJobResponse)(nil),       // 75: proglog_go.RescheduleJobResponse
+	(*ListRunningRequest)(nil),          // 76: proglog_go.ListRunningRequest
+	(*ListRunningResponse)(nil),         // 77: proglog_go.ListRunningResponse
+	(*ListBlockingRequest)(nil),         // 78: proglog_go.ListBlockingRequest
+	(*ListBlockingResponse)(nil),        // 79: proglog_go.ListBlockingResponse
+	(*timestamppb.Timestamp)(nil),       // 80: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 81: google.protobuf.Duration
+	(*fieldmaskpb.FieldMask)(nil),       // 82: google.protobuf.FieldMask
+	(*ConsumedRecord)(nil),              // 83: proglog_go.ConsumedRecord
+	(*LeaderHint)(nil),                  // 84: proglog_go.LeaderHint
 }
 var file_proglog_go_group_service_proto_depIdxs = []int32{
-	73, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
+	80, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
 	7,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
 	7,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
 	8,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
 	6,  // 4: proglog_go.Group.partitions:type_name -> proglog_go.GroupPartition
 	8,  // 5: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
 	0,  // 6: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
-	74, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
-	74, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
-	74, // 9: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
+	81, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
+	81, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
+	81, // 9: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
 	2,  // 10: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
-	62, // 11: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
+	69, // 11: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
 	7,  // 12: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
 	5,  // 13: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
 	5,  // 14: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
 	15, // 15: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
 	13, // 16: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	74, // 17: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	81, // 17: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
 	14, // 18: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
 	5,  // 19: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
 	20, // 20: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
@@ -6006,92 +6546,100 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	46, // 27: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
 	46, // 28: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
 	7,  // 29: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	75, // 30: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	82, // 30: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
 	5,  // 31: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
 	1,  // 32: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	74, // 33: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	81, // 33: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
 	35, // 34: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	74, // 35: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	76, // 36: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	81, // 35: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	83, // 36: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
 	37, // 37: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	74, // 38: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	74, // 39: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	74, // 40: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
+	81, // 38: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	81, // 39: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	81, // 40: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
 	35, // 41: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	74, // 42: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	74, // 43: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	81, // 42: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	81, // 43: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
 	43, // 44: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	77, // 45: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	84, // 45: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
 	46, // 46: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	76, // 47: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	83, // 47: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
 	47, // 48: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
 	47, // 49: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	76, // 50: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
-	56, // 51: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	76, // 52: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
-	3,  // 53: proglog_go.Job.state:type_name -> proglog_go.JobState
-	4,  // 54: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
-	3,  // 55: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
-	74, // 56: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
-	61, // 57: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
-	61, // 58: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
-	74, // 59: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
-	61, // 60: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
-	61, // 61: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
-	61, // 62: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
-	9,  // 63: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	11, // 64: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	16, // 65: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	18, // 66: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	21, // 67: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
-	27, // 68: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
-	29, // 69: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
-	31, // 70: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	33, // 71: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	36, // 72: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	39, // 73: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	41, // 74: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	44, // 75: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	48, // 76: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	50, // 77: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	52, // 78: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	54, // 79: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	57, // 80: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	59, // 81: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	63, // 82: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
-	65, // 83: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
-	67, // 84: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
-	69, // 85: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
-	71, // 86: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
-	10, // 87: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	12, // 88: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	17, // 89: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	19, // 90: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	22, // 91: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
-	28, // 92: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
-	30, // 93: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
-	32, // 94: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	34, // 95: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	38, // 96: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	40, // 97: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	42, // 98: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	45, // 99: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	49, // 100: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	51, // 101: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	53, // 102: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	55, // 103: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	58, // 104: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	60, // 105: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	64, // 106: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
-	66, // 107: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
-	68, // 108: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
-	70, // 109: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
-	72, // 110: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
-	87, // [87:111] is the sub-list for method output_type
-	63, // [63:87] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	83, // 50: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	57, // 51: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
+	57, // 52: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
+	56, // 53: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	83, // 54: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
+	3,  // 55: proglog_go.Job.state:type_name -> proglog_go.JobState
+	4,  // 56: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
+	3,  // 57: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
+	81, // 58: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
+	68, // 59: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
+	68, // 60: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
+	81, // 61: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
+	68, // 62: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
+	68, // 63: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
+	68, // 64: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
+	9,  // 65: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	11, // 66: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	16, // 67: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	18, // 68: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	21, // 69: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	27, // 70: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	29, // 71: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	31, // 72: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	33, // 73: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	36, // 74: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	39, // 75: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	41, // 76: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	44, // 77: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	48, // 78: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	50, // 79: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	52, // 80: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	54, // 81: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	58, // 82: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
+	60, // 83: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
+	62, // 84: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
+	64, // 85: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	66, // 86: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	70, // 87: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
+	72, // 88: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
+	74, // 89: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
+	76, // 90: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
+	78, // 91: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
+	10, // 92: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	12, // 93: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	17, // 94: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	19, // 95: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	22, // 96: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	28, // 97: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	30, // 98: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	32, // 99: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	34, // 100: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	38, // 101: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	40, // 102: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	42, // 103: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	45, // 104: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	49, // 105: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	51, // 106: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	53, // 107: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	55, // 108: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	59, // 109: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
+	61, // 110: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
+	63, // 111: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
+	65, // 112: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	67, // 113: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	71, // 114: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
+	73, // 115: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
+	75, // 116: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
+	77, // 117: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
+	79, // 118: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
+	92, // [92:119] is the sub-list for method output_type
+	65, // [65:92] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }
@@ -6122,10 +6670,12 @@ func file_proglog_go_group_service_proto_init() {
 	}
 	file_proglog_go_group_service_proto_msgTypes[42].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[51].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[52].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[56].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[58].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[60].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[62].OneofWrappers = []any{
+	file_proglog_go_group_service_proto_msgTypes[63].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[65].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[67].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[69].OneofWrappers = []any{
 		(*RescheduleJobRequest_Delay)(nil),
 		(*RescheduleJobRequest_NotBeforeUnixUs)(nil),
 	}
@@ -6135,7 +6685,7 @@ func file_proglog_go_group_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_group_service_proto_rawDesc), len(file_proglog_go_group_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   68,
+			NumMessages:   75,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "JOB_NOT_WAITING": ("failed_precondition", "no"),
     "JOB_SHARED": ("failed_precondition", "no"),
     "JOB_CHANGES_FULL": ("resource_exhausted", "no"),
+    "SCHEDULE_LIMIT": ("resource_exhausted", "no"),
     "GROUP_LIMIT": ("resource_exhausted", "no"),
     "GROUP_ASIDE_FULL": ("failed_precondition", "no"),
     "GROUP_IN_USE": ("failed_precondition", "no"),

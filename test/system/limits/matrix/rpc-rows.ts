@@ -299,6 +299,26 @@ function withWaitingRecords(scene: Scene) {
   });
 }
 
+function largestSchedule(topic: string, index: number) {
+  return {
+    topic,
+    name: `${index}`.padEnd(200, "n"),
+    cron: "c".repeat(1_000),
+    timeZone: "z".repeat(100),
+  };
+}
+
+/** A topic with a full page of schedules. */
+function withSchedules(scene: Scene) {
+  return scene.once("schedules", async () => {
+    const topic = scene.newName();
+    await scene.admin(TopicService).createTopic({ topic });
+    for (let index = 0; index < 100; index += 1)
+      await scene.admin(GroupService).registerSchedule(largestSchedule(topic, index));
+    return topic;
+  });
+}
+
 /** A group whose dead letters are the large records. */
 function withDeadLetters(scene: Scene) {
   return scene.once("dead letters", async () => {
@@ -396,6 +416,12 @@ const GROUP_ROWS = [
       { count: 21 },
     ),
   ),
+  rpc(groups.listSchedules, async (scene) => ({ topic: await withSchedules(scene), ...PAGE })),
+  rpc(groups.registerSchedule, async (scene) => largestSchedule(await withSchedules(scene), 0)),
+  rpc(groups.deleteSchedule, async (scene) => ({
+    topic: await withSchedules(scene),
+    name: "retired",
+  })),
   rpc(groups.cancelDelayed, async (scene) => ({
     ...(await withWaitingRecords(scene)),
     offsets: offsets(scene),

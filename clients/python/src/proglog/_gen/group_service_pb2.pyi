@@ -759,6 +759,92 @@ class DelayedRecord(_message.Message):
     partition: int
     def __init__(self, offset: _Optional[int] = ..., due_time_unix_us: _Optional[int] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ...) -> None: ...
 
+class Schedule(_message.Message):
+    __slots__ = ("name", "cron", "time_zone", "start_time_unix_us", "last_run_time_unix_us", "last_offset", "next_run_time_unix_us", "overdue", "partition")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CRON_FIELD_NUMBER: _ClassVar[int]
+    TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
+    START_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    LAST_RUN_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    LAST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    NEXT_RUN_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    OVERDUE_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    cron: str
+    time_zone: str
+    start_time_unix_us: int
+    last_run_time_unix_us: int
+    last_offset: int
+    next_run_time_unix_us: int
+    overdue: bool
+    partition: int
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., start_time_unix_us: _Optional[int] = ..., last_run_time_unix_us: _Optional[int] = ..., last_offset: _Optional[int] = ..., next_run_time_unix_us: _Optional[int] = ..., overdue: bool = ..., partition: _Optional[int] = ...) -> None: ...
+
+class ListSchedulesRequest(_message.Message):
+    __slots__ = ("topic", "page_size", "page_token")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    page_size: int
+    page_token: str
+    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class ListSchedulesResponse(_message.Message):
+    __slots__ = ("schedules", "next_page_token")
+    SCHEDULES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    schedules: _containers.RepeatedCompositeFieldContainer[Schedule]
+    next_page_token: str
+    def __init__(self, schedules: _Optional[_Iterable[_Union[Schedule, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class RegisterScheduleRequest(_message.Message):
+    __slots__ = ("topic", "name", "cron", "time_zone", "start_time_unix_us", "next_times_unix_us", "check_unfinished")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CRON_FIELD_NUMBER: _ClassVar[int]
+    TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
+    START_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    NEXT_TIMES_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    CHECK_UNFINISHED_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    name: str
+    cron: str
+    time_zone: str
+    start_time_unix_us: int
+    next_times_unix_us: _containers.RepeatedScalarFieldContainer[int]
+    check_unfinished: bool
+    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., start_time_unix_us: _Optional[int] = ..., next_times_unix_us: _Optional[_Iterable[int]] = ..., check_unfinished: bool = ...) -> None: ...
+
+class RegisterScheduleResponse(_message.Message):
+    __slots__ = ("schedule", "superseded", "changed", "last_appended_time_unix_us", "last_unfinished")
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    SUPERSEDED_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    LAST_APPENDED_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    LAST_UNFINISHED_FIELD_NUMBER: _ClassVar[int]
+    schedule: Schedule
+    superseded: bool
+    changed: bool
+    last_appended_time_unix_us: int
+    last_unfinished: bool
+    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., superseded: bool = ..., changed: bool = ..., last_appended_time_unix_us: _Optional[int] = ..., last_unfinished: bool = ...) -> None: ...
+
+class DeleteScheduleRequest(_message.Message):
+    __slots__ = ("topic", "name")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    name: str
+    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class DeleteScheduleResponse(_message.Message):
+    __slots__ = ("deleted",)
+    DELETED_FIELD_NUMBER: _ClassVar[int]
+    deleted: bool
+    def __init__(self, deleted: bool = ...) -> None: ...
+
 class ListDelayedRequest(_message.Message):
     __slots__ = ("topic", "page_size", "page_token", "include_records")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
