@@ -15,6 +15,7 @@ import {
 import { isAtLeast } from "../../support/tier.ts";
 import * as AT_3AEF8F58 from "../released/3aef8f58/checks.ts";
 import * as AT_4B74C3E2 from "../released/4b74c3e2/checks.ts";
+import * as AT_6E8FAF32 from "../released/6e8faf32/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
 import * as AT_926748B2 from "../released/926748b2/checks.ts";
@@ -37,6 +38,7 @@ const RELEASES = [
   { version: "0.10.0", revision: "926748b2", ...AT_926748B2 },
   { version: "0.11.0", revision: "3aef8f58", ...AT_3AEF8F58 },
   { version: "0.12.0", revision: "e32a5704", ...AT_E32A5704 },
+  { version: "0.13.0", revision: "6e8faf32", ...AT_6E8FAF32 },
 ];
 
 /** Returns the lines of each check, by its title. */
