@@ -32,6 +32,11 @@ before(async () => {
   servers = [first, ...(await Promise.all(["2", "3"].map(start)))];
   const created = await first.run("token create ann --may produce,consume,manage".split(" "));
   token = created.stdout.toString().trim();
+  for (const server of servers) {
+    await eventually("the server to know the token", async () =>
+      /\bann\b/.test((await run(server, "whoami")).stdout),
+    );
+  }
   await run(first, "topic update default --stamp-writer on --deduplication-window 1h");
 });
 after(async () => {

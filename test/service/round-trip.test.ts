@@ -11,7 +11,11 @@ import { create } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
 import { connect } from "proglog";
 import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
-import { RecordSchema, type Record as WireRecord } from "../../src/gen/proglog/v1/record_pb.ts";
+import {
+  ReadConsistency,
+  RecordSchema,
+  type Record as WireRecord,
+} from "../../src/gen/proglog/v1/record_pb.ts";
 import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
 import { batchOf, fetchFrom, produce, type TestRecord } from "../kafka/support/batches.ts";
 import { WireClient } from "../kafka/support/wire-client.ts";
@@ -132,8 +136,10 @@ test("every append path accepts the records of every read", async (t) => {
   await run("produce source --key late --delay 1ms -m delayed");
 
   const reads: Plain[] = [];
+  // The first server may be a follower that has not applied the last append yet.
+  const consistency = ReadConsistency.LINEARIZABLE;
   for (const way of WAYS.slice(0, 2)) {
-    const { records } = await clientsOf(port, way).log.consume({ topic });
+    const { records } = await clientsOf(port, way).log.consume({ topic, consistency });
     reads.push(...records.map(({ record }) => fromWire(record)));
   }
   const stored = reads.slice(0, 4);

@@ -65,6 +65,16 @@ async function createTopic(topic: string, more = {}): Promise<string> {
   return created.topic.id;
 }
 
+/** Waits until every server lists `count` topics with the prefix, because followers apply changes after the leader. */
+function awaitListed(namePrefix: string, count: number): Promise<Json[]> {
+  return eventually(`${count} topics at every server`, async () => {
+    const lists = await Promise.all(
+      addresses.map((_, server) => call("TopicService/ListTopics", { namePrefix }, {}, server)),
+    );
+    return lists.every(({ topics }) => topics.length === count) && lists[0].topics;
+  });
+}
+
 const produce = (topic: string, keys: readonly string[], more = {}, headers = {}) =>
   call(
     "LogService/Produce",
@@ -278,7 +288,7 @@ test("a topic is listed, changed and deleted as one, and can return with other p
   const topic = "whole";
   const topicId = await createTopic(topic);
   await createTopic("whole.1", { partitions: 1 });
-  const { topics } = await call("TopicService/ListTopics", { namePrefix: topic });
+  const topics = await awaitListed(topic, 2);
   const listed = topics.map(({ name, settings }: Json) => [name, settings.partitions]);
   assert.deepEqual(listed, [
     [topic, COUNT],
@@ -305,6 +315,7 @@ test("a topic is listed, changed and deleted as one, and can return with other p
   );
 
   assert.deepEqual(await call("TopicService/DeleteTopic", { topic, topicId }), {});
+  await awaitListed(topic, 1);
   assert.equal((await produce(`${topic}~1`, [""])).reason, "TOPIC_NOT_FOUND");
   await createTopic(topic, { partitions: 1 });
   assert.equal((await produce(topic, ["a"], { topicId })).reason, "TOPIC_REPLACED");
@@ -313,6 +324,7 @@ test("a topic is listed, changed and deleted as one, and can return with other p
   // A reader of that topic learns that its position is void, and not that it needs another client.
   const position = { topic, topicId: (await call("LogService/Consume", { topic })).topicId };
   await call("TopicService/DeleteTopic", { topic });
+  await awaitListed(topic, 1);
   await createTopic(topic);
   assert.equal((await call("LogService/Consume", position)).reason, "TOPIC_REPLACED");
 });
