@@ -17,7 +17,7 @@ const server = await startServer({ dataDir });
 const adminLog = connect(server.address, { token: server.adminToken });
 const admin = createAdmin(adminLog);
 
-await adminLog.createQueue("jobs", "mailer");
+await adminLog.createQueue("jobs", "mailer", { afterDeadLetter: "continue" });
 await admin.updateTopic("jobs", { retentionAge: "7d", deduplicationWindow: "3d" });
 const appToken = await admin.createToken("app", {
   grants: [{ actions: ["append"], topic: "jobs" }],

@@ -4,6 +4,7 @@ import type { Clock } from "../base/environment.ts";
 import { type MemberProcess, memberName } from "../base/member-names.ts";
 import { pause } from "../base/pause.ts";
 import type { Outcome } from "../gen/proglog/v1/group_service_pb.ts";
+import type { GroupStops } from "./group-stops.ts";
 import { randomId } from "./random.ts";
 import type { CallFailure } from "./servers.ts";
 
@@ -70,6 +71,9 @@ export interface GroupCalls<R extends Delivered> {
 /** A lease is renewed when half of it is left, and then as often as this while that fails. */
 const RENEW_MS_MIN = 200;
 
+/** How often a member asks a group that has stopped at its limit of dead letters. */
+const STOPPED_POLL_MS = 1_000;
+
 /** Records that a member has, and until when. */
 export interface Delivery<R extends Delivered> {
   readonly id: bigint;
@@ -104,6 +108,8 @@ export interface GroupMemberOptions<R extends Delivered> {
   /** Told once when the connection is lost, and once when it is back. */
   readonly onLost?: (failure: CallFailure) => void;
   readonly onResumed?: () => void;
+  /** If present, `receive` waits for a group that has stopped at its limit of dead letters, instead of failing. */
+  readonly stops?: GroupStops | undefined;
   /** Told how many records others had got before they were settled here: their work is done twice. */
   readonly onTaken?: (count: number) => void;
 }
@@ -152,7 +158,7 @@ export type GroupMember<R extends Delivered> = ReturnType<typeof groupMember<R>>
 
 /** One member of a group: receives records, and says what became of them. Not for several loops at once. */
 export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>) {
-  const { groups, clock, topic, group, answerMs, signal } = options;
+  const { groups, clock, topic, group, answerMs, signal, stops } = options;
   /** Never used again, so that a new process does not get what an old one had. */
   const member = options.member ?? newMemberName(options.owner);
   let receives = 0n;
@@ -176,7 +182,8 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     const renewal = { deliveryId, offsets: [openOffset], outcome: OUTCOME.renewed };
     try {
       const { leaseEndsAfter, lostCount } = await sendSettlements([renewal], leftMs);
-      if (lostCount > 0) return false;
+      // If the work has moved on to another record, this member may have settled that one itself.
+      if (lostCount > 0) return delivery.openOffset !== openOffset;
       delivery.leaseEndMs = sentMs + lengthOf(leaseEndsAfter);
     } catch {
       // It is tried again as long as the lease lasts.
@@ -194,6 +201,29 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     if (offsets.length === 0) return;
     await sendSettlements([{ deliveryId, offsets, outcome: OUTCOME.released }], answerMs);
   };
+  const receiveOnce = async (maxRecords: number, waitMs: number) => {
+    receives += 1n;
+    const request = {
+      topic,
+      group,
+      member,
+      sequence: receives,
+      settlements: waiting,
+      maxRecords,
+      // The first answer tells that the server is the right one: then it may be lost while a call waits.
+      wait: toDuration(state.wasAnswered ? waitMs : 0),
+    };
+    const call = { timeoutMs: waitMs + answerMs, signal };
+    unanswered = request;
+    const [answer, sentMs] = await repeat((onSend) => groups.receive(request, { ...call, onSend }));
+    unanswered = undefined;
+    waiting = [];
+    const { records, deliveryId: id, leaseEndsAfter, lostCount } = answer;
+    if (lostCount > 0) options.onTaken?.(lostCount);
+    if (records.length === 0) return undefined;
+    const openOffset = records[0]?.record?.offset ?? 0n;
+    return { id, records, openOffset, leaseEndMs: sentMs + lengthOf(leaseEndsAfter) };
+  };
   return {
     /** The topic or partition. */
     topic,
@@ -205,29 +235,22 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
      * @throws what the call throws when it cannot go on; the signal's reason on abort
      */
     async receive(maxRecords: number, waitMs: number): Promise<Delivery<R> | undefined> {
-      receives += 1n;
-      const request = {
-        topic,
-        group,
-        member,
-        sequence: receives,
-        settlements: waiting,
-        maxRecords,
-        // The first answer tells that the server is the right one: then it may be lost while a call waits.
-        wait: toDuration(state.wasAnswered ? waitMs : 0),
-      };
-      const call = { timeoutMs: waitMs + answerMs, signal };
-      unanswered = request;
-      const [answer, sentMs] = await repeat((onSend) =>
-        groups.receive(request, { ...call, onSend }),
-      );
-      unanswered = undefined;
-      waiting = [];
-      const { records, deliveryId: id, leaseEndsAfter, lostCount } = answer;
-      if (lostCount > 0) options.onTaken?.(lostCount);
-      if (records.length === 0) return undefined;
-      const openOffset = records[0]?.record?.offset ?? 0n;
-      return { id, records, openOffset, leaseEndMs: sentMs + lengthOf(leaseEndsAfter) };
+      for (let wasStopped = false; ; wasStopped = true) {
+        try {
+          const delivery = await receiveOnce(maxRecords, waitMs);
+          if (wasStopped) stops?.end(topic);
+          return delivery;
+        } catch (thrown) {
+          const failure = stops && !signal.aborted ? options.failureOf(thrown) : undefined;
+          if (failure?.reason !== "GROUP_ASIDE_FULL") throw thrown;
+          stops?.begin(topic, failure);
+        }
+        // The server has applied the settlements.
+        state.wasAnswered = true;
+        unanswered = undefined;
+        waiting = [];
+        await pause(clock, STOPPED_POLL_MS, signal);
+      }
     },
     /** Says what became of records. The next call tells the server. */
     settle(
@@ -239,7 +262,11 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     ): void {
       if (offsets.length === 0) return;
       const delay = delayMs === undefined ? undefined : { delay: toDuration(delayMs) };
-      waiting.push({ deliveryId: id, offsets: [...offsets], outcome, reason, ...delay });
+      const last = waiting.at(-1);
+      const isAlike = last?.deliveryId === id && last.outcome === outcome && last.reason === reason;
+      // In an outage, the reason would otherwise be sent once for each record.
+      if (isAlike && !delay && !last.delay) last.offsets.push(...offsets);
+      else waiting.push({ deliveryId: id, offsets: [...offsets], outcome, reason, ...delay });
     },
     /** Drops the acknowledgments of a delivery that a transaction has made. The server would count them as lost. */
     forgetDone({ id }: Delivery<R>): void {

@@ -2,12 +2,13 @@ import { warnExtra } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import { checkName } from "./arguments.ts";
 import type { QueueArguments } from "./create-queue.ts";
+import type { TopicArguments } from "./create-topic.ts";
 import { LogError } from "./log-error.ts";
 import { OpenTopic } from "./open-topic.ts";
 import type { Host, Session } from "./session.ts";
 import type { TransactionArguments } from "./transactions/run.ts";
 import type { FetchCalls } from "./transport/fetch-calls.ts";
-import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
+import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 /** After so many other topics were opened, those are forgotten that nobody uses any more. */
 const TOPICS_MIN = 1_000;
@@ -61,11 +62,8 @@ export class Connected implements Log, Session {
     return this.#following;
   }
 
-  async createTopic(name: string, options?: CreateTopicOptions, list?: unknown): Promise<Topic> {
-    const topic = this.topic(name);
-    await (await import("./create-topic.ts")).ensureTopic(this, name, options, list);
-    return topic;
-  }
+  readonly createTopic = (async (...args: TopicArguments): Promise<Topic> =>
+    (await import("./create-topic.ts")).ensureTopic(this, ...args)) as Log["createTopic"];
 
   readonly createQueue = (async (...args: QueueArguments): Promise<Topic> =>
     (await import("./create-queue.ts")).createQueue(this, ...args)) as Log["createQueue"];

@@ -1,15 +1,30 @@
 import { ATTEMPTS_MAX, attemptsFor, retriesLastMs } from "../base/retries.ts";
-import { DAY_MS, printDuration } from "../base/units.ts";
+import { DAY_MS } from "../base/units.ts";
+import {
+  AFTER_DEAD_LETTER,
+  groupWarning,
+  mayLackSetting,
+  QUEUE_DECODE_GRACE_MS,
+  QUEUE_OPEN_RECORDS_MAX,
+  QUEUE_RETRY_DELAY_MS,
+  retentionWarning,
+} from "../client-core/queue-settings.ts";
 import { createAdmin } from "./admin.ts";
-import { checkKnown, invalid, toCount, toMs } from "./input.ts";
+import { checkKnown, invalid, toChoice, toCount, toMs } from "./input.ts";
 import type { LogError } from "./log-error.ts";
 import { report } from "./logging.ts";
 import type { Session } from "./session.ts";
 import type { Log, QueueOptions, Topic, TopicOptions } from "./types.ts";
 
-const RETRY_DELAY_MS = 1_000;
-/** Records that await a retry count as open, and at the limit the group delivers no new ones. */
-const OPEN_RECORDS_MAX = 10_000;
+const OPTIONS = {
+  afterDeadLetter: 1,
+  retryFor: 1,
+  lease: 1,
+  retention: 1,
+  decodeGrace: 1,
+  partitions: 1,
+  schema: 1,
+} as const;
 
 export type QueueArguments = [topic: string, group: string, QueueOptions & Partial<TopicOptions>];
 
@@ -18,37 +33,94 @@ export async function createQueue(
   log: Log & Session,
   ...[topic, group, options = {}]: QueueArguments
 ): Promise<Topic> {
-  checkKnown(options, { retryFor: 1, partitions: 1, schema: 1 });
-  const { retryFor = DAY_MS, partitions, schema } = options;
+  checkKnown(options, OPTIONS);
+  const { schema } = options;
   const handle = schema === undefined ? log.topic(topic) : log.topic(topic, { schema });
-  const layout = partitions === undefined ? {} : { partitions: toCount(partitions, "partitions") };
-  const retryMs = toMs(retryFor, "retryFor");
-  const maxAttempts = attemptsFor(RETRY_DELAY_MS, retryMs);
-  if (maxAttempts === undefined) {
-    const days = Math.floor(retriesLastMs(RETRY_DELAY_MS, ATTEMPTS_MAX) / DAY_MS);
-    throw invalid(retryFor, "retryFor", `at most ${days} days`);
-  }
+  const wanted = readOptions(options);
+  const { partitions, retentionMs } = wanted;
   const admin = createAdmin(log);
-  const settings = { maxAttempts, retryDelay: RETRY_DELAY_MS, maxOpenRecords: OPEN_RECORDS_MAX };
-  const create = () => admin.createGroup(topic, group, { ...settings, ifExists: "keep" });
+  const create = (decodeGrace?: number) =>
+    admin.createGroup(topic, group, {
+      maxAttempts: wanted.attemptsMax,
+      retryDelay: QUEUE_RETRY_DELAY_MS,
+      maxOpenRecords: QUEUE_OPEN_RECORDS_MAX,
+      ifExists: "keep",
+      ...defined({
+        continuePastDeadLetters: wanted.continues,
+        lease: wanted.leaseMs,
+        holdsRetention: wanted.holdsRetention,
+        decodeGrace,
+      }),
+    });
+  const createGroup = () =>
+    create(wanted.decodeGraceMs ?? QUEUE_DECODE_GRACE_MS).catch((error: LogError) => {
+      if (!mayLackSetting(error)) throw error;
+      return create();
+    });
   const found = await admin.getGroup(topic, group).then(
-    (existing) => (existing.partitions?.some(({ isMissing }) => isMissing) ? create() : existing),
+    (existing) =>
+      existing.partitions?.some(({ isMissing }) => isMissing) ? createGroup() : existing,
     async (error: LogError) => {
-      if (error.reason === "TOPIC_NOT_FOUND") await log.createTopic(topic, layout);
+      if (error.reason === "TOPIC_NOT_FOUND")
+        await log.createTopic(topic, defined({ partitions, retentionAge: retentionMs }));
       else if (error.reason !== "GROUP_NOT_FOUND") throw error;
-      return await create();
+      return await createGroup();
     },
   );
-  const warn = (text: string) => report(log, "warn", text, { topic, group });
-  const lastMs = retriesLastMs(found.settings.retryDelay ?? 0, found.settings.maxAttempts ?? 0);
-  if (lastMs < retryMs) {
-    warn(
-      `the group ${group} of topic ${topic} exists, and its retries last only ${printDuration(lastMs)}. To change that, run: proglog group update ${topic} ${group} --retry-for ${printDuration(retryMs)}`,
-    );
+  const warn = (text: string | undefined) => text && report(log, "warn", text, { topic, group });
+  const { settings } = found;
+  warn(
+    groupWarning(topic, group, wanted, {
+      retryDelayMs: settings.retryDelay ?? 0,
+      attemptsMax: settings.maxAttempts ?? 0,
+      continues: settings.continuePastDeadLetters,
+      leaseMs: settings.lease,
+      decodeGraceMs: settings.decodeGrace,
+      holdsRetention: settings.holdsRetention,
+    }),
+  );
+  if (retentionMs !== undefined) {
+    const info = await admin.getTopic(topic).catch((error: LogError) => {
+      // A worker may be allowed to see only its group.
+      if (error.code !== "permission_denied") throw error;
+    });
+    if (info) warn(retentionWarning(topic, retentionMs, info.settings.retentionAge ?? 0));
   }
   const count = found.partitions?.length ?? 1;
   if ((partitions ?? count) !== count) {
     warn(`the topic ${topic} exists, and its number of partitions is ${count}, not ${partitions}.`);
   }
   return handle as Topic;
+}
+
+/** @throws {TypeError} */
+function readOptions(options: QueueOptions) {
+  const { afterDeadLetter, partitions } = options;
+  const msOf = (name: "retryFor" | "lease" | "retention" | "decodeGrace") =>
+    options[name] === undefined ? undefined : Math.ceil(toMs(options[name], name));
+  const retryForMs = msOf("retryFor") ?? DAY_MS;
+  const attemptsMax = attemptsFor(QUEUE_RETRY_DELAY_MS, retryForMs);
+  if (attemptsMax === undefined) {
+    const days = Math.floor(retriesLastMs(QUEUE_RETRY_DELAY_MS, ATTEMPTS_MAX) / DAY_MS);
+    throw invalid(options.retryFor, "retryFor", `at most ${days} days`);
+  }
+  const retentionMs = msOf("retention");
+  return {
+    retryForMs,
+    attemptsMax,
+    retentionMs,
+    holdsRetention: retentionMs ? true : undefined,
+    leaseMs: msOf("lease"),
+    decodeGraceMs: msOf("decodeGrace"),
+    partitions: partitions === undefined ? undefined : toCount(partitions, "partitions"),
+    continues:
+      afterDeadLetter === undefined
+        ? undefined
+        : toChoice(afterDeadLetter, "afterDeadLetter", AFTER_DEAD_LETTER) === "continue",
+  };
+}
+
+function defined<T extends object>(fields: T) {
+  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
+  return Object.fromEntries(entries) as { [Name in keyof T]?: NonNullable<T[Name]> };
 }

@@ -6,28 +6,36 @@ import { TOPIC_FIELDS } from "./admin/json.ts";
 import type { Session } from "./session.ts";
 import { createTopic } from "./topic-calls.ts";
 import { withRetries } from "./transport/retry.ts";
-import type { CreateTopicOptions } from "./types.ts";
+import type { CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
 
-/**
- * `Log.createTopic`.
- * @param list `Array.map` passes it, after an index in place of the options
- * @throws {LogError} @throws {TypeError}
- */
-export async function ensureTopic(
-  log: Session,
+/** `Array.map` passes a list, after an index in place of the options. */
+export type TopicArguments = [
   name: string,
-  options: CreateTopicOptions | undefined,
-  list: unknown,
-): Promise<void> {
-  if (!Array.isArray(list)) warnUnknown("createTopic", options, OPTIONS);
+  options?: CreateTopicOptions & Partial<TopicOptions>,
+  list?: unknown,
+];
+
+/** `Log.createTopic`. @throws {LogError} @throws {TypeError} */
+export async function ensureTopic(
+  log: Log & Session,
+  ...[name, options, list]: TopicArguments
+): Promise<Topic> {
+  const schema = options?.schema;
+  const handle = schema === undefined ? log.topic(name) : log.topic(name, { schema });
+  if (!Array.isArray(list)) warnUnknown("createTopic", options, { ...OPTIONS, schema: 1 });
   // As in the other methods, an option may be inherited or be a getter of a class.
   const given = Object.keys(OPTIONS)
     .map((option) => [option, options?.[option as keyof CreateTopicOptions]])
     .filter(([, value]) => value !== undefined);
-  if (given.length === 0) return await createPlain(log, name);
-  await createTopic(new AdminCalls(log), name, { ifExists: "keep", ...Object.fromEntries(given) });
+  if (given.length === 0) await createPlain(log, name);
+  else
+    await createTopic(new AdminCalls(log), name, {
+      ifExists: "keep",
+      ...Object.fromEntries(given),
+    });
+  return handle as Topic;
 }
 
 /** Without settings there is nothing to compare, so one call is enough. */

@@ -8,7 +8,7 @@ import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
-export { PermanentError } from "./groups/permanent-error.ts";
+export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.ts";

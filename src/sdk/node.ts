@@ -12,7 +12,7 @@ import { isReachable, systemFetch } from "./transport/node-network.ts";
 import { thisProcess } from "./transport/node-process.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
-export { PermanentError } from "./groups/permanent-error.ts";
+export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export { SchemaError } from "./values/schema-error.ts";

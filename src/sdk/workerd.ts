@@ -10,7 +10,7 @@ import { Appender } from "./append/appender.ts";
 import { BatchSender } from "./append/batch-sender.ts";
 import { checkGroup, checkName, schemaOf } from "./arguments.ts";
 import { createQueue, type QueueArguments } from "./create-queue.ts";
-import { ensureTopic } from "./create-topic.ts";
+import { ensureTopic, type TopicArguments } from "./create-topic.ts";
 import { LogError } from "./log-error.ts";
 import { handled, OpenTopic } from "./open-topic.ts";
 import { readOptions } from "./options.ts";
@@ -19,9 +19,9 @@ import type { Host, Session, TopicInternals } from "./session.ts";
 import { run, type TransactionArguments } from "./transactions/run.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import { watchHealth } from "./transport/health-checks.ts";
-import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
+import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
 
-export { PermanentError } from "./groups/permanent-error.ts";
+export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export { SchemaError } from "./values/schema-error.ts";
@@ -150,11 +150,8 @@ class WorkerdLog implements Log, Session {
     return handle;
   }) as Log["topic"];
 
-  async createTopic(name: string, options?: CreateTopicOptions, list?: unknown): Promise<Topic> {
-    const topic = this.topic(name);
-    await ensureTopic(this, name, options, list);
-    return topic;
-  }
+  readonly createTopic = ((...args: TopicArguments): Promise<Topic> =>
+    ensureTopic(this, ...args)) as Log["createTopic"];
 
   readonly createQueue = ((...args: QueueArguments): Promise<Topic> =>
     createQueue(this, ...args)) as Log["createQueue"];

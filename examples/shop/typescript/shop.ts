@@ -19,7 +19,7 @@ if (import.meta.main) {
   const tracerProvider = new TracerProvider({ spanProcessors });
   const log = connect(process.env["PROGLOG_SERVER"] ?? "http://127.0.0.1:8400");
   addMiddleware(log, tracing({ tracerProvider }));
-  const orders = await log.createQueue("orders", "mailer", { schema });
+  const orders = await log.createQueue("orders", "mailer", { schema, afterDeadLetter: "continue" });
   if (process.argv[2] === "order") {
     await tracerProvider.getTracer("shop").startActiveSpan("checkout", async (span) => {
       for (let id = 1; id <= Number(process.argv[3]); id += 1)

@@ -13,6 +13,8 @@ export const OUTCOME = {
 };
 /** A lease is renewed when half of it is left, and then as often as this while that fails. */
 const RENEW_MS_MIN = 200;
+/** How often a member asks a group that has stopped at its limit of dead letters. */
+const STOPPED_POLL_MS = 1_000;
 /** `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. */
 export function retrier(options) {
     const { clock, signal } = options;
@@ -54,7 +56,7 @@ export function newMemberName(owner) {
 }
 /** One member of a group: receives records, and says what became of them. Not for several loops at once. */
 export function groupMember(options) {
-    const { groups, clock, topic, group, answerMs, signal } = options;
+    const { groups, clock, topic, group, answerMs, signal, stops } = options;
     /** Never used again, so that a new process does not get what an old one had. */
     const member = options.member ?? newMemberName(options.owner);
     let receives = 0n;
@@ -77,8 +79,9 @@ export function groupMember(options) {
         const renewal = { deliveryId, offsets: [openOffset], outcome: OUTCOME.renewed };
         try {
             const { leaseEndsAfter, lostCount } = await sendSettlements([renewal], leftMs);
+            // If the work has moved on to another record, this member may have settled that one itself.
             if (lostCount > 0)
-                return false;
+                return delivery.openOffset !== openOffset;
             delivery.leaseEndMs = sentMs + lengthOf(leaseEndsAfter);
         }
         catch {
@@ -99,6 +102,31 @@ export function groupMember(options) {
             return;
         await sendSettlements([{ deliveryId, offsets, outcome: OUTCOME.released }], answerMs);
     };
+    const receiveOnce = async (maxRecords, waitMs) => {
+        receives += 1n;
+        const request = {
+            topic,
+            group,
+            member,
+            sequence: receives,
+            settlements: waiting,
+            maxRecords,
+            // The first answer tells that the server is the right one: then it may be lost while a call waits.
+            wait: toDuration(state.wasAnswered ? waitMs : 0),
+        };
+        const call = { timeoutMs: waitMs + answerMs, signal };
+        unanswered = request;
+        const [answer, sentMs] = await repeat((onSend) => groups.receive(request, { ...call, onSend }));
+        unanswered = undefined;
+        waiting = [];
+        const { records, deliveryId: id, leaseEndsAfter, lostCount } = answer;
+        if (lostCount > 0)
+            options.onTaken?.(lostCount);
+        if (records.length === 0)
+            return undefined;
+        const openOffset = records[0]?.record?.offset ?? 0n;
+        return { id, records, openOffset, leaseEndMs: sentMs + lengthOf(leaseEndsAfter) };
+    };
     return {
         /** The topic or partition. */
         topic,
@@ -110,36 +138,38 @@ export function groupMember(options) {
          * @throws what the call throws when it cannot go on; the signal's reason on abort
          */
         async receive(maxRecords, waitMs) {
-            receives += 1n;
-            const request = {
-                topic,
-                group,
-                member,
-                sequence: receives,
-                settlements: waiting,
-                maxRecords,
-                // The first answer tells that the server is the right one: then it may be lost while a call waits.
-                wait: toDuration(state.wasAnswered ? waitMs : 0),
-            };
-            const call = { timeoutMs: waitMs + answerMs, signal };
-            unanswered = request;
-            const [answer, sentMs] = await repeat((onSend) => groups.receive(request, { ...call, onSend }));
-            unanswered = undefined;
-            waiting = [];
-            const { records, deliveryId: id, leaseEndsAfter, lostCount } = answer;
-            if (lostCount > 0)
-                options.onTaken?.(lostCount);
-            if (records.length === 0)
-                return undefined;
-            const openOffset = records[0]?.record?.offset ?? 0n;
-            return { id, records, openOffset, leaseEndMs: sentMs + lengthOf(leaseEndsAfter) };
+            for (let wasStopped = false;; wasStopped = true) {
+                try {
+                    const delivery = await receiveOnce(maxRecords, waitMs);
+                    if (wasStopped)
+                        stops?.end(topic);
+                    return delivery;
+                }
+                catch (thrown) {
+                    const failure = stops && !signal.aborted ? options.failureOf(thrown) : undefined;
+                    if (failure?.reason !== "GROUP_ASIDE_FULL")
+                        throw thrown;
+                    stops?.begin(topic, failure);
+                }
+                // The server has applied the settlements.
+                state.wasAnswered = true;
+                unanswered = undefined;
+                waiting = [];
+                await pause(clock, STOPPED_POLL_MS, signal);
+            }
         },
         /** Says what became of records. The next call tells the server. */
         settle({ id }, offsets, outcome, reason = "", delayMs) {
             if (offsets.length === 0)
                 return;
             const delay = delayMs === undefined ? undefined : { delay: toDuration(delayMs) };
-            waiting.push({ deliveryId: id, offsets: [...offsets], outcome, reason, ...delay });
+            const last = waiting.at(-1);
+            const isAlike = last?.deliveryId === id && last.outcome === outcome && last.reason === reason;
+            // In an outage, the reason would otherwise be sent once for each record.
+            if (isAlike && !delay && !last.delay)
+                last.offsets.push(...offsets);
+            else
+                waiting.push({ deliveryId: id, offsets: [...offsets], outcome, reason, ...delay });
         },
         /** Drops the acknowledgments of a delivery that a transaction has made. The server would count them as lost. */
         forgetDone({ id }) {

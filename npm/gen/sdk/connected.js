@@ -43,11 +43,7 @@ export class Connected {
         this.#following ??= followCalls(this, this.#worker);
         return this.#following;
     }
-    async createTopic(name, options, list) {
-        const topic = this.topic(name);
-        await (await import("./create-topic.js")).ensureTopic(this, name, options, list);
-        return topic;
-    }
+    createTopic = (async (...args) => (await import("./create-topic.js")).ensureTopic(this, ...args));
     createQueue = (async (...args) => (await import("./create-queue.js")).createQueue(this, ...args));
     transaction = (async (...args) => (await import("./transactions/run.js")).run(this, ...args));
     async close(extra) {

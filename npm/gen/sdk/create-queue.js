@@ -1,42 +1,101 @@
 // Generated from src/sdk/create-queue.ts by "npm run generate". Do not edit.
 import { ATTEMPTS_MAX, attemptsFor, retriesLastMs } from "../base/retries.js";
-import { DAY_MS, printDuration } from "../base/units.js";
+import { DAY_MS } from "../base/units.js";
+import { AFTER_DEAD_LETTER, groupWarning, mayLackSetting, QUEUE_DECODE_GRACE_MS, QUEUE_OPEN_RECORDS_MAX, QUEUE_RETRY_DELAY_MS, retentionWarning, } from "../client-core/queue-settings.js";
 import { createAdmin } from "./admin.js";
-import { checkKnown, invalid, toCount, toMs } from "./input.js";
+import { checkKnown, invalid, toChoice, toCount, toMs } from "./input.js";
 import { report } from "./logging.js";
-const RETRY_DELAY_MS = 1_000;
-/** Records that await a retry count as open, and at the limit the group delivers no new ones. */
-const OPEN_RECORDS_MAX = 10_000;
+const OPTIONS = {
+    afterDeadLetter: 1,
+    retryFor: 1,
+    lease: 1,
+    retention: 1,
+    decodeGrace: 1,
+    partitions: 1,
+    schema: 1,
+};
 /** `Log.createQueue`. It looks first, so that it needs no permission to create what exists. */
 export async function createQueue(log, ...[topic, group, options = {}]) {
-    checkKnown(options, { retryFor: 1, partitions: 1, schema: 1 });
-    const { retryFor = DAY_MS, partitions, schema } = options;
+    checkKnown(options, OPTIONS);
+    const { schema } = options;
     const handle = schema === undefined ? log.topic(topic) : log.topic(topic, { schema });
-    const layout = partitions === undefined ? {} : { partitions: toCount(partitions, "partitions") };
-    const retryMs = toMs(retryFor, "retryFor");
-    const maxAttempts = attemptsFor(RETRY_DELAY_MS, retryMs);
-    if (maxAttempts === undefined) {
-        const days = Math.floor(retriesLastMs(RETRY_DELAY_MS, ATTEMPTS_MAX) / DAY_MS);
-        throw invalid(retryFor, "retryFor", `at most ${days} days`);
-    }
+    const wanted = readOptions(options);
+    const { partitions, retentionMs } = wanted;
     const admin = createAdmin(log);
-    const settings = { maxAttempts, retryDelay: RETRY_DELAY_MS, maxOpenRecords: OPEN_RECORDS_MAX };
-    const create = () => admin.createGroup(topic, group, { ...settings, ifExists: "keep" });
-    const found = await admin.getGroup(topic, group).then((existing) => (existing.partitions?.some(({ isMissing }) => isMissing) ? create() : existing), async (error) => {
+    const create = (decodeGrace) => admin.createGroup(topic, group, {
+        maxAttempts: wanted.attemptsMax,
+        retryDelay: QUEUE_RETRY_DELAY_MS,
+        maxOpenRecords: QUEUE_OPEN_RECORDS_MAX,
+        ifExists: "keep",
+        ...defined({
+            continuePastDeadLetters: wanted.continues,
+            lease: wanted.leaseMs,
+            holdsRetention: wanted.holdsRetention,
+            decodeGrace,
+        }),
+    });
+    const createGroup = () => create(wanted.decodeGraceMs ?? QUEUE_DECODE_GRACE_MS).catch((error) => {
+        if (!mayLackSetting(error))
+            throw error;
+        return create();
+    });
+    const found = await admin.getGroup(topic, group).then((existing) => existing.partitions?.some(({ isMissing }) => isMissing) ? createGroup() : existing, async (error) => {
         if (error.reason === "TOPIC_NOT_FOUND")
-            await log.createTopic(topic, layout);
+            await log.createTopic(topic, defined({ partitions, retentionAge: retentionMs }));
         else if (error.reason !== "GROUP_NOT_FOUND")
             throw error;
-        return await create();
+        return await createGroup();
     });
-    const warn = (text) => report(log, "warn", text, { topic, group });
-    const lastMs = retriesLastMs(found.settings.retryDelay ?? 0, found.settings.maxAttempts ?? 0);
-    if (lastMs < retryMs) {
-        warn(`the group ${group} of topic ${topic} exists, and its retries last only ${printDuration(lastMs)}. To change that, run: proglog group update ${topic} ${group} --retry-for ${printDuration(retryMs)}`);
+    const warn = (text) => text && report(log, "warn", text, { topic, group });
+    const { settings } = found;
+    warn(groupWarning(topic, group, wanted, {
+        retryDelayMs: settings.retryDelay ?? 0,
+        attemptsMax: settings.maxAttempts ?? 0,
+        continues: settings.continuePastDeadLetters,
+        leaseMs: settings.lease,
+        decodeGraceMs: settings.decodeGrace,
+        holdsRetention: settings.holdsRetention,
+    }));
+    if (retentionMs !== undefined) {
+        const info = await admin.getTopic(topic).catch((error) => {
+            // A worker may be allowed to see only its group.
+            if (error.code !== "permission_denied")
+                throw error;
+        });
+        if (info)
+            warn(retentionWarning(topic, retentionMs, info.settings.retentionAge ?? 0));
     }
     const count = found.partitions?.length ?? 1;
     if ((partitions ?? count) !== count) {
         warn(`the topic ${topic} exists, and its number of partitions is ${count}, not ${partitions}.`);
     }
     return handle;
+}
+/** @throws {TypeError} */
+function readOptions(options) {
+    const { afterDeadLetter, partitions } = options;
+    const msOf = (name) => options[name] === undefined ? undefined : Math.ceil(toMs(options[name], name));
+    const retryForMs = msOf("retryFor") ?? DAY_MS;
+    const attemptsMax = attemptsFor(QUEUE_RETRY_DELAY_MS, retryForMs);
+    if (attemptsMax === undefined) {
+        const days = Math.floor(retriesLastMs(QUEUE_RETRY_DELAY_MS, ATTEMPTS_MAX) / DAY_MS);
+        throw invalid(options.retryFor, "retryFor", `at most ${days} days`);
+    }
+    const retentionMs = msOf("retention");
+    return {
+        retryForMs,
+        attemptsMax,
+        retentionMs,
+        holdsRetention: retentionMs ? true : undefined,
+        leaseMs: msOf("lease"),
+        decodeGraceMs: msOf("decodeGrace"),
+        partitions: partitions === undefined ? undefined : toCount(partitions, "partitions"),
+        continues: afterDeadLetter === undefined
+            ? undefined
+            : toChoice(afterDeadLetter, "afterDeadLetter", AFTER_DEAD_LETTER) === "continue",
+    };
+}
+function defined(fields) {
+    const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
+    return Object.fromEntries(entries);
 }

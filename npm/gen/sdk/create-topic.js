@@ -6,21 +6,24 @@ import { TOPIC_FIELDS } from "./admin/json.js";
 import { createTopic } from "./topic-calls.js";
 import { withRetries } from "./transport/retry.js";
 const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
-/**
- * `Log.createTopic`.
- * @param list `Array.map` passes it, after an index in place of the options
- * @throws {LogError} @throws {TypeError}
- */
-export async function ensureTopic(log, name, options, list) {
+/** `Log.createTopic`. @throws {LogError} @throws {TypeError} */
+export async function ensureTopic(log, ...[name, options, list]) {
+    const schema = options?.schema;
+    const handle = schema === undefined ? log.topic(name) : log.topic(name, { schema });
     if (!Array.isArray(list))
-        warnUnknown("createTopic", options, OPTIONS);
+        warnUnknown("createTopic", options, { ...OPTIONS, schema: 1 });
     // As in the other methods, an option may be inherited or be a getter of a class.
     const given = Object.keys(OPTIONS)
         .map((option) => [option, options?.[option]])
         .filter(([, value]) => value !== undefined);
     if (given.length === 0)
-        return await createPlain(log, name);
-    await createTopic(new AdminCalls(log), name, { ifExists: "keep", ...Object.fromEntries(given) });
+        await createPlain(log, name);
+    else
+        await createTopic(new AdminCalls(log), name, {
+            ifExists: "keep",
+            ...Object.fromEntries(given),
+        });
+    return handle;
 }
 /** Without settings there is nothing to compare, so one call is enough. */
 async function createPlain(log, name) {

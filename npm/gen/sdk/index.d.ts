@@ -4,7 +4,7 @@
  * package loads `node.ts`, which has the same exports.
  */
 import type { ConnectOptions, Log } from "./types.js";
-export { PermanentError } from "./groups/permanent-error.js";
+export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.js";

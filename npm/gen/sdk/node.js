@@ -10,7 +10,7 @@ import { watchHealth } from "./transport/health-checks.js";
 import { LeaderCalls } from "./transport/leader-calls.js";
 import { isReachable, systemFetch } from "./transport/node-network.js";
 import { thisProcess } from "./transport/node-process.js";
-export { PermanentError } from "./groups/permanent-error.js";
+export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export { SchemaError } from "./values/schema-error.js";

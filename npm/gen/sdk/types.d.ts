@@ -262,7 +262,10 @@ export interface Job<Read = LogRecord> extends Delivery {
      */
     fail(error: unknown): void;
 }
-/** Processes records of one partition, which are in offset order. A return acknowledges them all, and an error fails them all. */
+/**
+ * Processes records of one partition, which are in offset order. A return acknowledges them all. After an error, the handler
+ * is called again with smaller parts of the batch, and only a job that fails alone uses an attempt.
+ */
 export type BatchHandler<Read = LogRecord> = (jobs: readonly Job<Read>[], batch: Pick<Delivery, "signal">) => unknown;
 /** A {@link Handler} that may use its transaction. */
 export type TransactionHandler<Read = LogRecord> = (record: Read, delivery: Delivery & WithTransaction) => unknown;
@@ -409,7 +412,8 @@ export interface SchemaIssue {
 export interface TopicOptions<Input = unknown, Output = unknown> {
     /**
      * Types and validates the values. The schema's input is stored as JSON, even a string, and readers get its output as
-     * `data`. A value that does not match causes a `SchemaError`, and a consumer group dead-letters its record at once.
+     * `data`. A value that does not match causes a `SchemaError`, which a worker treats like an `UnknownJobError`. A value
+     * that is not JSON becomes a dead letter at once.
      */
     readonly schema: Schema<Input, Output>;
 }
@@ -535,6 +539,20 @@ export interface CreateTopicOptions extends TopicSettings {
     readonly ifExists?: "keep" | "update" | "fail";
 }
 export interface QueueOptions {
+    /** Whether the later jobs of a dead letter's key run, or wait until it is retried or skipped. Defaults to `"block"`. */
+    readonly afterDeadLetter?: "continue" | "block";
+    /** How long the jobs of a worker that has died wait before another worker gets them. Defaults to 30 seconds. */
+    readonly lease?: Duration;
+    /**
+     * Finished jobs are removed once they are older than this. An unfinished job or a dead letter is kept, and with it the
+     * later jobs of its partition. Creating such a queue needs the permission `manage`. By default, all jobs are kept.
+     */
+    readonly retention?: Duration;
+    /**
+     * Up to this age, a job that a worker cannot decode is left for a newer worker, and uses no attempt. Defaults to 15
+     * minutes. It needs feature level 18.
+     */
+    readonly decodeGrace?: Duration;
     /** How long a job that keeps failing is retried before it becomes a dead letter. Defaults to one day. */
     readonly retryFor?: Duration;
     /** The number of partitions of a new topic. Defaults to 1. */
@@ -546,6 +564,8 @@ export interface Log {
     topic<Input, Output>(name: string, options: TopicOptions<Input, Output>): TypedTopic<Input, Output>;
     /** Returns a handle to a topic without sending a request. The topic must exist by the time you use the handle. */
     topic(name: string): Topic;
+    /** Creates a topic, and returns a handle that validates its values against a schema. */
+    createTopic<Input, Output>(name: string, options: CreateTopicOptions & TopicOptions<Input, Output>): Promise<TypedTopic<Input, Output>>;
     /**
      * Creates a topic and returns a handle to it. Settings that are not given have the server's defaults.
      *
@@ -562,7 +582,7 @@ export interface Log {
     createQueue<Input, Output>(topic: string, group: string, options: QueueOptions & TopicOptions<Input, Output>): Promise<TypedTopic<Input, Output>>;
     /**
      * Creates a job queue: a topic, and a consumer group that starts at its oldest record and retries for a day. What exists
-     * is left unchanged, so every process can call this when it starts. It warns if the group retries for a shorter time.
+     * is left unchanged, so every process can call this when it starts. It warns if that differs from the options.
      *
      * @throws {LogError} if a name is invalid or a request fails
      * @throws {TypeError} if an option is unknown or invalid

@@ -17,7 +17,7 @@ import { followCalls } from "./read/follow.js";
 import { run } from "./transactions/run.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 import { watchHealth } from "./transport/health-checks.js";
-export { PermanentError } from "./groups/permanent-error.js";
+export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export { SchemaError } from "./values/schema-error.js";
@@ -129,11 +129,7 @@ class WorkerdLog {
         };
         return handle;
     });
-    async createTopic(name, options, list) {
-        const topic = this.topic(name);
-        await ensureTopic(this, name, options, list);
-        return topic;
-    }
+    createTopic = ((...args) => ensureTopic(this, ...args));
     createQueue = ((...args) => createQueue(this, ...args));
     transaction = ((...args) => this.#during(new Scope(this, ""), (scope) => run(scope, ...args)));
     /** Refuses all later calls, but stops and waits for only those of the current request. */

@@ -1,99 +1,19 @@
-import { create } from "@bufbuild/protobuf";
-import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
-import { DAY_MS, printDuration } from "../../base/units.ts";
-import {
-  AsideRecordSchema,
-  DelayedRecordSchema,
-  GroupSchema,
-  GroupSettingsSchema,
-} from "../../gen/proglog/v1/group_service_pb.ts";
+import { AsideRecordSchema, DelayedRecordSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
-import { getTopic } from "../partitions.ts";
-import { plural, protoJson } from "../results.ts";
-import {
-  attemptsToLast,
-  describeRetries,
-  RETRY_FOR_FLAG,
-  readRetryFor,
-  retriesOf,
-} from "../retries.ts";
+import { plural } from "../results.ts";
 import { serverCommand } from "../server-connection.ts";
-import { TOPIC_SETTINGS } from "../settings.ts";
 import { DELAYED_COLUMNS, printJobs, RETRYING_COLUMNS } from "../status/job-reports.ts";
-import { getGroup, PARTITION_FLAG, readAddress, readOffsets } from "./group.ts";
+import { PARTITION_FLAG, readAddress, readOffsets } from "./group.ts";
+import { QUEUE_CREATE } from "./queue-create.ts";
 
 const TOPIC_ARGUMENT = { name: "TOPIC", help: "Topic that holds the jobs." };
 const GROUP_ARGUMENT = { name: "GROUP", help: "Consumer group that processes them." };
 
-const RETRY_DELAY_MS = 1_000;
-/** Jobs that await a retry count as open, and must not hold up the others. */
-const OPEN_RECORDS_MAX = 10_000;
-
 export const QUEUE_COMMANDS: readonly Command[] = [
-  serverCommand({
-    words: ["queue", "create"],
-    summary: "Create a job queue: a topic, and a consumer group that retries for a day.",
-    examples: {
-      "proglog queue create orders mailer": "Create the topic and the group, unless they exist.",
-      "proglog queue create orders mailer --retry-for 7d --partitions 4":
-        "Retry a failed job for a week, and spread the jobs over four partitions.",
-    },
-    arguments: [TOPIC_ARGUMENT, GROUP_ARGUMENT],
-    flags: [
-      { ...RETRY_FOR_FLAG, fallback: printDuration(DAY_MS) },
-      ...TOPIC_SETTINGS.flags.filter(({ name }) => name === "partitions"),
-      OUTPUT_FLAG,
-    ],
-    details: [
-      "The command creates only what is missing, so any number of processes can run it at every start. It never changes an existing topic or group, but warns if the group's retries are shorter than requested or the number of partitions differs.",
-      `The group starts at the oldest record, with --retry-delay ${printDuration(RETRY_DELAY_MS)} and --max-open-records ${OPEN_RECORDS_MAX}. Manage it with the \`proglog group\` commands.`,
-    ],
-    async call(server, input, context) {
-      const [topic, name] = [input.argument("TOPIC"), input.argument("GROUP")];
-      const retryForMs = readRetryFor(input) ?? DAY_MS;
-      const topicSettings = TOPIC_SETTINGS.read(input);
-      const settings = create(GroupSettingsSchema, {
-        retryDelay: durationFromMs(RETRY_DELAY_MS),
-        maxAttempts: attemptsToLast(retryForMs, RETRY_DELAY_MS),
-        maxOpenRecords: OPEN_RECORDS_MAX,
-      });
-      const findGroup = () => getGroup(server, topic, name);
-      const found = await findGroup().catch(ignoring(Code.NotFound));
-      const isTopicMissing =
-        found === undefined && !(await getTopic(server, { topic }).catch(ignoring(Code.NotFound)));
-      if (isTopicMissing) {
-        const creation = server.topics.createTopic({ topic, settings: topicSettings });
-        if (await creation.catch(ignoring(Code.AlreadyExists)))
-          context.say(`Created topic ${topic}`);
-      }
-      let isCreated = false;
-      if (found === undefined || found.partitions.some(({ missing }) => missing)) {
-        // An interrupted creation is completed with the settings that the other partitions have.
-        const request = { topic, group: name, settings: found?.settings ?? settings };
-        const creation = server.groups.createGroup({ ...request, includePartitions: true });
-        isCreated = (await creation.catch(ignoring(Code.AlreadyExists))) !== undefined;
-      }
-      const group = await findGroup();
-      const what = `group ${name} of topic ${topic}`;
-      const outcome = isCreated ? `Created consumer ${what}` : `Consumer ${what} already exists`;
-      context.say(`${outcome}. ${describeRetries(group)}`);
-      if (retriesOf(group).lastMs < retryForMs) {
-        context.say(
-          `Warning: that is shorter than requested. To change it, run: proglog group update ${topic} ${name} --retry-for ${printDuration(retryForMs)}`,
-        );
-      }
-      const count = Math.max(1, group.partitions.length);
-      if (count !== (topicSettings.partitions ?? count)) {
-        context.say(
-          `Warning: the topic has ${plural(count, "partition")}, which this command does not change`,
-        );
-      }
-      context.print(protoJson(GroupSchema, group));
-    },
-  }),
+  QUEUE_CREATE,
   serverCommand({
     words: ["queue", "delayed"],
     summary: "List the jobs that were appended with a delay and are not due yet.",
@@ -177,12 +97,6 @@ export const QUEUE_COMMANDS: readonly Command[] = [
     },
   }),
 ];
-
-function ignoring(code: Code): (thrown: unknown) => undefined {
-  return (thrown) => {
-    if (failureOf(thrown).code !== code) throw thrown;
-  };
-}
 
 function namingVersion(cause: unknown): never {
   if (failureOf(cause).code !== Code.Unimplemented) throw cause;

@@ -19,6 +19,7 @@ import {
 import { ReceiveResponseSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { SETTLED_OFFSETS_MAX } from "../../service/limits.ts";
 import { OUTCOME_DONE, type Settlement } from "../../topics/groups/commands.ts";
+import { ORDER_NONE } from "../../topics/settings.ts";
 import type { ReceivedRecords, ReceiveResult, TopicInfo } from "../../topics/topics.ts";
 import { ENVELOPE_HEADER_BYTES, EnvelopedBytes, writeHeader } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";
@@ -114,11 +115,14 @@ const scratch = new Uint8Array(2 ** 17);
 /** Bytes of a record beside its body, at most: four tags and lengths, and three numbers. */
 const RECORD_OVERHEAD_BYTES = 4 * 6 + 3 * 9;
 
+/** For a group that was deleted during the call. */
+const NO_SETTINGS = { attemptsMax: 0, decodeGraceMs: 0, order: 0, continuesPastAside: 1 };
+
 export function encodeReceiveResponse(
   result: ReceiveResult,
   topic: Pick<TopicInfo, "name" | "id" | "settings">,
   group: string,
-  { attemptsMax, decodeGraceMs } = { attemptsMax: 0, decodeGraceMs: 0 },
+  { attemptsMax, decodeGraceMs, order, continuesPastAside } = NO_SETTINGS,
 ): Encoded {
   const { settled, received, leaseEndsAfterMs } = result;
   const { delivered, records, allSettled } = received;
@@ -141,6 +145,7 @@ export function encodeReceiveResponse(
       maxAttempts: delivered === undefined ? 0 : attemptsMax,
       ...(delivered !== undefined &&
         decodeGraceMs > 0 && { decodeGrace: toDuration(decodeGraceMs) }),
+      asideBlocksKey: delivered !== undefined && order !== ORDER_NONE && continuesPastAside === 0,
       topicId: BigInt(topic.id),
       originalName: named?.partition === 0 ? named.topic : "",
     }),

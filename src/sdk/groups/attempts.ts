@@ -1,4 +1,4 @@
-/** Calls the handler of a worker: it validates the records, applies middleware and time limits, commits, and logs the failures. */
+/** Calls the handler of a worker: it validates the records, applies middleware and time limits, and commits. */
 import { onAbort } from "../../base/abortable.ts";
 import type { Backoff } from "../../base/backoff.ts";
 import { deferred } from "../../base/deferred.ts";
@@ -6,16 +6,22 @@ import { pauseUnlessAborted } from "../../base/pause.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
 import { OUTCOME } from "../../client-core/group-member.ts";
 import { invalid, toMs } from "../input.ts";
-import { report } from "../logging.ts";
 import type { TopicCall } from "../session.ts";
 import { conflictBackoff, isConflict } from "../transactions/commit.ts";
 import type { Settlement } from "../transactions/request.ts";
 import { Staging } from "../transactions/staging.ts";
-import type { Duration, Job, Logger, TransactionBatchHandler, WithTransaction } from "../types.ts";
-import { addData } from "../values/schema.ts";
-import { failureReason } from "./failure-reason.ts";
+import type {
+  Duration,
+  Job,
+  LogRecord,
+  Schema,
+  TransactionBatchHandler,
+  WithTransaction,
+} from "../types.ts";
+import { addData, NOT_JSON } from "../values/schema.ts";
+import { Failures } from "./failures.ts";
 import type { GroupRecord } from "./group-calls.ts";
-import { isPermanent } from "./permanent-error.ts";
+import { BlockedKeys, COMMITTED, DONE, failure, RELEASED, type Result } from "./results.ts";
 import type { RunSettings } from "./run-options.ts";
 
 /** The server refuses a longer delay, and with it the member's whole call. */
@@ -24,32 +30,16 @@ const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
 /** A canceled handler has this long to end. Then the worker continues without it. */
 const GRACE_MS = 1_000;
 
-export interface Result {
-  readonly outcome: (typeof OUTCOME)[keyof typeof OUTCOME];
-  readonly error?: unknown;
-  readonly reason?: string;
-  readonly delayMs?: number;
-}
-
 /** The delivery to which the records of an attempt belong. */
-interface Lease extends Pick<Settlement, "name" | "deliveryId" | "earlierOffsets"> {
+export interface Lease extends Pick<Settlement, "name" | "deliveryId" | "earlierOffsets"> {
   readonly ended: AbortSignal;
 }
 
 /** One call of the handler. */
 interface Run {
   readonly results: Result[];
-  /** Present if the handler has used its transaction, with the number of its jobs. */
-  readonly used?: { readonly staging: Staging; readonly jobCount: number };
-}
-
-/** A transaction has settled the record. Only its identity distinguishes it from `DONE`. */
-export const COMMITTED: Result = { outcome: OUTCOME.done };
-const DONE: Result = { outcome: OUTCOME.done };
-const RELEASED: Result = { outcome: OUTCOME.released };
-
-function failure(error: unknown): Result {
-  return { outcome: isPermanent(error) ? OUTCOME.setAside : OUTCOME.failed, error };
+  /** Present if the handler has used its transaction, with the indexes of the records that it got. */
+  readonly used?: { readonly staging: Staging; readonly places: readonly number[] };
 }
 
 /** Reads the argument of `retryAfter`. @throws {TypeError} */
@@ -63,6 +53,7 @@ export class Attempts {
   readonly call: TopicCall;
   readonly group: string;
   readonly settings: RunSettings;
+  readonly failures: Failures;
   readonly #handle: TransactionBatchHandler;
   /** The functions that cancel the handlers and commits in progress. */
   readonly #cancels = new Set<(reason: Error, result: Result) => void>();
@@ -79,6 +70,7 @@ export class Attempts {
     this.call = call;
     this.group = group;
     this.settings = settings;
+    this.failures = new Failures(call, group);
     this.#handle = handle;
     this.#conflicts = conflictBackoff(call.log.calls.random);
   }
@@ -100,23 +92,25 @@ export class Attempts {
       ? this.#run(records, lease.ended)
       : this.#runInTime(records, lease.ended));
     if (lease.ended.aborted) {
-      for (const one of records) this.#log("warn", one, "has lost its lease");
+      for (const one of records) this.failures.log("warn", one, "has lost its lease");
       return undefined;
     }
-    if (used && results.some((result, at) => at < used.jobCount && "error" in result)) {
-      const error = await this.#untilInterrupted((signal) => used.staging.checkReads(signal));
-      if (error) results.fill(await this.#afterError(records, error), 0, used.jobCount);
+    if (used === undefined) return results;
+    const { staging, places } = used;
+    if (places.some((at) => "error" in (results[at] as Result))) {
+      const error = await this.#untilInterrupted((signal) => staging.checkReads(signal));
+      if (error) return fill(results, places, await this.#afterError(records, error));
     }
-    const ordered = this.#inKeyOrder(records, results);
-    if (used === undefined) return ordered;
+    const blocked = new BlockedKeys();
+    const ordered = records.map((one, at) => blocked.inOrder(one, results[at] as Result));
     const done = records.filter((_, at) => ordered[at] === DONE);
     if (done.length === 0 || this.#isInterrupted)
       return ordered.map((one) => (one === DONE ? RELEASED : one));
+    if (done.length === places.length)
+      return fill(ordered, places, await this.#commit(done, staging, lease));
     // If only some jobs are done, they run again, because the outputs may stem from one that has failed. If they were
     // released instead, the server would not count a failure behind them, and would deliver the same batch forever.
-    const ofDone = await (done.length === used.jobCount
-      ? this.#commit(done, used.staging, lease)
-      : this.attempt(done, lease));
+    const ofDone = await this.attempt(done, lease);
     return ofDone && ordered.map((one) => (one === DONE ? (ofDone.shift() ?? RELEASED) : one));
   }
 
@@ -124,23 +118,17 @@ export class Attempts {
    * The end of the lease does not cancel a commit, because a renewal also fails if the commit has succeeded. Releasing or
    * failing a record is safe whatever the outcome, because only its latest delivery can be committed, and only once.
    */
-  async #commit(
-    records: readonly GroupRecord[],
-    staging: Staging,
-    lease: Lease,
-  ): Promise<Result[]> {
+  async #commit(records: readonly GroupRecord[], staging: Staging, lease: Lease): Promise<Result> {
     const first = records[0] as GroupRecord;
     const offsets = records.map(({ received }) => received.offset);
-    const settlement = { ...lease, offsets, group: this.group, topicId: first.topicId };
-    let result = COMMITTED;
+    const settlement = { ...lease, offsets, group: this.group, topicId: first.rules.topicId };
     try {
       await this.#untilInterrupted((signal) => staging.commit(signal, settlement));
       this.#conflicts.relax();
+      return COMMITTED;
     } catch (thrown) {
-      result = await this.#afterError(records, thrown);
+      return await this.#afterError(records, thrown);
     }
-    const results = records.map(() => result);
-    return "error" in result ? this.#inKeyOrder(records, results) : results;
   }
 
   #untilInterrupted<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
@@ -155,12 +143,12 @@ export class Attempts {
     const { reason, message, isRetryable } = this.call.log.calls.failureOf(thrown);
     const isTooLate = reason === "CONDITION_EXPIRED" || reason === "COMMIT_UNKNOWN";
     if (reason === "LEASE_LOST") {
-      for (const one of records) this.#log("warn", one, "has lost its lease");
+      for (const one of records) this.failures.log("warn", one, "has lost its lease");
       return RELEASED;
     }
     if (isRetryable || isTooLate || this.#isInterrupted)
-      this.#log("warn", records[0] as GroupRecord, `is released: ${message}`, thrown);
-    else if (!isConflict(thrown)) return failure(thrown);
+      this.failures.log("warn", records[0] as GroupRecord, `is released: ${message}`, thrown);
+    else if (!isConflict(thrown)) return failure(thrown, records.length);
     return await this.#backOff();
   }
 
@@ -177,21 +165,6 @@ export class Attempts {
     return RELEASED;
   }
 
-  /** Releases the records that follow an unfinished one of their key, and logs the failures. */
-  #inKeyOrder(records: readonly GroupRecord[], results: Result[]): Result[] {
-    if (results.every((result) => result === DONE)) return results;
-    const waitingKeys = new Set<string>();
-    return records.map((one, at) => {
-      const key = one.hasTotalOrder ? "all" : one.received.key.join();
-      const result = results[at] ?? RELEASED;
-      const isBehind = waitingKeys.has(key);
-      // Its failure is still reported. The server counts it only if the group has no order.
-      if (isBehind && (result === DONE || result.outcome === OUTCOME.setAside)) return RELEASED;
-      if (result !== DONE && key !== "") waitingKeys.add(key);
-      return "error" in result ? this.#explain(one, result, isBehind) : result;
-    });
-  }
-
   /** What a handler does after it was canceled does not count, because it may return with its work unfinished. */
   async #runInTime(records: readonly GroupRecord[], leaseEnded: AbortSignal): Promise<Run> {
     const { clock } = this.call.log.calls;
@@ -201,7 +174,11 @@ export class Attempts {
     const cleanups = [onAbort(leaseEnded, () => canceled.abort())];
     let imposed: Result[] | undefined;
     const abandon = () => {
-      this.#log("warn", records[0] as GroupRecord, "was canceled, but its handler still runs");
+      this.failures.log(
+        "warn",
+        records[0] as GroupRecord,
+        "was canceled, but its handler still runs",
+      );
       abandoned.resolve({ results: [] });
     };
     const cancel = (reason: Error, result: Result) => {
@@ -215,7 +192,7 @@ export class Attempts {
         const message = `The handler exceeded its time limit of ${printDuration(handlerMs)}`;
         // The stack of a timer would explain nothing.
         const error = Object.assign(new Error(message), { name: "TimeoutError", stack: message });
-        cancel(error, failure(error));
+        cancel(error, failure(error, records.length));
       };
       cleanups.push(clock.schedule(handlerMs, onLate));
     }
@@ -226,22 +203,23 @@ export class Attempts {
     return imposed ? { results: imposed } : run;
   }
 
-  /** The handler gets the records before the first one that does not match the schema. */
+  /** The handler gets neither the records that do not match the schema, nor the later ones of their keys. */
   async #run(records: readonly GroupRecord[], signal: AbortSignal): Promise<Run> {
     const { log, schema, sender } = this.call;
     const results: Result[] = [];
     const jobs: (Job & WithTransaction)[] = [];
     const transaction = new Staging(log, signal);
-    for (const { received: record, attempt, idempotencyKey } of records) {
-      const refusal =
-        schema &&
-        (await addData(schema, record).then(
-          // Another attempt would find the same value.
-          (error) => error && { outcome: OUTCOME.setAside, error },
-          failure,
-        ));
+    const places: number[] = [];
+    const blocked = new BlockedKeys();
+    for (const one of records) {
+      const { received: record, attempt, idempotencyKey } = one;
+      const refusal = blocked.has(one) ? RELEASED : schema && (await decode(schema, record));
       const at = results.push(refusal ?? DONE) - 1;
-      if (refusal) break;
+      if (refusal) {
+        blocked.add(one);
+        continue;
+      }
+      places.push(at);
       const retryAfter = (delay: Duration) => {
         results[at] = { ...RELEASED, delayMs: toRetryDelayMs(delay) };
       };
@@ -250,8 +228,7 @@ export class Attempts {
       };
       jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail, transaction });
     }
-    const { length } = jobs;
-    if (length === 0) return { results };
+    if (jobs.length === 0) return { results };
     const { aroundHandler } = log.host;
     const handle = () => this.#handle(jobs, { signal, transaction });
     const start = aroundHandler
@@ -267,32 +244,26 @@ export class Attempts {
       if (transaction.isUsed) await transaction.outputs();
     } catch (thrown) {
       transaction.end();
-      results.fill(failure(thrown), 0, length);
+      fill(results, places, failure(thrown, places.length));
     }
     if (!transaction.isUsed) return { results };
-    return { results, used: { staging: transaction, jobCount: length } };
+    return { results, used: { staging: transaction, places } };
   }
+}
 
-  /** Logs a failure, unless its record is behind another one. @returns it with its reason */
-  #explain(one: GroupRecord, { outcome, error }: Result, isBehind: boolean): Result {
-    const isOldServer = one.attemptsMax === 0;
-    const reason = failureReason(error, isOldServer);
-    const [summary = ""] = reason.split("\n");
-    if (isBehind) return { outcome, reason: summary };
-    if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= one.attemptsMax)) {
-      this.#log("error", one, `failed, and the record becomes a dead letter: ${reason}`, error);
-    } else this.#log("warn", one, `failed: ${summary}`, error);
-    // The paths in a stack would make a simulation depend on its machine.
-    return { outcome, reason: this.call.log.host.process ? reason : summary };
-  }
+function fill(results: Result[], places: readonly number[], result: Result): Result[] {
+  for (const at of places) results[at] = result;
+  return results;
+}
 
-  #log(level: keyof Logger, one: GroupRecord, what: string, error?: unknown): void {
-    const { group, call } = this;
-    const { attempt, received } = one;
-    const { offset, partition } = received;
-    const topic = call.sender.topic.name;
-    const place = `${partition === undefined ? "" : `partition ${partition}, `}offset ${offset}`;
-    const text = `topic ${topic}, group ${group}, ${place}: attempt ${attempt} ${what}`;
-    report(call.log, level, text, { topic, group, partition, offset, attempt, error });
+/** Gives a record its `data`. @returns its result if that is impossible */
+async function decode(schema: Schema, record: LogRecord): Promise<Result | undefined> {
+  try {
+    // Without the offset, equal failures have equal reasons.
+    const error = await addData(schema, record, "Cannot decode the record");
+    if (error?.issues === NOT_JSON) return { outcome: OUTCOME.setAside, error };
+    return error && { outcome: OUTCOME.failed, error, isUnknown: true };
+  } catch (thrown) {
+    return failure(thrown);
   }
 }

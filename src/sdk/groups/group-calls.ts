@@ -35,6 +35,8 @@ import {
   GROUP_PARTITIONS_TAG,
   RECEIVE_REQUEST_MAX_RECORDS_TAG,
   RECEIVE_REQUEST_WAIT_TAG,
+  RECEIVE_RESPONSE_ASIDE_BLOCKS_KEY_TAG,
+  RECEIVE_RESPONSE_DECODE_GRACE_TAG,
   RECEIVE_RESPONSE_DELIVERY_ID_TAG,
   RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
   RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
@@ -69,6 +71,8 @@ interface ResponseTags {
   readonly records?: number;
   readonly deliveryId?: number;
   readonly attemptsMax?: number;
+  readonly decodeGrace?: number;
+  readonly asideBlocksKey?: number;
   readonly fencingScope?: number;
   readonly originalName?: number;
   readonly topicId?: number;
@@ -80,6 +84,8 @@ const RECEIVED: ResponseTags = {
   records: RECEIVE_RESPONSE_RECORDS_TAG,
   deliveryId: RECEIVE_RESPONSE_DELIVERY_ID_TAG,
   attemptsMax: RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
+  decodeGrace: RECEIVE_RESPONSE_DECODE_GRACE_TAG,
+  asideBlocksKey: RECEIVE_RESPONSE_ASIDE_BLOCKS_KEY_TAG,
   fencingScope: RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
   originalName: RECEIVE_RESPONSE_ORIGINAL_NAME_TAG,
   topicId: RECEIVE_RESPONSE_TOPIC_ID_TAG,
@@ -91,15 +97,24 @@ const SETTLED: ResponseTags = {
   lostCount: SETTLE_RESPONSE_LOST_COUNT_TAG,
 };
 
+/** What a response says about the group. */
+interface GroupRules {
+  /** The group's number of attempts, or 0 from a server before 0.10.0. */
+  attemptsMax: number;
+  decodeGraceMs: number;
+  asideBlocksKey: boolean;
+  hasTotalOrder: boolean;
+  topicId: number;
+}
+
 export interface GroupRecord {
   readonly record: { readonly offset: bigint };
   readonly received: Received;
   readonly attempt: number;
-  /** The group's number of attempts, or 0 from a server before 0.10.0. */
-  attemptsMax: number;
-  hasTotalOrder: boolean;
-  topicId: number;
+  readonly rules: Readonly<GroupRules>;
   readonly idempotencyKey: string;
+  /** Caches the result of `laneOf`. */
+  lane: string | undefined;
 }
 
 /** The calls of a member with `fetch`. */
@@ -195,9 +210,13 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
   let deliveryId = 0n;
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
   let lostCount = 0;
-  let attemptsMax = 0;
-  let topicId = 0;
-  let hasTotalOrder = false;
+  const rules: GroupRules = {
+    attemptsMax: 0,
+    decodeGraceMs: 0,
+    asideBlocksKey: false,
+    hasTotalOrder: false,
+    topicId: 0,
+  };
   const field = new FieldCursor();
   field.reset(answer);
   while (field.next()) {
@@ -206,17 +225,15 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
     else if (field.tag === tags.deliveryId) deliveryId = int64At(answer, field);
     else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
     else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
-    else if (field.tag === tags.attemptsMax) attemptsMax = field.safeInteger();
-    else if (field.tag === tags.topicId) topicId = field.safeInteger();
-    else if (field.tag === tags.fencingScope) hasTotalOrder = true;
+    else if (field.tag === tags.attemptsMax) rules.attemptsMax = field.safeInteger();
+    else if (field.tag === tags.topicId) rules.topicId = field.safeInteger();
+    else if (field.tag === tags.fencingScope) rules.hasTotalOrder = true;
+    else if (field.tag === tags.decodeGrace)
+      rules.decodeGraceMs = lengthOf(decodeDuration(content()));
+    else if (field.tag === tags.asideBlocksKey) rules.asideBlocksKey = field.safeInteger() !== 0;
     else if (field.tag === tags.originalName) name = new TextDecoder().decode(content());
   }
-  const records = messages.map((message) => decodeRecord(message, name, partition));
-  for (const one of records) {
-    one.attemptsMax = attemptsMax;
-    one.topicId = topicId;
-    one.hasTotalOrder = hasTotalOrder;
-  }
+  const records = messages.map((message) => decodeRecord(message, name, partition, rules));
   return { records, deliveryId, leaseEndsAfter, lostCount };
 }
 
@@ -224,6 +241,7 @@ function decodeRecord(
   message: Uint8Array,
   topic: string,
   partition: number | undefined,
+  rules: GroupRules,
 ): GroupRecord {
   const record = new ConsumedRecord();
   let attempt = 0;
@@ -237,9 +255,8 @@ function decodeRecord(
     record: { offset: BigInt(record.offset) },
     received: new Received(record, partition),
     attempt,
-    attemptsMax: 0,
-    hasTotalOrder: false,
-    topicId: 0,
+    rules,
+    lane: undefined,
     idempotencyKey: idempotencyKeyOf(topic, record),
   };
 }

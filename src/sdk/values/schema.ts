@@ -17,6 +17,9 @@ const UTF8 = new TextDecoder("utf-8", { fatal: true });
 /** A message shows this many issues. */
 const SHOWN_MAX = 3;
 
+/** The issues of a value that no schema can match. */
+export const NOT_JSON: readonly SchemaIssue[] = [{ message: "The value is not valid JSON" }];
+
 /** @throws {SchemaError} unless the record is a tombstone or its value matches, and JSON does not change it */
 export async function checkParts(schema: Schema, parts: RecordParts): Promise<void> {
   if (parts.isDeletion) return;
@@ -67,10 +70,18 @@ export async function checked(schema: Schema, record: AnyRecord): Promise<AnyRec
 }
 
 /** Gives a record that was read its `data`. @returns the error if it does not match */
-export async function addData(schema: Schema, record: LogRecord): Promise<SchemaError | undefined> {
+export async function addData(
+  schema: Schema,
+  record: LogRecord,
+  what?: string,
+): Promise<SchemaError | undefined> {
   const result = record.isDeletion ? undefined : await validate(schema, record.value);
   if (result?.issues) {
-    return schemaError(`Cannot read the record at offset ${record.offset}`, result.issues, record);
+    return schemaError(
+      what ?? `Cannot read the record at offset ${record.offset}`,
+      result.issues,
+      record,
+    );
   }
   // It is not enumerable, so that the record can be copied and appended.
   Object.defineProperty(record, "data", {
@@ -107,7 +118,7 @@ function validate(
   try {
     value = JSON.parse(typeof json === "string" ? json : UTF8.decode(json));
   } catch {
-    return { issues: [{ message: "The value is not valid JSON" }] };
+    return { issues: NOT_JSON };
   }
   return schema["~standard"].validate(value);
 }

@@ -2772,6 +2772,7 @@ type ReceiveResponse struct {
 	MaxAttempts           uint32                 `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	OriginalName          string                 `protobuf:"bytes,12,opt,name=original_name,json=originalName,proto3" json:"original_name,omitempty"`
 	DecodeGrace           *durationpb.Duration   `protobuf:"bytes,13,opt,name=decode_grace,json=decodeGrace,proto3" json:"decode_grace,omitempty"`
+	AsideBlocksKey        bool                   `protobuf:"varint,14,opt,name=aside_blocks_key,json=asideBlocksKey,proto3" json:"aside_blocks_key,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -2895,6 +2896,13 @@ func (x *ReceiveResponse) GetDecodeGrace() *durationpb.Duration {
 		return x.DecodeGrace
 	}
 	return nil
+}
+
+func (x *ReceiveResponse) GetAsideBlocksKey() bool {
+	if x != nil {
+		return x.AsideBlocksKey
+	}
+	return false
 }
 
 type SettleRequest struct {
@@ -6069,7 +6077,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xcf\x04\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xf9\x04\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ReceivedRecordR\arecords\x12\x1f\n" +
 	"\vdelivery_id\x18\x02 \x01(\x04R\n" +
@@ -6087,7 +6095,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x15renewedLeaseEndsAfter\x12!\n" +
 	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\x12#\n" +
 	"\roriginal_name\x18\f \x01(\tR\foriginalName\x12<\n" +
-	"\fdecode_grace\x18\r \x01(\v2\x19.google.protobuf.DurationR\vdecodeGrace\"\xc4\x01\n" +
+	"\fdecode_grace\x18\r \x01(\v2\x19.google.protobuf.DurationR\vdecodeGrace\x12(\n" +
+	"\x10aside_blocks_key\x18\x0e \x01(\bR\x0easideBlocksKey\"\xc4\x01\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +

@@ -1,28 +1,20 @@
 // Generated from src/sdk/groups/attempts.ts by "npm run generate". Do not edit.
-/** Calls the handler of a worker: it validates the records, applies middleware and time limits, commits, and logs the failures. */
+/** Calls the handler of a worker: it validates the records, applies middleware and time limits, and commits. */
 import { onAbort } from "../../base/abortable.js";
 import { deferred } from "../../base/deferred.js";
 import { pauseUnlessAborted } from "../../base/pause.js";
 import { DAY_MS, printDuration } from "../../base/units.js";
 import { OUTCOME } from "../../client-core/group-member.js";
 import { invalid, toMs } from "../input.js";
-import { report } from "../logging.js";
 import { conflictBackoff, isConflict } from "../transactions/commit.js";
 import { Staging } from "../transactions/staging.js";
-import { addData } from "../values/schema.js";
-import { failureReason } from "./failure-reason.js";
-import { isPermanent } from "./permanent-error.js";
+import { addData, NOT_JSON } from "../values/schema.js";
+import { Failures } from "./failures.js";
+import { BlockedKeys, COMMITTED, DONE, failure, RELEASED } from "./results.js";
 /** The server refuses a longer delay, and with it the member's whole call. */
 const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
 /** A canceled handler has this long to end. Then the worker continues without it. */
 const GRACE_MS = 1_000;
-/** A transaction has settled the record. Only its identity distinguishes it from `DONE`. */
-export const COMMITTED = { outcome: OUTCOME.done };
-const DONE = { outcome: OUTCOME.done };
-const RELEASED = { outcome: OUTCOME.released };
-function failure(error) {
-    return { outcome: isPermanent(error) ? OUTCOME.setAside : OUTCOME.failed, error };
-}
 /** Reads the argument of `retryAfter`. @throws {TypeError} */
 export function toRetryDelayMs(delay) {
     const delayMs = Math.ceil(toMs(delay, "the delay"));
@@ -34,6 +26,7 @@ export class Attempts {
     call;
     group;
     settings;
+    failures;
     #handle;
     /** The functions that cancel the handlers and commits in progress. */
     #cancels = new Set();
@@ -44,6 +37,7 @@ export class Attempts {
         this.call = call;
         this.group = group;
         this.settings = settings;
+        this.failures = new Failures(call, group);
         this.#handle = handle;
         this.#conflicts = conflictBackoff(call.log.calls.random);
     }
@@ -65,25 +59,27 @@ export class Attempts {
             : this.#runInTime(records, lease.ended));
         if (lease.ended.aborted) {
             for (const one of records)
-                this.#log("warn", one, "has lost its lease");
+                this.failures.log("warn", one, "has lost its lease");
             return undefined;
         }
-        if (used && results.some((result, at) => at < used.jobCount && "error" in result)) {
-            const error = await this.#untilInterrupted((signal) => used.staging.checkReads(signal));
-            if (error)
-                results.fill(await this.#afterError(records, error), 0, used.jobCount);
-        }
-        const ordered = this.#inKeyOrder(records, results);
         if (used === undefined)
-            return ordered;
+            return results;
+        const { staging, places } = used;
+        if (places.some((at) => "error" in results[at])) {
+            const error = await this.#untilInterrupted((signal) => staging.checkReads(signal));
+            if (error)
+                return fill(results, places, await this.#afterError(records, error));
+        }
+        const blocked = new BlockedKeys();
+        const ordered = records.map((one, at) => blocked.inOrder(one, results[at]));
         const done = records.filter((_, at) => ordered[at] === DONE);
         if (done.length === 0 || this.#isInterrupted)
             return ordered.map((one) => (one === DONE ? RELEASED : one));
+        if (done.length === places.length)
+            return fill(ordered, places, await this.#commit(done, staging, lease));
         // If only some jobs are done, they run again, because the outputs may stem from one that has failed. If they were
         // released instead, the server would not count a failure behind them, and would deliver the same batch forever.
-        const ofDone = await (done.length === used.jobCount
-            ? this.#commit(done, used.staging, lease)
-            : this.attempt(done, lease));
+        const ofDone = await this.attempt(done, lease);
         return ofDone && ordered.map((one) => (one === DONE ? (ofDone.shift() ?? RELEASED) : one));
     }
     /**
@@ -93,17 +89,15 @@ export class Attempts {
     async #commit(records, staging, lease) {
         const first = records[0];
         const offsets = records.map(({ received }) => received.offset);
-        const settlement = { ...lease, offsets, group: this.group, topicId: first.topicId };
-        let result = COMMITTED;
+        const settlement = { ...lease, offsets, group: this.group, topicId: first.rules.topicId };
         try {
             await this.#untilInterrupted((signal) => staging.commit(signal, settlement));
             this.#conflicts.relax();
+            return COMMITTED;
         }
         catch (thrown) {
-            result = await this.#afterError(records, thrown);
+            return await this.#afterError(records, thrown);
         }
-        const results = records.map(() => result);
-        return "error" in result ? this.#inKeyOrder(records, results) : results;
     }
     #untilInterrupted(work) {
         const canceled = new AbortController();
@@ -117,13 +111,13 @@ export class Attempts {
         const isTooLate = reason === "CONDITION_EXPIRED" || reason === "COMMIT_UNKNOWN";
         if (reason === "LEASE_LOST") {
             for (const one of records)
-                this.#log("warn", one, "has lost its lease");
+                this.failures.log("warn", one, "has lost its lease");
             return RELEASED;
         }
         if (isRetryable || isTooLate || this.#isInterrupted)
-            this.#log("warn", records[0], `is released: ${message}`, thrown);
+            this.failures.log("warn", records[0], `is released: ${message}`, thrown);
         else if (!isConflict(thrown))
-            return failure(thrown);
+            return failure(thrown, records.length);
         return await this.#backOff();
     }
     /**
@@ -139,23 +133,6 @@ export class Attempts {
         this.#pausedCount -= 1;
         return RELEASED;
     }
-    /** Releases the records that follow an unfinished one of their key, and logs the failures. */
-    #inKeyOrder(records, results) {
-        if (results.every((result) => result === DONE))
-            return results;
-        const waitingKeys = new Set();
-        return records.map((one, at) => {
-            const key = one.hasTotalOrder ? "all" : one.received.key.join();
-            const result = results[at] ?? RELEASED;
-            const isBehind = waitingKeys.has(key);
-            // Its failure is still reported. The server counts it only if the group has no order.
-            if (isBehind && (result === DONE || result.outcome === OUTCOME.setAside))
-                return RELEASED;
-            if (result !== DONE && key !== "")
-                waitingKeys.add(key);
-            return "error" in result ? this.#explain(one, result, isBehind) : result;
-        });
-    }
     /** What a handler does after it was canceled does not count, because it may return with its work unfinished. */
     async #runInTime(records, leaseEnded) {
         const { clock } = this.call.log.calls;
@@ -165,7 +142,7 @@ export class Attempts {
         const cleanups = [onAbort(leaseEnded, () => canceled.abort())];
         let imposed;
         const abandon = () => {
-            this.#log("warn", records[0], "was canceled, but its handler still runs");
+            this.failures.log("warn", records[0], "was canceled, but its handler still runs");
             abandoned.resolve({ results: [] });
         };
         const cancel = (reason, result) => {
@@ -180,7 +157,7 @@ export class Attempts {
                 const message = `The handler exceeded its time limit of ${printDuration(handlerMs)}`;
                 // The stack of a timer would explain nothing.
                 const error = Object.assign(new Error(message), { name: "TimeoutError", stack: message });
-                cancel(error, failure(error));
+                cancel(error, failure(error, records.length));
             };
             cleanups.push(clock.schedule(handlerMs, onLate));
         }
@@ -191,20 +168,23 @@ export class Attempts {
             cleanup();
         return imposed ? { results: imposed } : run;
     }
-    /** The handler gets the records before the first one that does not match the schema. */
+    /** The handler gets neither the records that do not match the schema, nor the later ones of their keys. */
     async #run(records, signal) {
         const { log, schema, sender } = this.call;
         const results = [];
         const jobs = [];
         const transaction = new Staging(log, signal);
-        for (const { received: record, attempt, idempotencyKey } of records) {
-            const refusal = schema &&
-                (await addData(schema, record).then(
-                // Another attempt would find the same value.
-                (error) => error && { outcome: OUTCOME.setAside, error }, failure));
+        const places = [];
+        const blocked = new BlockedKeys();
+        for (const one of records) {
+            const { received: record, attempt, idempotencyKey } = one;
+            const refusal = blocked.has(one) ? RELEASED : schema && (await decode(schema, record));
             const at = results.push(refusal ?? DONE) - 1;
-            if (refusal)
-                break;
+            if (refusal) {
+                blocked.add(one);
+                continue;
+            }
+            places.push(at);
             const retryAfter = (delay) => {
                 results[at] = { ...RELEASED, delayMs: toRetryDelayMs(delay) };
             };
@@ -213,8 +193,7 @@ export class Attempts {
             };
             jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail, transaction });
         }
-        const { length } = jobs;
-        if (length === 0)
+        if (jobs.length === 0)
             return { results };
         const { aroundHandler } = log.host;
         const handle = () => this.#handle(jobs, { signal, transaction });
@@ -230,34 +209,28 @@ export class Attempts {
         }
         catch (thrown) {
             transaction.end();
-            results.fill(failure(thrown), 0, length);
+            fill(results, places, failure(thrown, places.length));
         }
         if (!transaction.isUsed)
             return { results };
-        return { results, used: { staging: transaction, jobCount: length } };
+        return { results, used: { staging: transaction, places } };
     }
-    /** Logs a failure, unless its record is behind another one. @returns it with its reason */
-    #explain(one, { outcome, error }, isBehind) {
-        const isOldServer = one.attemptsMax === 0;
-        const reason = failureReason(error, isOldServer);
-        const [summary = ""] = reason.split("\n");
-        if (isBehind)
-            return { outcome, reason: summary };
-        if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= one.attemptsMax)) {
-            this.#log("error", one, `failed, and the record becomes a dead letter: ${reason}`, error);
-        }
-        else
-            this.#log("warn", one, `failed: ${summary}`, error);
-        // The paths in a stack would make a simulation depend on its machine.
-        return { outcome, reason: this.call.log.host.process ? reason : summary };
+}
+function fill(results, places, result) {
+    for (const at of places)
+        results[at] = result;
+    return results;
+}
+/** Gives a record its `data`. @returns its result if that is impossible */
+async function decode(schema, record) {
+    try {
+        // Without the offset, equal failures have equal reasons.
+        const error = await addData(schema, record, "Cannot decode the record");
+        if (error?.issues === NOT_JSON)
+            return { outcome: OUTCOME.setAside, error };
+        return error && { outcome: OUTCOME.failed, error, isUnknown: true };
     }
-    #log(level, one, what, error) {
-        const { group, call } = this;
-        const { attempt, received } = one;
-        const { offset, partition } = received;
-        const topic = call.sender.topic.name;
-        const place = `${partition === undefined ? "" : `partition ${partition}, `}offset ${offset}`;
-        const text = `topic ${topic}, group ${group}, ${place}: attempt ${attempt} ${what}`;
-        report(call.log, level, text, { topic, group, partition, offset, attempt, error });
+    catch (thrown) {
+        return failure(thrown);
     }
 }

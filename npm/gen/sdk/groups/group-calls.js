@@ -10,6 +10,8 @@ const RECEIVED = {
     records: /* RECEIVE_RESPONSE_RECORDS_TAG */ 0x0a,
     deliveryId: /* RECEIVE_RESPONSE_DELIVERY_ID_TAG */ 0x10,
     attemptsMax: /* RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG */ 0x58,
+    decodeGrace: /* RECEIVE_RESPONSE_DECODE_GRACE_TAG */ 0x6a,
+    asideBlocksKey: /* RECEIVE_RESPONSE_ASIDE_BLOCKS_KEY_TAG */ 0x70,
     fencingScope: /* RECEIVE_RESPONSE_FENCING_SCOPE_TAG */ 0x2a,
     originalName: /* RECEIVE_RESPONSE_ORIGINAL_NAME_TAG */ 0x62,
     topicId: /* RECEIVE_RESPONSE_TOPIC_ID_TAG */ 0x48,
@@ -104,9 +106,13 @@ function decodeAnswer(answer, tags, topic) {
     let deliveryId = 0n;
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
     let lostCount = 0;
-    let attemptsMax = 0;
-    let topicId = 0;
-    let hasTotalOrder = false;
+    const rules = {
+        attemptsMax: 0,
+        decodeGraceMs: 0,
+        asideBlocksKey: false,
+        hasTotalOrder: false,
+        topicId: 0,
+    };
     const field = new FieldCursor();
     field.reset(answer);
     while (field.next()) {
@@ -120,23 +126,22 @@ function decodeAnswer(answer, tags, topic) {
         else if (field.tag === tags.lostCount)
             lostCount = field.safeInteger();
         else if (field.tag === tags.attemptsMax)
-            attemptsMax = field.safeInteger();
+            rules.attemptsMax = field.safeInteger();
         else if (field.tag === tags.topicId)
-            topicId = field.safeInteger();
+            rules.topicId = field.safeInteger();
         else if (field.tag === tags.fencingScope)
-            hasTotalOrder = true;
+            rules.hasTotalOrder = true;
+        else if (field.tag === tags.decodeGrace)
+            rules.decodeGraceMs = lengthOf(decodeDuration(content()));
+        else if (field.tag === tags.asideBlocksKey)
+            rules.asideBlocksKey = field.safeInteger() !== 0;
         else if (field.tag === tags.originalName)
             name = new TextDecoder().decode(content());
     }
-    const records = messages.map((message) => decodeRecord(message, name, partition));
-    for (const one of records) {
-        one.attemptsMax = attemptsMax;
-        one.topicId = topicId;
-        one.hasTotalOrder = hasTotalOrder;
-    }
+    const records = messages.map((message) => decodeRecord(message, name, partition, rules));
     return { records, deliveryId, leaseEndsAfter, lostCount };
 }
-function decodeRecord(message, topic, partition) {
+function decodeRecord(message, topic, partition, rules) {
     const record = new ConsumedRecord();
     let attempt = 0;
     const field = new FieldCursor();
@@ -151,9 +156,8 @@ function decodeRecord(message, topic, partition) {
         record: { offset: BigInt(record.offset) },
         received: new Received(record, partition),
         attempt,
-        attemptsMax: 0,
-        hasTotalOrder: false,
-        topicId: 0,
+        rules,
+        lane: undefined,
         idempotencyKey: idempotencyKeyOf(topic, record),
     };
 }

@@ -1,12 +1,17 @@
 // Generated from src/sdk/groups/group.ts by "npm run generate". Do not edit.
 import { onAbort } from "../../base/abortable.js";
+import { parsePartitionName } from "../../base/partitions.js";
 import { Serial } from "../../base/serial.js";
-import { groupMember, OUTCOME, } from "../../client-core/group-member.js";
+import { DeliverySize } from "../../client-core/delivery-size.js";
+import { groupMember, newMemberName } from "../../client-core/group-member.js";
 import { runPartitions } from "../../client-core/group-scheduler.js";
+import { GroupStops } from "../../client-core/group-stops.js";
 import { isUnavailable } from "../../client-core/servers.js";
 import { readStart } from "../arguments.js";
+import { report } from "../logging.js";
 import { warnOfLimit, withRetries } from "../transport/retry.js";
-import { Attempts, COMMITTED } from "./attempts.js";
+import { Attempts } from "./attempts.js";
+import { work } from "./delivery-work.js";
 import { createGroup, groupCalls } from "./group-calls.js";
 import { readRunOptions } from "./run-options.js";
 /**
@@ -17,11 +22,6 @@ const WAIT_MS = 10_000;
 const ANSWER_MS = 10_000;
 /** A worker that has never had a response retries timeouts for this long. After that, its address is probably wrong. */
 const START_MS = 60_000;
-/** A member takes more records at once as long as it is done with them in this time. */
-const QUICK_MS = 50;
-/** What it has not begun after so long goes back, so that no record waits for the work on another one. */
-const SLOW_MS = 200;
-const AT_ONCE_MAX = 100;
 /** `Group.run` and `Group.runBatches`. @throws {LogError} when it cannot go on @throws {TypeError} */
 export async function run(call, group, handle, isBatch) {
     const settings = readRunOptions(call, isBatch);
@@ -79,20 +79,25 @@ async function runMembers(attempts, options) {
     const failed = new AbortController();
     const signal = AbortSignal.any([stopping, failed.signal]);
     const turns = hasFewConnections(calls.urls) ? new Serial() : undefined;
-    const members = Array.from({ length: concurrency }, () => runMember(attempts, signal, turns).catch((error) => failed.abort(error)));
+    const common = memberOptions(attempts, signal);
+    const name = newMemberName(common.owner);
+    const members = Array.from({ length: concurrency }, (_, at) => {
+        const member = groupMember({ ...common, member: `${name}-${at + 1}` });
+        return runMember(newWorker(attempts, signal), member, turns).catch((error) => failed.abort(error));
+    });
     await Promise.all(members);
     if (!failed.signal.aborted)
         return;
     const { reason } = failed.signal;
     if (calls.failureOf(reason).reason !== "PARTITION_REQUIRED")
         throw reason;
-    const worker = new Worker(attempts, stopping);
+    const worker = newWorker(attempts, stopping);
     await runPartitions({
         ...memberOptions(attempts, stopping),
         concurrency,
         limit,
-        recordsMax: () => worker.atOnce,
-        work: (member, delivery) => worker.work(member, delivery),
+        recordsMax: () => worker.size.count,
+        work: (member, delivery) => work(worker, member, delivery),
         onUnavailable(partitions) {
             for (const { partition, error } of partitions)
                 options.onUnavailable?.(partition, error);
@@ -111,93 +116,8 @@ function hasFewConnections(urls) {
     const isPage = Reflect.get(globalThis, "location") !== undefined;
     return isPage && urls.some((url) => url.startsWith("http:"));
 }
-/** Works on the deliveries of one or more members, and adapts their size to the speed of the handler. */
-class Worker {
-    #atOnce = 1;
-    #attempts;
-    #stopping;
-    constructor(attempts, stopping) {
-        this.#attempts = attempts;
-        this.#stopping = stopping;
-    }
-    /** How many records to ask for. */
-    get atOnce() {
-        return this.#attempts.settings.batchSize ?? this.#atOnce;
-    }
-    async work(member, delivery) {
-        const { clock } = this.#attempts.call.log.calls;
-        const startMs = clock.monotonicMs();
-        await member.whileLeased(delivery, (leaseEnded) => this.#attempt(member, delivery, leaseEnded));
-        const tookMs = clock.monotonicMs() - startMs;
-        if (tookMs < QUICK_MS)
-            this.#atOnce = Math.min(this.#atOnce * 2, AT_ONCE_MAX);
-        else if (tookMs > SLOW_MS)
-            this.#atOnce = Math.ceil(this.#atOnce / 2);
-    }
-    async #attempt(member, delivery, leaseEnded) {
-        const { clock } = this.#attempts.call.log.calls;
-        const { batchSize = 1, limit } = this.#attempts.settings;
-        const startMs = clock.monotonicMs();
-        const { records } = delivery;
-        let begun = 0;
-        let end = records.length;
-        /** Gives back the records that were not begun. */
-        const release = () => {
-            const offsets = records.slice(begun, end).map(({ record }) => record.offset);
-            end = begun;
-            member.settle(delivery, offsets, OUTCOME.released);
-        };
-        /** The records that are done, and that no transaction has settled. */
-        const earlierOffsets = [];
-        const lease = {
-            name: member.topic,
-            deliveryId: delivery.id,
-            earlierOffsets,
-            ended: leaseEnded,
-        };
-        let flushed;
-        const cancel = clock.schedule(SLOW_MS, () => {
-            release();
-            flushed = member.flush();
-        });
-        try {
-            while (begun < end) {
-                // A handler that computes holds up the timer.
-                if (this.#stopping.aborted || clock.monotonicMs() - startMs > SLOW_MS)
-                    return release();
-                const wanted = Math.min(batchSize, end - begun);
-                const taken = records.slice(begun, begun + (limit?.take(member, wanted) ?? wanted));
-                if (taken[0] === undefined)
-                    return release();
-                begun += taken.length;
-                if (begun === end)
-                    limit?.cancel(member);
-                delivery.openOffset = taken[0].record.offset;
-                const results = await this.#attempts.attempt(taken, lease);
-                if (results === undefined)
-                    return;
-                if (results.includes(COMMITTED)) {
-                    member.forgetDone(delivery);
-                    earlierOffsets.length = 0;
-                }
-                for (const [at, result] of results.entries()) {
-                    if (result === COMMITTED)
-                        continue;
-                    const { record, received } = taken[at];
-                    member.settle(delivery, [record.offset], result.outcome, result.reason, result.delayMs);
-                    if (result.outcome === OUTCOME.done)
-                        earlierOffsets.push(received.offset);
-                }
-                // Later records of its key must wait for it.
-                if (results.some(({ outcome }) => outcome !== OUTCOME.done))
-                    return release();
-            }
-        }
-        finally {
-            cancel();
-            await flushed;
-        }
-    }
+function newWorker(attempts, stopping) {
+    return { attempts, stopping, size: new DeliverySize(attempts.settings.batchSize) };
 }
 function memberOptions({ call: { log, sender }, group }, signal) {
     const { calls, waitsForServer } = log;
@@ -217,18 +137,22 @@ function memberOptions({ call: { log, sender }, group }, signal) {
         waitsForServer,
         mayBeFailover: failoverTest(calls),
         onLost: warnOfLimit,
+        stops: new GroupStops((name, error) => {
+            const text = `${error.message}. The worker waits until then. To list them, run: proglog group dead-letters ${topic} ${group}`;
+            const partition = parsePartitionName(name)?.partition;
+            report(log, "error", text, { topic, group, partition, error });
+        }),
     };
 }
 /**
  * One member: works on one record after the other.
  * @param turns of the members, if only one at a time may wait for records: the others' calls would wait for it
  */
-async function runMember(attempts, stopping, turns) {
-    const member = groupMember(memberOptions(attempts, stopping));
-    const worker = new Worker(attempts, stopping);
+async function runMember(worker, member, turns) {
+    const { attempts, size, stopping } = worker;
     const { limit } = attempts.settings;
     const receive = async () => {
-        const wanted = limit ? await limit.reserve(member, worker.atOnce, stopping) : worker.atOnce;
+        const wanted = limit ? await limit.reserve(member, size.count, stopping) : size.count;
         return stopping.aborted ? undefined : await member.receive(wanted, WAIT_MS);
     };
     try {
@@ -237,7 +161,7 @@ async function runMember(attempts, stopping, turns) {
                 await member.flush();
             const delivery = await (turns === undefined ? receive() : turns.run(receive));
             if (delivery !== undefined)
-                await worker.work(member, delivery);
+                await work(worker, member, delivery);
         }
     }
     catch (thrown) {

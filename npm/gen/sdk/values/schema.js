@@ -6,6 +6,8 @@ import { partsOf } from "./values.js";
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 /** A message shows this many issues. */
 const SHOWN_MAX = 3;
+/** The issues of a value that no schema can match. */
+export const NOT_JSON = [{ message: "The value is not valid JSON" }];
 /** @throws {SchemaError} unless the record is a tombstone or its value matches, and JSON does not change it */
 export async function checkParts(schema, parts) {
     if (parts.isDeletion)
@@ -59,10 +61,10 @@ export async function checked(schema, record) {
     return isValue ? value : { ...record, ...options, value };
 }
 /** Gives a record that was read its `data`. @returns the error if it does not match */
-export async function addData(schema, record) {
+export async function addData(schema, record, what) {
     const result = record.isDeletion ? undefined : await validate(schema, record.value);
     if (result?.issues) {
-        return schemaError(`Cannot read the record at offset ${record.offset}`, result.issues, record);
+        return schemaError(what ?? `Cannot read the record at offset ${record.offset}`, result.issues, record);
     }
     // It is not enumerable, so that the record can be copied and appended.
     Object.defineProperty(record, "data", {
@@ -95,7 +97,7 @@ function validate(schema, json) {
         value = JSON.parse(typeof json === "string" ? json : UTF8.decode(json));
     }
     catch {
-        return { issues: [{ message: "The value is not valid JSON" }] };
+        return { issues: NOT_JSON };
     }
     return schema["~standard"].validate(value);
 }

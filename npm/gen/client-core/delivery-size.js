@@ -1,0 +1,30 @@
+// Generated from src/client-core/delivery-size.ts by "npm run generate". Do not edit.
+/** A worker asks for more records at once as long as it is done with them in this time. */
+const QUICK_MS = 50;
+/** It releases the records that it has not begun after this time, so that they do not wait for a slow one. */
+export const SLOW_MS = 200;
+const RECORDS_MAX = 100;
+/**
+ * Adapts the number of records that a worker asks for. A wasted record lowers it by more than a processed one raises it,
+ * so that fewer records are wasted than processed, however the keys and the failures are distributed.
+ */
+export class DeliverySize {
+    #batchSize;
+    #size;
+    /** @param batchSize the choice of a batch handler, which does not depend on its speed */
+    constructor(batchSize) {
+        this.#batchSize = batchSize;
+        this.#size = batchSize ?? 1;
+    }
+    get count() {
+        return Math.floor(this.#size);
+    }
+    adapt({ done, failed, wasted }, tookMs) {
+        let size = this.#size - 2 * wasted;
+        if (this.#batchSize !== undefined || tookMs < QUICK_MS)
+            size += done + failed / 4;
+        else if (tookMs > SLOW_MS)
+            size /= 2;
+        this.#size = Math.max(1, Math.min(size, this.#batchSize ?? RECORDS_MAX));
+    }
+}

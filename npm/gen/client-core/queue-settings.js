@@ -1,0 +1,49 @@
+// Generated from src/client-core/queue-settings.ts by "npm run generate". Do not edit.
+/** The settings of a job queue, for `createQueue` and `proglog queue create`. */
+import { retriesLastMs } from "../base/retries.js";
+import { printDuration } from "../base/units.js";
+export const QUEUE_RETRY_DELAY_MS = 1_000;
+/** Jobs that await a retry count as open, and at the limit the group delivers no new ones. */
+export const QUEUE_OPEN_RECORDS_MAX = 10_000;
+export const QUEUE_DECODE_GRACE_MS = 15 * 60_000;
+export const AFTER_DEAD_LETTER = ["continue", "block"];
+/** Whether a server may have refused to create a group because its version or its feature level lacks a setting. */
+export function mayLackSetting({ reason }) {
+    return ["FEATURE_LEVEL_LOW", "FIELD_UNKNOWN", "MESSAGE_INVALID"].includes(reason ?? "");
+}
+/** Returns a warning if an existing group differs from the request. Longer retries are no difference. */
+export function groupWarning(topic, group, wanted, found) {
+    const [facts, flags] = [[], []];
+    const lastMs = retriesLastMs(found.retryDelayMs, found.attemptsMax);
+    if (lastMs < wanted.retryForMs) {
+        facts.push(`its retries last only ${printDuration(lastMs)}`);
+        if (found.retryDelayMs === 0)
+            flags.push(`--retry-delay ${print(QUEUE_RETRY_DELAY_MS)}`);
+        flags.push(`--retry-for ${print(wanted.retryForMs)}`);
+    }
+    for (const [choice, flag, note = ""] of [
+        ["continues", "continue-past-aside"],
+        ["leaseMs", "lease"],
+        ["decodeGraceMs", "decode-grace", " (a setting of feature level 18)"],
+        ["holdsRetention", "holds-retention"],
+    ]) {
+        const [asked, kept = 0] = [wanted[choice], found[choice]];
+        if (asked === undefined || asked === kept)
+            continue;
+        facts.push(`its ${flag} is ${print(kept)}${note}`);
+        flags.push(`--${flag} ${print(asked)}`);
+    }
+    if (flags.length === 0)
+        return undefined;
+    return `the group ${group} of topic ${topic} exists, and ${facts.join(", and ")}. To change that, run: proglog group update ${topic} ${group} ${flags.join(" ")}`;
+}
+export function retentionWarning(topic, wantedMs, foundMs) {
+    if (wantedMs === foundMs)
+        return undefined;
+    return `the topic ${topic} exists, and its retention is ${foundMs === 0 ? "unlimited" : print(foundMs)}. To change that, run: proglog topic update ${topic} --retention-age ${print(wantedMs)}`;
+}
+function print(value) {
+    if (typeof value === "number")
+        return printDuration(value);
+    return value ? "on" : "off";
+}

@@ -1,0 +1,12 @@
+// Generated from src/sdk/groups/handler-errors.ts by "npm run generate". Do not edit.
+/** Throw it from a handler if another attempt cannot succeed. The record then becomes a dead letter at once. */
+export declare class PermanentError extends Error {
+    readonly name: string;
+}
+/**
+ * Throw it from a handler that does not know the kind of its job, to leave the job to a newer worker. While the job is
+ * younger than the group's `decodeGrace`, it is postponed without using an attempt. After that, the attempt fails.
+ */
+export declare class UnknownJobError extends Error {
+    readonly name: string;
+}

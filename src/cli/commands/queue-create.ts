@@ -1,0 +1,150 @@
+import { create } from "@bufbuild/protobuf";
+import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import { Code } from "@connectrpc/connect";
+import { TOPIC_SETTINGS as TOPIC_DEFINITIONS } from "../../base/setting-definitions.ts";
+import { DAY_MS, printDuration } from "../../base/units.ts";
+import {
+  AFTER_DEAD_LETTER,
+  groupWarning,
+  mayLackSetting,
+  QUEUE_DECODE_GRACE_MS,
+  QUEUE_OPEN_RECORDS_MAX,
+  QUEUE_RETRY_DELAY_MS,
+  retentionWarning,
+} from "../../client-core/queue-settings.ts";
+import {
+  GroupSchema,
+  type GroupSettings,
+  GroupSettingsSchema,
+} from "../../gen/proglog/v1/group_service_pb.ts";
+import { choice, duration } from "../../server/setting-types.ts";
+import { failureOf } from "../client/failure.ts";
+import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
+import { getTopic } from "../partitions.ts";
+import { plural, protoJson } from "../results.ts";
+import {
+  attemptsToLast,
+  describeRetries,
+  firstDelayMsOf,
+  RETRY_FOR_FLAG,
+  readRetryFor,
+} from "../retries.ts";
+import { serverCommand } from "../server-connection.ts";
+import { GROUP_SETTINGS, TOPIC_SETTINGS } from "../settings.ts";
+import { getGroup } from "./group.ts";
+
+const POLICY = choice(...AFTER_DEAD_LETTER);
+
+export const QUEUE_CREATE: Command = serverCommand({
+  words: ["queue", "create"],
+  summary: "Create a job queue: a topic, and a consumer group that retries for a day.",
+  examples: {
+    "proglog queue create orders mailer --after-dead-letter continue":
+      "Create the topic and the group, unless they exist.",
+    "proglog queue create orders mailer --retry-for 7d --partitions 4":
+      "Retry a failed job for a week, and spread the jobs over four partitions.",
+  },
+  arguments: [
+    { name: "TOPIC", help: "Topic that holds the jobs." },
+    { name: "GROUP", help: "Consumer group that processes them." },
+  ],
+  flags: [
+    flag(
+      "--after-dead-letter continue|block",
+      "Whether the later jobs of a dead letter's key run, or wait until it is retried or skipped.",
+      { type: POLICY, fallback: "block" },
+    ),
+    { ...RETRY_FOR_FLAG, fallback: printDuration(DAY_MS) },
+    ...GROUP_SETTINGS.flags.filter(({ name }) => name === "lease"),
+    ...GROUP_SETTINGS.flags
+      .filter(({ name }) => name === "decode-grace")
+      .map((one) => ({ ...one, fallback: printDuration(QUEUE_DECODE_GRACE_MS) })),
+    flag(
+      "--retention DURATION",
+      "Remove finished jobs that are older than this. An unfinished job or a dead letter is kept, and with it the later jobs of its partition. By default, all jobs are kept.",
+    ),
+    ...TOPIC_SETTINGS.flags.filter(({ name }) => name === "partitions"),
+    OUTPUT_FLAG,
+  ],
+  details: [
+    "The command creates only what is missing, so any number of processes can run it at every start. It never changes an existing topic or group, but warns if they differ from the flags, or if the group's retries are shorter.",
+    `The group starts at the oldest record, with --retry-delay ${printDuration(QUEUE_RETRY_DELAY_MS)} and --max-open-records ${QUEUE_OPEN_RECORDS_MAX}. With --retention, it also has --holds-retention on, which needs the permission \`manage\`. Manage it with the \`proglog group\` commands.`,
+  ],
+  async call(server, input, context) {
+    const [topic, name] = [input.argument("TOPIC"), input.argument("GROUP")];
+    const { retryForMs, retentionMs, settings, topicSettings } = readFlags(input);
+    const findGroup = () => getGroup(server, topic, name);
+    const found = await findGroup().catch(ignoring(Code.NotFound));
+    const isTopicMissing =
+      found === undefined && !(await getTopic(server, { topic }).catch(ignoring(Code.NotFound)));
+    if (isTopicMissing) {
+      const creation = server.topics.createTopic({ topic, settings: topicSettings });
+      if (await creation.catch(ignoring(Code.AlreadyExists))) context.say(`Created topic ${topic}`);
+    }
+    let isCreated = false;
+    if (found === undefined || found.partitions.some(({ missing }) => missing)) {
+      // An interrupted creation is completed with the settings that the other partitions have.
+      const createGroup = (own: GroupSettings) =>
+        server.groups.createGroup({
+          topic,
+          group: name,
+          settings: found?.settings ?? own,
+          includePartitions: true,
+        });
+      const { decodeGrace = durationFromMs(QUEUE_DECODE_GRACE_MS), ...older } = settings;
+      const creation = createGroup({ ...older, decodeGrace }).catch((thrown) => {
+        if (!mayLackSetting(failureOf(thrown))) throw thrown;
+        return createGroup(older);
+      });
+      isCreated = (await creation.catch(ignoring(Code.AlreadyExists))) !== undefined;
+    }
+    const group = await findGroup();
+    const what = `group ${name} of topic ${topic}`;
+    const outcome = isCreated ? `Created consumer ${what}` : `Consumer ${what} already exists`;
+    context.say(`${outcome}. ${describeRetries(group)}`);
+    const warn = (text: string | undefined) => text && context.say(`Warning: ${text}`);
+    const kept = group.effectiveSettings ?? create(GroupSettingsSchema);
+    warn(groupWarning(topic, name, { ...compared(settings), retryForMs }, compared(kept)));
+    if (retentionMs !== undefined) {
+      // A worker may be allowed to see only its group.
+      const info = await getTopic(server, { topic }).catch(ignoring(Code.PermissionDenied));
+      const age = info?.topic?.effectiveSettings?.retentionAge;
+      if (info) warn(retentionWarning(topic, retentionMs, age ? durationMs(age) : 0));
+    }
+    const count = Math.max(1, group.partitions.length);
+    if (count !== (topicSettings.partitions ?? count))
+      warn(`the topic has ${plural(count, "partition")}, which this command does not change`);
+    context.print(protoJson(GroupSchema, group));
+  },
+});
+
+function readFlags(input: CommandInput) {
+  const retryForMs = readRetryFor(input) ?? DAY_MS;
+  const retentionMs = input.read("retention", duration(TOPIC_DEFINITIONS.retentionAgeMs));
+  const policy = input.read("after-dead-letter", POLICY);
+  const [topicSettings, settings] = [TOPIC_SETTINGS.read(input), GROUP_SETTINGS.read(input)];
+  settings.retryDelay = durationFromMs(QUEUE_RETRY_DELAY_MS);
+  settings.maxAttempts = attemptsToLast(retryForMs, QUEUE_RETRY_DELAY_MS);
+  settings.maxOpenRecords = QUEUE_OPEN_RECORDS_MAX;
+  if (policy !== undefined) settings.continuePastAside = policy === "continue";
+  if (retentionMs !== undefined) topicSettings.retentionAge = durationFromMs(retentionMs);
+  if (retentionMs) settings.holdsRetention = true;
+  return { retryForMs, retentionMs, settings, topicSettings };
+}
+
+function compared(settings: GroupSettings) {
+  return {
+    retryDelayMs: firstDelayMsOf(settings),
+    attemptsMax: settings.maxAttempts ?? 0,
+    continues: settings.continuePastAside,
+    leaseMs: settings.lease && durationMs(settings.lease),
+    decodeGraceMs: settings.decodeGrace && durationMs(settings.decodeGrace),
+    holdsRetention: settings.holdsRetention,
+  };
+}
+
+function ignoring(code: Code): (thrown: unknown) => undefined {
+  return (thrown) => {
+    if (failureOf(thrown).code !== code) throw thrown;
+  };
+}

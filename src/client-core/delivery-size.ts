@@ -1,0 +1,40 @@
+/** A worker asks for more records at once as long as it is done with them in this time. */
+const QUICK_MS = 50;
+/** It releases the records that it has not begun after this time, so that they do not wait for a slow one. */
+export const SLOW_MS = 200;
+const RECORDS_MAX = 100;
+
+/** What became of the records of one delivery. */
+export interface Tally {
+  done: number;
+  /** They failed or were postponed. */
+  failed: number;
+  /** They followed such a record of their key, and must be downloaded again. */
+  wasted: number;
+}
+
+/**
+ * Adapts the number of records that a worker asks for. A wasted record lowers it by more than a processed one raises it,
+ * so that fewer records are wasted than processed, however the keys and the failures are distributed.
+ */
+export class DeliverySize {
+  readonly #batchSize: number | undefined;
+  #size: number;
+
+  /** @param batchSize the choice of a batch handler, which does not depend on its speed */
+  constructor(batchSize?: number) {
+    this.#batchSize = batchSize;
+    this.#size = batchSize ?? 1;
+  }
+
+  get count(): number {
+    return Math.floor(this.#size);
+  }
+
+  adapt({ done, failed, wasted }: Tally, tookMs: number): void {
+    let size = this.#size - 2 * wasted;
+    if (this.#batchSize !== undefined || tookMs < QUICK_MS) size += done + failed / 4;
+    else if (tookMs > SLOW_MS) size /= 2;
+    this.#size = Math.max(1, Math.min(size, this.#batchSize ?? RECORDS_MAX));
+  }
+}

@@ -1,0 +1,66 @@
+/** The settings of a job queue, for `createQueue` and `proglog queue create`. */
+import { retriesLastMs } from "../base/retries.ts";
+import { printDuration } from "../base/units.ts";
+import type { CallFailure } from "./servers.ts";
+
+export const QUEUE_RETRY_DELAY_MS = 1_000;
+/** Jobs that await a retry count as open, and at the limit the group delivers no new ones. */
+export const QUEUE_OPEN_RECORDS_MAX = 10_000;
+export const QUEUE_DECODE_GRACE_MS = 15 * 60_000;
+export const AFTER_DEAD_LETTER = ["continue", "block"] as const;
+
+/** The settings of the group that a caller can choose. Those that it has not given are undefined. */
+interface Choices {
+  readonly continues: boolean | undefined;
+  readonly leaseMs: number | undefined;
+  readonly decodeGraceMs: number | undefined;
+  readonly holdsRetention: boolean | undefined;
+}
+
+/** Whether a server may have refused to create a group because its version or its feature level lacks a setting. */
+export function mayLackSetting({ reason }: CallFailure): boolean {
+  return ["FEATURE_LEVEL_LOW", "FIELD_UNKNOWN", "MESSAGE_INVALID"].includes(reason ?? "");
+}
+
+/** Returns a warning if an existing group differs from the request. Longer retries are no difference. */
+export function groupWarning(
+  topic: string,
+  group: string,
+  wanted: Choices & { readonly retryForMs: number },
+  found: Choices & { readonly retryDelayMs: number; readonly attemptsMax: number },
+): string | undefined {
+  const [facts, flags]: [string[], string[]] = [[], []];
+  const lastMs = retriesLastMs(found.retryDelayMs, found.attemptsMax);
+  if (lastMs < wanted.retryForMs) {
+    facts.push(`its retries last only ${printDuration(lastMs)}`);
+    if (found.retryDelayMs === 0) flags.push(`--retry-delay ${print(QUEUE_RETRY_DELAY_MS)}`);
+    flags.push(`--retry-for ${print(wanted.retryForMs)}`);
+  }
+  for (const [choice, flag, note = ""] of [
+    ["continues", "continue-past-aside"],
+    ["leaseMs", "lease"],
+    ["decodeGraceMs", "decode-grace", " (a setting of feature level 18)"],
+    ["holdsRetention", "holds-retention"],
+  ] as const) {
+    const [asked, kept = 0] = [wanted[choice], found[choice]];
+    if (asked === undefined || asked === kept) continue;
+    facts.push(`its ${flag} is ${print(kept)}${note}`);
+    flags.push(`--${flag} ${print(asked)}`);
+  }
+  if (flags.length === 0) return undefined;
+  return `the group ${group} of topic ${topic} exists, and ${facts.join(", and ")}. To change that, run: proglog group update ${topic} ${group} ${flags.join(" ")}`;
+}
+
+export function retentionWarning(
+  topic: string,
+  wantedMs: number,
+  foundMs: number,
+): string | undefined {
+  if (wantedMs === foundMs) return undefined;
+  return `the topic ${topic} exists, and its retention is ${foundMs === 0 ? "unlimited" : print(foundMs)}. To change that, run: proglog topic update ${topic} --retention-age ${print(wantedMs)}`;
+}
+
+function print(value: number | boolean): string {
+  if (typeof value === "number") return printDuration(value);
+  return value ? "on" : "off";
+}

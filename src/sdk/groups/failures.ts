@@ -1,0 +1,96 @@
+/** Turns the failures of a worker into settlements and log entries. */
+import { OUTCOME } from "../../client-core/group-member.ts";
+import { report } from "../logging.ts";
+import type { TopicCall } from "../session.ts";
+import type { Logger } from "../types.ts";
+import { failureReason } from "./failure-reason.ts";
+import type { GroupRecord } from "./group-calls.ts";
+import { laneOf, type Result } from "./results.ts";
+
+/** An unknown job is postponed for a tenth of its age within these limits, and for up to half of that again. */
+const POSTPONE_MS_MIN = 1_000;
+const POSTPONE_MS_MAX = 20_000;
+const UNKNOWN_LOG_INTERVAL_MS = 60_000;
+const KEY_BYTES_MAX = 200;
+
+export class Failures {
+  readonly #call: TopicCall;
+  readonly #group: string;
+  #unknownLoggedMs = Number.NEGATIVE_INFINITY;
+
+  constructor(call: TopicCall, group: string) {
+    this.#call = call;
+    this.#group = group;
+  }
+
+  /** Logs a failure, unless its record is behind another one. @returns its settlement */
+  report(one: GroupRecord, { outcome, error, isUnknown }: Result, isBehind: boolean): Result {
+    const { attemptsMax } = one.rules;
+    const isOldServer = attemptsMax === 0;
+    const reason = failureReason(error, isOldServer);
+    const summary = firstLine(reason);
+    const postponed = isUnknown && this.#postpone(one, summary, error);
+    if (postponed) return postponed;
+    if (isBehind) return { outcome, reason: summary };
+    if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= attemptsMax)) {
+      const what = `failed, and the record becomes a dead letter: ${summary}${this.#blockage(one)}`;
+      this.log("error", one, what + reason.slice(summary.length), error);
+    } else this.log("warn", one, `failed: ${summary}`, error);
+    // The paths in a stack would make a simulation depend on its machine.
+    return { outcome, reason: this.#call.log.host.process ? reason : summary };
+  }
+
+  logDivision(batch: readonly GroupRecord[], { error, isUnknown }: Result): void {
+    if (isUnknown) return;
+    const what = `is repeated in smaller batches, because its batch of ${batch.length} failed`;
+    this.log("warn", batch[0] as GroupRecord, `${what}: ${firstLine(failureReason(error))}`, error);
+  }
+
+  log(level: keyof Logger, one: GroupRecord, what: string, error?: unknown): void {
+    const { attempt, received } = one;
+    const { offset, partition } = received;
+    const [topic, group] = [this.#call.sender.topic.name, this.#group];
+    const place = `${partition === undefined ? "" : `partition ${partition}, `}offset ${offset}`;
+    const text = `topic ${topic}, group ${group}, ${place}: attempt ${attempt} ${what}`;
+    report(this.#call.log, level, text, { topic, group, partition, offset, attempt, error });
+  }
+
+  /** Leaves a job to a newer worker, unless its grace has ended. */
+  #postpone(one: GroupRecord, reason: string, error: unknown): Result | undefined {
+    const { clock, random } = this.#call.log.calls;
+    const ageMs = Math.max(0, clock.wallUs() / 1_000 - one.received.time.getTime());
+    if (ageMs >= one.rules.decodeGraceMs) return undefined;
+    if (clock.monotonicMs() - this.#unknownLoggedMs >= UNKNOWN_LOG_INTERVAL_MS) {
+      this.#unknownLoggedMs = clock.monotonicMs();
+      const what = "is left for a newer worker (logged at most once a minute)";
+      this.log("warn", one, `${what}: ${reason}`, error);
+    }
+    const leastMs = Math.min(Math.max(ageMs / 10, POSTPONE_MS_MIN), POSTPONE_MS_MAX);
+    const delayMs = Math.round(leastMs * (1 + random.safeInteger() / 2 ** 54));
+    return { outcome: OUTCOME.released, delayMs, reason };
+  }
+
+  /** Describes what a dead letter blocks, and the remedy. */
+  #blockage(one: GroupRecord): string {
+    if (!one.rules.asideBlocksKey || laneOf(one) === "") return "";
+    const { key, offset, partition } = one.received;
+    const names = `${this.#call.sender.topic.name} ${this.#group}`;
+    const place = `${partition === undefined ? "" : `--partition ${partition} `}--offsets ${offset}`;
+    const blocked = one.rules.hasTotalOrder ? "all later records" : `the key ${quoted(key)}`;
+    return `. It blocks ${blocked} until you run \`proglog group retry ${names} ${place}\`, or the same with \`skip\`. To continue after dead letters, run \`proglog group update ${names} --continue-past-aside on\``;
+  }
+}
+
+function firstLine(text: string): string {
+  return text.split("\n", 1)[0] ?? "";
+}
+
+/** A key must not forge a line of the log or control a terminal. */
+function quoted(key: Uint8Array): string {
+  const text = JSON.stringify(new TextDecoder().decode(key.subarray(0, KEY_BYTES_MAX)));
+  const escaped = text.replace(
+    /[\p{C}\p{Zl}\p{Zp}]/gu,
+    (one) => `\\u{${one.codePointAt(0)?.toString(16)}}`,
+  );
+  return key.length > KEY_BYTES_MAX ? `${escaped}...` : escaped;
+}

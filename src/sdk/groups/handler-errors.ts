@@ -1,0 +1,36 @@
+/** A bundler may include this module twice, so `instanceof` would not recognize the errors. @internal */
+export const PERMANENT = Symbol.for("proglog.permanent");
+/** @internal */
+export const UNKNOWN_JOB = Symbol.for("proglog.unknownJob");
+
+/** Throw it from a handler if another attempt cannot succeed. The record then becomes a dead letter at once. */
+export class PermanentError extends Error {
+  override readonly name: string = "PermanentError";
+
+  /** @internal */
+  get [PERMANENT](): true {
+    return true;
+  }
+}
+
+/**
+ * Throw it from a handler that does not know the kind of its job, to leave the job to a newer worker. While the job is
+ * younger than the group's `decodeGrace`, it is postponed without using an attempt. After that, the attempt fails.
+ */
+export class UnknownJobError extends Error {
+  override readonly name: string = "UnknownJobError";
+
+  /** @internal */
+  get [UNKNOWN_JOB](): true {
+    return true;
+  }
+}
+
+/** Never throws, although a proxy may. @internal */
+export function hasMark(thrown: unknown, mark: symbol): boolean {
+  try {
+    return mark in Object(thrown);
+  } catch {
+    return false;
+  }
+}
