@@ -6,6 +6,7 @@ import type { FileSystem } from "../platform/file-system.ts";
 import type { RaftNode, ReplicaListener } from "../raft/raft-node.ts";
 import type { BatchCache } from "../storage/batches/batch-cache.ts";
 import type { OpenSegments } from "../storage/open-segments.ts";
+import type { BacklogMemory } from "../topics/groups/backlog-memory.ts";
 import type { KeyMemory } from "../topics/keys/memory.ts";
 import type { RecentRecordsMemory } from "../topics/recent-records.ts";
 import type { TopicUsage } from "../topics/usage.ts";
@@ -43,6 +44,7 @@ export interface NodeContext {
   /** The memory for the recent records of all topics. */
   readonly recentMemory: RecentRecordsMemory;
   readonly batchCache: BatchCache;
+  readonly backlogMemory: BacklogMemory;
   /** For finding keys, of all topics together. */
   readonly keyMemory: KeyMemory;
   /** What was found damaged since the start in all partitions, and what was done about it. */

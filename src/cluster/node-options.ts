@@ -93,6 +93,8 @@ export interface NodeSettings {
   readonly topicRecentBytesMax: number;
   /** The batches of compressed topics that were decoded last. */
   readonly decodedBytesMax: number;
+  /** The records that consumer groups have read ahead for their blocked keys. */
+  readonly readAheadBytesMax: number;
   /** Memory for finding the records of a key, of all topics. */
   readonly keyBytesMax: number;
   /** Memory for the members of Kafka's groups, while this node coordinates them. */
@@ -122,6 +124,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   recentBytesMax: 32 * MIB,
   topicRecentBytesMax: 4 * MIB,
   decodedBytesMax: 32 * MIB,
+  readAheadBytesMax: 64 * MIB,
   keyBytesMax: 64 * MIB,
   kafkaGroupBytesMax: 128 * MIB,
   kafkaStateBytesMax: 128 * MIB,

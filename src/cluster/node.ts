@@ -29,6 +29,7 @@ import type { FolderLock } from "../storage/folder-lock.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
 import type { NodeIdentity } from "../storage/node-file.ts";
 import { OpenSegments } from "../storage/open-segments.ts";
+import { BacklogMemory } from "../topics/groups/backlog-memory.ts";
 import { KeyMemory } from "../topics/keys/memory.ts";
 import { RecentRecordsMemory } from "../topics/recent-records.ts";
 import type { Topics } from "../topics/topics.ts";
@@ -224,6 +225,7 @@ export class Node implements NodeListener {
       random: options.random,
       openSegments: new OpenSegments(settings.openSegmentsMax),
       batchCache: new BatchCache(settings.decodedBytesMax, buffers),
+      backlogMemory: new BacklogMemory(settings.readAheadBytesMax, options.clock),
       recentMemory: new RecentRecordsMemory(settings.recentBytesMax),
       keyMemory: new KeyMemory(settings.keyBytesMax),
       damage: { scrubbedBytes: 0, found: 0, repaired: 0 },

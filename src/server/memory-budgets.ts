@@ -81,6 +81,7 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
       unappliedBytesMax: scaled(node.unappliedBytesMax),
       recentBytesMax: scaled(node.recentBytesMax),
       decodedBytesMax: scaled(node.decodedBytesMax),
+      readAheadBytesMax: scaled(node.readAheadBytesMax),
       keyBytesMax: scaled(node.keyBytesMax),
       kafkaGroupBytesMax: ofState(node.kafkaGroupBytesMax),
       kafkaStateBytesMax: ofState(node.kafkaStateBytesMax),

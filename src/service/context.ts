@@ -153,7 +153,7 @@ export interface Guard {
 }
 
 /** A response of this size is covered by the limit on the number of calls. */
-const SMALL_RESPONSE_BYTES = 4 * KIB;
+export const SMALL_RESPONSE_BYTES = 4 * KIB;
 
 /**
  * The state of one request from its first byte to its end, without anything that depends on a protocol. A front end

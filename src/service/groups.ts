@@ -12,13 +12,7 @@ import {
   type GroupSettings,
   ORDER_TOTAL,
 } from "../topics/settings.ts";
-import type {
-  MemberCall,
-  ReceiveResult,
-  TopicGroups,
-  TopicInfo,
-  TopicStatus,
-} from "../topics/topics.ts";
+import type { MemberCall, ReceiveResult, TopicGroups, TopicInfo } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import {
@@ -26,7 +20,6 @@ import {
   RECEIVE_RECORDS_DEFAULT,
   RECEIVE_RECORDS_MAX,
   SETTLED_OFFSETS_MAX,
-  STREAM_RESERVE_BYTES,
   toCount,
 } from "./limits.ts";
 import { resolveFirstPosition, resolvePosition } from "./log/positions.ts";
@@ -36,10 +29,8 @@ import type { NodeSource } from "./node-source.ts";
 import type { Operation, PageRequest, Rule, TopicRequest } from "./operation.ts";
 import { FROM_LEADER, operation, TO_ALL_LEADERS, TO_LEADER, withUse } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
+import { receiveReserved } from "./reserved-receive.ts";
 import { unlessGrowing } from "./routing/partition-router.ts";
-
-/** Records that are ready are delivered within this time. A call that waits longer holds no memory. */
-const RESERVED_MS = 100;
 
 /** Longest delay that a settlement may ask for. */
 export const DELAY_MS_MAX = 7 * 86_400_000;
@@ -213,26 +204,8 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
       bytesMax: toCount(request.bytesMax, { fallback: max, max }),
       waitMs: Math.min(request.waitMs, CONSUME_WAIT_MS_MAX),
     };
-    const { groups } = topic;
-    const receive = async () => {
-      // The group may have run dry while the call waited for memory.
-      if (groups.hasNothingFor(call)) context.share?.giveBack();
-      return await groups.receive(call, context, context.server.draining);
-    };
-    const receiveReserved = () => {
-      // Records that take long to read still need their memory.
-      const cancel = context.server.clock.schedule(RESERVED_MS, () => {
-        if (!groups.hasDelivered(call)) context.share?.giveBack();
-      });
-      return receive().finally(cancel);
-    };
-    const toReceipt = (result: ReceiveResult) => {
-      return { result, topic: topic.info, settings: groups.settingsOf(call.group) };
-    };
-    // The reservations of idle members would keep all other reads of their caller waiting.
-    if (groups.hasNothingFor(call)) return toReceipt(await receive());
-    const bytes = context.isUntrusted ? undefined : usualBytes(topic.status(), call);
-    return toReceipt(await context.reserving(receiveReserved, bytes));
+    const result = await receiveReserved(topic, call, context);
+    return { result, topic: topic.info, settings: topic.groups.settingsOf(call.group) };
   },
 
   meterResult(receipt, meter) {
@@ -240,16 +213,6 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
     return receipt;
   },
 };
-
-/** The size of a full response with records of the topic's mean size. Many members can reserve that at the same time. */
-export function usualBytes(
-  { decodedBytes, firstOffset, logEndOffset }: TopicStatus,
-  { bytesMax, recordsMax }: Pick<ReceiveRequest, "bytesMax" | "recordsMax">,
-): number {
-  const recordCount = Math.max(1, logEndOffset - firstOffset);
-  const bytes = Math.ceil(decodedBytes * Math.min(1, recordsMax / recordCount));
-  return Math.min(bytes, bytesMax, STREAM_RESERVE_BYTES);
-}
 
 export const MOVE_GROUP = operation(
   TO_LEADER,

@@ -11,6 +11,7 @@ import {
   readEnvelope,
   readHead,
 } from "./frame.ts";
+import type { OffsetRange } from "./read-types.ts";
 import { HEADER_BYTES, RECORD_BYTES_MAX } from "./scan.ts";
 
 /** What frames that lie together hold, with nothing made for each of them. */
@@ -19,6 +20,8 @@ export interface FrameRun extends RecordSpans<Uint32Array>, RunArrays {
   readonly resumeOffset: number;
   /** Where that frame ends in `bytes`. */
   readonly endAt: number;
+  /** The offsets that were decoded together with the first record, if the read has met a batch. */
+  readonly decoded?: OffsetRange | undefined;
   /** Lets others use the memory of the run, which must not be used afterwards. */
   readonly giveBack?: (() => void) | undefined;
 }

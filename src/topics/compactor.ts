@@ -83,6 +83,8 @@ function sumOf(left: Tally, right = NO_TALLY): Tally {
  * room for them, each step takes as many keys as fit into memory, and reads the topic from its start again.
  */
 export class Compactor {
+  /** Rises whenever records have been removed, which invalidates copies of them in memory. */
+  removalCount = 0;
   readonly #topic: StoredTopic;
   readonly #log: Log;
   readonly #mayReplace: () => boolean;
@@ -146,8 +148,7 @@ export class Compactor {
         maySpill = false;
         continue;
       }
-      // Readers must not find in memory what is gone from the files.
-      this.#topic.recent.dropBefore(step.end);
+      this.#dropFromMemory(step.end);
       // The peer that a repair has asked may not have removed yet what was gone here.
       const { repairedFrom } = this.#log;
       this.#log.compacted = {
@@ -158,6 +159,12 @@ export class Compactor {
       };
       await host.save();
     }
+  }
+
+  /** Readers must not find in memory what is gone from the files. */
+  #dropFromMemory(endOffset: number): void {
+    this.#topic.recent.dropBefore(endOffset);
+    this.removalCount += 1;
   }
 
   /** Carries out the topic's last erasure. The files are compacted, so they lack the originals that are superseded. */
@@ -176,7 +183,7 @@ export class Compactor {
       while (next < groupEnd) next = (await this.#readWith(next, groupEnd, host, visit)).next;
       return { offsets, ...NO_TALLY };
     });
-    this.#topic.recent.dropBefore(end);
+    this.#dropFromMemory(end);
     // A repair may have brought back a copy.
     if (this.#log.repairedFrom >= end) this.#log.compacted = { ...this.done, erasureId };
     await host.save();

@@ -29,6 +29,7 @@ import { Compressor } from "./compression.ts";
 import { ConflictWindow } from "./conflict-window.ts";
 import { EntryDecoder } from "./entry-decoder.ts";
 import { inTopic, outOfRange } from "./errors.ts";
+import { BacklogMemory } from "./groups/backlog-memory.ts";
 import { COMPARED_OFFSETS_MAX, compareHistories, type History } from "./history.ts";
 import { segmentMsOf } from "./kafka-configs.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
@@ -62,6 +63,8 @@ interface ReplicaOptions extends StoredTopic {
   /** Values of the settings that the topic does not have itself. */
   readonly defaults: EffectiveSettings;
   readonly keyFiles: KeyFiles;
+  /** Without it, consumer groups read nothing ahead. */
+  readonly backlogMemory?: BacklogMemory;
   /** The pool for the frames of applied entries. */
   readonly buffers: BufferPool;
   /** What the time may be if the wall clock is wrong, for something that expires after `lifetimeMs`. */
@@ -109,6 +112,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   readonly compressor: Compressor;
   readonly eraser: AbortedEraser;
   readonly sizes: SizeMeter;
+  readonly backlogMemory: BacklogMemory;
   readonly #options: ReplicaOptions;
   /** Invariant: after each entry, the log has every record below `state.nextOffset`. Only a copy takes it further. */
   readonly #log: Log;
@@ -141,6 +145,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.compactor = new Compactor(options, mayReplace);
     this.compressor = new Compressor(options, mayReplace);
     this.eraser = new AbortedEraser(options, mayReplace);
+    this.backlogMemory = options.backlogMemory ?? new BacklogMemory(0, options.clock);
     this.sizes = new SizeMeter(options);
     this.#savedCompacted = log.compacted;
     this.effectiveSettings = this.#configure();

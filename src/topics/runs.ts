@@ -1,6 +1,9 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /* Derives runs from other runs, for the views that hide some of a topic's records. */
 import { spansOf } from "../base/bytes.ts";
+import { firstNotBefore } from "../base/search.ts";
+import { copyBytes } from "../platform/copy-bytes.ts";
+import { newRunArrays } from "../storage/frame-run.ts";
 import { NO_RECORDS } from "./batches.ts";
 import type { RecordRun } from "./topics.ts";
 
@@ -37,4 +40,35 @@ export function packed(run: RecordRun): RecordRun {
   const { bytes, starts, ends, count: length } = run;
   const records = Array.from({ length }, (_, at) => bytes.subarray(starts[at], ends[at]));
   return { ...run, ...spansOf(records) };
+}
+
+/**
+ * Returns a run with at least those records of `run` that have the rising offsets `wanted`, in at most twice their memory.
+ * It stays valid after `run.giveBack`. A run that readers share is returned unchanged, because its cache counts it.
+ */
+export function narrowed(run: RecordRun, wanted: ArrayLike<number>): RecordRun {
+  if (run.isOwn !== true) return run;
+  const { appendTimesUs, ends, offsets, resumeOffset, starts } = run;
+  const places: number[] = [];
+  let byteCount = 0;
+  let next = firstNotBefore(0, wanted.length, (at) => wanted[at]! < offsets[0]!);
+  for (let at = 0; at < run.count && next < wanted.length; at += 1) {
+    while (next < wanted.length && wanted[next]! < offsets[at]!) next += 1;
+    if (wanted[next] !== offsets[at]) continue;
+    places.push(at);
+    byteCount += ends[at]! - starts[at]!;
+  }
+  if (run.giveBack === undefined && 2 * byteCount >= run.bytes.length) return run;
+  const count = places.length;
+  const copy = { ...newRunArrays(count), bytes: new Uint8Array(byteCount), count, resumeOffset };
+  for (let at = 0, end = 0; at < count; at += 1) {
+    const place = places[at]!;
+    copyBytes(run.bytes, starts[place]!, ends[place]!, copy.bytes, end);
+    copy.starts[at] = end;
+    end += ends[place]! - starts[place]!;
+    copy.ends[at] = end;
+    copy.offsets[at] = offsets[place]!;
+    copy.appendTimesUs[at] = appendTimesUs[place]!;
+  }
+  return copy;
 }

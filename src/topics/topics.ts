@@ -219,6 +219,8 @@ export interface RecordRun {
   readonly resumeOffset: number;
   /** True when it was made for this reader alone, which may overwrite `bytes`: records from disk. */
   readonly isOwn?: boolean;
+  /** See `FrameRun`. Reading these offsets at once needs no further I/O or decompression. */
+  readonly decoded?: { readonly first: number; readonly end: number } | undefined;
   /** Releases the memory of the run, which must not be used afterwards. */
   readonly giveBack?: (() => void) | undefined;
 }
@@ -645,6 +647,16 @@ export interface ReceiveCall extends MemberCall {
   readonly takesOnePerLane?: boolean;
   /** The call ends after one round of the dispatcher. Otherwise it outlasts `waitMs` while a backlog may have records for it. */
   readonly triesOnce?: boolean;
+  /** If it has no room for the first record, the call ends without records: see `TopicGroups.neededBytes`. */
+  readonly memory?: ResponseMemory | undefined;
+}
+
+/** The memory for the records of one response. */
+export interface ResponseMemory {
+  /** Reserves this many bytes in total, without waiting. @returns false if there is no room */
+  reserve(bytes: number): boolean;
+  /** Gives everything back, because the call has to wait for records. */
+  release(): void;
 }
 
 /** What came of settlements. */
@@ -735,6 +747,8 @@ export interface TopicGroups {
   hasNothingFor(call: ReceiveCall): boolean;
   /** Whether records have been delivered to this call, or to the one that it repeats. */
   hasDelivered(call: ReceiveCall): boolean;
+  /** The size of a record for which a recent call had no memory. The next call should wait for that much. */
+  neededBytes(group: string): number;
   /** Whether any record is leased to a member. */
   holdsAny(group: string, member: string): boolean;
   /** The records that are leased to a member. */

@@ -286,6 +286,7 @@ async function openFound(
     state,
     recent,
     keyFiles,
+    backlogMemory: context.backlogMemory,
     repair,
     clock,
     onCheckpointDue,

@@ -3,6 +3,7 @@ import type { ProglogError } from "../../base/errors.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import { pause } from "../../base/pause.ts";
 import { Wakeup } from "../../base/wakeup.ts";
+import { DeliveryReservation } from "../../service/admission/delivery-reservation.ts";
 import {
   ACQUIRE,
   type AcquireLimits,
@@ -180,14 +181,24 @@ export class Acquisition {
       recordsMax: Math.floor(this.#limits.recordsMax / sources.length),
       bytesMax: Math.ceil(this.#limits.bytesMax / sources.length),
     };
-    const usualBytes = sources.reduce((sum, { state }) => sum + state.usualBytes(limits), 1);
-    const bytes = call.isUntrusted ? this.#limits.bytesMax : usualBytes;
+    const leastBytes = call.isUntrusted ? this.#limits.bytesMax : 1;
+    const reads = sources.map(({ partition, state }) => {
+      return { partition, bytes: Math.max(leastBytes, state.expectedBytes(limits)) };
+    });
+    const bytes = reads.reduce((sum, read) => sum + read.bytes, 0);
     if (call.share?.tryTake(bytes) === false) {
       // Members of other callers may have memory.
       this.#passTurns();
       await call.share.take(bytes);
     }
-    await Promise.all(sources.map(({ partition }) => this.#readFrom(partition, limits)));
+    await Promise.all(
+      reads.map((read) =>
+        this.#readFrom(read.partition, {
+          ...limits,
+          memory: new DeliveryReservation(call, read.bytes),
+        }),
+      ),
+    );
     call.share?.hold(this.#byteCount);
   }
 
@@ -197,7 +208,7 @@ export class Acquisition {
     const countMax = this.#share.call.isUntrusted ? 1 : Math.min(PARTITIONS_MAX, recordsMax);
     let bytes = 0;
     return sources.slice(0, countMax).filter(({ state }, at) => {
-      bytes += state.usualBytes({ recordsMax: 1, bytesMax });
+      bytes += state.expectedBytes({ recordsMax: 1, bytesMax });
       return at === 0 || bytes <= bytesMax;
     });
   }

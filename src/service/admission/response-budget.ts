@@ -217,6 +217,10 @@ export class ResponseShare {
     return this.#budget.isOverdrawn ? this.#budget.bytesMax : undefined;
   }
 
+  get heldBytes(): number {
+    return this.#bytes;
+  }
+
   /** See {@link ResponseBudget.spareBytes}. */
   get spareBytes(): number {
     return this.#budget.spareBytes;

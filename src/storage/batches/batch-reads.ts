@@ -110,11 +110,12 @@ export function runOfBatches(
       ? buffer.arrays
       : newRunArrays(count);
   const giveBack = buffer && (() => giveBackReadBuffer(buffer));
-  const run = { ...arrays, bytes, count, resumeOffset, endAt: recordBytes, giveBack };
+  const decoded = { first: batch.firstOffset, end: batch.endOffset };
+  const run = { ...arrays, bytes, count, resumeOffset, endAt: recordBytes, decoded, giveBack };
   let copiedCount = copyPart(batch, part, run, 0);
   for (const stretch of whole) {
-    const decoded = stretch.decode();
-    copiedCount = copyPart(decoded, { first: 0, after: decoded.count }, run, copiedCount);
+    const next = stretch.decode();
+    copiedCount = copyPart(next, { first: 0, after: next.count }, run, copiedCount);
   }
   return run;
 }

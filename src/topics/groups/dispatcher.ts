@@ -36,14 +36,12 @@ import { PendingSettlements } from "./pending-settlements.ts";
 import { type PickedDelivery, Picker } from "./picker.ts";
 import type { Poll } from "./poll.ts";
 import { PollQueue } from "./poll-queue.ts";
+import { ReadAhead } from "./read-ahead.ts";
 import { Readiness } from "./readiness.ts";
 import { NOTHING_RECEIVED } from "./received.ts";
 import { Responder } from "./responder.ts";
-import { SCAN_BYTES_MAX, Scanner } from "./scanner.ts";
+import { keepPicked, Scanner } from "./scanner.ts";
 import type { Delivered, GroupState } from "./state.ts";
-
-/** The limit on the records of one read that searches the log for passed records. */
-const SEARCH_RECORDS_MAX = 10_000;
 
 /** Records that wait behind dead letters may take this part of the limit on open records. Then they are left behind. */
 const STRANDED_PART_MAX = 1 / 4;
@@ -74,6 +72,7 @@ export class Dispatcher implements WaitingReader {
   readonly #name: string;
   readonly #gathering: Gathering;
   readonly #scanner: Scanner;
+  readonly #ahead: ReadAhead;
   readonly #index = new LaneIndex();
   /** The state and revision that the index describes. */
   #indexed: { readonly state: GroupState; readonly revision: number } | undefined;
@@ -90,10 +89,11 @@ export class Dispatcher implements WaitingReader {
     this.#groups = groups;
     this.#name = name;
     this.polls = new PollQueue(groups, name);
-    this.responder = new Responder(groups, name, () => this.changed());
+    this.#ahead = new ReadAhead(groups, name, this.#index);
+    this.responder = new Responder(groups, name, this.#ahead, () => this.changed());
     this.readiness = new Readiness(groups, name);
     this.#gathering = new Gathering(groups.clock, groups.appends);
-    this.#scanner = new Scanner(groups.reader, groups.replica.state);
+    this.#scanner = new Scanner(groups, this.#ahead);
   }
 
   get isFailed(): boolean {
@@ -162,6 +162,7 @@ export class Dispatcher implements WaitingReader {
   /** Rejects all waiting polls. */
   fail(error: unknown): void {
     this.polls.rejectAll(error);
+    this.#ahead.clear();
     this.readiness.wakeAll();
     this.#idleIfEmpty();
   }
@@ -249,6 +250,7 @@ export class Dispatcher implements WaitingReader {
   #wait(): void {
     const { clock, nowMs, replica } = this.#groups;
     const { state } = this.#groups.group(this.#name);
+    for (const poll of this.polls) poll.memory?.release();
     // A record that was ready in the last round, and was not delivered, waits for its lane and not for a time.
     const readyInMs = state.soonestReadyMs(this.#roundMs) - nowMs;
     const delayMs = Math.min(readyInMs, this.polls.dueMs - clock.monotonicMs(), WAIT_MS_MAX);
@@ -349,8 +351,10 @@ export class Dispatcher implements WaitingReader {
       }
     }
     const picked = picker.finish(this.#name);
+    if (picker.lacking.size > 0) this.responder.neededBytes = Math.max(...picker.lacking.values());
     for (const poll of picker.waiting)
-      if (poll.triesOnce && !picked?.recipients.includes(poll)) this.giveUp(poll);
+      if ((poll.triesOnce || picker.lacking.has(poll)) && !picked?.recipients.includes(poll))
+        this.giveUp(poll);
     const isPaused = picked?.isOptional && this.#groups.clock.monotonicMs() < this.#optionalFromMs;
     if (picked !== undefined && !isPaused) {
       // During a read, a lease may end or a settlement fail. Applying the delivery then passes that lane.
@@ -359,16 +363,18 @@ export class Dispatcher implements WaitingReader {
       return true;
     }
 
+    runs.length = 0;
     this.polls.settleSoon(this.#groups.appends.lastMs);
     if (this.#index.wantedFrom !== undefined) {
       // Only the search can tell whether there is nothing to deliver, so no poll may expire yet.
-      await this.#search(state);
+      await this.#scanner.search(this.#index, state);
       // Reads from memory do not yield, so this lets other work run before the next one.
       await pause(this.#groups.clock, 0);
       return true;
     }
     // If the dispatcher is dirty, a lane may have become free while the scan passed its records.
-    if (!this.#isDirty) this.readiness.foundNothing(state, this.#scanner.seenOffset, this.#roundMs);
+    if (!this.#isDirty && picker.lacking.size === 0)
+      this.readiness.foundNothing(state, this.#scanner.seenOffset, this.#roundMs);
     const isAtEnd = picker.to >= this.#scanner.seenOffset && !this.#isHeldBack(picker.to);
     this.polls.expire(state.isQuiet && !this.#isDirty && isAtEnd);
     return false;
@@ -432,16 +438,6 @@ export class Dispatcher implements WaitingReader {
     }
   }
 
-  /** Searches the log for passed records that the index lacks, because another leader passed them or they are old. */
-  async #search(state: GroupState): Promise<void> {
-    const { reader, replica } = this.#groups;
-    const { position: endOffset } = state;
-    const from = Math.max(this.#index.wantedFrom ?? 0, replica.state.startOffset);
-    const limits = { recordsMax: SEARCH_RECORDS_MAX, bytesMax: SCAN_BYTES_MAX, endOffset };
-    const run = from < endOffset ? await reader.readRun(from, limits) : undefined;
-    this.#index.learn(run, endOffset, laneReader(state.settings.order));
-  }
-
   /**
    * Checks a delivery, proposes it after the pending settlements, and responds to its recipients.
    * @param runs the records from the position to the new position
@@ -449,11 +445,12 @@ export class Dispatcher implements WaitingReader {
   async #deliver(
     picked: PickedDelivery<Poll>,
     state: GroupState,
-    runs: readonly RecordRun[],
+    runs: RecordRun[],
   ): Promise<void> {
     const { command, recipients, recordCount } = picked;
     const { order } = state.settings;
     const passedLanes = assertPicks(command, state, runs, laneReader(order));
+    keepPicked(runs, command);
     this.polls.settleAll();
     // The recipients leave the queue, so that they get their records even if they expire meanwhile.
     for (const poll of recipients) this.polls.remove(poll);
@@ -488,7 +485,7 @@ export class Dispatcher implements WaitingReader {
     // Lanes that are behind must not wait until no other lane has records. If the search fails, the other lanes
     // continue, and the members get the error when nothing else is left to deliver.
     this.#gathering.end();
-    await this.#search(state).catch(() => {});
+    await this.#scanner.search(this.#index, state).catch(() => {});
   }
 
   /** @returns what each recipient got, or undefined if the delivery had no effect */

@@ -281,6 +281,7 @@ export class GroupsHandle implements TopicGroups {
       waitMs,
       takesOnePerLane,
       triesOnce,
+      memory,
     }: ReceiveCall,
     startMs: number,
     settling: LaterSettling | undefined,
@@ -304,6 +305,7 @@ export class GroupsHandle implements TopicGroups {
         bytesMax,
         takesOnePerLane,
         triesOnce,
+        memory,
         caller,
         draining,
         settle: settling?.begin,
@@ -358,6 +360,10 @@ export class GroupsHandle implements TopicGroups {
   hasDelivered({ group, member, sequence }: ReceiveCall): boolean {
     const last = this.#led.table.get(group)?.state.members.receivedSequence(member);
     return sequence !== 0 && sequence === last;
+  }
+
+  neededBytes(group: string): number {
+    return this.#dispatchers.get(group)?.responder.neededBytes ?? 0;
   }
 
   holdsAny(group: string, member: string): boolean {

@@ -98,6 +98,14 @@ export class LaneIndex {
     return "unknown";
   }
 
+  /** Counts the lane's records in [from, offset). @returns undefined unless the index has the record at `offset` */
+  countBefore(lane: Lane, from: number, offset: number): number | undefined {
+    const offsets = this.#lanes.get(lane)?.offsets;
+    if (offsets === undefined) return undefined;
+    const place = firstFrom(offsets, offset);
+    return offsets[place] === offset ? place - firstFrom(offsets, from) : undefined;
+  }
+
   forget(lane: Lane): void {
     this.#lanes.delete(lane);
   }

@@ -2,7 +2,7 @@
 
 import { firstNotBefore } from "../../base/search.ts";
 import { MIB } from "../../base/units.ts";
-import type { RecordRun } from "../topics.ts";
+import type { RecordRun, ResponseMemory } from "../topics.ts";
 import type { DeliverCommand, LanePick, SinglePicks } from "./commands.ts";
 import type { Lane } from "./lane.ts";
 import type { LaneIndex } from "./lane-index.ts";
@@ -35,6 +35,8 @@ export interface WaitingMember {
   readonly bytesMax: number;
   /** The member gets one record of a lane at a time, because it cannot be told to leave the later ones after a failure. */
   readonly takesOnePerLane?: boolean | undefined;
+  /** New records are picked only if it has room. The size of the others is known only when they are read for the response. */
+  readonly memory?: ResponseMemory | undefined;
 }
 
 /** Replaces the lane of a single pick that has become an {@link OpenPick}. */
@@ -115,6 +117,8 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   /** The new position: the offset at which the scan continues. */
   to: number;
   readonly waiting: readonly M[];
+  /** The members that have no memory for their first record, each with the size of that record. */
+  readonly lacking = new Map<WaitingMember, number>();
   readonly #state: GroupState;
   /** The revision of the state from which the records are picked. */
   readonly #revision: number;
@@ -395,7 +399,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     for (; at < count && this.#room > 0 && this.#keysRoom > 0; at += 1) {
       const offset = offsets[at]!;
       const bytes = ends[at]! - starts[at]!;
-      if (portion?.fits(bytes) === false) {
+      while (portion !== undefined && !(portion.fits(bytes) && this.#reserve(portion, bytes))) {
         portion.isClosed = true;
         portion = this.#portion;
       }
@@ -405,6 +409,12 @@ export class Picker<M extends WaitingMember = WaitingMember> {
       this.to = offset + 1;
     }
     if (at === count) this.to = Math.max(this.to, run.resumeOffset);
+  }
+
+  #reserve({ bytes, count, waiting }: Portion, moreBytes: number): boolean {
+    if (waiting.memory?.reserve(bytes + moreBytes) !== false) return true;
+    if (count === 0) this.lacking.set(waiting, moreBytes);
+    return false;
   }
 
   #offer(offset: number, bytes: number, lane: Lane, portion: Portion): void {

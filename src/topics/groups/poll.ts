@@ -27,6 +27,7 @@ export class Poll implements WaitingMember {
   readonly canSettleLater: boolean;
   readonly takesOnePerLane: boolean | undefined;
   readonly triesOnce: boolean | undefined;
+  readonly memory: WaitingMember["memory"];
   recordsMax: number;
   bytesMax: number;
   /** When the poll gets an empty response, by the monotonic clock. */
@@ -44,6 +45,7 @@ export class Poll implements WaitingMember {
     this.canSettleLater = first.canSettleLater;
     this.takesOnePerLane = first.takesOnePerLane;
     this.triesOnce = first.triesOnce;
+    this.memory = first.memory;
     this.recordsMax = first.recordsMax;
     this.bytesMax = first.bytesMax;
     this.settle = first.settle;

@@ -3,7 +3,16 @@
 import { elementAt, hasReason } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import type { TopicReader } from "../reader.ts";
-import type { Received, ReceivedRecords, RecordRun, RunPart, StoredRecord } from "../topics.ts";
+import { narrowed } from "../runs.ts";
+import type {
+  ReadLimits,
+  ReceiveCall,
+  Received,
+  ReceivedRecords,
+  RecordRun,
+  RunPart,
+  StoredRecord,
+} from "../topics.ts";
 import { OUTCOME_DONE, OUTCOME_FAILED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
 import type { Delivered } from "./state.ts";
 
@@ -27,56 +36,19 @@ export interface ReadRecords {
   readonly records: ReceivedRecords;
   /** What the leader settles for the member, which does not get these records. */
   readonly left: readonly Settlement[];
+  /** The size of the records, including the first one that did not fit. */
+  readonly byteCount: number;
 }
 
-/**
- * Reads what a member got, up to `bytesMax`. Records that are delivered later than they were appended can be too large
- * together, damaged, or removed meanwhile: those are settled for the member.
- *
- * @param known records that the dispatcher has read already, offsets rising
- */
-export async function readDelivered(
-  reader: RecordReader,
-  delivered: Delivered,
-  known: readonly RecordRun[],
-  bytesMax: number,
-): Promise<ReadRecords> {
-  const taken = new TakenRecords(delivered, known, bytesMax);
-  for (let missing = taken.take(); missing !== undefined; missing = taken.take()) {
-    const more = await readAt(reader, missing, taken.nearbyEnd);
-    if (more === "damaged") {
-      taken.leave("damaged");
-      // When it fails, those behind it of its key are not the member's any more.
-      taken.releaseRest();
-      break;
-    }
-    if (more === undefined || !taken.add(more)) taken.leave("removed");
-  }
-  return taken.finish();
-}
-
-/**
- * Reads what a member got by an earlier try of its call. That answer may have had a record that cannot be read now. So it
- * is not settled, and this ends before it: later ones of its key must not be done first. `left` has only what is too much.
- */
-export async function readDeliveredAgain(
-  reader: RecordReader,
-  delivered: Delivered,
-  bytesMax: number,
-): Promise<ReadRecords> {
-  const taken = new TakenRecords(delivered, [], bytesMax);
-  for (let missing = taken.take(); missing !== undefined; missing = taken.take()) {
-    const more = await readAt(reader, missing, taken.nearbyEnd);
-    if (more === "damaged" || more === undefined || !taken.add(more)) break;
-  }
-  return taken.finish();
-}
+/** What limits one response. */
+type ResponseLimits = Pick<ReceiveCall, "bytesMax" | "memory">;
 
 /** The records of one delivery, as they are found. */
-class TakenRecords {
+export class TakenRecords {
   readonly #delivered: Delivered;
-  readonly #bytesMax: number;
+  readonly #limits: ResponseLimits;
   readonly #known: RecordFinder;
+  readonly #cached: RecordFinder | undefined;
   /** What was read last because it was not known. */
   #read: RecordFinder | undefined;
   readonly #parts: (RunPart & { end: number })[] = [];
@@ -88,15 +60,26 @@ class TakenRecords {
   #at = 0;
   #bytes = 0;
 
-  constructor(delivered: Delivered, known: readonly RecordRun[], bytesMax: number) {
+  /**
+   * @param known records that the dispatcher has read already, offsets rising
+   * @param cached records that were read ahead
+   */
+  constructor(
+    delivered: Delivered,
+    limits: ResponseLimits,
+    known: readonly RecordRun[] = [],
+    cached?: RecordRun,
+  ) {
     this.#delivered = delivered;
     this.#known = new RecordFinder(known);
-    this.#bytesMax = bytesMax;
+    this.#cached = cached && new RecordFinder([cached]);
+    this.#limits = limits;
   }
 
   /** Takes the next records, as long as they are known. Hot. @returns the offset of one that is not */
   take(): number | undefined {
     const { offsets } = this.#delivered;
+    const { bytesMax, memory } = this.#limits;
     let part = this.#parts.at(-1);
     for (; this.#at < offsets.length; this.#at += 1) {
       const offset = offsets[this.#at]!;
@@ -105,13 +88,17 @@ class TakenRecords {
       // Nearly always it follows the last one.
       if (run === undefined || place >= run.count || run.offsets[place] !== offset) {
         let found = this.#known.find(offset) ? this.#known : undefined;
+        if (found === undefined && this.#cached?.find(offset) === true) found = this.#cached;
         if (found === undefined && this.#read?.find(offset) === true) found = this.#read;
         if (found === undefined) return offset;
         run = found.run;
         place = found.place;
       }
       this.#bytes += run.ends[place]! - run.starts[place]!;
-      if (this.#bytes > this.#bytesMax && part !== undefined) {
+      if (
+        (this.#bytes > bytesMax && part !== undefined) ||
+        memory?.reserve(this.#bytes) === false
+      ) {
         this.releaseRest();
         return undefined;
       }
@@ -136,9 +123,14 @@ class TakenRecords {
     return end;
   }
 
-  /** @returns false when the next record is not among these */
+  /** Whether no attempt of the next record has failed. */
+  get isFirstAttempt(): boolean {
+    return this.#delivered.attempts[this.#at] === 1;
+  }
+
+  /** Keeps only the records of the delivery. @returns false when the next record is not among them */
   add(more: RecordRun): boolean {
-    this.#read = new RecordFinder([more]);
+    this.#read = new RecordFinder([narrowed(more, this.#delivered.offsets)]);
     return this.#read.find(elementAt(this.#delivered.offsets, this.#at));
   }
 
@@ -158,6 +150,7 @@ class TakenRecords {
     const { removed, damaged } = this.#left;
     return {
       records: { parts: this.#parts, attempts: this.#attemptsOfTaken() },
+      byteCount: this.#bytes,
       left: [
         ...this.#settlement(OUTCOME_DONE, removed, ""),
         ...this.#settlement(OUTCOME_FAILED, damaged, "The stored record is corrupt"),
@@ -188,15 +181,22 @@ export async function readRecord(
   if (run === undefined || run === "damaged" || run.count === 0) return undefined;
   if (run.offsets[0] !== offset) return undefined;
   const bytes = new Uint8Array(run.bytes.subarray(run.starts[0], run.ends[0]));
-  return { offset, appendTimeUs: elementAt(run.appendTimesUs, 0), bytes };
+  const appendTimeUs = elementAt(run.appendTimesUs, 0);
+  run.giveBack?.();
+  return { offset, appendTimeUs, bytes };
 }
 
-async function readAt(
+export function limitsOfRead(offset: number, endOffset: number): ReadLimits {
+  return { recordsMax: endOffset - offset, bytesMax: READ_BYTES_MAX, givesBack: true };
+}
+
+/** @returns undefined if the record at `offset` was trimmed. The caller may give the run back. */
+export async function readAt(
   reader: RecordReader,
   offset: number,
   endOffset: number,
 ): Promise<RecordRun | "damaged" | undefined> {
-  const limits = { recordsMax: endOffset - offset, bytesMax: READ_BYTES_MAX };
+  const limits = limitsOfRead(offset, endOffset);
   try {
     return reader.readTail(offset, limits) ?? (await reader.readRun(offset, limits));
   } catch (error) {

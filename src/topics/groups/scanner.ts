@@ -1,11 +1,18 @@
-import type { GroupReader } from "../delays/views.ts";
-import type { TopicState } from "../topic-state.ts";
+import { narrowed } from "../runs.ts";
 import type { RecordRun } from "../topics.ts";
-import type { LaneReader } from "./lane-reader.ts";
+import type { DeliverCommand } from "./commands.ts";
+import type { LaneIndex } from "./lane-index.ts";
+import { type LaneReader, laneReader } from "./lane-reader.ts";
+import type { LedGroups } from "./led-groups.ts";
 import type { Picker } from "./picker.ts";
+import type { ReadAhead } from "./read-ahead.ts";
+import type { GroupState } from "./state.ts";
 
 /** The limit on the bytes of one read. */
-export const SCAN_BYTES_MAX = 1_000_000;
+const SCAN_BYTES_MAX = 1_000_000;
+
+/** The limit on the records of one read that searches the log for passed records. */
+const SEARCH_RECORDS_MAX = 10_000;
 
 /** A read from files reads ahead up to these limits. The surplus is kept for the next deliveries. */
 const AHEAD_RECORDS = 1_000;
@@ -23,39 +30,62 @@ export interface Scan {
 export class Scanner {
   /** The topic's stable offset when the last scan ended. */
   seenOffset = 0;
-  readonly #reader: GroupReader;
-  readonly #topic: TopicState;
+  readonly #groups: LedGroups;
+  readonly #ahead: ReadAhead;
   /** The last read, if the picker did not use all of it. The garbage collector may reclaim it at any time. */
-  #left: { readonly from: number; readonly run: WeakRef<RecordRun> } | undefined;
+  #left:
+    | { readonly from: number; readonly removalCount: number; readonly run: WeakRef<RecordRun> }
+    | undefined;
 
-  constructor(reader: GroupReader, topic: TopicState) {
-    this.#reader = reader;
-    this.#topic = topic;
+  constructor(groups: LedGroups, ahead: ReadAhead) {
+    this.#groups = groups;
+    this.#ahead = ahead;
   }
 
   /** Offers new records until the picker has enough. @returns undefined if no file had to be read */
   scan(scan: Scan): Promise<void> | undefined {
-    const reader = this.#reader;
-    const topic = this.#topic;
+    if (this.#scanMemory(scan) === undefined) return undefined;
+    return this.#groups.replica.backlogMemory.inTurn(() => this.#scanFiles(scan));
+  }
+
+  /** Searches the log for passed records that the index lacks, because another leader passed them or they are old. */
+  search(index: LaneIndex, state: GroupState): Promise<void> {
+    const { reader, replica } = this.#groups;
+    return replica.backlogMemory.inTurn(async () => {
+      const { position: endOffset } = state;
+      const from = Math.max(index.wantedFrom ?? 0, replica.state.startOffset);
+      const limits = { recordsMax: SEARCH_RECORDS_MAX, bytesMax: SCAN_BYTES_MAX, endOffset };
+      const run = from < endOffset ? await reader.readRun(from, limits) : undefined;
+      index.learn(run, endOffset, laneReader(state.settings.order));
+      if (run !== undefined) this.#ahead.offer(run);
+    });
+  }
+
+  /** @returns the offset at which a file must be read, or undefined if the scan has ended */
+  #scanMemory(scan: Scan): number | undefined {
+    const { reader, replica } = this.#groups;
+    const topic = replica.state;
     const { picker } = scan;
     while (picker.wantsMore && picker.to < topic.stableOffset) {
       const from = Math.max(picker.to, topic.startOffset);
       const limits = { recordsMax: picker.scanRecords, bytesMax: SCAN_BYTES_MAX };
       const run = this.#leftFrom(from) ?? reader.readEntry(from) ?? reader.readTail(from, limits);
-      if (run === undefined) return this.#scanFiles(scan, from);
+      if (run === undefined) return from;
       if (!this.#offer(scan, run, from)) break;
     }
     this.seenOffset = topic.stableOffset;
     return undefined;
   }
 
-  async #scanFiles(scan: Scan, from: number): Promise<void> {
-    const { scanRecords } = scan.picker;
-    const run = await this.#reader.readRun(from, {
-      recordsMax: Math.max(scanRecords, AHEAD_RECORDS),
-      bytesMax: scanRecords < AHEAD_RECORDS ? AHEAD_BYTES_MAX : SCAN_BYTES_MAX,
-    });
-    if (this.#offer(scan, run, from)) await this.scan(scan);
+  async #scanFiles(scan: Scan): Promise<void> {
+    for (let from = this.#scanMemory(scan); from !== undefined; from = this.#scanMemory(scan)) {
+      const { scanRecords } = scan.picker;
+      const run = await this.#groups.reader.readRun(from, {
+        recordsMax: Math.max(scanRecords, AHEAD_RECORDS),
+        bytesMax: scanRecords < AHEAD_RECORDS ? AHEAD_BYTES_MAX : SCAN_BYTES_MAX,
+      });
+      if (!this.#offer(scan, run, from)) return;
+    }
   }
 
   /** Offers `run`, which was read from offset `from`. @returns false if the picker did not advance */
@@ -63,15 +93,30 @@ export class Scanner {
     runs.push(run);
     const before = picker.to;
     picker.scan(run, laneAt);
+    this.#ahead.offer(run, before, picker.to);
     const isLeft = picker.to < run.resumeOffset;
-    this.#left = isLeft ? { from, run: new WeakRef(run) } : undefined;
+    const { removalCount } = this.#groups.replica.compactor;
+    this.#left = isLeft ? { from, removalCount, run: new WeakRef(run) } : undefined;
     return picker.to > before;
   }
 
   /** Returns the last read if it includes offset `from`. */
   #leftFrom(from: number): RecordRun | undefined {
     if (this.#left === undefined || from < this.#left.from) return undefined;
+    if (this.#left.removalCount !== this.#groups.replica.compactor.removalCount) return undefined;
     const run = this.#left.run.deref();
     return run !== undefined && from < run.resumeOffset ? run : undefined;
   }
+}
+
+/** Replaces the runs of a scan, so that only the picked records stay in memory while the delivery is replicated. */
+export function keepPicked(runs: RecordRun[], { recipients }: DeliverCommand): void {
+  if (!runs.some(({ isOwn }) => isOwn)) return;
+  const picked: number[] = [];
+  for (const { picks, singles } of recipients) {
+    for (const offset of singles?.offsets ?? []) picked.push(offset);
+    for (const { run } of picks) for (const offset of run) picked.push(offset);
+  }
+  const offsets = new Float64Array(picked).sort();
+  for (const [at, run] of runs.entries()) runs[at] = narrowed(run, offsets);
 }

@@ -25,7 +25,7 @@ class FakePartition {
   error: ProglogError | undefined;
   readonly listeners = new Set<() => void>();
 
-  usualBytes(): number {
+  expectedBytes(): number {
     return 100;
   }
 

@@ -1,9 +1,10 @@
 /* The operations of a share group's member on one partition that this server leads. */
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import { showsAppendTime } from "../../../topics/kafka-configs.ts";
-import type { ReceivedRecords } from "../../../topics/topics.ts";
-import { type GroupRequest, useOfGroup, usualBytes } from "../../groups.ts";
+import type { ReceivedRecords, ResponseMemory } from "../../../topics/topics.ts";
+import { type GroupRequest, useOfGroup } from "../../groups.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../../operation.ts";
+import { expectedBytes } from "../../reserved-receive.ts";
 import { type AcknowledgementBatch, GIVEN_BACK, toSettlements } from "./acknowledgements.ts";
 import { waitInTurn } from "./waiting-members.ts";
 
@@ -14,6 +15,7 @@ export interface MemberRequest extends GroupRequest {
 export interface AcquireLimits {
   readonly recordsMax: number;
   readonly bytesMax: number;
+  readonly memory?: ResponseMemory;
 }
 
 const OF_MEMBER = withUse(AT_LEADER_ONLY, useOfGroup);
@@ -26,7 +28,7 @@ export interface SharedPartition {
   readonly isHeld: boolean;
   readonly leaseMs: number | undefined;
   /** The memory to reserve for such a read. */
-  usualBytes(limits: AcquireLimits): number;
+  expectedBytes(limits: AcquireLimits): number;
   /** See {@link waitInTurn}. */
   waitInTurn(listener: () => void): () => void;
 }
@@ -41,7 +43,7 @@ export const INSPECT = operation(
       isReady: groups.isReady(group),
       isHeld: groups.holdsAny(group, member),
       leaseMs: groups.settingsOf(group)?.leaseMs,
-      usualBytes: (limits) => usualBytes(topic.status(), limits),
+      expectedBytes: (limits) => expectedBytes(topic, { ...limits, group }),
       waitInTurn: (listener) => waitInTurn(groups, group, listener),
     };
   },
