@@ -101,6 +101,8 @@ export interface NodeSettings {
   readonly kafkaGroupBytesMax: number;
   /** Memory for the offsets of Kafka's groups in all replicas, and as much again for Kafka's producers. */
   readonly kafkaStateBytesMax: number;
+  /** Memory for the packed dead letters in all replicas. Their reasons may take a quarter as much again. */
+  readonly deadLetterBytesMax: number;
   /** Memory for the keys of all topics that are being compacted. Keys that do not fit are spilled to disk. */
   readonly compactionKeyBytesMax: number;
   /** Bytes and calls that wait because of these two; beyond them calls are refused (RATE_LIMITED). */
@@ -128,6 +130,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   keyBytesMax: 64 * MIB,
   kafkaGroupBytesMax: 128 * MIB,
   kafkaStateBytesMax: 128 * MIB,
+  deadLetterBytesMax: 256 * MIB,
   compactionKeyBytesMax: 64 * MIB,
   waitingBytesMax: 64 * MIB,
   waitingCountMax: 4_096,

@@ -85,6 +85,7 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
       keyBytesMax: scaled(node.keyBytesMax),
       kafkaGroupBytesMax: ofState(node.kafkaGroupBytesMax),
       kafkaStateBytesMax: ofState(node.kafkaStateBytesMax),
+      deadLetterBytesMax: ofState(node.deadLetterBytesMax),
       compactionKeyBytesMax: ofOne(node.compactionKeyBytesMax),
     },
   };

@@ -19,14 +19,14 @@ const JSON_BYTES_MAX = 64 * 1024;
 export async function writeAtomically(
   fs: FileSystem,
   place: { readonly dir: string; readonly name: string },
-  content: Uint8Array,
+  content: Uint8Array | readonly Uint8Array[],
 ): Promise<void> {
   const path = joinPath(place.dir, place.name);
   const temporary = path + TEMPORARY_SUFFIX;
   const file = await fs.open(temporary, { mode: "create" });
   try {
     await file.truncate(0);
-    await file.write([content], toPosition(0));
+    await file.write([content].flat(), toPosition(0));
     await file.sync();
   } finally {
     await file.close();

@@ -3,6 +3,7 @@ import {
   ByteWriter,
   bytesEqual,
   checkFits,
+  concat,
   EMPTY_BYTES,
   MalformedBytesError,
   viewOf,
@@ -90,7 +91,7 @@ export async function writeCheckpoint(
   checkpoint: Checkpoint,
   name = CHECKPOINT_NAME,
 ): Promise<void> {
-  const bytes = encodeCheckpoint(checkpoint);
+  const bytes = partsOf(checkpoint);
   const what = `write a checkpoint in "${dir}"`;
   await namingPlatformErrors(what, () => writeAtomically(fs, { dir, name }, bytes));
 }
@@ -213,6 +214,11 @@ async function syncDir(fs: FileSystem, dir: string): Promise<void> {
 
 /** Bytes of the file; see above. */
 export function encodeCheckpoint(checkpoint: Checkpoint): Uint8Array {
+  return concat(partsOf(checkpoint));
+}
+
+/** The state can be large, so it is not copied. */
+function partsOf(checkpoint: Checkpoint): Uint8Array[] {
   const { segments, compacted } = checkpoint.extent;
   const version = versionOf(checkpoint.extent);
   const writer = new ByteWriter().raw(MAGIC).u32(version);
@@ -227,10 +233,13 @@ export function encodeCheckpoint(checkpoint: Checkpoint): Uint8Array {
   // If a log was copied in part, only its generations are known.
   if (version >= VERSION_COMPACTED) COMPACTED.write(writer, compacted ?? NOT_COMPACTED);
   if (version >= VERSION_ERASED) writer.varint(compacted?.erasureId ?? NO_ERASURE);
-  const body = writer.sized(checkpoint.state).finish();
+  const { state } = checkpoint;
+  const head = writer.varint(state.length).bytes;
   // A checkpoint that is too large to be read must not replace the one before.
-  checkFits(body.length + CRC_BYTES, CHECKPOINT_BYTES_MAX);
-  return new ByteWriter().raw(body).u32(crc32(body)).finish();
+  checkFits(head.length + state.length + CRC_BYTES, CHECKPOINT_BYTES_MAX);
+  const body = state.length === 0 ? [head] : [head, state];
+  const crc = body.reduce((seed, part) => crc32(part, seed), 0);
+  return [...body, new ByteWriter(CRC_BYTES).u32(crc).bytes];
 }
 
 /** The oldest version that can describe the extent. */

@@ -6,12 +6,18 @@ import {
   type RecordBlock,
 } from "../storage/record-block.ts";
 import { KEPT_COPIES_MAX } from "./delays/erasure.ts";
+import { checkPackedLetters } from "./groups/dead-letters/restore-check.ts";
 import { IN_FLIGHT, type OpenRecord, WAITING } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
 import type { Group, GroupTable } from "./groups/table.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "./kafka-offsets.ts";
 import { SCHEDULE_LIMITS, type StoredSchedule } from "./schedules/table.ts";
-import { GROUP_SETTING_TABLE, QUEUE_SETTING_NAMES, TOPIC_SETTING_TABLE } from "./settings.ts";
+import {
+  GROUP_SETTING_TABLE,
+  OLD_ASIDE_MAX,
+  QUEUE_SETTING_NAMES,
+  TOPIC_SETTING_TABLE,
+} from "./settings.ts";
 import type { TopicState } from "./topic-state.ts";
 
 /*
@@ -84,7 +90,9 @@ export function needsJobsLevel({ state }: Group): boolean {
 
 /** Whether the consumer groups have a format or a setting that requires feature level 18. */
 export function needsQueuesLevel(groups: GroupTable): boolean {
-  const hasSetting = ({ settings }: Group) => QUEUE_SETTING_NAMES.some((name) => name in settings);
+  const hasSetting = ({ settings }: Group) =>
+    QUEUE_SETTING_NAMES.some((name) => name in settings) ||
+    (settings.asideMax ?? 0) > OLD_ASIDE_MAX.max;
   return groups.counters.hasQueueRules === true || [...groups.all()].some(hasSetting);
 }
 
@@ -99,6 +107,8 @@ function checkGroup({ settings, state }: Group, lastDeliveryId: number): void {
     checkRange("delivery ID of a pending record", deliveryId, lastDeliveryId);
   }
   checkLanes(state);
+  checkRange("count of discarded dead letters", state.packed.discardedCount);
+  checkPackedLetters(state);
   // The lease of a delivery without records would never be removed, and the leader would try without a pause.
   const held = records.filter(({ status }) => status === IN_FLIGHT);
   const heldIds = new Set(held.map(({ deliveryId }) => deliveryId));

@@ -211,8 +211,11 @@ export type EffectiveGroupSettings = Readonly<Record<GroupSettingName, number>>;
 export const GROUP_SETTING_TABLE = new SettingTable<GroupSettingName>(GROUP_SETTINGS, "group", {});
 
 export function effectiveGroupSettings(settings: GroupSettings): EffectiveGroupSettings {
-  return { ...GROUP_SETTING_TABLE.fallbacks, ...settings };
+  return { ...GROUP_SETTING_TABLE.fallbacks, asideMax: OLD_ASIDE_MAX.fallback, ...settings };
 }
+
+/** The setting `asideMax` below feature level 18. From that level on, `SharedLimits` replaces this default. */
+export const OLD_ASIDE_MAX = { fallback: 1_000, max: 10_000 } as const;
 
 /** The settings of a group that feature level 18 has added. */
 export const QUEUE_SETTING_NAMES = GROUP_SETTING_TABLE.names.filter(

@@ -4,7 +4,8 @@
  * A new feature adds a field to `SectionData`. The compiler then requires its row in `SECTIONS`, its initial value in
  * `newTopicData`, and its value after a restore in `restore-commands.ts`.
  */
-import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
+
+import { ByteReader, concat, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
 import {
   BYTES,
   type Codec,
@@ -14,6 +15,7 @@ import {
   listOf,
   struct,
 } from "../base/codec.ts";
+import { PartsWriter, writeParts } from "../base/parts-writer.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "./delays/erasure.ts";
 import { DelayTable } from "./delays/table.ts";
 import { ScopedTokens } from "./fencing.ts";
@@ -260,7 +262,10 @@ const TIME_RESETS = listOf(INTEGER);
 const ENCODED_SECTION = struct({ tag: INTEGER, bytes: BYTES });
 const ENCODED_SECTIONS = listOf(ENCODED_SECTION);
 
-type EncodedSection = Decoded<typeof ENCODED_SECTION>;
+interface EncodedSection {
+  readonly tag: number;
+  readonly parts: readonly Uint8Array[];
+}
 
 export type EncodingPurpose = "replica" | "backup";
 
@@ -282,15 +287,16 @@ export function encodeTopicData(data: TopicData, purpose: EncodingPurpose): Uint
   const sections = SECTION_NAMES.flatMap((name) => encodeSection(data, name, purpose) ?? []);
   const olderVersion = timeResets.length > 0 ? VERSION_RESETS : VERSION_PLAIN;
   const version = sections.length > 0 ? VERSION_SECTIONS : olderVersion;
-  const writer = new ByteWriter().u8(version).u8(present);
+  const writer = new PartsWriter().u8(version).u8(present);
   writer.varint(data.startOffset).varint(data.nextOffset);
   if (lastAppendTimeUs !== undefined) writer.varint(lastAppendTimeUs);
   if (fencingToken !== undefined) writer.varint(fencingToken);
   TOPIC_SETTING_TABLE.write(writer, data.settings);
   data.producers.encode(writer);
   if (version >= VERSION_RESETS) TIME_RESETS.write(writer, timeResets);
-  if (version >= VERSION_SECTIONS) ENCODED_SECTIONS.write(writer, sections);
-  return writer.finish();
+  if (version >= VERSION_SECTIONS) writer.varint(sections.length);
+  for (const { tag, parts } of sections) writeParts(writer.varint(tag), parts);
+  return concat(writer.parts);
 }
 
 function encodeSection<Name extends SectionName>(
@@ -302,10 +308,10 @@ function encodeSection<Name extends SectionName>(
   const value = data[name];
   if (value === undefined || !isUsed(value)) return undefined;
   if (purpose === "backup" && isOmittedFromBackups) return undefined;
-  const writer = new ByteWriter();
+  const writer = new PartsWriter();
   if (purpose === "backup" && writeBackup) writeBackup(writer, value);
   else codec.write(writer, value);
-  return { tag, bytes: writer.finish() };
+  return { tag, parts: writer.parts };
 }
 
 /** Reads what {@link encodeTopicData} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version or section */

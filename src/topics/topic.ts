@@ -17,6 +17,7 @@ import { checkRoomForCopies, DueTimes } from "./delays/due-times.ts";
 import type { ErasureRange } from "./delays/erasure.ts";
 import { type DelayHost, Releaser } from "./delays/releaser.ts";
 import { cannotLookBack, refusalError, refuse, topicRestoring } from "./errors.ts";
+import type { DeadLetterMemory } from "./groups/dead-letters/planner.ts";
 import { GroupsHandle } from "./groups/groups.ts";
 import type { GroupBugListener } from "./groups/led-groups.ts";
 import { idBaseOf } from "./id-base.ts";
@@ -102,6 +103,7 @@ interface TopicHandleOptions {
   /** The number of topics that the cluster created before this one. */
   readonly topicsBefore: number;
   readonly onGroupBug: GroupBugListener;
+  readonly deadLetterMemory: DeadLetterMemory;
   readonly delayHost: DelayHost;
   /** See `ScheduleHost.admit`. */
   readonly admitSchedule: (bytes: number) => void;
@@ -170,6 +172,8 @@ export class TopicHandle implements Topic {
       topicsBefore,
       idBase,
       onBug: options.onGroupBug,
+      logger: options.logger,
+      deadLetterMemory: options.deadLetterMemory,
     });
   }
 

@@ -10,6 +10,7 @@ import type { SummedRange } from "../storage/record-checksum.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
 import type { Waiting as DelayedRecord } from "./delays/schedule.ts";
 import type { Settlement } from "./groups/commands.ts";
+import type { DeadLetter } from "./groups/dead-letters/listing.ts";
 import type { Failure } from "./groups/failures.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Delivered, Halt, HeldRecords } from "./groups/state.ts";
@@ -614,6 +615,8 @@ export interface GroupProgress extends Lag {
   readonly inFlightRecords: number;
   readonly waitingRecords: number;
   readonly asideRecords: number;
+  readonly blockingAsideRecords: number;
+  readonly discardedAsideRecords: number;
   readonly keysBehind: number;
   readonly activeMembers: number;
   readonly overtakenRecords: number;
@@ -765,7 +768,7 @@ export interface TopicGroups {
   /** The group goes on at `offset` as soon as nothing is in flight. @returns records that it waits for */
   move(group: string, offset: number): Promise<{ readonly inFlightRecords: number }>;
   /** Up to `limit` records that were set aside, from `fromOffset` on. */
-  listAside(group: string, fromOffset: number, limit: number): readonly AsideRecord[];
+  listAside(group: string, fromOffset: number, limit: number): readonly DeadLetter[];
   listRetrying(group: string, fromOffset: number, limit: number): readonly RetryingRecord[];
   /** Returns undefined if this replica does not have the consumer group. It never throws. */
   settingsOf(group: string): EffectiveGroupSettings | undefined;

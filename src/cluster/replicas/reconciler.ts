@@ -24,6 +24,7 @@ import type { KafkaLagSamples } from "../kafka/lag-samples.ts";
 import type { KafkaStateMemory } from "../kafka/state-memory.ts";
 import { orDiskFull } from "../waiting.ts";
 import type { CatalogueClient, CataloguePartition } from "./catalogue-replica.ts";
+import { DeadLetterBudget } from "./dead-letter-budget.ts";
 import { DivergedReplicas } from "./diverged-replicas.ts";
 import { removeReplica } from "./replica-files.ts";
 import {
@@ -92,6 +93,7 @@ export class Reconciler {
   readonly diverged: DivergedReplicas;
   readonly #context: NodeContext;
   readonly #catalogue: CatalogueClient;
+  readonly #deadLetters: DeadLetterBudget;
   readonly #memory: KafkaStateMemory;
   readonly #topics = new Map<number, OpenTopic>();
   readonly #damaged = new Map<number, DamagedReplica>();
@@ -113,6 +115,10 @@ export class Reconciler {
     this.#context = context;
     this.#catalogue = catalogue;
     this.diverged = new DivergedReplicas(context);
+    const { settings, clock } = context;
+    this.#deadLetters = new DeadLetterBudget(settings.deadLetterBytesMax, clock, () =>
+      this.topics(),
+    );
   }
 
   /** Undefined while the topic's replica is being made. */
@@ -556,6 +562,7 @@ export class Reconciler {
       levels,
       topicsBefore: before,
       onGroupBug,
+      deadLetterMemory: { free: () => this.#deadLetters.freeFor({ entry, partition }) },
       delayHost: delayHostOf(this.#context, entry.name),
       admitSchedule: (bytes) => this.#memory.admitSchedule({ entry, partition }, bytes),
     });

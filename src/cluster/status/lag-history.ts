@@ -32,7 +32,7 @@ export class LagHistory {
         if (this.#groups.size === GROUPS_MAX) return;
         const recent = before.get(state) ?? new Recent<number>();
         const { lagRecords, blockedRecords } = lagOf(state, partition.machine.state);
-        const isLowerBound = blockedRecords === undefined && state.behind > 0;
+        const isLowerBound = blockedRecords === undefined && state.lanes.hasPassed;
         recent.add(interval, isLowerBound ? undefined : lagRecords);
         this.#groups.set(state, recent);
       }

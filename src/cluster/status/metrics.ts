@@ -9,8 +9,10 @@ import type { FailureTolerance } from "../../base/failure-tolerance.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { toOffset } from "../../base/units.ts";
+import { countBlocking } from "../../topics/groups/dead-letters/listing.ts";
 import { type Lag, lagOf, oldestLaggingOf } from "../../topics/groups/lag.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
+import type { Group } from "../../topics/groups/table.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ClusterStatus, ClusterView } from "../cluster-view.ts";
@@ -469,6 +471,7 @@ interface GroupNow extends Pick<OpenTopic, "entry"> {
   readonly lag: Lag;
   readonly state: GroupState;
   readonly ages: GroupAges | undefined;
+  readonly isStopped: boolean;
 }
 
 const GROUPS = labelled<GroupNow>(["topic", "group"], {
@@ -486,19 +489,31 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
   ),
   proglog_group_in_flight_records: gauge(
     "Records that members of the consumer group hold or that are waiting for redelivery.",
-    ({ state }) => state.inFlight + state.waiting,
+    ({ state }) => state.inFlight + state.waiting + state.packed.retriedCount,
   ),
   proglog_group_aside_records: gauge(
     "Dead letters: records that the consumer group has set aside after too many failures and that have not been retried or skipped.",
     ({ state }) => state.aside,
+  ),
+  proglog_group_blocking_aside_records: gauge(
+    "Dead letters that block the later records of their keys.",
+    ({ state }) => countBlocking(state),
+  ),
+  proglog_group_aside_bytes: gauge(
+    "Memory that the consumer group's dead letters use of their budget, without their reasons.",
+    ({ state }) => state.packed.bytes.rowBytes,
+  ),
+  proglog_group_discarded_aside_records_total: counter(
+    "Dead letters that the consumer group has discarded for lack of memory.",
+    ({ state }) => state.packed.discardedCount,
   ),
   proglog_group_aside_records_max: gauge(
     "Maximum number of dead letters for the consumer group. At this limit, it stops delivering records.",
     ({ state }) => state.settings.asideMax,
   ),
   proglog_group_stopped_partitions: gauge(
-    "Partitions in which the consumer group has reached its maximum number of dead letters, and delivers no records.",
-    ({ state }) => Number(state.aside >= state.settings.asideMax),
+    "Partitions in which the consumer group has reached its maximum number of dead letters or the memory for them, and delivers no records.",
+    ({ isStopped }) => Number(isStopped),
   ),
   proglog_group_oldest_open_age_seconds: largest(
     "Age of the oldest record that the consumer group has neither completed nor skipped, as of the previous scrape. 0 if all records are done.",
@@ -628,13 +643,15 @@ export class TopicMetrics implements MetricSource<number> {
         return { labels: { topic, group }, parts };
       });
     });
-    const look = (open: OpenTopic, name: string, state: GroupState): GroupNow => {
+    const look = (open: OpenTopic, group: Group): GroupNow => {
+      const { name, state } = group;
+      const isStopped = open.handle.groups.haltOf(group) === "aside";
       const { entry, partition } = open;
       const lag = lagOf(state, partition.machine.state);
       // Asking thousands of partitions for the ages of no records would keep them awake.
       const isDone = lag.lagRecords + state.inFlight + state.waiting + state.aside === 0;
       if (isDone && lag.blockedRecords !== undefined && partitionOf(entry) !== undefined)
-        return { entry, lag, state, ages: NO_AGES };
+        return { entry, lag, state, isStopped, ages: NO_AGES };
       const key = `${entry.id} ${name}`;
       const ages = before.get(key);
       // Another reading may come before the answer.
@@ -643,10 +660,10 @@ export class TopicMetrics implements MetricSource<number> {
         (found) => next.set(key, found),
         () => next.delete(key), // another server leads now
       );
-      return { entry, lag, state, ages };
+      return { entry, lag, state, isStopped, ages };
     };
     return groups.slice(0, GROUPS_MAX).flatMap(({ labels, parts }) => {
-      const all = parts.map(({ open, name, state }) => look(open, name, state));
+      const all = parts.map(({ open, ...group }) => look(open, group));
       return this.#combine(GROUPS, all, labels);
     });
   }

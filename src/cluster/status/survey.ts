@@ -126,7 +126,9 @@ export class Survey {
       ...(tolerance && { tolerance }),
       load: this.#meter.load(),
       compacted: this.#compacted(),
-      stoppedGroups: this.#ledGroups(({ state }) => state.halt === "aside"),
+      stoppedGroups: this.#ledGroups(
+        (group, { handle }) => handle.groups.haltOf(group) === "aside",
+      ),
       ...(failedGroups.length > 0 && { failedGroups }),
       ...(archiveFailure !== undefined && { archiveFailure }),
       ...(archive !== undefined && { archive }),

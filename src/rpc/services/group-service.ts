@@ -247,6 +247,8 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
       inFlightRecords: status.inFlightRecords,
       waitingRecords: status.waitingRecords,
       asideRecords: status.asideRecords,
+      blockingAsideRecords: BigInt(status.blockingAsideRecords),
+      discardedAsideRecords: BigInt(status.discardedAsideRecords),
       keysBehind: status.keysBehind,
       activeMembers: status.activeMembers,
       overtakenRecords: BigInt(status.overtakenRecords),

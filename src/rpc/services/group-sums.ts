@@ -51,6 +51,7 @@ function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): Gro
     sum.inFlightRecords += status.inFlightRecords;
     sum.waitingRecords += status.waitingRecords;
     sum.asideRecords += status.asideRecords;
+    sum.discardedAsideRecords += status.discardedAsideRecords;
     sum.keysBehind += status.keysBehind;
     sum.activeMembers += status.activeMembers;
     sum.overtakenRecords += status.overtakenRecords;
@@ -69,6 +70,7 @@ function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): Gro
   }
   if (isIncomplete) return sum;
   sum.blockedRecords = exactSum(statuses.map(({ blockedRecords }) => blockedRecords));
+  sum.blockingAsideRecords = exactSum(statuses.map((one) => one.blockingAsideRecords));
   sum.delayedRecords = exactSum(statuses.map(({ delayedRecords }) => delayedRecords));
   return sum;
 }

@@ -50,7 +50,11 @@ export const WAITING_RECORD_METHODS: Readonly<Record<string, Method>> = {
         ...readPage(message, `aside ${message.topic} ${message.group}`),
         includesRecords: message.includeRecords,
       }),
-      (page, { list }) => toPageMessage(page, list, toFailureMessage),
+      (page, { list }) =>
+        toPageMessage(page, list, (item) => ({
+          ...toFailureMessage(item),
+          blocksKey: item.blocksKey,
+        })),
     ),
     method.listAside.output,
     async (call) => {

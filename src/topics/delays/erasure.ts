@@ -125,9 +125,19 @@ function unfinishedOf({ groups }: ErasedTopic, mayBeCopy: (offset: number) => bo
   let from = Number.POSITIVE_INFINITY;
   const open = new Set<number>();
   for (const { state } of groups.all()) {
-    from = Math.min(from, state.position);
+    from = Math.min(from, state.position, state.packed.lanes.oldestNext);
     for (const { next } of state.lanes.behind()) from = Math.min(from, next);
     for (const { offset } of state.openRecords()) if (mayBeCopy(offset)) open.add(offset);
+    let count = 0;
+    for (const { offset } of state.packed.letters.rows()) {
+      if (!mayBeCopy(offset)) continue;
+      open.add(offset);
+      count += 1;
+      if (count <= KEPT_COPIES_MAX) continue;
+      // No erasure gets past so many exceptions.
+      from = Math.min(from, offset);
+      break;
+    }
   }
   return { from, open };
 }

@@ -13,6 +13,7 @@ import {
   writeVarint,
 } from "../../base/bytes.ts";
 import { GROUP_SETTING_TABLE, type GroupSettingName, type GroupSettings } from "../settings.ts";
+import type { PackedBytes } from "./dead-letters/packed-letters.ts";
 import type { Lane } from "./lane.ts";
 
 /** Lanes are spread evenly, so 6 bytes are shorter than a varint. */
@@ -141,6 +142,9 @@ type GroupChange =
   | { readonly kind: "delete-group"; readonly group: string }
   /** See `GroupState.leaveBehind`. Of feature level 7. */
   | { readonly kind: "leave-behind"; readonly group: string }
+  /** See `dead-letters/planner.ts`. Of feature level 18. */
+  | ({ readonly kind: "pack-dead-letters"; readonly group: string } & PackedBytes)
+  | { readonly kind: "unpack-dead-letters"; readonly group: string; readonly count: number }
   /** Only advances the groups' clock. */
   | { readonly kind: "tick" }
   | SettleCommand
@@ -168,6 +172,8 @@ const KINDS = [
   "create-group",
   "retry-failed",
   "skip-failed",
+  "pack-dead-letters",
+  "unpack-dead-letters",
 ] as const satisfies readonly GroupCommand["kind"][];
 
 /**
@@ -190,6 +196,8 @@ const KINDS = [
  *     9 leave   [group]. Since feature level 7
  *     10 create [id base], then the fields of kind 1. Since feature level 8
  *     11, 12    as 7 and 8, also for records that await a retry. Since feature level 14
+ *     13 pack   [group][limit on bytes of rows][limit on bytes of failures]. Since feature level 18
+ *     14 unpack [group][count]. Since feature level 18
  *     32        a command of kind 10 or 2, which may oversubscribe the topic. Since feature level 9
  *     33        a command of another kind, which stores the details of failures. Since feature level 14
  *     34        as 33, and the rules of feature level 18 apply from this command on
@@ -231,6 +239,12 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
       break;
     case "deliver":
       writeDelivery(writer, command);
+      break;
+    case "pack-dead-letters":
+      writer.varint(command.rowBytes).varint(command.failureBytes);
+      break;
+    case "unpack-dead-letters":
+      writer.varint(command.count);
       break;
     case "move-group":
       writer.varint(command.offset);
@@ -296,6 +310,10 @@ function readOfKind(reader: ByteReader, number: number): GroupCommand {
     }
     case "deliver":
       return readDelivery(reader, group);
+    case "pack-dead-letters":
+      return { kind, group, rowBytes: reader.varint(), failureBytes: reader.varint() };
+    case "unpack-dead-letters":
+      return { kind, group, count: reader.varint() };
     case "move-group":
       return { kind, group, offset: reader.varint() };
     default:

@@ -22,10 +22,14 @@
  * A delivery is picked from applied records (`#dispatch`), or from an append that is still in flight (`#deliverEarly`).
  * Both end in `#deliver`.
  */
+
 import type { RecordSpans } from "../../base/bytes.ts";
 import { InvariantError, type ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import type { Received, RecordRun, WaitingReader } from "../topics.ts";
+import type { GroupCommand } from "./commands.ts";
+import { planPacking } from "./dead-letters/planner.ts";
+import type { DeadLetterReporter } from "./dead-letters/reporter.ts";
 import { Gathering } from "./gathering.ts";
 import { assertLanesFree, assertPassedLanes, assertPicks } from "./invariants.ts";
 import { blockingOffsetOf } from "./lag.ts";
@@ -42,6 +46,7 @@ import { NOTHING_RECEIVED } from "./received.ts";
 import { Responder } from "./responder.ts";
 import { keepPicked, Scanner } from "./scanner.ts";
 import type { Delivered, GroupState } from "./state.ts";
+import type { Group } from "./table.ts";
 
 /** Records that wait behind dead letters may take this part of the limit on open records. Then they are left behind. */
 const STRANDED_PART_MAX = 1 / 4;
@@ -73,6 +78,7 @@ export class Dispatcher implements WaitingReader {
   readonly #gathering: Gathering;
   readonly #scanner: Scanner;
   readonly #ahead: ReadAhead;
+  readonly #reporter: DeadLetterReporter;
   readonly #index = new LaneIndex();
   /** The state and revision that the index describes. */
   #indexed: { readonly state: GroupState; readonly revision: number } | undefined;
@@ -85,7 +91,8 @@ export class Dispatcher implements WaitingReader {
   /** When optional deliveries may resume, by the monotonic clock. */
   #optionalFromMs = 0;
 
-  constructor(groups: LedGroups, name: string) {
+  constructor(groups: LedGroups, name: string, reporter: DeadLetterReporter) {
+    this.#reporter = reporter;
     this.#groups = groups;
     this.#name = name;
     this.polls = new PollQueue(groups, name);
@@ -287,6 +294,7 @@ export class Dispatcher implements WaitingReader {
     const { nextOffset: from, stableOffset } = this.#groups.replica.state;
     if (state.position !== from || stableOffset !== from) return;
     if (state.halt !== undefined || !this.#groups.isCurrent(this.#name, state)) return;
+    if (planPacking(this.#groups, this.#groups.group(this.#name)) !== undefined) return;
     const [next, another] = this.#groups.appendsInFlight();
     if (next !== records || another !== undefined) return;
 
@@ -310,7 +318,8 @@ export class Dispatcher implements WaitingReader {
 
   /** Runs one round: delivers applied records, or else ends the polls that are due. @returns true if more may be left */
   async #dispatch(): Promise<boolean> {
-    const { state } = this.#groups.group(this.#name);
+    const group = this.#groups.group(this.#name);
+    const { state } = group;
     const { halt } = state;
     this.#roundMs = this.#groups.nowMs;
     this.#respondToRetries(state);
@@ -319,8 +328,18 @@ export class Dispatcher implements WaitingReader {
       await this.#groups.propose({ kind: "tick" }, "ticked");
       return true;
     }
-    if (halt === "aside") {
-      const metadata = { asideCount: `${state.aside}`, offset: `${blockingOffsetOf(state)}` };
+    const mayPack = halt !== "paused" && this.#groups.isCurrent(this.#name, state);
+    const packing = mayPack ? planPacking(this.#groups, group) : undefined;
+    if (packing === "full") this.#reporter.full(group);
+    else if (packing !== undefined) {
+      await this.#pack(packing, group);
+      return true;
+    }
+    if (halt === "aside" || packing === "full") {
+      const metadata = {
+        asideCount: `${state.aside}`,
+        offset: `${blockingOffsetOf(state, "aside")}`,
+      };
       throw this.#groups.refusal("GROUP_ASIDE_FULL", { group: this.#name, ...metadata });
     }
     if (halt === "moving" || halt === "paused" || !this.#groups.isCurrent(this.#name, state)) {
@@ -380,6 +399,28 @@ export class Dispatcher implements WaitingReader {
     return false;
   }
 
+  /** Packs or unpacks dead letters, which leaves the index of all other lanes valid. */
+  async #pack(command: GroupCommand, group: Group): Promise<void> {
+    const { state } = group;
+    const { discardedCount } = state.packed;
+    this.#reporter.changed(group);
+    this.#pruneIndex(state);
+    this.polls.settleAll();
+    await this.#groups.propose(command, "group-changed");
+    this.#reporter.discarded(group, state.packed.discardedCount - discardedCount);
+    this.#pruneIndex(state);
+    if (this.#indexed?.state === state)
+      this.#indexed = { state, revision: this.#indexed.revision + 1 };
+    this.readiness.changed();
+    if (command.kind !== "unpack-dead-letters") return;
+    // One search of the log then serves all the lanes.
+    for (const { lane, next } of state.lanes.behind()) this.#index.next(lane, next, state.position);
+  }
+
+  #pruneIndex({ lanes, packed }: GroupState): void {
+    this.#index.prune((lane) => lanes.isBehind(lane) && packed.lanes.get(lane) === undefined);
+  }
+
   /** Whether committed records from `offset` on wait behind an open transaction, or a native one is about to end. */
   #isHeldBack(offset: number): boolean {
     const { state } = this.#groups.replica;
@@ -394,9 +435,7 @@ export class Dispatcher implements WaitingReader {
     // The index is valid only as long as nothing but this dispatcher's deliveries has changed the revision.
     const indexed = this.#indexed;
     if (indexed?.state !== state || indexed.revision !== state.revision) this.#index.clear();
-    if (this.#index.size > 2 * state.behind + INDEX_SLACK) {
-      this.#index.prune((lane) => state.lanes.isBehind(lane));
-    }
+    if (this.#index.size > 2 * state.behind + INDEX_SLACK) this.#pruneIndex(state);
     this.#indexed = { state, revision: state.revision };
     return new Picker(state, this.#index, this.settling, nowMs, state.members.withRoom(this.polls));
   }

@@ -45,6 +45,11 @@ export function parseFailure(stored: string): Failure {
   return { reason: stored.slice(0, at), failTimeUs: Number(details[1]), member: details[2] ?? "" };
 }
 
+/** The inverse of {@link parseFailure}. */
+export function printFailure({ reason, failTimeUs, member }: Failure): string {
+  return failTimeUs === undefined ? reason : `${reason}${SEPARATOR}${failTimeUs} ${member}`;
+}
+
 /** Truncates a reason between two characters. The result does not keep a longer original in memory. */
 export function shortReason(reason: string, bytesMax: number): string {
   if (reason.length * 3 <= bytesMax) return reason;
@@ -70,7 +75,7 @@ export class Reasons {
       const used = this.#length * context.groupCount;
       if (used >= SHORT_REASONS_LENGTH_MAX && !isDeadLetter) return;
       const text = used < REASONS_LENGTH_MAX ? reason : shortReason(reason, SHORT_REASON_BYTES_MAX);
-      record.reason = `${text}${SEPARATOR}${context.timeUs} ${member}`;
+      record.reason = printFailure({ reason: text, failTimeUs: context.timeUs, member });
     }
     this.add(record);
   }

@@ -1,6 +1,6 @@
 import { type Abortable, onAbort } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
-import type { Clock } from "../../base/environment.ts";
+import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
 import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
@@ -13,6 +13,7 @@ import {
   GROUP_SETTING_TABLE,
   type GroupSettingName,
   type GroupSettings,
+  OLD_ASIDE_MAX,
   QUEUE_SETTING_NAMES,
 } from "../settings.ts";
 import type { TopicOutcome } from "../topic-state.ts";
@@ -32,19 +33,25 @@ import type {
   TopicLevels,
 } from "../topics.ts";
 import { OUTCOME_DONE, OUTCOME_POSTPONED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
+import { countBlocking, type DeadLetter, listDeadLetters } from "./dead-letters/listing.ts";
+import { type DeadLetterMemory, haltOf } from "./dead-letters/planner.ts";
+import { DeadLetterReporter } from "./dead-letters/reporter.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { parseFailure, SHORT_REASON_BYTES_MAX, shortReason } from "./failures.ts";
-import { blockingOffsetOf, lagOf, oldestOpenOf } from "./lag.ts";
+import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf } from "./lag.ts";
 import { type GroupBugListener, LedGroups } from "./led-groups.ts";
 import { awaitsRetry, type OpenRecord } from "./open-record.ts";
 import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
 import { NOTHING_RECEIVED, readRecord } from "./received.ts";
-import type { GroupState, HeldRecords, Settled } from "./state.ts";
+import type { GroupState, Halt, HeldRecords, Settled } from "./state.ts";
 import type { Group } from "./table.ts";
 import { Ticker } from "./ticker.ts";
 
 const NOTHING_LOST: SettleResult = { lost: [], lostCount: 0, leaseEndsAfterMs: undefined };
+
+/** The dead letters of one command, when all are retried. Feature levels below 18 have no more than these. */
+const RETRIED_AT_ONCE = 20_000;
 
 /** A release with at least this delay postpones its records. */
 const POSTPONED_MS_MIN = 1_000;
@@ -83,6 +90,8 @@ interface GroupsHandleOptions {
   /** See `id-base.ts`. */
   readonly idBase: number;
   readonly onBug: GroupBugListener;
+  readonly logger: Logger;
+  readonly deadLetterMemory: DeadLetterMemory;
 }
 
 /** The API of one topic's consumer groups. It turns calls into commands, and their outcomes into responses. */
@@ -96,6 +105,7 @@ export class GroupsHandle implements TopicGroups {
   readonly #dispatchers = new Map<string, Dispatcher>();
   readonly #counters = new WeakMap<GroupState, PassedCounter>();
   readonly #ticker: Ticker;
+  readonly #reporter: DeadLetterReporter;
   readonly #topicsBefore: number;
   readonly #idBase: number;
   #limitsRevision = 0;
@@ -107,12 +117,17 @@ export class GroupsHandle implements TopicGroups {
     this.#replica = replica;
     this.#idBase = idBase;
     this.#topicsBefore = topicsBefore;
-    this.#led = new LedGroups(topic, replica, raft, clock, levels, onBug);
+    this.#led = new LedGroups(topic, replica, raft, clock, levels, onBug, options.deadLetterMemory);
+    this.#reporter = new DeadLetterReporter(this.#led, options.logger);
     this.#ticker = new Ticker(this.#led, () => {
       for (const dispatcher of this.#dispatchers.values()) dispatcher.ticked();
+      for (const group of this.#led.table.all()) this.#reporter.changed(group);
     });
     // A trim may remove the record that blocks a lane. No delivery may be picked while an entry is being applied.
-    replica.onTrimmed = () => queueMicrotask(() => this.#notifyAll());
+    replica.onTrimmed = () => {
+      this.#reporter.trimmed();
+      queueMicrotask(() => this.#notifyAll());
+    };
   }
 
   get hasKafkaGroups(): boolean {
@@ -144,6 +159,9 @@ export class GroupsHandle implements TopicGroups {
       this.#led.levels.needJobs(`retry a record for more than ${OLD_ATTEMPTS_MAX} attempts`);
     }
     if (this.#led.levels.hasQueueRules()) return settings;
+    if ((settings.asideMax ?? 0) > OLD_ASIDE_MAX.max) {
+      this.#led.levels.needQueues(`keep more than ${OLD_ASIDE_MAX.max} dead letters`);
+    }
     for (const name of QUEUE_SETTING_NAMES) {
       const { field, fallback } = GROUP_SETTINGS[name];
       if ((settings[name] ?? fallback) === fallback) continue;
@@ -167,6 +185,11 @@ export class GroupsHandle implements TopicGroups {
   /** Whether this leader has stopped delivering to the consumer group because an invariant is broken. */
   isFailed(group: string): boolean {
     return this.#dispatchers.get(group)?.isFailed ?? false;
+  }
+
+  /** Why this leader delivers no new records to the consumer group. */
+  haltOf(group: Group): Halt | undefined {
+    return haltOf(this.#led, group);
   }
 
   list(after: string | undefined, limit: number): readonly string[] {
@@ -430,10 +453,8 @@ export class GroupsHandle implements TopicGroups {
     return { inFlightRecords: outcome.group.state.inFlight };
   }
 
-  listAside(group: string, from: number, limit: number): readonly AsideRecord[] {
-    const records = this.#led.group(group).state.asideRecords();
-    const first = records.findIndex(({ offset }) => offset >= from);
-    return first < 0 ? [] : records.slice(first, first + limit).map(toFailed);
+  listAside(group: string, from: number, limit: number): readonly DeadLetter[] {
+    return listDeadLetters(this.#led.group(group).state, from, limit);
   }
 
   listRetrying(group: string, from: number, limit: number): readonly RetryingRecord[] {
@@ -473,9 +494,22 @@ export class GroupsHandle implements TopicGroups {
     const kind = includesRetrying ? "retry-failed" : "retry-aside";
     if (offsets.length > 0) return await this.#release(kind, group, offsets);
     const { state } = this.#led.group(group);
-    const records = [...state.asideRecords(), ...(includesRetrying ? this.#retrying(state) : [])];
-    const all = records.map(({ offset }) => offset).sort((left, right) => left - right);
-    return await this.#release(kind, group, all);
+    const { position } = state;
+    let retrying = includesRetrying ? this.#retrying(state).map(({ offset }) => offset) : [];
+    let count = 0;
+    // The offsets only rise, so a record that fails again meanwhile is not retried twice.
+    for (let from = 0; ; retrying = []) {
+      const dead = this.listAside(group, from, RETRIED_AT_ONCE)
+        .map(({ offset }) => offset)
+        .filter((offset) => offset < position);
+      count += await this.#release(
+        kind,
+        group,
+        [...dead, ...retrying].sort((left, right) => left - right),
+      );
+      if (dead.length < RETRIED_AT_ONCE) return count;
+      from = (dead.at(-1) ?? from) + 1;
+    }
   }
 
   async skipAside(group: string, offsets: readonly number[], includesRetrying = false) {
@@ -499,12 +533,14 @@ export class GroupsHandle implements TopicGroups {
     const known = this.#dispatchers.get(group);
     if (known !== undefined) return known;
     this.#led.group(group);
-    const made = new Dispatcher(this.#led, group);
+    const made = new Dispatcher(this.#led, group, this.#reporter);
     this.#dispatchers.set(group, made);
     return made;
   }
 
   #changed(group: string): void {
+    const changed = this.#led.table.get(group);
+    if (changed !== undefined) this.#reporter.changed(changed);
     const { revision } = this.#led.table.limits;
     // One consumer group may have released what all of them share.
     if (revision !== this.#limitsRevision) this.#notifyAll();
@@ -537,27 +573,31 @@ export class GroupsHandle implements TopicGroups {
     this.#dispatchers.clear();
   }
 
-  async #describe({ name, createTimeUs, settings, state }: Group): Promise<GroupInfo> {
+  async #describe(group: Group): Promise<GroupInfo> {
+    const { name, createTimeUs, settings, state } = group;
     const counter = this.#counters.get(state) ?? new PassedCounter(this.#led, name, state);
     this.#counters.set(state, counter);
     await counter.refresh();
     const topic = this.#led.replica.state;
     const oldest = topic.skipHidden(oldestOpenOf(state), "originals");
+    const halt = this.haltOf(group);
     const progress = {
       position: state.position,
       ...lagOf(state, topic),
       delayedRecords: topic.delays.waiting.count,
       oldestOpenOffset: oldest,
       inFlightRecords: state.inFlight,
-      waitingRecords: state.waiting,
+      waitingRecords: state.waiting + state.packed.retriedCount,
       asideRecords: state.aside,
-      keysBehind: state.behind,
+      blockingAsideRecords: countBlocking(state),
+      discardedAsideRecords: state.packed.discardedCount,
+      keysBehind: keysBehindOf(state),
       activeMembers: state.members.activeCount,
       overtakenRecords: state.overtaken,
       heldBackRecords: this.#led.replica.state.heldBackRecords,
       isFailed: this.isFailed(name),
-      halt: state.halt,
-      blockingOffset: blockingOffsetOf(state),
+      halt,
+      blockingOffset: blockingOffsetOf(state, halt),
     };
     const hasOpen = oldest < topic.stableOffset || topic.countDeliverable(oldest) > 0;
     const oldestOpenTimeUs = hasOpen ? await this.#timeAt(oldest) : undefined;

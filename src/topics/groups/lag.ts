@@ -1,4 +1,5 @@
 /* Figures that describe a consumer group's progress. They are derived from its state, and change nothing. */
+import { listDeadLetters } from "./dead-letters/listing.ts";
 import { ASIDE, type OpenRecord, WAITING } from "./open-record.ts";
 import type { GroupState } from "./state.ts";
 
@@ -13,9 +14,13 @@ export interface Lag {
 /** @param topic the topic's state */
 export function lagOf(state: GroupState, topic: { countDeliverable(offset: number): number }): Lag {
   const passedRecords = state.passed.count;
-  const others = topic.countDeliverable(state.position) + state.inFlight + state.waiting;
+  const others =
+    topic.countDeliverable(state.position) +
+    state.inFlight +
+    state.waiting +
+    state.packed.retriedCount;
   if (passedRecords === undefined) {
-    return { lagRecords: others + state.behind, blockedRecords: undefined };
+    return { lagRecords: others + keysBehindOf(state), blockedRecords: undefined };
   }
   let blockedRecords = passedRecords;
   for (const record of state.keptRecords()) {
@@ -25,33 +30,38 @@ export function lagOf(state: GroupState, topic: { countDeliverable(offset: numbe
   return { lagRecords: others + passedRecords, blockedRecords };
 }
 
+/** Counts the lanes that are behind, including those that are exempt from the limit. */
+export function keysBehindOf({ behind, packed }: GroupState): number {
+  return behind + packed.lanes.totals.behindCount;
+}
+
 /** Returns the offset below which all records are finished. It is at most the position. */
 export function oldestOpenOf(state: GroupState): number {
-  return oldestOf(state, state.openRecords());
+  return Math.min(oldestOf(state, state.openRecords()), state.packed.letters.firstOffset);
 }
 
 /** Returns the first offset that counts in the lag. It is at most the position. */
 export function oldestLaggingOf(state: GroupState): number {
   const lagging = state.openRecords().filter(({ status }) => status !== ASIDE);
-  return oldestOf(state, lagging);
+  return oldestOf(state, [...lagging, ...state.packed.letters.list("retried", 0, 1)]);
 }
 
 /** Returns the lowest offset among `records`, the passed records, and the position. */
-function oldestOf(state: GroupState, records: readonly Readonly<OpenRecord>[]): number {
-  let oldest = state.position;
+function oldestOf(state: GroupState, records: readonly Pick<OpenRecord, "offset">[]): number {
+  let oldest = Math.min(state.position, state.packed.lanes.oldestNext);
   for (const { offset } of records) oldest = Math.min(oldest, offset);
   for (const { next } of state.lanes.behind()) oldest = Math.min(oldest, next);
   return oldest;
 }
 
 /** Returns the record that must be settled, retried or skipped before a halted consumer group continues. */
-export function blockingOffsetOf(state: GroupState): number | undefined {
-  const { halt } = state;
+export function blockingOffsetOf(state: GroupState, halt = state.halt): number | undefined {
   if (halt === undefined || halt === "paused") return undefined;
-  if (halt === "keys") return oldestOpenOf(state);
+  if (halt === "keys") return oldestOf(state, state.openRecords());
+  if (halt === "aside") return listDeadLetters(state, 0, 1)[0]?.offset;
   let oldest = Number.POSITIVE_INFINITY;
   for (const record of state.openRecords()) {
-    if ((record.status === ASIDE) !== (halt === "aside")) continue;
+    if (record.status === ASIDE) continue;
     // Nothing can be done about a record that waits behind a dead letter, so the first of its lane counts.
     oldest = Math.min(oldest, (record.within?.open[0] ?? record).offset);
   }

@@ -1,3 +1,4 @@
+import { PackedLetters } from "./dead-letters/packed-letters.ts";
 import type { Lane } from "./lane.ts";
 import { LaneTable } from "./lane-table.ts";
 import { type LaneState, newRecord, type OpenRecord, WAITING } from "./open-record.ts";
@@ -7,8 +8,12 @@ export interface LaneView {
   readonly singles: Pick<LaneTable, "find" | "holderAt" | "placeAt">;
   /** An index for the picker: the free lanes with waiting or passed records. */
   readonly ready: ReadonlySet<Lane>;
+  /** Only {@link get}, {@link isBehind} and {@link hasPassed} include its lanes. */
+  readonly packed: PackedLetters;
   readonly behindCount: number;
-  /** Returns the state of a lane. A lane in {@link singles} has none. */
+  /** Whether any lane is behind. */
+  readonly hasPassed: boolean;
+  /** Returns the state of a lane. A lane in {@link singles} has none, and one in {@link packed} has a temporary copy. */
   get(lane: Lane): Readonly<LaneState> | undefined;
   /** Returns the lanes that have open records or are behind, except those in {@link singles}. */
   all(): Iterable<Readonly<LaneState>>;
@@ -30,14 +35,21 @@ export class Lanes implements LaneView {
    */
   readonly singles = new LaneTable();
   readonly ready = new Set<Lane>();
+  readonly packed = new PackedLetters();
   #behindCount = 0;
+
+  get hasPassed(): boolean {
+    return this.#behindCount > 0 || this.packed.lanes.totals.behindCount > 0;
+  }
 
   get behindCount(): number {
     return this.#behindCount;
   }
 
   get(lane: Lane): LaneState | undefined {
-    return this.#states.size === 0 ? undefined : this.#states.get(lane);
+    return (
+      (this.#states.size === 0 ? undefined : this.#states.get(lane)) ?? this.packed.laneAt(lane)
+    );
   }
 
   all(): Iterable<LaneState> {
@@ -49,7 +61,7 @@ export class Lanes implements LaneView {
   }
 
   isBehind(lane: Lane): boolean {
-    return (this.#states.get(lane)?.next ?? -1) >= 0;
+    return ((this.#states.get(lane) ?? this.packed.lanes.get(lane))?.next ?? -1) >= 0;
   }
 
   /** Adds a lane that has no state yet. */
@@ -61,6 +73,11 @@ export class Lanes implements LaneView {
 
   /** Sets where the lane's passed records start. With -1, the lane is not behind. */
   setNext(state: LaneState, next: number): void {
+    const blocked = this.packed.lanes.get(state.lane);
+    if (blocked !== undefined) {
+      this.packed.lanes.set({ ...blocked, next });
+      return;
+    }
     this.#behindCount += Number(next >= 0) - Number(state.next >= 0);
     state.next = next;
     this.update(state);

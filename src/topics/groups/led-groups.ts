@@ -10,6 +10,7 @@ import type { TopicReplica } from "../replica.ts";
 import type { TopicOutcome } from "../topic-state.ts";
 import type { TopicLevels } from "../topics.ts";
 import type { GroupCommand } from "./commands.ts";
+import type { DeadLetterMemory } from "./dead-letters/planner.ts";
 import { AppendTally } from "./gathering.ts";
 import type { GroupState } from "./state.ts";
 import type { Group, GroupOutcome, GroupTable, LeaderClock } from "./table.ts";
@@ -31,6 +32,7 @@ export class LedGroups {
   readonly reader: GroupReader;
   readonly clock: Clock;
   readonly levels: TopicLevels;
+  readonly deadLetterMemory: DeadLetterMemory;
   readonly appends = new AppendTally();
   /** The dispatchers whose members wait for records. Only they are told about an append. */
   readonly awaitingAppend = new Set<{ appending(records: RecordSpans): void }>();
@@ -44,12 +46,14 @@ export class LedGroups {
     clock: Clock,
     levels: TopicLevels,
     onBug: GroupBugListener,
+    deadLetterMemory: DeadLetterMemory,
   ) {
     this.topic = topic;
     this.replica = replica;
     this.reader = new GroupReader(replica);
     this.clock = clock;
     this.levels = levels;
+    this.deadLetterMemory = deadLetterMemory;
     this.#raft = raft;
     this.#onBug = onBug;
   }

@@ -48,7 +48,7 @@ export class PassedCounter {
     const pausedMs = clock.monotonicMs() - this.#endedMs;
     if (state.passed.count === undefined) return pausedMs >= PAUSE_FACTOR * this.#durationMs;
     const pauseMs = Math.max(CORRECTION_PAUSE_MS_MIN, CORRECTION_PAUSE_FACTOR * this.#durationMs);
-    if (state.behind === 0 || pausedMs < pauseMs) return false;
+    if (!state.lanes.hasPassed || pausedMs < pauseMs) return false;
     return oldestOpenOf(state) < replica.state.compaction.endOffset;
   }
 

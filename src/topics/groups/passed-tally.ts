@@ -6,7 +6,7 @@ export interface PassedRange {
   readonly startOffset: number;
   readonly endOffset: number;
   /** For each lane that is behind, the offset from which its records count. */
-  readonly firstOffsets: ReadonlyMap<Lane, number>;
+  readonly firstOffsets: Pick<ReadonlyMap<Lane, number>, "get">;
   /** Returns false once a trim or a seek has made the count useless. */
   isValid(): boolean;
   /** Stores the count, corrected for the records that were passed and delivered meanwhile. */
@@ -42,12 +42,12 @@ export class PassedTally {
 
   /** Notes that the last delivery moved the position past this many delayed or aborted records, which were not passed. */
   skipped(count: number): void {
-    if (this.#lanes.behindCount > 0) this.#tally.count -= count;
+    if (this.#lanes.hasPassed) this.#tally.count -= count;
   }
 
   /** Forgets the number. Without lanes that are behind, it is known to be 0. */
   reset(): void {
-    this.#tally = { count: 0, isKnown: this.#lanes.behindCount === 0 };
+    this.#tally = { count: 0, isKnown: !this.#lanes.hasPassed };
   }
 
   /** @param position the consumer group's position */
@@ -55,7 +55,12 @@ export class PassedTally {
     const tally = this.#tally;
     const countBefore = tally.count;
     const firstOffsets = new Map<Lane, number>();
-    let startOffset = position;
+    const packed = this.#lanes.packed.lanes.snapshot();
+    const get = (lane: Lane) => {
+      const next = firstOffsets.get(lane) ?? packed.get(lane)?.next;
+      return next === -1 ? undefined : next;
+    };
+    let startOffset = Math.min(position, this.#lanes.packed.lanes.oldestNext);
     for (const { lane, next } of this.#lanes.behind()) {
       firstOffsets.set(lane, next);
       startOffset = Math.min(startOffset, next);
@@ -63,7 +68,7 @@ export class PassedTally {
     return {
       startOffset,
       endOffset: position,
-      firstOffsets,
+      firstOffsets: { get },
       isValid: () => this.#tally === tally,
       report: (count) => {
         tally.count += count - countBefore;

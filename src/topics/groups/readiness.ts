@@ -1,5 +1,6 @@
 import type { ProglogError } from "../../base/errors.ts";
 import type { WaitingReader } from "../topics.ts";
+import { planPacking } from "./dead-letters/planner.ts";
 import type { LedGroups } from "./led-groups.ts";
 import type { GroupState } from "./state.ts";
 
@@ -39,11 +40,13 @@ export class Readiness implements WaitingReader {
   /** @throws NOT_LEADER, GROUP_NOT_FOUND; why the topic was closed */
   get isReady(): boolean {
     if (this.#closed !== undefined) throw this.#closed;
-    const { state } = this.#groups.group(this.#name);
+    const group = this.#groups.group(this.#name);
+    const { state } = group;
     const { halt } = state;
     if (halt === "aside") return true;
     if (halt === "moving" || halt === "paused") return false;
     if (!this.#groups.isCurrent(this.#name, state)) return false;
+    if (planPacking(this.#groups, group) !== undefined) return true;
     const round = this.#emptyRound;
     const seenOffset = Math.max(state.position, round?.seenOffset ?? 0);
     if (halt === undefined && this.#groups.replica.state.stableOffset > seenOffset) return true;

@@ -1,3 +1,4 @@
+import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
 import {
   type EffectiveGroupSettings,
   effectiveGroupSettings,
@@ -74,7 +75,7 @@ export class SharedLimits {
   /** Notes what a consumer group holds after a change. */
   count({ name, state }: Group): void {
     if (!this.isOversubscribed) return;
-    const records = state.inFlight + state.waiting + state.aside;
+    const records = state.inFlight + state.waiting + state.unpackedLetters.size;
     const usage = { records, keysBehind: state.behind, members: state.members.size };
     const before = this.#counted.get(name) ?? UNUSED;
     for (const resource of RESOURCES) this.#total[resource] += usage[resource] - before[resource];
@@ -98,7 +99,10 @@ export class SharedLimits {
     for (const { settings, state } of groups.values()) {
       const limits = { ...effectiveGroupSettings(settings) };
       if (records) limits.openMax = Math.min(limits.openMax, SHARE.openMax);
-      if (records) limits.asideMax = Math.min(limits.asideMax, SHARE.asideMax);
+      // Packed dead letters have a budget of memory instead.
+      if (state.hasQueueRules)
+        limits.asideMax = settings.asideMax ?? GROUP_SETTINGS.asideMax.fallback;
+      else if (records) limits.asideMax = Math.min(limits.asideMax, SHARE.asideMax);
       if (keysBehind) limits.keysBehindMax = Math.min(limits.keysBehindMax, SHARE.keysBehindMax);
       state.settings = limits;
       state.members.idleEvictedFrom = members ? SHARE.members : undefined;

@@ -3,13 +3,21 @@
  *
  *     [count] per section, by rising tag  [tag][length][bytes]
  */
-import { type ByteReader, type ByteWriter, NewerFormatError } from "../../base/bytes.ts";
+import { type ByteReader, type ByteWriter, concat, NewerFormatError } from "../../base/bytes.ts";
+import { writeParts } from "../../base/parts-writer.ts";
 
 /** The index is the section's tag. Tags are never changed or reused. */
-const NAMES = ["suspects"] as const;
+const NAMES = ["suspects", "deadLetters"] as const;
 
 /** A section with nothing to store is undefined. */
-export type Sections = { [Name in (typeof NAMES)[number]]?: Uint8Array | undefined };
+export type Sections = { [Name in (typeof NAMES)[number]]?: Section | undefined };
+
+/** A large section is saved in parts, which are not copied. */
+type Section = Uint8Array | readonly Uint8Array[];
+
+export function bytesOf(section: Section): Uint8Array {
+  return section instanceof Uint8Array ? section : concat(section);
+}
 
 export function countSections(sections: Sections = {}): number {
   return NAMES.filter((name) => sections[name] !== undefined).length;
@@ -19,7 +27,7 @@ export function writeSections(writer: ByteWriter, sections: Sections = {}): void
   writer.varint(countSections(sections));
   for (const [tag, name] of NAMES.entries()) {
     const bytes = sections[name];
-    if (bytes !== undefined) writer.varint(tag).sized(bytes);
+    if (bytes !== undefined) writeParts(writer.varint(tag), [bytes].flat());
   }
 }
 

@@ -1,5 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
+import { ByteReader } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { retryDelayMs } from "../../base/retries.ts";
 import { type EffectiveGroupSettings, ORDER_TOTAL } from "../settings.ts";
@@ -16,6 +17,8 @@ import {
   type Settlement,
   type SinglePicks,
 } from "./commands.ts";
+import type { PackedBytes, PackedLetters } from "./dead-letters/packed-letters.ts";
+import { packLetters, unpackLetters } from "./dead-letters/packing.ts";
 import { fitsLimits } from "./delivery-limits.ts";
 import { type FailureContext, Reasons } from "./failures.ts";
 import type { Lane } from "./lane.ts";
@@ -36,6 +39,7 @@ import {
 } from "./open-record.ts";
 import { PassedTally } from "./passed-tally.ts";
 import type { SavedRecord, SavedState } from "./state-format.ts";
+import { bytesOf } from "./state-sections.ts";
 
 /** A response lists at most this many lost offsets, and only counts the others. */
 const LOST_MAX = 100;
@@ -112,7 +116,11 @@ export class GroupState {
   #overtaken = 0;
   #inFlight = 0;
   #waiting = 0;
-  #aside = 0;
+  /** The dead letters that are not packed. */
+  readonly #aside = new Set<OpenRecord>();
+  /** For the leader's log, and not saved: the latest dead letter, and how many the last trim has removed. */
+  #lastLetter: OpenRecord | undefined;
+  lastTrimmedLetters = 0;
   /** The number of waiting records that are postponed. */
   #postponed = 0;
   readonly members: Members;
@@ -174,7 +182,23 @@ export class GroupState {
 
   /** The number of dead letters. */
   get aside(): number {
+    return this.#aside.size + this.packed.deadCount;
+  }
+
+  /** The dead letters that are open records. */
+  get unpackedLetters(): ReadonlySet<Readonly<OpenRecord>> {
     return this.#aside;
+  }
+
+  /** The other dead letters. They and their lanes count in no figure of this class but {@link aside}. */
+  get packed(): PackedLetters {
+    return this.#lanes.packed;
+  }
+
+  get lastBlockingLetter(): Readonly<OpenRecord> | undefined {
+    return this.#lastLetter?.status === ASIDE && this.#lastLetter.within
+      ? this.#lastLetter
+      : undefined;
   }
 
   /** The number of lanes that are behind. */
@@ -230,7 +254,7 @@ export class GroupState {
     const { openMax, asideMax, keysBehindMax } = this.settings;
     if (this.isMoving) return "moving";
     if (this.settings.paused === 1) return "paused";
-    if (this.#aside >= asideMax) return "aside";
+    if (this.aside >= asideMax) return "aside";
     if (this.openCount >= openMax) return "open";
     return this.behind >= keysBehindMax ? "keys" : undefined;
   }
@@ -245,7 +269,7 @@ export class GroupState {
       const record = this.#leases.recordAt(offset, id);
       if (record !== undefined) return record;
     }
-    return undefined;
+    return deliveryId === undefined ? this.packed.recordAt(offset) : undefined;
   }
 
   /** Returns the record's slot in `Lanes.singles`, or -1 if it is not a single. */
@@ -278,12 +302,9 @@ export class GroupState {
     return found;
   }
 
-  /** Returns the dead letters, by rising offset. */
+  /** Returns the dead letters that are not packed, by rising offset. */
   asideRecords(): Readonly<OpenRecord>[] {
-    const found: OpenRecord[] = [];
-    if (this.#aside === 0) return found;
-    for (const record of this.#kept.values()) if (record.status === ASIDE) found.push(record);
-    return found.sort((left, right) => left.offset - right.offset);
+    return [...this.#aside].sort((left, right) => left.offset - right.offset);
   }
 
   /** Returns the records of the member's last successful Receive that it still holds. */
@@ -451,7 +472,7 @@ export class GroupState {
    * @returns undefined if the picks are stale. Nothing has changed then, and the leader picks again.
    */
   deliver({ revision, to, recipients }: DeliverCommand): Delivered[] | undefined {
-    if (this.isMoving || revision !== this.#revision || this.#aside >= this.settings.asideMax) {
+    if (this.isMoving || revision !== this.#revision || this.aside >= this.settings.asideMax) {
       return undefined;
     }
     if (this.settings.paused === 1 || !fitsLimits(this, this.#kept, recipients)) return undefined;
@@ -474,7 +495,7 @@ export class GroupState {
       result.push(this.#begin(name, sequence, id, alone, taken));
     }
     const openedCount = this.#inFlight + this.#waiting - openBefore;
-    if (this.behind === 0) this.passed.reset();
+    if (!this.#lanes.hasPassed) this.passed.reset();
     else this.passed.add(to - this.#position - openedCount);
     this.#position = to;
     this.#revision += 1;
@@ -670,10 +691,30 @@ export class GroupState {
     this.#setStatus(record, ASIDE);
     this.#takeBackBehind(record);
     if (this.settings.continuesPastAside === 1) this.#lanes.leave(record);
+    if (record.within !== undefined) this.#lastLetter = record;
+  }
+
+  /** Packs the dead letters, and then keeps the packed ones within these limits. */
+  pack(limits: PackedBytes): void {
+    const continues = this.settings.continuesPastAside === 1;
+    this.passed.add(
+      packLetters(this.asideRecords(), this.#lanes, continues, (one) => this.#finish(one)),
+    );
+    this.packed.limit(limits);
+    this.#revision += 1;
+  }
+
+  unpack(count: number): void {
+    for (const record of unpackLetters(this.#lanes, count)) {
+      this.#count(record, 1);
+      this.#setStatus(record, WAITING);
+    }
+    this.#revision += 1;
   }
 
   /** Whether every record below the position is finished, is a dead letter, or waits for a dead letter. */
   get isQuiet(): boolean {
+    if (this.packed.pendingCount > 0) return false;
     return this.#inFlight === 0 && this.#lanes.ready.size === 0 && this.#unordered.size === 0;
   }
 
@@ -716,7 +757,7 @@ export class GroupState {
    * @returns how many of the offsets were such records
    */
   release(offsets: readonly number[], again: boolean, includesRetrying = false): number {
-    let count = 0;
+    let count = this.packed.release(offsets, again);
     for (const offset of offsets) {
       const record = this.#kept.get(offset);
       if (record === undefined) continue;
@@ -775,7 +816,7 @@ export class GroupState {
   #count(record: OpenRecord, change: 1 | -1): void {
     if (record.isPostponed) this.#postponed += change;
     if (record.status === WAITING) this.#waiting += change;
-    else if (record.status === ASIDE) this.#aside += change;
+    else if (record.status === ASIDE) this.#aside[change > 0 ? "add" : "delete"](record);
     else {
       if (change > 0) this.#inFlight += 1;
       // A new delivery counts its own records, in `#begin`.
@@ -821,6 +862,7 @@ export class GroupState {
       if (record.status === WAITING || record.offset >= to) this.#finish(record);
     }
     for (const state of [...this.#lanes.all()]) this.#lanes.setNext(state, -1);
+    this.packed.seek(to);
     this.passed.reset();
   }
 
@@ -839,7 +881,12 @@ export class GroupState {
 
   /** Notes that retention has removed the records below `before`. */
   trim(before: number): void {
+    this.lastTrimmedLetters = 0;
     if (before <= this.#firstKept) return;
+    const { aside } = this;
+    const { letterCount, laneCount } = this.packed.trim(before, this.#position);
+    this.#overtaken += letterCount + laneCount;
+    if (laneCount > 0) this.passed.reset();
     this.#firstKept = before;
     this.#revision += 1;
     for (const record of [...this.#kept.values()]) {
@@ -854,6 +901,7 @@ export class GroupState {
       this.#lanes.setNext(state, before < this.#position ? before : -1);
       this.passed.reset();
     }
+    this.lastTrimmedLetters = aside - this.aside;
     if (this.#position >= before) return;
     this.#overtaken += before - this.#position;
     this.#position = before;
@@ -878,7 +926,7 @@ export class GroupState {
         return { ...record, isOrdered };
       }),
       behind: this.#lanes.behind().sort((left, right) => left.lane - right.lane),
-      sections: {},
+      sections: { deadLetters: this.packed.isUnused ? undefined : this.packed.encode() },
     };
   }
 
@@ -904,6 +952,8 @@ export class GroupState {
     }
     for (const { lane, next } of saved.behind) state.#lanes.setNext(state.#laneFor(lane), next);
     for (const lane of [...state.#lanes.all()]) state.#lanes.update(lane);
+    const { deadLetters } = saved.sections ?? {};
+    if (deadLetters !== undefined) state.packed.read(new ByteReader(bytesOf(deadLetters)));
     state.passed.reset();
     return state;
   }

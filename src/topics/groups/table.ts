@@ -216,6 +216,12 @@ export class GroupTable {
       case "leave-behind":
         state.leaveBehind();
         return { kind: "group-changed", group };
+      case "pack-dead-letters":
+        state.pack(command);
+        return { kind: "group-changed", group };
+      case "unpack-dead-letters":
+        state.unpack(command.count);
+        return { kind: "group-changed", group };
       case "move-group":
         state.move(command.offset);
         return { kind: "group-changed", group };

@@ -12,6 +12,8 @@ import {
   type Settlement,
   writeGroupCommand,
 } from "../../../src/topics/groups/commands.ts";
+import { listDeadLetters } from "../../../src/topics/groups/dead-letters/listing.ts";
+import { checkPackedLetters } from "../../../src/topics/groups/dead-letters/restore-check.ts";
 import { assertLanesFree, assertPicks } from "../../../src/topics/groups/invariants.ts";
 import { LaneIndex } from "../../../src/topics/groups/lane-index.ts";
 import { PendingSettlements } from "../../../src/topics/groups/pending-settlements.ts";
@@ -95,6 +97,7 @@ export class GroupWorld {
   /** Records that end the member that works on them. */
   readonly #poison = new Set<number>();
   #isQuiet = false;
+  readonly #hasQueueRules: boolean;
   #firstKept = 0;
   /** Postponed records may be in flight again, beyond the limit on open records. */
   #postponedMax = 0;
@@ -104,6 +107,7 @@ export class GroupWorld {
 
   constructor(seed: number) {
     this.#random = makeRandom(seed * 7_919);
+    this.#hasQueueRules = seed % 2 === 0;
     this.#settings = {
       order: [ORDER_PER_KEY, ORDER_PER_KEY, ORDER_TOTAL, ORDER_NONE][this.#below(4)] ?? 0,
       leaseMs: 200 + this.#below(800),
@@ -143,7 +147,7 @@ export class GroupWorld {
   }
 
   get #aside(): number[] {
-    return this.#state.asideRecords().map(({ offset }) => offset);
+    return listDeadLetters(this.#state, 0, Number.POSITIVE_INFINITY).map(({ offset }) => offset);
   }
 
   #append(): void {
@@ -158,7 +162,7 @@ export class GroupWorld {
 
   #propose(command: GroupCommand, answer: Entry["answer"] = () => {}): void {
     const writer = new ByteWriter();
-    writeGroupCommand(writer, command);
+    writeGroupCommand(writer, { ...command, hasQueueRules: this.#hasQueueRules });
     const last = this.#pending.at(-1)?.dueMs ?? 0;
     this.#pending.push({
       bytes: writer.finish(),
@@ -235,6 +239,7 @@ export class GroupWorld {
 
   #compare(): void {
     this.#checkPassed();
+    checkPackedLetters(this.#state);
     const bytes = encoded(this.#table);
     assert.deepEqual(encoded(this.#replica), bytes, "replicas differ");
     // From now on the follower is one that came from a snapshot.
@@ -561,6 +566,7 @@ export class GroupWorld {
       count("left behind");
       this.#propose({ kind: "leave-behind", group: GROUP });
     }
+    if (this.#hasQueueRules && this.#chance(0.05)) this.#packOrUnpack();
     if (this.#isQuiet) return;
     if (this.#chance(0.5)) this.#append();
     if (member !== undefined && this.#chance(0.01)) this.#crash(member);
@@ -572,6 +578,20 @@ export class GroupWorld {
     if (this.#chance(0.003)) {
       const before = Math.max(0, this.#state.position - 20 + this.#below(30));
       this.#trim(before % (this.#log.nextOffset + 1));
+    }
+  }
+
+  /** It does so at any time, and far more often than a leader. */
+  #packOrUnpack(): void {
+    const { packed, unpackedLetters, openCount, behind, halt, settings } = this.#state;
+    const hasRoom =
+      openCount < settings.openMax && behind < settings.keysBehindMax && halt !== "aside";
+    if (packed.pendingCount > 0 && hasRoom && this.#pending.length === 0) {
+      count("unpacked");
+      this.#propose({ kind: "unpack-dead-letters", group: GROUP, count: 1 });
+    } else if (unpackedLetters.size > 0) {
+      const limits = { rowBytes: 2 ** 30, failureBytes: this.#below(200) };
+      this.#propose({ kind: "pack-dead-letters", group: GROUP, ...limits });
     }
   }
 

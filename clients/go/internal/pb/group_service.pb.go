@@ -626,27 +626,29 @@ func (x *GroupSettings) GetDecodeGrace() *durationpb.Duration {
 }
 
 type GroupStatus struct {
-	state                protoimpl.MessageState `protogen:"open.v1"`
-	Position             uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
-	LagRecords           uint64                 `protobuf:"varint,2,opt,name=lag_records,json=lagRecords,proto3" json:"lag_records,omitempty"`
-	OldestOpenOffset     uint64                 `protobuf:"varint,3,opt,name=oldest_open_offset,json=oldestOpenOffset,proto3" json:"oldest_open_offset,omitempty"`
-	OldestOpenTimeUnixUs *int64                 `protobuf:"varint,4,opt,name=oldest_open_time_unix_us,json=oldestOpenTimeUnixUs,proto3,oneof" json:"oldest_open_time_unix_us,omitempty"`
-	InFlightRecords      uint32                 `protobuf:"varint,5,opt,name=in_flight_records,json=inFlightRecords,proto3" json:"in_flight_records,omitempty"`
-	WaitingRecords       uint32                 `protobuf:"varint,6,opt,name=waiting_records,json=waitingRecords,proto3" json:"waiting_records,omitempty"`
-	AsideRecords         uint32                 `protobuf:"varint,7,opt,name=aside_records,json=asideRecords,proto3" json:"aside_records,omitempty"`
-	KeysBehind           uint32                 `protobuf:"varint,8,opt,name=keys_behind,json=keysBehind,proto3" json:"keys_behind,omitempty"`
-	ActiveMembers        uint32                 `protobuf:"varint,9,opt,name=active_members,json=activeMembers,proto3" json:"active_members,omitempty"`
-	OvertakenRecords     uint64                 `protobuf:"varint,10,opt,name=overtaken_records,json=overtakenRecords,proto3" json:"overtaken_records,omitempty"`
-	Moving               bool                   `protobuf:"varint,11,opt,name=moving,proto3" json:"moving,omitempty"`
-	ReachedLimit         ReachedLimit           `protobuf:"varint,12,opt,name=reached_limit,json=reachedLimit,proto3,enum=proglog_go.ReachedLimit" json:"reached_limit,omitempty"`
-	BlockingOffset       *uint64                `protobuf:"varint,13,opt,name=blocking_offset,json=blockingOffset,proto3,oneof" json:"blocking_offset,omitempty"`
-	BlockedRecords       *uint64                `protobuf:"varint,14,opt,name=blocked_records,json=blockedRecords,proto3,oneof" json:"blocked_records,omitempty"`
-	Failed               bool                   `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
-	DelayedRecords       *uint64                `protobuf:"varint,16,opt,name=delayed_records,json=delayedRecords,proto3,oneof" json:"delayed_records,omitempty"`
-	HeldBackRecords      uint64                 `protobuf:"varint,17,opt,name=held_back_records,json=heldBackRecords,proto3" json:"held_back_records,omitempty"`
-	JobCounts            *JobCounts             `protobuf:"bytes,18,opt,name=job_counts,json=jobCounts,proto3" json:"job_counts,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	state                 protoimpl.MessageState `protogen:"open.v1"`
+	Position              uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	LagRecords            uint64                 `protobuf:"varint,2,opt,name=lag_records,json=lagRecords,proto3" json:"lag_records,omitempty"`
+	OldestOpenOffset      uint64                 `protobuf:"varint,3,opt,name=oldest_open_offset,json=oldestOpenOffset,proto3" json:"oldest_open_offset,omitempty"`
+	OldestOpenTimeUnixUs  *int64                 `protobuf:"varint,4,opt,name=oldest_open_time_unix_us,json=oldestOpenTimeUnixUs,proto3,oneof" json:"oldest_open_time_unix_us,omitempty"`
+	InFlightRecords       uint32                 `protobuf:"varint,5,opt,name=in_flight_records,json=inFlightRecords,proto3" json:"in_flight_records,omitempty"`
+	WaitingRecords        uint32                 `protobuf:"varint,6,opt,name=waiting_records,json=waitingRecords,proto3" json:"waiting_records,omitempty"`
+	AsideRecords          uint32                 `protobuf:"varint,7,opt,name=aside_records,json=asideRecords,proto3" json:"aside_records,omitempty"`
+	KeysBehind            uint32                 `protobuf:"varint,8,opt,name=keys_behind,json=keysBehind,proto3" json:"keys_behind,omitempty"`
+	ActiveMembers         uint32                 `protobuf:"varint,9,opt,name=active_members,json=activeMembers,proto3" json:"active_members,omitempty"`
+	OvertakenRecords      uint64                 `protobuf:"varint,10,opt,name=overtaken_records,json=overtakenRecords,proto3" json:"overtaken_records,omitempty"`
+	Moving                bool                   `protobuf:"varint,11,opt,name=moving,proto3" json:"moving,omitempty"`
+	ReachedLimit          ReachedLimit           `protobuf:"varint,12,opt,name=reached_limit,json=reachedLimit,proto3,enum=proglog_go.ReachedLimit" json:"reached_limit,omitempty"`
+	BlockingOffset        *uint64                `protobuf:"varint,13,opt,name=blocking_offset,json=blockingOffset,proto3,oneof" json:"blocking_offset,omitempty"`
+	BlockedRecords        *uint64                `protobuf:"varint,14,opt,name=blocked_records,json=blockedRecords,proto3,oneof" json:"blocked_records,omitempty"`
+	Failed                bool                   `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
+	DelayedRecords        *uint64                `protobuf:"varint,16,opt,name=delayed_records,json=delayedRecords,proto3,oneof" json:"delayed_records,omitempty"`
+	HeldBackRecords       uint64                 `protobuf:"varint,17,opt,name=held_back_records,json=heldBackRecords,proto3" json:"held_back_records,omitempty"`
+	BlockingAsideRecords  *uint64                `protobuf:"varint,30,opt,name=blocking_aside_records,json=blockingAsideRecords,proto3,oneof" json:"blocking_aside_records,omitempty"`
+	DiscardedAsideRecords uint64                 `protobuf:"varint,31,opt,name=discarded_aside_records,json=discardedAsideRecords,proto3" json:"discarded_aside_records,omitempty"`
+	JobCounts             *JobCounts             `protobuf:"bytes,18,opt,name=job_counts,json=jobCounts,proto3" json:"job_counts,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *GroupStatus) Reset() {
@@ -794,6 +796,20 @@ func (x *GroupStatus) GetDelayedRecords() uint64 {
 func (x *GroupStatus) GetHeldBackRecords() uint64 {
 	if x != nil {
 		return x.HeldBackRecords
+	}
+	return 0
+}
+
+func (x *GroupStatus) GetBlockingAsideRecords() uint64 {
+	if x != nil && x.BlockingAsideRecords != nil {
+		return *x.BlockingAsideRecords
+	}
+	return 0
+}
+
+func (x *GroupStatus) GetDiscardedAsideRecords() uint64 {
+	if x != nil {
+		return x.DiscardedAsideRecords
 	}
 	return 0
 }
@@ -3505,6 +3521,7 @@ type AsideRecord struct {
 	FailTimeUnixUs *int64                 `protobuf:"varint,6,opt,name=fail_time_unix_us,json=failTimeUnixUs,proto3,oneof" json:"fail_time_unix_us,omitempty"`
 	Member         string                 `protobuf:"bytes,7,opt,name=member,proto3" json:"member,omitempty"`
 	DueTimeUnixUs  *int64                 `protobuf:"varint,8,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3,oneof" json:"due_time_unix_us,omitempty"`
+	BlocksKey      bool                   `protobuf:"varint,9,opt,name=blocks_key,json=blocksKey,proto3" json:"blocks_key,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3593,6 +3610,13 @@ func (x *AsideRecord) GetDueTimeUnixUs() int64 {
 		return *x.DueTimeUnixUs
 	}
 	return 0
+}
+
+func (x *AsideRecord) GetBlocksKey() bool {
+	if x != nil {
+		return x.BlocksKey
+	}
+	return false
 }
 
 type ListAsideRequest struct {
@@ -5882,7 +5906,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x14_continue_past_asideB\x12\n" +
 	"\x10_holds_retentionB\t\n" +
 	"\a_pausedB\x0f\n" +
-	"\r_max_expiries\"\xd8\x06\n" +
+	"\r_max_expiries\"\xe6\a\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -5903,13 +5927,16 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x0fblocked_records\x18\x0e \x01(\x04H\x02R\x0eblockedRecords\x88\x01\x01\x12\x16\n" +
 	"\x06failed\x18\x0f \x01(\bR\x06failed\x12,\n" +
 	"\x0fdelayed_records\x18\x10 \x01(\x04H\x03R\x0edelayedRecords\x88\x01\x01\x12*\n" +
-	"\x11held_back_records\x18\x11 \x01(\x04R\x0fheldBackRecords\x124\n" +
+	"\x11held_back_records\x18\x11 \x01(\x04R\x0fheldBackRecords\x129\n" +
+	"\x16blocking_aside_records\x18\x1e \x01(\x04H\x04R\x14blockingAsideRecords\x88\x01\x01\x126\n" +
+	"\x17discarded_aside_records\x18\x1f \x01(\x04R\x15discardedAsideRecords\x124\n" +
 	"\n" +
 	"job_counts\x18\x12 \x01(\v2\x15.proglog_go.JobCountsR\tjobCountsB\x1b\n" +
 	"\x19_oldest_open_time_unix_usB\x12\n" +
 	"\x10_blocking_offsetB\x12\n" +
 	"\x10_blocked_recordsB\x12\n" +
-	"\x10_delayed_records\"\xba\x02\n" +
+	"\x10_delayed_recordsB\x19\n" +
+	"\x17_blocking_aside_records\"\xba\x02\n" +
 	"\x12CreateGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x18\n" +
@@ -6143,7 +6170,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"partitions\"F\n" +
 	"\x0eMovedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xdf\x02\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xfe\x02\n" +
 	"\vAsideRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x16\n" +
@@ -6152,7 +6179,9 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01\x12.\n" +
 	"\x11fail_time_unix_us\x18\x06 \x01(\x03H\x01R\x0efailTimeUnixUs\x88\x01\x01\x12\x16\n" +
 	"\x06member\x18\a \x01(\tR\x06member\x12,\n" +
-	"\x10due_time_unix_us\x18\b \x01(\x03H\x02R\rdueTimeUnixUs\x88\x01\x01B\f\n" +
+	"\x10due_time_unix_us\x18\b \x01(\x03H\x02R\rdueTimeUnixUs\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"blocks_key\x18\t \x01(\bR\tblocksKeyB\f\n" +
 	"\n" +
 	"_partitionB\x14\n" +
 	"\x12_fail_time_unix_usB\x13\n" +

@@ -6,6 +6,7 @@ import { GROUP_SETTINGS } from "../../../base/setting-definitions.ts";
 import {
   type GroupSettingName,
   type GroupSettings,
+  OLD_ASIDE_MAX,
   ORDER_NONE,
   ORDER_PER_KEY,
 } from "../../../topics/settings.ts";
@@ -110,7 +111,7 @@ export function settingsOf(configs: ShareConfigs, names: Iterable<string>): Grou
 
 /** Kafka discards rejected records, so a new group has as much room for dead letters as it can. */
 export function settingsOfNewGroup(configs: ShareConfigs): GroupSettings {
-  return { ...settingsOf(configs, SHARE_CONFIGS.keys()), asideMax: GROUP_SETTINGS.asideMax.max };
+  return { ...settingsOf(configs, SHARE_CONFIGS.keys()), asideMax: OLD_ASIDE_MAX.max };
 }
 
 /**

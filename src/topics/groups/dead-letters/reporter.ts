@@ -1,0 +1,113 @@
+import type { Logger } from "../../../base/environment.ts";
+import { findKey } from "../../keys/hash.ts";
+import { ORDER_TOTAL } from "../../settings.ts";
+import type { LedGroups } from "../led-groups.ts";
+import { readRecord } from "../received.ts";
+import type { GroupState } from "../state.ts";
+import type { Group } from "../table.ts";
+import { countBlocking } from "./listing.ts";
+
+/** Each message is logged at most once in this time for a consumer group. */
+const PAUSE_MS = 60_000;
+const KEY_BYTES_MAX = 64;
+
+type Subject = "blocked" | "full" | "discarded";
+
+/** What has been logged about one consumer group. */
+interface Reported {
+  readonly atMs: Partial<Record<Subject, number>>;
+  blockingOffset: number;
+}
+
+/** Writes the leader's log entries about the dead letters of one partition. */
+export class DeadLetterReporter {
+  readonly #led: LedGroups;
+  readonly #logger: Logger;
+  readonly #reported = new WeakMap<GroupState, Reported>();
+
+  constructor(led: LedGroups, logger: Logger) {
+    this.#led = led;
+    this.#logger = logger;
+  }
+
+  /** Names the latest dead letter that blocks a key, unless that has been done. */
+  changed({ name, state }: Group): void {
+    const letter = state.lastBlockingLetter;
+    if (letter === undefined || this.#of(state).blockingOffset === letter.offset) return;
+    if (!this.#takeTurn(state, "blocked")) return;
+    const { offset } = letter;
+    this.#of(state).blockingOffset = offset;
+    const { topic } = this.#led;
+    const fields = { topic, group: name, offset, blockedKeyCount: countBlocking(state) };
+    const remedy = `Run proglog group retry ${topic} ${name} --offsets ${offset}, or group skip. To let keys continue, run group update with --continue-past-aside on`;
+    void this.#keyAt(offset, state).then((key) => {
+      this.#logger.warn("A dead letter blocks the later records of its key", {
+        ...fields,
+        ...key,
+        remedy,
+      });
+    });
+  }
+
+  full({ name, state }: Group): void {
+    if (!this.#takeTurn(state, "full")) return;
+    const fields = { topic: this.#led.topic, group: name, deadLetterCount: state.aside };
+    this.#logger.error(
+      "A consumer group has stopped because its dead letters fill their memory",
+      fields,
+    );
+  }
+
+  discarded({ name, state }: Group, count: number): void {
+    if (count === 0 || !this.#takeTurn(state, "discarded")) return;
+    const { discardedCount: totalCount, discardedEnd: belowOffset } = state.packed;
+    const fields = { topic: this.#led.topic, group: name, totalCount, belowOffset };
+    this.#logger.error("Discarding the oldest dead letters for lack of memory", fields);
+  }
+
+  /** Must be called right after a trim was applied. */
+  trimmed(): void {
+    const { topic, table, isLed } = this.#led;
+    for (const { name: group, state } of isLed ? table.all() : []) {
+      const deadLetterCount = state.lastTrimmedLetters;
+      if (deadLetterCount === 0) continue;
+      this.#logger.warn("Retention or a trim has removed dead letters", {
+        topic,
+        group,
+        deadLetterCount,
+      });
+    }
+  }
+
+  /** Never rejects. With total order, the dead letter blocks every key. */
+  async #keyAt(offset: number, state: GroupState): Promise<{ key?: string }> {
+    if (state.settings.order === ORDER_TOTAL) return {};
+    const { bytes } = (await readRecord(this.#led.reader, offset).catch(() => undefined)) ?? {};
+    const place = { start: 0, end: 0, isDeletion: false };
+    if (bytes === undefined || !findKey(bytes, 0, bytes.length, place)) return {};
+    return { key: printKey(bytes.subarray(place.start, place.end)) };
+  }
+
+  #takeTurn(state: GroupState, subject: Subject): boolean {
+    const { atMs } = this.#of(state);
+    const nowMs = this.#led.clock.monotonicMs();
+    if (nowMs - (atMs[subject] ?? Number.NEGATIVE_INFINITY) < PAUSE_MS) return false;
+    atMs[subject] = nowMs;
+    return true;
+  }
+
+  #of(state: GroupState): Reported {
+    const reported = this.#reported.get(state) ?? { atMs: {}, blockingOffset: -1 };
+    this.#reported.set(state, reported);
+    return reported;
+  }
+}
+
+/** Returns the start of a key, in hexadecimal unless it is UTF-8. The logger escapes control characters. */
+function printKey(key: Uint8Array): string {
+  const start = key.subarray(0, KEY_BYTES_MAX);
+  const isCut = start.length < key.length;
+  const text = new TextDecoder().decode(start, { stream: isCut });
+  const shown = text.includes("\ufffd") ? `0x${Buffer.from(start).toString("hex")}` : text;
+  return isCut ? `${shown}...` : shown;
+}
