@@ -19,7 +19,7 @@ import { type DelayHost, Releaser } from "./delays/releaser.ts";
 import { cannotLookBack, refusalError, refuse, topicRestoring } from "./errors.ts";
 import type { DeadLetterMemory } from "./groups/dead-letters/planner.ts";
 import { GroupsHandle } from "./groups/groups.ts";
-import type { GroupBugListener } from "./groups/led-groups.ts";
+import type { GroupBugListener, OtherPartitions } from "./groups/led-groups.ts";
 import { idBaseOf } from "./id-base.ts";
 import { hashOfKey, toNumber } from "./keys/hash.ts";
 import { TopicKeyedRecords } from "./keys/keyed-records.ts";
@@ -103,6 +103,7 @@ interface TopicHandleOptions {
   /** The number of topics that the cluster created before this one. */
   readonly topicsBefore: number;
   readonly onGroupBug: GroupBugListener;
+  readonly otherPartitions: OtherPartitions;
   readonly deadLetterMemory: DeadLetterMemory;
   readonly delayHost: DelayHost;
   /** See `ScheduleHost.admit`. */
@@ -172,6 +173,7 @@ export class TopicHandle implements Topic {
       topicsBefore,
       idBase,
       onBug: options.onGroupBug,
+      otherPartitions: options.otherPartitions,
       logger: options.logger,
       deadLetterMemory: options.deadLetterMemory,
     });

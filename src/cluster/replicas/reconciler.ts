@@ -527,6 +527,15 @@ export class Reconciler {
     return true;
   }
 
+  /** Returns this server's replicas of the other partitions of the same topic. */
+  #otherPartitions(partitionId: number): OpenTopic[] {
+    const name = this.#topics.get(partitionId)?.handle.partition?.topic.name;
+    if (name === undefined) return [];
+    return [...this.#topics.values()].filter(
+      ({ entry, handle }) => entry.id !== partitionId && handle.partition?.topic.name === name,
+    );
+  }
+
   #adopt(entry: LocalTopic, partition: TopicPartition): void {
     const { clock, hasLevel, settings, usage } = this.#context;
     const isSynced = settings.sync === "always";
@@ -562,6 +571,8 @@ export class Reconciler {
       levels,
       topicsBefore: before,
       onGroupBug,
+      otherPartitions: () =>
+        this.#otherPartitions(entry.id).map(({ partition }) => partition.machine.state.groups),
       deadLetterMemory: { free: () => this.#deadLetters.freeFor({ entry, partition }) },
       delayHost: delayHostOf(this.#context, entry.name),
       admitSchedule: (bytes) => this.#memory.admitSchedule({ entry, partition }, bytes),

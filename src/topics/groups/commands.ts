@@ -28,6 +28,10 @@ const KIND_STORE_FAILURES = 33;
 /** Precedes a command with `hasQueueRules` and `storesFailures`. */
 const KIND_QUEUE_RULES = 34;
 
+/** The flags of a delivery. */
+const IS_EARLY = 1;
+const HAS_MEMBER_FLAGS = 2;
+
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
 const scratch = new Uint8Array(2 ** 14);
@@ -73,13 +77,15 @@ interface PickedSingles extends SinglePicks {
 }
 
 /** A member that gets records. */
-interface Recipient {
+export interface Recipient {
   readonly member: string;
   /** The sequence number of the member's Receive. With 0, retries are not recognized. */
   readonly sequence: number;
   readonly picks: readonly LanePick[];
   /** Further picks, in compact form. */
   readonly singles?: SinglePicks;
+  /** The expiry of this lease is an ordinary failed attempt, as in Kafka, and makes no suspects. Of feature level 18. */
+  readonly countsExpiry?: boolean;
 }
 
 export interface SettleCommand {
@@ -128,6 +134,8 @@ export type GroupCommand = GroupChange & {
   readonly storesFailures?: boolean | undefined;
   /** See `GroupCounters.hasQueueRules`. It requires `storesFailures`. Of feature level 18. */
   readonly hasQueueRules?: boolean | undefined;
+  /** The number of the topic's partitions. It is logged only with `hasQueueRules`. */
+  readonly partitionCount?: number | undefined;
 };
 
 type GroupChange =
@@ -186,8 +194,8 @@ const KINDS = [
  *     3 delete  [group]
  *     4 settle  [group][member][by Receive u8][sequence]
  *               [count] per settlement  [delivery id][outcome u8][delay ms + 1, or 0][reason][offsets]
- *     5 deliver [group][revision][new position][early u8]
- *               [count] per member  [member][sequence]
+ *     5 deliver [group][revision][new position][flags u8: 0 early, 1 members have a flag. Since feature level 18]
+ *               [count] per member  [counts expiry u8]?[member][sequence]
  *                                   [count] per lane  [lane u48][new position - next offset, or 0]
  *                                                     [count][new position - first offset][differences]
  *     6 move    [group][offset]
@@ -200,14 +208,15 @@ const KINDS = [
  *     14 unpack [group][count]. Since feature level 18
  *     32        a command of kind 10 or 2, which may oversubscribe the topic. Since feature level 9
  *     33        a command of another kind, which stores the details of failures. Since feature level 14
- *     34        as 33, and the rules of feature level 18 apply from this command on
+ *     34        [partitions], then as 33. The rules of feature level 18 apply from this command on
  *
  *     offsets   [count][first one][differences]
  *
  * Texts have their length before them; numbers are varints.
  */
 export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): void {
-  if (command.hasQueueRules === true) writer.u8(KIND_QUEUE_RULES);
+  if (command.hasQueueRules === true)
+    writer.u8(KIND_QUEUE_RULES).varint(command.partitionCount ?? 1);
   else if (command.storesFailures === true) writer.u8(KIND_STORE_FAILURES);
   const isSetting = command.kind === "create-group" || command.kind === "update-group";
   if (isSetting && command.mayOversubscribe === true) writer.u8(KIND_OVERSUBSCRIBE);
@@ -269,7 +278,8 @@ function readCreate(reader: ByteReader, group: string): CreateGroupCommand {
 export function readGroupCommand(reader: ByteReader): GroupCommand {
   const number = reader.u8();
   if (number === KIND_QUEUE_RULES) {
-    return { ...readChange(reader, reader.u8()), storesFailures: true, hasQueueRules: true };
+    const rules = { storesFailures: true, hasQueueRules: true, partitionCount: reader.varint() };
+    return { ...readChange(reader, reader.u8()), ...rules };
   }
   if (number !== KIND_STORE_FAILURES) return readChange(reader, number);
   return { ...readChange(reader, reader.u8()), storesFailures: true };
@@ -340,8 +350,11 @@ function readSettlements(reader: ByteReader): Settlement[] {
 
 function writeDelivery(writer: ByteWriter, command: DeliverCommand): void {
   const { revision, to, isEarly = false, recipients } = command;
-  writer.varint(revision).varint(to).u8(Number(isEarly)).varint(recipients.length);
-  for (const { member, sequence, picks, singles } of recipients) {
+  const hasMemberFlags = recipients.some(({ countsExpiry }) => countsExpiry);
+  const flags = (isEarly ? IS_EARLY : 0) | (hasMemberFlags ? HAS_MEMBER_FLAGS : 0);
+  writer.varint(revision).varint(to).u8(flags).varint(recipients.length);
+  for (const { member, sequence, picks, singles, countsExpiry = false } of recipients) {
+    if (hasMemberFlags) writer.u8(Number(countsExpiry));
     const singleCount = singles?.lanes.length ?? 0;
     writer
       .text(member)
@@ -402,9 +415,11 @@ function readSingles(reader: ByteReader, max: number, to: number, singles: Picke
 }
 
 function readDelivery(reader: ByteReader, group: string): DeliverCommand {
-  const [revision, to, isEarly] = [reader.varint(), reader.varint(), reader.u8() === 1];
+  const [revision, to, flags] = [reader.varint(), reader.varint(), reader.u8()];
+  const isEarly = (flags & IS_EARLY) !== 0;
   const recipients: Recipient[] = [];
   for (let left = reader.varint(); left > 0; left -= 1) {
+    const countsExpiry = (flags & HAS_MEMBER_FLAGS) !== 0 && reader.u8() === 1;
     const [member, sequence] = [reader.text(), reader.varint()];
     const picks: LanePick[] = [];
     const singles: PickedSingles = { lanes: [], offsets: [] };
@@ -416,7 +431,7 @@ function readDelivery(reader: ByteReader, group: string): DeliverCommand {
       const run = readRun(reader, to, reader.varint());
       picks.push({ lane, run, next: behind === 0 ? -1 : to - behind });
     }
-    recipients.push({ member, sequence, picks, singles });
+    recipients.push({ member, sequence, picks, singles, ...(countsExpiry && { countsExpiry }) });
   }
   return { kind: "deliver", group, revision, to, ...(isEarly && { isEarly }), recipients };
 }

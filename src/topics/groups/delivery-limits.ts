@@ -11,7 +11,7 @@ interface LimitedState {
   readonly lanes: LaneView;
   readonly position: number;
   readonly openCount: number;
-  readonly behind: number;
+  readonly limitedBehind: number;
 }
 
 type Recipients = DeliverCommand["recipients"];
@@ -41,9 +41,9 @@ export function fitsLimits(
     const added = countNew(kept, recipients);
     if (added > 0 && state.openCount + added > openMax) return false;
   }
-  if (state.behind + lanes <= keysBehindMax) return true;
+  if (state.limitedBehind + lanes <= keysBehindMax) return true;
   const newBehind = countNewBehind(state, recipients);
-  return newBehind === 0 || state.behind + newBehind <= keysBehindMax;
+  return newBehind === 0 || state.limitedBehind + newBehind <= keysBehindMax;
 }
 
 function countNew(kept: KeptOffsets, recipients: Recipients): number {

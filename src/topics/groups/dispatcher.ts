@@ -25,6 +25,7 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import { InvariantError, type ProglogError } from "../../base/errors.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import type { Received, RecordRun, WaitingReader } from "../topics.ts";
 import type { GroupCommand } from "./commands.ts";
@@ -32,6 +33,7 @@ import { planPacking } from "./dead-letters/planner.ts";
 import type { DeadLetterReporter } from "./dead-letters/reporter.ts";
 import { Gathering } from "./gathering.ts";
 import { assertLanesFree, assertPassedLanes, assertPicks } from "./invariants.ts";
+import { Isolation } from "./isolation.ts";
 import { blockingOffsetOf } from "./lag.ts";
 import { LaneIndex } from "./lane-index.ts";
 import { laneReader } from "./lane-reader.ts";
@@ -48,7 +50,7 @@ import { keepPicked, Scanner } from "./scanner.ts";
 import type { Delivered, GroupState } from "./state.ts";
 import type { Group } from "./table.ts";
 
-/** Records that wait behind dead letters may take this part of the limit on open records. Then they are left behind. */
+/** Records that wait behind dead letters or retries are left behind at this part of the limit on open records. */
 const STRANDED_PART_MAX = 1 / 4;
 
 /** The index is pruned when it has about this many lanes that are no longer behind. */
@@ -76,6 +78,7 @@ export class Dispatcher implements WaitingReader {
   readonly #groups: LedGroups;
   readonly #name: string;
   readonly #gathering: Gathering;
+  readonly #isolation: Isolation;
   readonly #scanner: Scanner;
   readonly #ahead: ReadAhead;
   readonly #reporter: DeadLetterReporter;
@@ -98,7 +101,10 @@ export class Dispatcher implements WaitingReader {
     this.polls = new PollQueue(groups, name);
     this.#ahead = new ReadAhead(groups, name, this.#index);
     this.responder = new Responder(groups, name, this.#ahead, () => this.changed());
-    this.readiness = new Readiness(groups, name);
+    this.#isolation = new Isolation(parsePartitionName(groups.topic)?.partition, () =>
+      groups.otherStates(name),
+    );
+    this.readiness = new Readiness(groups, name, this.#isolation);
     this.#gathering = new Gathering(groups.clock, groups.appends);
     this.#scanner = new Scanner(groups, this.#ahead);
   }
@@ -259,7 +265,7 @@ export class Dispatcher implements WaitingReader {
     const { state } = this.#groups.group(this.#name);
     for (const poll of this.polls) poll.memory?.release();
     // A record that was ready in the last round, and was not delivered, waits for its lane and not for a time.
-    const readyInMs = state.soonestReadyMs(this.#roundMs) - nowMs;
+    const readyInMs = this.readiness.nextRoundMs(state, this.#roundMs) - nowMs;
     const delayMs = Math.min(readyInMs, this.polls.dueMs - clock.monotonicMs(), WAIT_MS_MAX);
     const cancelTimer = this.#after(delayMs, () => this.notify());
     let unsubscribe = () => {};
@@ -437,7 +443,14 @@ export class Dispatcher implements WaitingReader {
     if (indexed?.state !== state || indexed.revision !== state.revision) this.#index.clear();
     if (this.#index.size > 2 * state.behind + INDEX_SLACK) this.#pruneIndex(state);
     this.#indexed = { state, revision: state.revision };
-    return new Picker(state, this.#index, this.settling, nowMs, state.members.withRoom(this.polls));
+    return new Picker(
+      state,
+      this.#index,
+      this.settling,
+      nowMs,
+      state.members.withRoom(this.polls),
+      this.#isolation.begin(state, nowMs),
+    );
   }
 
   /**
@@ -449,10 +462,11 @@ export class Dispatcher implements WaitingReader {
     return picker.waiting.some((poll) => !this.polls.has(poll));
   }
 
-  /** Whether the records that wait behind dead letters take so much room that other lanes would lack it. */
+  /** Whether the records that wait behind dead letters or retries take so much room that other lanes would lack it. */
   #shouldLeaveBehind(state: GroupState): boolean {
     const countMin = state.settings.openMax * STRANDED_PART_MAX;
-    if (state.aside === 0 || state.waiting < countMin) return false;
+    if (Math.min(state.lanes.stalledCount, state.openCount - state.inFlight) < countMin)
+      return false;
     return this.#groups.levels.mayLeaveBehind() && state.strandedCount >= countMin;
   }
 

@@ -39,11 +39,12 @@ import { DeadLetterReporter } from "./dead-letters/reporter.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { parseFailure, SHORT_REASON_BYTES_MAX, shortReason } from "./failures.ts";
 import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf } from "./lag.ts";
-import { type GroupBugListener, LedGroups } from "./led-groups.ts";
+import { type GroupBugListener, LedGroups, type OtherPartitions } from "./led-groups.ts";
 import { awaitsRetry, type OpenRecord } from "./open-record.ts";
 import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
 import { NOTHING_RECEIVED, readRecord } from "./received.ts";
+import { POSTPONED_MS_MIN } from "./retry-rules.ts";
 import type { GroupState, Halt, HeldRecords, Settled } from "./state.ts";
 import type { Group } from "./table.ts";
 import { Ticker } from "./ticker.ts";
@@ -52,9 +53,6 @@ const NOTHING_LOST: SettleResult = { lost: [], lostCount: 0, leaseEndsAfterMs: u
 
 /** The dead letters of one command, when all are retried. Feature levels below 18 have no more than these. */
 const RETRIED_AT_ONCE = 20_000;
-
-/** A release with at least this delay postpones its records. */
-const POSTPONED_MS_MIN = 1_000;
 
 function toLogged(settlement: Settlement, levels: TopicLevels): Settlement {
   const { outcome, delayMs = 0, reason } = settlement;
@@ -90,6 +88,7 @@ interface GroupsHandleOptions {
   /** See `id-base.ts`. */
   readonly idBase: number;
   readonly onBug: GroupBugListener;
+  readonly otherPartitions: OtherPartitions;
   readonly logger: Logger;
   readonly deadLetterMemory: DeadLetterMemory;
 }
@@ -117,7 +116,16 @@ export class GroupsHandle implements TopicGroups {
     this.#replica = replica;
     this.#idBase = idBase;
     this.#topicsBefore = topicsBefore;
-    this.#led = new LedGroups(topic, replica, raft, clock, levels, onBug, options.deadLetterMemory);
+    this.#led = new LedGroups(
+      topic,
+      replica,
+      raft,
+      clock,
+      levels,
+      onBug,
+      options.deadLetterMemory,
+      options.otherPartitions,
+    );
     this.#reporter = new DeadLetterReporter(this.#led, options.logger);
     this.#ticker = new Ticker(this.#led, () => {
       for (const dispatcher of this.#dispatchers.values()) dispatcher.ticked();

@@ -1,13 +1,17 @@
 import { PackedLetters } from "./dead-letters/packed-letters.ts";
 import type { Lane } from "./lane.ts";
 import { LaneTable } from "./lane-table.ts";
-import { type LaneState, newRecord, type OpenRecord, WAITING } from "./open-record.ts";
+import { ASIDE, type LaneState, newRecord, type OpenRecord, WAITING } from "./open-record.ts";
 
 /** What code outside `GroupState` may know about the lanes. */
 export interface LaneView {
   readonly singles: Pick<LaneTable, "find" | "holderAt" | "placeAt">;
-  /** An index for the picker: the free lanes with waiting or passed records. */
+  /** An index for the picker: the free lanes with waiting or passed records, unless the first one is parked. */
   readonly ready: ReadonlySet<Lane>;
+  /** Whether any lane is free and has waiting or passed records. */
+  readonly hasFree: boolean;
+  /** The number of open records that wait behind a dead letter or a postponed record. */
+  readonly stalledCount: number;
   /** Only {@link get}, {@link isBehind} and {@link hasPassed} include its lanes. */
   readonly packed: PackedLetters;
   readonly behindCount: number;
@@ -36,7 +40,38 @@ export class Lanes implements LaneView {
   readonly singles = new LaneTable();
   readonly ready = new Set<Lane>();
   readonly packed = new PackedLetters();
+  /** The free lanes that are not {@link ready}. */
+  readonly #parked = new Set<LaneState>();
+  /** The lanes that count in {@link stalledCount}, each with its part of it. */
+  readonly #stalled = new Map<LaneState, number>();
+  readonly #postponedBehind = new Set<LaneState>();
+  readonly #isParked: (record: OpenRecord) => boolean;
+  #stalledCount = 0;
   #behindCount = 0;
+
+  /** @param isParked tells whether a waiting record has a running delay, or is a restricted suspect */
+  constructor(isParked: (record: OpenRecord) => boolean) {
+    this.#isParked = isParked;
+  }
+
+  get hasFree(): boolean {
+    return this.ready.size > 0 || this.#parked.size > 0;
+  }
+
+  get stalledCount(): number {
+    return this.#stalledCount;
+  }
+
+  /** The number of lanes that are behind, and whose first record is postponed. */
+  get postponedBehindCount(): number {
+    return this.#postponedBehind.size;
+  }
+
+  /** Returns the lanes that count in {@link stalledCount}, by the offset of their first record. */
+  stalled(): LaneState[] {
+    const firstOf = ({ open }: LaneState) => open[0]?.offset ?? 0;
+    return [...this.#stalled.keys()].sort((left, right) => firstOf(left) - firstOf(right));
+  }
 
   get hasPassed(): boolean {
     return this.#behindCount > 0 || this.packed.lanes.totals.behindCount > 0;
@@ -94,15 +129,30 @@ export class Lanes implements LaneView {
     this.update(state);
   }
 
-  /** Removes the lane if it has no unfinished records, and updates {@link ready}. */
+  /** Removes the lane if it has no unfinished records, and updates the indexes. */
   update(state: LaneState): void {
     const isEmpty = state.open.length === 0 && state.next < 0;
     if (isEmpty) this.#states.delete(state.lane);
-    const isReady = state.busy === 0 && !isEmpty;
+    const first = state.open[0];
+    const isParked = state.busy === 0 && first !== undefined && this.#isParked(first);
+    setMember(this.#parked, state, isParked);
+    setMember(this.#postponedBehind, state, state.next >= 0 && first?.isPostponed === true);
+    this.#setStalled(
+      state,
+      first?.isPostponed || first?.status === ASIDE ? state.open.length - 1 : 0,
+    );
+    const isReady = state.busy === 0 && !isEmpty && !isParked;
     if (isReady === state.isReady) return;
     state.isReady = isReady;
     if (isReady) this.ready.add(state.lane);
     else this.ready.delete(state.lane);
+  }
+
+  #setStalled(state: LaneState, count: number): void {
+    if (count === 0 && this.#stalledCount === 0) return;
+    this.#stalledCount += count - (this.#stalled.get(state) ?? 0);
+    if (count > 0) this.#stalled.set(state, count);
+    else this.#stalled.delete(state);
   }
 
   /** Returns the record's slot in {@link singles}, or -1 if it is not a single of that delivery. */
@@ -129,4 +179,9 @@ export class Lanes implements LaneView {
 /** Returns the key in {@link Lanes.singles} of a record without a lane. No other record has this key. */
 export function ownLane(offset: number): Lane {
   return -1 - offset;
+}
+
+function setMember<T>(set: Set<T>, item: T, isMember: boolean): void {
+  if (isMember) set.add(item);
+  else if (set.size > 0) set.delete(item);
 }

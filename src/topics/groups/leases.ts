@@ -1,4 +1,11 @@
-import { OUTCOME_RENEWED, type Settlement, type SinglePicks } from "./commands.ts";
+import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import {
+  OUTCOME_RENEWED,
+  readOffsets,
+  type Settlement,
+  type SinglePicks,
+  writeOffsets,
+} from "./commands.ts";
 import type { Members } from "./members.ts";
 import { indexOfOffset, isInFlight, type OpenRecord } from "./open-record.ts";
 
@@ -15,6 +22,8 @@ interface Delivery {
   readonly records: OpenRecord[];
   /** The number of records that count. Invariant: it is positive, because an empty delivery is removed. */
   inFlight: number;
+  /** See `Recipient`. */
+  readonly countsExpiry: boolean;
 }
 
 /** The deliveries of one consumer group that have records in flight: a part of `GroupState`. Times are by the groups' clock. */
@@ -66,9 +75,9 @@ export class Leases {
   }
 
   /** Calls `takeBack` for each expired delivery, oldest first. It must {@link release} all records of that delivery. */
-  expire(nowMs: number, takeBack: (id: number, singles: SinglePicks) => void): void {
-    for (const [id, { endsMs, singles }] of this.#deliveries) {
-      if (endsMs <= nowMs) takeBack(id, singles);
+  expire(nowMs: number, takeBack: (id: number, delivery: Readonly<Delivery>) => void): void {
+    for (const [id, delivery] of this.#deliveries) {
+      if (delivery.endsMs <= nowMs) takeBack(id, delivery);
     }
     let soonest = Number.POSITIVE_INFINITY;
     for (const { endsMs } of this.#deliveries.values()) if (endsMs < soonest) soonest = endsMs;
@@ -85,6 +94,18 @@ export class Leases {
     if (delivery.inFlight === 0) this.#deliveries.delete(id);
   }
 
+  /** Encodes the IDs of the deliveries with `countsExpiry`, like offsets. */
+  saveCounted(): Uint8Array | undefined {
+    const ids = [...this.#deliveries].filter(([, one]) => one.countsExpiry).map(([id]) => id);
+    if (ids.length === 0) return undefined;
+    const writer = new ByteWriter();
+    writeOffsets(
+      writer,
+      ids.sort((left, right) => left - right),
+    );
+    return writer.finish();
+  }
+
   /** Adds a record that was a single to the other records of its delivery. */
   insert(record: OpenRecord): void {
     const records = this.#deliveries.get(record.deliveryId)?.records;
@@ -98,4 +119,9 @@ export class Leases {
     if (record === undefined || record.offset !== offset) return undefined;
     return isInFlight(record, id) ? record : undefined;
   }
+}
+
+/** Reads what {@link Leases.saveCounted} wrote. */
+export function readCounted(bytes: Uint8Array | undefined): ReadonlySet<number> {
+  return new Set(bytes === undefined ? [] : readOffsets(new ByteReader(bytes)));
 }

@@ -24,6 +24,9 @@ type OutcomeOf<K extends GroupOutcome["kind"]> = Extract<GroupOutcome, { readonl
 /** Is told once that a consumer group has stopped on this leader because an invariant is broken. It must not throw. */
 export type GroupBugListener = (group: string, error: InvariantError) => void;
 
+/** Returns the consumer groups in this server's replicas of the topic's other partitions. */
+export type OtherPartitions = () => readonly GroupTable[];
+
 /** Gives the leader's code access to the consumer groups of one topic: their state, their clock, and Raft. */
 export class LedGroups {
   readonly topic: string;
@@ -37,6 +40,7 @@ export class LedGroups {
   /** The dispatchers whose members wait for records. Only they are told about an append. */
   readonly awaitingAppend = new Set<{ appending(records: RecordSpans): void }>();
   readonly #raft: Replica<TopicOutcome, ProposedCommand>;
+  readonly #otherPartitions: OtherPartitions;
   readonly #onBug: GroupBugListener;
 
   constructor(
@@ -47,7 +51,9 @@ export class LedGroups {
     levels: TopicLevels,
     onBug: GroupBugListener,
     deadLetterMemory: DeadLetterMemory,
+    otherPartitions: OtherPartitions,
   ) {
+    this.#otherPartitions = otherPartitions;
     this.topic = topic;
     this.replica = replica;
     this.reader = new GroupReader(replica);
@@ -78,6 +84,11 @@ export class LedGroups {
       if (command?.kind === "delete-group" && command.group === name) return false;
     }
     return this.table.get(name)?.state === state;
+  }
+
+  /** Returns the states of one consumer group in the {@link OtherPartitions}. */
+  otherStates(name: string): GroupState[] {
+    return this.#otherPartitions().flatMap((table) => table.get(name)?.state ?? []);
   }
 
   get table(): GroupTable {
@@ -136,6 +147,7 @@ export class LedGroups {
       ...change,
       storesFailures: this.levels.mayStoreFailures(),
       hasQueueRules: this.levels.hasQueueRules(),
+      partitionCount: this.replica.state.settings.partitions,
     };
     const bytes = PROPOSAL_BYTES + offsetCount * OFFSET_BYTES;
     const outcome = await this.#raft.propose({ kind: "group", command }, { bytes });

@@ -39,7 +39,7 @@ export interface OpenRecord {
   status: typeof IN_FLIGHT | typeof WAITING | typeof ASIDE | typeof DONE;
   /** When a waiting record may be delivered again, by the groups' clock. */
   readyMs: number;
-  /** The record waits because a member has postponed it, or an earlier record of its lane. */
+  /** The record waits because it or an earlier record of its lane has a long delay: see `retry-rules.ts`. */
   isPostponed: boolean;
   /** The lane that lists the record. There is none if it has no lane, or is a dead letter that does not block its lane. */
   within: LaneState | undefined;

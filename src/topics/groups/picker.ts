@@ -4,6 +4,7 @@ import { firstNotBefore } from "../../base/search.ts";
 import { MIB } from "../../base/units.ts";
 import type { RecordRun, ResponseMemory } from "../topics.ts";
 import type { DeliverCommand, LanePick, SinglePicks } from "./commands.ts";
+import type { SuspectSelector } from "./isolation.ts";
 import type { Lane } from "./lane.ts";
 import type { LaneIndex } from "./lane-index.ts";
 import type { LaneTable } from "./lane-table.ts";
@@ -33,7 +34,10 @@ export interface WaitingMember {
   readonly sequence: number;
   readonly recordsMax: number;
   readonly bytesMax: number;
-  /** The member gets one record of a lane at a time, because it cannot be told to leave the later ones after a failure. */
+  /**
+   * The member is Kafka's. It gets one record of a lane at a time, because it cannot be told to leave the later ones after
+   * a failure. See also `Recipient.countsExpiry`.
+   */
   readonly takesOnePerLane?: boolean | undefined;
   /** New records are picked only if it has room. The size of the others is known only when they are read for the response. */
   readonly memory?: ResponseMemory | undefined;
@@ -106,7 +110,7 @@ interface FreeLane {
 /**
  * Picks the records of one delivery, and fills one waiting member after the other. It takes, in this order:
  *
- * 1. records that wait for redelivery (in the constructor);
+ * 1. restricted suspects (`isolation.ts`), and other records that wait for redelivery (in the constructor);
  * 2. passed records of lanes that are free now, oldest first (in the constructor);
  * 3. new records from the position on ({@link scan}), and passes those whose lanes are not free.
  *
@@ -136,6 +140,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   /** How many more records may be opened, and how many more lanes may fall behind. */
   #room: number;
   #keysRoom: number;
+  readonly #flightMax: number;
   #count = 0;
   #bytes = 0;
   /** The number and the size of the new records that were passed. */
@@ -143,8 +148,8 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   #passedBytes = 0;
   /** A pick delivers nothing, but corrects where its lane continues. */
   #isTidying = false;
-  /** A suspect record is in flight or picked: see {@link #mayGo}. */
-  #hasSuspect = false;
+  /** The last attempt of an overdue record is in flight or picked: see {@link #mayGo}. */
+  #hasOverdue = false;
 
   /** @param nowMs the time by the groups' clock */
   constructor(
@@ -153,6 +158,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     settling: PendingSettlements,
     nowMs: number,
     waiting: readonly M[],
+    selectSuspects?: SuspectSelector,
   ) {
     this.#state = state;
     this.#revision = state.revision;
@@ -164,8 +170,13 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     this.#singles = index.picked;
     this.#singles.clear();
     this.#room = state.settings.openMax - state.openCount + settling.count;
-    this.#keysRoom = state.settings.keysBehindMax - state.behind;
-    this.#pickUnordered();
+    this.#keysRoom = state.settings.keysBehindMax - state.limitedBehind;
+    this.#flightMax = state.settings.openMax - state.inFlight + settling.count;
+    if (selectSuspects !== undefined) this.#pickSuspects(selectSuspects);
+    if (state.waiting > 0) {
+      this.#pickRecords(state.readyUnordered);
+      this.#pickRecords(state.timers.due(nowMs));
+    }
     if (state.lanes.ready.size > 0 || state.behind > 0) this.#pickLanes();
   }
 
@@ -217,33 +228,23 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   }
 
   /**
-   * When a member crashes, all of its records count as failed. The last attempt of a record is therefore delivered
-   * alone, so that no record becomes a dead letter because of another one.
-   */
-  #isLastAttempt(record: OpenRecord): boolean {
-    const { attemptsMax } = this.#state.settings;
-    return attemptsMax > 1 && record.attempts === attemptsMax - 1;
-  }
-
-  /**
-   * A record whose lease has expired is suspect: it may have crashed a process, and with it other members in that
-   * process. Its last attempt therefore waits until no other suspect's last attempt is in flight.
+   * Where an expiry counts as a failed attempt (below feature level 18, and for Kafka's members), an overdue record may
+   * have crashed a process with several members. Its last attempt waits until no other such attempt is in flight.
    */
   #mayGo(record: OpenRecord): boolean {
-    const isSuspect = (one: OpenRecord) => one.isOverdue && this.#isLastAttempt(one);
-    if (!isSuspect(record)) return true;
+    const isOverdue = (one: OpenRecord) => one.isOverdue && this.#state.isLastAttempt(one);
+    if (!isOverdue(record)) return true;
     const isThere = (one: OpenRecord) =>
-      isSuspect(one) && !this.#settling.includes(one.offset, one.deliveryId);
-    this.#hasSuspect ||= this.#state.hasInFlight(isThere);
-    if (this.#hasSuspect) return false;
-    this.#hasSuspect = true;
+      isOverdue(one) && !this.#settling.includes(one.offset, one.deliveryId);
+    this.#hasOverdue ||= this.#state.hasInFlight(isThere);
+    if (this.#hasOverdue) return false;
+    this.#hasOverdue = true;
     return true;
   }
 
   /** Reserves the portion of a member that has nothing yet, for a record that must be delivered alone. */
   #takeWhole(): Portion | undefined {
-    const present = this.#portion;
-    const portion = present === undefined || present.count === 0 ? present : this.#begin();
+    const portion = this.#portions.find((one) => one.count === 0 && !one.isClosed) ?? this.#begin();
     if (portion === undefined) return undefined;
     portion.isClosed = true;
     return portion;
@@ -256,22 +257,64 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     this.#count += 1;
   }
 
-  #isReady({ readyMs }: OpenRecord): boolean {
-    return readyMs <= this.#nowMs;
+  #isReady(record: OpenRecord): boolean {
+    return record.readyMs <= this.#nowMs && !this.#state.suspects.isRestricted(record);
   }
 
-  #pickUnordered(): void {
-    for (const record of this.#state.unordered) {
-      if (!this.#isReady(record) || !this.#mayGo(record)) continue;
-      const portion = this.#isLastAttempt(record) ? this.#takeWhole() : this.#portion;
-      if (portion === undefined) {
-        if (this.#isFull) return;
-        continue;
+  /** How many more records may be in flight. Postponed records are exempt from `openMax` only while they wait. */
+  get #flightRoom(): number {
+    return this.#flightMax - this.#count;
+  }
+
+  /** Adds a record that is open already. */
+  #addWaiting(portion: Portion): void {
+    this.#add(portion, 0);
+    this.#room = Math.min(this.#room, this.#flightRoom);
+  }
+
+  #addUnordered(portion: Portion, { offset }: Readonly<OpenRecord>): void {
+    portion.unordered.push(offset);
+    portion.hasWaited = true;
+    this.#addWaiting(portion);
+  }
+
+  /** A member that gets restricted suspects gets nothing else. */
+  #pickSuspects(select: SuspectSelector): void {
+    for (let portion = this.#begin(); portion !== undefined; portion = this.#begin()) {
+      const { member, recordsMax, takesOnePerLane } = portion.waiting;
+      const countMax = Math.min(recordsMax, this.#flightRoom);
+      for (const records of select(member, countMax, takesOnePerLane ? 1 : countMax)) {
+        portion.isClosed = true;
+        const first = records[0]!;
+        if (first.within === undefined) {
+          this.#addUnordered(portion, first);
+          continue;
+        }
+        const run = records.map(({ offset }) => offset);
+        this.#keep({ lane: first.lane, run, next: first.within.next, portion, isFull: true });
+        for (const _ of run) this.#addWaiting(portion);
       }
-      portion.unordered.push(record.offset);
-      portion.hasWaited = true;
-      this.#add(portion, 0);
     }
+  }
+
+  /** Picks those of these waiting records that have no lane, and the free lanes that begin with one of them. */
+  #pickRecords(records: Iterable<OpenRecord>): void {
+    for (const record of records) {
+      if (this.#isFull || this.#flightRoom <= 0) return;
+      const { within } = record;
+      if (within !== undefined) {
+        if (within.busy === 0 && within.open[0] === record) this.#pickWaiting(within.lane);
+      } else if (this.#isReady(record) && this.#mayGo(record)) {
+        const portion = this.#state.isLastAttempt(record) ? this.#takeWhole() : this.#portion;
+        if (portion !== undefined) this.#addUnordered(portion, record);
+      }
+    }
+  }
+
+  /** Whether the record has failed or was postponed. It may well be again, so the rest of its lane does not go with it. */
+  #isDoubtful(record: OpenRecord): boolean {
+    if (record.isPostponed && record.readyMs > 0) return true;
+    return record.attempts > 0 && !record.isOverdue && !this.#state.suspects.has(record);
   }
 
   /** Picks records below the position: those that wait for another attempt, then those that were passed. */
@@ -279,7 +322,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     const free = new Map<Lane, FreeLane>();
     const freeMax = COMPARED_LANES * this.waiting.reduce((sum, one) => sum + one.recordsMax, 0);
     for (const lane of this.#state.lanes.ready) {
-      if (this.#isFull || free.size >= freeMax) break;
+      if (this.#isFull || this.#flightRoom <= 0 || free.size >= freeMax) break;
       const known = this.#state.lanes.get(lane);
       if (known?.open.length === 0) free.set(lane, known);
       else this.#pickWaiting(lane);
@@ -301,16 +344,17 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     const [first] = known?.open ?? [];
     if (known === undefined || first === undefined) return;
     if (!this.#isReady(first) || !this.#mayGo(first)) return;
-    const isAlone = this.#isLastAttempt(first);
+    const isAlone = this.#state.isLastAttempt(first);
     const portion = isAlone ? this.#takeWhole() : this.#portion;
     if (portion === undefined) return;
     const run: number[] = [];
-    const mayAdd = !isAlone && portion.waiting.takesOnePerLane !== true;
+    const mayAdd = !isAlone && !this.#isDoubtful(first) && portion.waiting.takesOnePerLane !== true;
     for (const record of known.open) {
-      const isNext = run.length === 0 || (mayAdd && !this.#isLastAttempt(record));
+      const isNext = run.length === 0 || (mayAdd && !this.#state.isLastAttempt(record));
       if (!isNext || !this.#isReady(record) || (!isAlone && !portion.fits(0))) break;
       run.push(record.offset);
-      this.#add(portion, 0);
+      this.#addWaiting(portion);
+      if (this.#flightRoom <= 0) break;
     }
     const pick: OpenPick = { lane, run, next: known.next, portion, isFull: true };
     if (run.length === known.open.length && mayAdd) this.#pickBehind([pick]);
@@ -343,10 +387,10 @@ export class Picker<M extends WaitingMember = WaitingMember> {
 
   /** How many of the lanes that are behind a member may take, so that the other members have work too. */
   #laneShare({ waiting: { recordsMax } }: Portion): number {
-    const { behind, members, settings } = this.#state;
+    const { limitedBehind, members, settings } = this.#state;
     const busyMax = Math.ceil(settings.openMax / recordsMax);
     const memberCount = Math.min(members.activeCount + this.waiting.length, busyMax);
-    return Math.min(Math.ceil(behind / memberCount), recordsMax);
+    return Math.min(Math.ceil(Math.max(limitedBehind, 1) / memberCount), recordsMax);
   }
 
   #isSettling(records: readonly OpenRecord[]): boolean {
@@ -502,10 +546,11 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     const recipients = used.map((portion) => {
       const { waiting, picks, unordered, singles, hasWaited } = portion;
       const { member, sequence } = waiting;
-      if (unordered.length === 0) return { member, sequence, picks, singles };
+      const countsExpiry = this.#state.hasQueueRules && waiting.takesOnePerLane === true;
+      if (unordered.length === 0) return { member, sequence, picks, singles, countsExpiry };
       if (hasWaited) unordered.sort((left, right) => left - right);
       const all = [...picks, { lane: 0, run: unordered, next: -1 }];
-      return { member, sequence, picks: all, singles };
+      return { member, sequence, picks: all, singles, countsExpiry };
     });
     return {
       command: { kind: "deliver", group, revision: this.#revision, to: this.to, recipients },

@@ -1,6 +1,7 @@
 import type { ProglogError } from "../../base/errors.ts";
 import type { WaitingReader } from "../topics.ts";
 import { planPacking } from "./dead-letters/planner.ts";
+import type { Isolation } from "./isolation.ts";
 import type { LedGroups } from "./led-groups.ts";
 import type { GroupState } from "./state.ts";
 
@@ -25,6 +26,7 @@ interface EmptyRound extends Pick<GroupState, "inFlight" | "halt"> {
 export class Readiness implements WaitingReader {
   readonly #groups: LedGroups;
   readonly #name: string;
+  readonly #isolation: Isolation;
   readonly #listeners = new Set<() => void>();
   /** Undefined if the state has changed since. */
   #emptyRound: EmptyRound | undefined;
@@ -32,7 +34,8 @@ export class Readiness implements WaitingReader {
   #cancel = () => {};
   #closed: ProglogError | undefined;
 
-  constructor(groups: LedGroups, name: string) {
+  constructor(groups: LedGroups, name: string, isolation: Isolation) {
+    this.#isolation = isolation;
     this.#groups = groups;
     this.#name = name;
   }
@@ -50,8 +53,13 @@ export class Readiness implements WaitingReader {
     const round = this.#emptyRound;
     const seenOffset = Math.max(state.position, round?.seenOffset ?? 0);
     if (halt === undefined && this.#groups.replica.state.stableOffset > seenOffset) return true;
-    if (state.lanes.ready.size === 0 && state.unordered.size === 0) return false;
-    return round === undefined || state.soonestReadyMs(round.atMs) <= this.#groups.nowMs;
+    if (!state.lanes.hasFree && state.unordered.size === 0) return false;
+    return round === undefined || this.nextRoundMs(state, round.atMs) <= this.#groups.nowMs;
+  }
+
+  /** Returns when the mere passing of time can give a round another result than the one at `roundMs`. */
+  nextRoundMs(state: GroupState, roundMs: number): number {
+    return Math.min(state.soonestReadyMs(roundMs), this.#isolation.recheckMs(roundMs));
   }
 
   /** See `TopicGroups.whenReady`. */
@@ -111,7 +119,7 @@ export class Readiness implements WaitingReader {
       return;
     }
     this.#cancel();
-    const retryInMs = state.soonestReadyMs(this.#emptyRound?.atMs ?? nowMs) - nowMs;
+    const retryInMs = this.nextRoundMs(state, this.#emptyRound?.atMs ?? nowMs) - nowMs;
     const delayMs = retryInMs > 0 ? Math.min(Math.ceil(retryInMs), TIMER_MS_MAX) : TIMER_MS_MAX;
     const cancelTimer = clock.schedule(delayMs, () => this.#check());
     const unsubscribe = replica.reader.waiting.whenAppended(replica.state.stableOffset, this);

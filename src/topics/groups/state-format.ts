@@ -96,7 +96,9 @@ export function forBackup(state: SavedState): SavedState {
   const records = state.records.map((one) =>
     one.status === WAITING ? { ...one, reason: "" } : one,
   );
-  return { ...state, records };
+  // A restored consumer group finds its suspects again.
+  const sections = { ...state.sections, suspects: undefined, countedLeases: undefined };
+  return { ...state, records, sections };
 }
 
 function writeRecords(

@@ -2,7 +2,6 @@
 
 import { ByteReader } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
-import { retryDelayMs } from "../../base/retries.ts";
 import { type EffectiveGroupSettings, ORDER_TOTAL } from "../settings.ts";
 import {
   type DeliverCommand,
@@ -13,6 +12,7 @@ import {
   OUTCOME_POSTPONED,
   OUTCOME_RENEWED,
   OUTCOME_SET_ASIDE,
+  type Recipient,
   type SettleCommand,
   type Settlement,
   type SinglePicks,
@@ -23,7 +23,7 @@ import { fitsLimits } from "./delivery-limits.ts";
 import { type FailureContext, Reasons } from "./failures.ts";
 import type { Lane } from "./lane.ts";
 import { Lanes, type LaneView, ownLane } from "./lanes.ts";
-import { Leases } from "./leases.ts";
+import { Leases, readCounted } from "./leases.ts";
 import { Members, NOTHING_SETTLED, type SettledCall } from "./members.ts";
 import {
   ASIDE,
@@ -38,8 +38,11 @@ import {
   WAITING,
 } from "./open-record.ts";
 import { PassedTally } from "./passed-tally.ts";
+import { judgeReturn, judgeSuspect, LEASE_EXPIRY, type Verdict } from "./retry-rules.ts";
+import { RetryTimers } from "./retry-timers.ts";
 import type { SavedRecord, SavedState } from "./state-format.ts";
 import { bytesOf } from "./state-sections.ts";
+import { Suspects } from "./suspects.ts";
 
 /** A response lists at most this many lost offsets, and only counts the others. */
 const LOST_MAX = 100;
@@ -48,16 +51,8 @@ const LOST_MAX = 100;
 const POSTPONED_FACTOR = 10;
 export const POSTPONED_MAX = 10_000;
 
-/** Why and how an unfinished record comes back from its member. */
-interface Return {
-  /** A failure and an expiry count as failed attempts. */
-  readonly cause: "failed" | "expired" | "postponed" | "released";
-  /** It is undefined if the settings determine the delay. */
-  readonly delayMs: number | undefined;
-  readonly reason: string;
-}
-
-const LEASE_EXPIRY: Return = { cause: "expired", delayMs: 0, reason: "The lease ended" };
+/** From feature level 18, that number is at least a share of this one, which all groups and partitions of a topic divide. */
+export const SHARED_POSTPONED_MAX = 50_000;
 
 /** The counters that all consumer groups of one topic share. */
 export interface GroupCounters {
@@ -69,6 +64,8 @@ export interface GroupCounters {
   hasQueueRules?: boolean;
   /** It is set by each command, and is not saved. */
   failures?: FailureContext | undefined;
+  /** The number of the topic's partitions times that of its consumer groups. It is set like `failures`. */
+  sharerCount?: number;
 }
 
 const NO_SINGLES: SinglePicks = { lanes: [], offsets: [] };
@@ -126,7 +123,9 @@ export class GroupState {
   readonly members: Members;
   readonly #counters: GroupCounters;
   readonly #leases: Leases;
-  readonly #lanes = new Lanes();
+  readonly #lanes = new Lanes((record) => this.#isParked(record));
+  readonly suspects = new Suspects();
+  readonly timers = new RetryTimers();
   readonly #reasons = new Reasons();
   /** It is not replicated, so no command may depend on it. */
   readonly passed = new PassedTally(this.#lanes);
@@ -141,6 +140,7 @@ export class GroupState {
   /** A cached list of ones for `Delivered.attempts`. Most deliveries have the same size, and only first attempts. */
   #firstAttempts: readonly number[] = [];
   readonly #unordered = new Set<OpenRecord>();
+  readonly #readyUnordered = new Set<OpenRecord>();
 
   constructor(
     settings: EffectiveGroupSettings,
@@ -224,10 +224,42 @@ export class GroupState {
     return this.#moveTo >= 0;
   }
 
-  /** The records that count against `openMax`. Members that ask for late retries must not stop the other lanes. */
+  /** Those of {@link unordered} that waited for nothing but a member at the last command. */
+  get readyUnordered(): ReadonlySet<OpenRecord> {
+    return this.#readyUnordered;
+  }
+
+  /** The time of the last command, by the groups' clock. */
+  get nowMs(): number {
+    return this.#counters.nowMs;
+  }
+
+  /** How many postponed records are exempt from `openMax`. */
+  get exemptMax(): number {
+    const share = Math.floor(SHARED_POSTPONED_MAX / (this.#counters.sharerCount ?? 1));
+    const countMax = Math.max(POSTPONED_MAX, this.hasQueueRules ? share : 0);
+    return Math.min(POSTPONED_FACTOR * this.settings.openMax, countMax);
+  }
+
+  /** The records that count against `openMax`. Late retries must not stop the other lanes. */
   get openCount(): number {
-    const exemptMax = Math.min(POSTPONED_FACTOR * this.settings.openMax, POSTPONED_MAX);
-    return this.#inFlight + this.#waiting - Math.min(this.#postponed, exemptMax);
+    return this.#inFlight + this.#waiting - Math.min(this.#postponed, this.exemptMax);
+  }
+
+  /** The lanes that count against `keysBehindMax`. Each of the others has a postponed record, which bounds their number. */
+  get limitedBehind(): number {
+    return this.behind - (this.hasQueueRules ? this.#lanes.postponedBehindCount : 0);
+  }
+
+  /** A batch can fail as a whole. The last attempt is delivered alone, so that it does not fail because of another record. */
+  isLastAttempt({ attempts }: Readonly<OpenRecord>): boolean {
+    const { attemptsMax } = this.settings;
+    return attemptsMax > 1 && attempts === attemptsMax - 1;
+  }
+
+  /** Returns the member that holds a delivery, or "" if it has ended. */
+  memberOf(deliveryId: number): string {
+    return this.#leases.get(deliveryId)?.member ?? "";
   }
 
   /** Whether a lease or a retry delay may be running. */
@@ -242,12 +274,7 @@ export class GroupState {
 
   /** Returns the first end of a retry delay after `afterMs`. */
   soonestReadyMs(afterMs: number): number {
-    let soonest = Number.POSITIVE_INFINITY;
-    if (this.#waiting === 0) return soonest;
-    for (const { status, readyMs } of this.#kept.values()) {
-      if (status === WAITING && readyMs > afterMs && readyMs < soonest) soonest = readyMs;
-    }
-    return soonest;
+    return this.timers.soonestAfter(afterMs);
   }
 
   get halt(): Halt | undefined {
@@ -256,7 +283,7 @@ export class GroupState {
     if (this.settings.paused === 1) return "paused";
     if (this.aside >= asideMax) return "aside";
     if (this.openCount >= openMax) return "open";
-    return this.behind >= keysBehindMax ? "keys" : undefined;
+    return this.limitedBehind >= keysBehindMax ? "keys" : undefined;
   }
 
   /** Finds an open record. The search for a record in flight is faster with its `deliveryId`. */
@@ -328,15 +355,49 @@ export class GroupState {
     return found;
   }
 
+  /** Updates the indexes for the delays that have ended. It must be called before each command. */
+  endDelays(): void {
+    const { timers, nowMs } = this;
+    for (let one = timers.takeDue(nowMs); one; one = timers.takeDue(nowMs)) this.#index(one);
+  }
+
+  /** Whether the picker finds a waiting record through {@link timers} or {@link suspects}, and in no other index. */
+  #isParked(record: OpenRecord): boolean {
+    return this.timers.has(record) || this.suspects.isRestricted(record);
+  }
+
+  /** Updates the picker's indexes after a change of the record. */
+  #index(record: OpenRecord): void {
+    if (record.within !== undefined) this.#lanes.update(record.within);
+    else if (record.lane === 0) {
+      const isWaiting = record.status === WAITING;
+      if (isWaiting) this.#unordered.add(record);
+      else this.#unordered.delete(record);
+      if (isWaiting && !this.#isParked(record)) this.#readyUnordered.add(record);
+      else this.#readyUnordered.delete(record);
+    }
+  }
+
   /** Takes back the records whose leases have expired. It must be called before each command. */
   endLeases(): void {
     const { nowMs } = this.#counters;
     if (nowMs < this.#leases.soonestEndMs) return;
-    this.#leases.expire(nowMs, (id, singles) => {
+    this.#leases.expire(nowMs, (id, { singles, countsExpiry }) => {
       for (const offset of singles.offsets) this.#openSingle(this.#singleAt(offset, id));
-      for (const record of this.#inFlightOf(id)) {
+      const records = this.#inFlightOf(id);
+      // With one attempt, a record that may have been processed is never delivered again.
+      const areSuspects = this.hasQueueRules && !countsExpiry && this.settings.attemptsMax > 1;
+      for (const record of records) {
+        if (areSuspects) this.suspects.expired(record);
+        else this.suspects.clear(record);
+      }
+      for (const record of records) {
         // It may have come back already, together with an earlier record of its lane.
-        if (record.status === IN_FLIGHT) this.#takeBack(record, LEASE_EXPIRY);
+        if (record.status !== IN_FLIGHT) continue;
+        const verdict = areSuspects
+          ? judgeSuspect(this, record, this.suspects.of(record))
+          : judgeReturn(this, record, LEASE_EXPIRY);
+        this.#takeBack(record, verdict);
       }
     });
     this.moveIfIdle();
@@ -422,6 +483,7 @@ export class GroupState {
       if (record === undefined || record.deliveryId !== deliveryId || isEarly) {
         lost.push(offset);
       } else if (record.status === IN_FLIGHT) {
+        this.suspects.clear(record);
         // With this status it no longer counts in its delivery.
         record.status = DONE;
         count += 1;
@@ -462,7 +524,9 @@ export class GroupState {
       // An early record was not attempted, so it has not failed. The attempt of an expired one is already counted.
       const hasFailed = outcome === OUTCOME_FAILED && !isEarly;
       const otherCause = outcome === OUTCOME_POSTPONED ? "postponed" : "released";
-      this.#takeBack(record, { cause: hasFailed ? "failed" : otherCause, delayMs, reason });
+      if (hasFailed) this.suspects.clear(record);
+      const cause = hasFailed ? "failed" : otherCause;
+      this.#takeBack(record, judgeReturn(this, record, { cause, delayMs, reason }));
     }
     return true;
   }
@@ -478,7 +542,8 @@ export class GroupState {
     if (this.settings.paused === 1 || !fitsLimits(this, this.#kept, recipients)) return undefined;
     const result: Delivered[] = [];
     const openBefore = this.#inFlight + this.#waiting;
-    for (const { member: name, sequence, picks, singles } of recipients) {
+    for (const recipient of recipients) {
+      const { picks, singles } = recipient;
       const id = this.#counters.lastDeliveryId + 1;
       const taken: OpenRecord[] = [];
       let alone = singles === undefined ? NO_SINGLES : this.#takeSingles(singles, id, taken);
@@ -492,7 +557,7 @@ export class GroupState {
         else if (state === undefined) this.#takeNew(pick, id, taken);
         else this.#take(pick, state, id, taken);
       }
-      result.push(this.#begin(name, sequence, id, alone, taken));
+      result.push(this.#begin(recipient, id, alone, taken));
     }
     const openedCount = this.#inFlight + this.#waiting - openBefore;
     if (!this.#lanes.hasPassed) this.passed.reset();
@@ -503,8 +568,7 @@ export class GroupState {
   }
 
   #begin(
-    name: string,
-    sequence: number,
+    { member: name, sequence, countsExpiry = false }: Recipient,
     id: number,
     singles: SinglePicks,
     taken: OpenRecord[],
@@ -526,6 +590,7 @@ export class GroupState {
       singles,
       records: taken,
       inFlight: count,
+      countsExpiry,
     });
     if (member !== undefined && sequence !== 0) {
       member.receivedSequence = sequence;
@@ -654,24 +719,21 @@ export class GroupState {
   }
 
   /** Takes an unfinished record back from its member, together with the later records of its lane. */
-  #takeBack(record: OpenRecord, { cause, delayMs, reason }: Return): void {
-    const counts = cause === "failed" || cause === "expired";
-    if (counts) record.attempts += 1;
-    record.isOverdue = cause === "expired";
-    if (counts && record.attempts >= this.settings.attemptsMax) {
-      this.#setAside(record, reason);
+  #takeBack(record: OpenRecord, verdict: Verdict): void {
+    record.attempts = verdict.attempts;
+    record.isOverdue = verdict.isOverdue;
+    if (verdict.isDeadLetter) {
+      this.#setAside(record, verdict.reason ?? "");
       return;
     }
-    const isExplained = this.hasQueueRules && reason !== "" && (delayMs ?? 0) > 0;
-    if (counts || isExplained) this.#storeReason(record, reason, false);
-    const usualMs = counts ? retryDelayMs(this.settings.retryDelayMs, record.attempts) : 0;
-    record.readyMs = this.#counters.nowMs + (delayMs ?? usualMs);
-    this.#setStatus(record, WAITING, cause === "postponed");
+    if (verdict.reason !== undefined) this.#storeReason(record, verdict.reason, false);
+    record.readyMs = this.#counters.nowMs + verdict.delayMs;
+    this.#setStatus(record, WAITING, verdict.isPostponed);
     this.#takeBackBehind(record);
   }
 
   #storeReason(record: OpenRecord, reason: string, isDeadLetter: boolean): void {
-    const member = this.#leases.get(record.deliveryId)?.member ?? "";
+    const member = this.memberOf(record.deliveryId);
     this.#reasons.store(record, { reason, member }, isDeadLetter, this.#counters.failures);
   }
 
@@ -680,13 +742,16 @@ export class GroupState {
     this.#tokenHolder = "";
     // The list is copied, because a record that retention has removed leaves it at once.
     for (const later of [...(this.#lanes.get(lane)?.open ?? [])]) {
-      if (later.offset <= offset || later.status !== IN_FLIGHT) continue;
-      later.readyMs = 0;
+      const joins =
+        this.hasQueueRules && isPostponed && later.status === WAITING && !later.isPostponed;
+      if (later.offset <= offset || (later.status !== IN_FLIGHT && !joins)) continue;
+      if (!joins) later.readyMs = 0;
       this.#setStatus(later, WAITING, isPostponed);
     }
   }
 
   #setAside(record: OpenRecord, reason: string): void {
+    this.suspects.clear(record);
     this.#storeReason(record, reason, true);
     this.#setStatus(record, ASIDE);
     this.#takeBackBehind(record);
@@ -715,7 +780,7 @@ export class GroupState {
   /** Whether every record below the position is finished, is a dead letter, or waits for a dead letter. */
   get isQuiet(): boolean {
     if (this.packed.pendingCount > 0) return false;
-    return this.#inFlight === 0 && this.#lanes.ready.size === 0 && this.#unordered.size === 0;
+    return this.#inFlight === 0 && !this.#lanes.hasFree && this.#unordered.size === 0;
   }
 
   /** How many records {@link leaveBehind} would close. */
@@ -724,8 +789,8 @@ export class GroupState {
   }
 
   /**
-   * Turns the records that wait behind dead letters into passed records. They no longer count against the limit on open
-   * records, which leaves room for other lanes.
+   * Turns the records that wait behind dead letters or postponed records into passed records. They no longer count
+   * against the limit on open records, which leaves room for other lanes.
    */
   leaveBehind(): void {
     for (const { lane, records } of this.#strandedRuns()) {
@@ -739,13 +804,17 @@ export class GroupState {
   /** Selects the records to leave behind, oldest dead letter first, without reaching the limit on lanes behind. */
   #strandedRuns(): { readonly lane: LaneState; readonly records: OpenRecord[] }[] {
     const runs = [];
-    let keysRoom = this.settings.keysBehindMax - this.behind - 1;
-    for (const { within: lane } of this.asideRecords()) {
-      if (lane === undefined || lane.open.length === 1) continue;
-      // Failed attempts must not be forgotten.
-      const kept = lane.open.findLastIndex((one) => one.status !== WAITING || one.attempts > 0);
-      if (kept === lane.open.length - 1 || (lane.next < 0 && keysRoom <= 0)) continue;
-      if (lane.next < 0) keysRoom -= 1;
+    let keysRoom = this.settings.keysBehindMax - this.limitedBehind - 1;
+    for (const lane of this.#lanes.stalled()) {
+      const isDead = lane.open[0]?.status === ASIDE;
+      if (!isDead && !this.hasQueueRules) continue;
+      // Failed attempts must not be forgotten, nor delays and suspicions.
+      const mustStay = (one: OpenRecord, at: number) =>
+        at === 0 || one.status !== WAITING || one.attempts > 0 || (!isDead && this.#isParked(one));
+      const kept = lane.open.findLastIndex(mustStay);
+      const takesRoom = isDead && lane.next < 0;
+      if (kept === lane.open.length - 1 || (takesRoom && keysRoom <= 0)) continue;
+      if (takesRoom) keysRoom -= 1;
       runs.push({ lane, records: lane.open.slice(kept + 1) });
     }
     return runs;
@@ -765,8 +834,10 @@ export class GroupState {
       if (record.status !== ASIDE && !isRetrying) continue;
       count += 1;
       if (!again) this.#finish(record);
-      else if (isRetrying) record.readyMs = 0;
-      else this.#retry(record);
+      else if (isRetrying) {
+        record.readyMs = 0;
+        this.#setStatus(record, WAITING, record.isPostponed);
+      } else this.#retry(record);
     }
     return count;
   }
@@ -782,12 +853,13 @@ export class GroupState {
 
   /** Closes an open record, which may free its lane. */
   #finish(record: OpenRecord): void {
+    this.suspects.clear(record);
     this.#count(record, -1);
     this.#reasons.clear(record);
     this.#kept.delete(record.offset);
-    if (record.lane === 0) this.#unordered.delete(record);
-    else this.#lanes.leave(record);
+    this.#lanes.leave(record);
     record.status = DONE;
+    this.#index(record);
   }
 
   #setStatus(record: OpenRecord, status: OpenRecord["status"], isPostponed = false): void {
@@ -807,13 +879,13 @@ export class GroupState {
     this.#count(record, 1);
     if (status === IN_FLIGHT) this.#kept.delete(record.offset);
     else this.#kept.set(record.offset, record);
-    if (lane !== undefined) this.#lanes.update(lane);
-    else if (record.lane > 0) return;
-    else if (status === WAITING) this.#unordered.add(record);
-    else this.#unordered.delete(record);
+    this.#index(record);
   }
 
   #count(record: OpenRecord, change: 1 | -1): void {
+    this.suspects.count(record, change);
+    if (change < 0) this.timers.delete(record);
+    else if (record.status === WAITING && record.readyMs > this.nowMs) this.timers.add(record);
     if (record.isPostponed) this.#postponed += change;
     if (record.status === WAITING) this.#waiting += change;
     else if (record.status === ASIDE) this.#aside[change > 0 ? "add" : "delete"](record);
@@ -926,7 +998,11 @@ export class GroupState {
         return { ...record, isOrdered };
       }),
       behind: this.#lanes.behind().sort((left, right) => left.lane - right.lane),
-      sections: { deadLetters: this.packed.isUnused ? undefined : this.packed.encode() },
+      sections: {
+        suspects: this.suspects.save(),
+        countedLeases: this.#leases.saveCounted(),
+        deadLetters: this.packed.isUnused ? undefined : this.packed.encode(),
+      },
     };
   }
 
@@ -944,15 +1020,24 @@ export class GroupState {
     state.#firstKept = saved.firstKept;
     state.#tokenHolder = saved.tokenHolder;
     state.#moveTo = saved.moveTo;
+    const { suspects, countedLeases, deadLetters } = saved.sections ?? {};
+    state.suspects.restore(suspects && bytesOf(suspects), saved.records);
+    const counted = readCounted(countedLeases && bytesOf(countedLeases));
     const recordsOf = state.#restoreRecords(saved.records);
     for (const { id, member, endsMs } of saved.deliveries) {
       const records = recordsOf.get(id) ?? [];
       const inFlight = records.length;
-      state.#leases.begin(id, { member, endsMs, singles: NO_SINGLES, records, inFlight });
+      state.#leases.begin(id, {
+        member,
+        endsMs,
+        singles: NO_SINGLES,
+        records,
+        inFlight,
+        countsExpiry: counted.has(id),
+      });
     }
     for (const { lane, next } of saved.behind) state.#lanes.setNext(state.#laneFor(lane), next);
     for (const lane of [...state.#lanes.all()]) state.#lanes.update(lane);
-    const { deadLetters } = saved.sections ?? {};
     if (deadLetters !== undefined) state.packed.read(new ByteReader(bytesOf(deadLetters)));
     state.passed.reset();
     return state;
@@ -971,7 +1056,7 @@ export class GroupState {
         within.open.push(record);
         within.busy += Number(status !== WAITING);
       }
-      if (lane === 0 && status === WAITING) this.#unordered.add(record);
+      if (lane === 0) this.#index(record);
       if (status !== IN_FLIGHT) {
         this.#kept.set(offset, record);
         continue;

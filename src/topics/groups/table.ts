@@ -146,7 +146,9 @@ export class GroupTable {
     this.#counters.failures = command.storesFailures
       ? { timeUs: clockUs, groupCount: this.#groups.size }
       : undefined;
+    this.#counters.sharerCount = Math.max(1, this.#groups.size * (command.partitionCount ?? 1));
     for (const group of this.#timed) {
+      group.state.endDelays();
       if (group.state.soonestLeaseEndMs > this.#counters.nowMs) continue;
       group.state.endLeases();
       this.#changed(group);

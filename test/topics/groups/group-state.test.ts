@@ -26,6 +26,9 @@ test("the worlds above had everything in them", () => {
     "crashes",
     "fail-overs",
     "left behind",
+    "suspects",
+    "exempt keys",
+    "pauses",
   ]) {
     assert.ok((counts.get(what) ?? 0) > seeds.length / 2, `${what}: ${counts.get(what)}`);
   }

@@ -15,6 +15,7 @@ import {
 import { listDeadLetters } from "../../../src/topics/groups/dead-letters/listing.ts";
 import { checkPackedLetters } from "../../../src/topics/groups/dead-letters/restore-check.ts";
 import { assertLanesFree, assertPicks } from "../../../src/topics/groups/invariants.ts";
+import { Isolation } from "../../../src/topics/groups/isolation.ts";
 import { LaneIndex } from "../../../src/topics/groups/lane-index.ts";
 import { PendingSettlements } from "../../../src/topics/groups/pending-settlements.ts";
 import { Picker } from "../../../src/topics/groups/picker.ts";
@@ -80,6 +81,9 @@ export class GroupWorld {
   readonly #table = new GroupTable();
   #replica = new GroupTable();
   #index = new LaneIndex();
+  #isolation = new Isolation();
+  /** When the cluster is upgraded to feature level 18. */
+  readonly #upgradeMs: number;
   #indexedRevision = 0;
   #nowMs = 1_000;
   #term = 1;
@@ -97,7 +101,6 @@ export class GroupWorld {
   /** Records that end the member that works on them. */
   readonly #poison = new Set<number>();
   #isQuiet = false;
-  readonly #hasQueueRules: boolean;
   #firstKept = 0;
   /** Postponed records may be in flight again, beyond the limit on open records. */
   #postponedMax = 0;
@@ -107,12 +110,13 @@ export class GroupWorld {
 
   constructor(seed: number) {
     this.#random = makeRandom(seed * 7_919);
-    this.#hasQueueRules = seed % 2 === 0;
+    this.#upgradeMs = [0, 0, 8_000, Number.POSITIVE_INFINITY][seed % 4] ?? 0;
     this.#settings = {
+      expiriesMax: 1 + this.#below(3),
       order: [ORDER_PER_KEY, ORDER_PER_KEY, ORDER_TOTAL, ORDER_NONE][this.#below(4)] ?? 0,
       leaseMs: 200 + this.#below(800),
       attemptsMax: 1 + this.#below(5),
-      retryDelayMs: this.#below(50),
+      retryDelayMs: this.#chance(0.3) ? 1_000 : this.#below(50),
       openMax: 5 + this.#below(40),
       asideMax: 2 + this.#below(10),
       keysBehindMax: 1 + this.#below(12),
@@ -140,6 +144,10 @@ export class GroupWorld {
 
   #fail(text: string): never {
     assert.fail(`${text} at ${this.#nowMs} ms; ${JSON.stringify(this.#settings)}`);
+  }
+
+  get #hasQueueRules(): boolean {
+    return this.#nowMs >= this.#upgradeMs;
   }
 
   get #state(): GroupState {
@@ -245,6 +253,7 @@ export class GroupWorld {
     // From now on the follower is one that came from a snapshot.
     this.#replica = GroupTable.decode(new ByteReader(bytes));
     assert.deepEqual(encoded(this.#replica), bytes, "a snapshot is not the state");
+    assert.deepEqual(indexesOf(this.#table), indexesOf(this.#replica), "an index is out of date");
   }
 
   #checkLimits(): void {
@@ -255,8 +264,11 @@ export class GroupWorld {
     this.#postponedMax = Math.max(this.#postponedMax, postponed);
     const openCount = inFlight + waiting + aside - this.#postponedMax;
     if (openCount > openMax + asideMax - 1) this.#fail("too many open records");
-    if (behind > keysBehindMax) this.#fail("too many keys behind");
+    if (behind > keysBehindMax + this.#postponedMax) this.#fail("too many keys behind");
     if (Math.min(inFlight, waiting, aside, behind) < 0) this.#fail("negative counts");
+    if (inFlight > openMax + this.#postponedMax) this.#fail("too many records in flight");
+    if (this.#state.suspects.trials.size > 0) count("suspects");
+    if (this.#state.limitedBehind < behind) count("exempt keys");
   }
 
   #check(
@@ -320,6 +332,11 @@ export class GroupWorld {
     sentMs: number,
   ): void {
     count("delivered", offsets.length);
+    if (this.#state.settings.paused === 1) this.#fail("a paused group delivers");
+    for (const record of offsets.flatMap((offset) => this.#state.recordAt(offset) ?? [])) {
+      const { limit } = this.#state.suspects.of(record);
+      if (limit > 0 && offsets.length > limit) this.#fail(`${record.offset} is not isolated`);
+    }
     if (attempts.some((attempt) => attempt > 1)) count("again");
     if (this.#members.find(({ name }) => name === member)?.takesOnePerLane) {
       const lanes = offsets.flatMap((offset) => this.#state.recordAt(offset)?.lane || []);
@@ -386,7 +403,14 @@ export class GroupWorld {
       return { member, sequence, takesOnePerLane, recordsMax: 1 + this.#below(12), bytesMax: 1 };
     });
     const nowMs = this.#table.nowMs({ term: this.#term, atMs: Math.floor(this.#leaderMs) });
-    const picker = new Picker(state, this.#index, this.#settling, nowMs, wanting);
+    const picker = new Picker(
+      state,
+      this.#index,
+      this.#settling,
+      nowMs,
+      wanting,
+      this.#isolation.begin(state, nowMs),
+    );
     while (picker.wantsMore && picker.to < this.#log.nextOffset) {
       const end = Math.min(this.#log.nextOffset, picker.to + 1 + this.#below(30));
       picker.scan(this.#log.run(picker.to, end), this.#log.laneAt);
@@ -532,6 +556,7 @@ export class GroupWorld {
     this.#isDelivering = false;
     this.#settling = new PendingSettlements();
     this.#index = new LaneIndex();
+    this.#isolation = new Isolation();
     this.#propose({ kind: "tick" });
   }
 
@@ -567,6 +592,16 @@ export class GroupWorld {
       this.#propose({ kind: "leave-behind", group: GROUP });
     }
     if (this.#hasQueueRules && this.#chance(0.05)) this.#packOrUnpack();
+    const { paused } = this.#state.settings;
+    if (paused === 1 ? this.#chance(0.05) : !this.#isQuiet && this.#chance(0.002)) {
+      count("pauses");
+      this.#propose({
+        kind: "update-group",
+        group: GROUP,
+        changes: { paused: 1 - paused },
+        cleared: [],
+      });
+    }
     if (this.#isQuiet) return;
     if (this.#chance(0.5)) this.#append();
     if (member !== undefined && this.#chance(0.01)) this.#crash(member);
@@ -612,6 +647,19 @@ export class GroupWorld {
     this.#compare();
     count("records", this.#log.nextOffset);
   }
+}
+
+/** What a state maintains step by step, and a restored one derives at once. */
+function indexesOf(table: GroupTable) {
+  const state = table.get(GROUP)?.state ?? assert.fail("the group is gone");
+  const { lanes, suspects, timers } = state;
+  const sets = [state.readyUnordered, suspects.waiting, timers.due(Number.MAX_SAFE_INTEGER)];
+  return [
+    [state.limitedBehind, lanes.stalledCount, lanes.hasFree, state.soonestReadyMs(state.nowMs)],
+    lanes.ready,
+    new Map(Array.from(suspects.trials, ([id, trial]) => [id, trial.count])),
+    sets.map((records) => new Set(Array.from(records, ({ offset }) => offset))),
+  ];
 }
 
 function encoded(table: GroupTable): Uint8Array {

@@ -56,7 +56,7 @@ export function planPacking(
   const { unpackedLetters, packed } = state;
   const { continuesPastAside, keysBehindMax } = state.settings;
   const countMin = leader.table.limits.isOversubscribed ? PACKED_EARLY_FROM : PACKED_FROM;
-  const isCrowded = 2 * state.behind >= keysBehindMax;
+  const isCrowded = 2 * state.limitedBehind >= keysBehindMax;
   if (unpackedLetters.size < countMin && !isCrowded && continuesPastAside === 0) return undefined;
   const letters = [...unpackedLetters];
   const blocks = packed.blockingCount > 0 || letters.some(({ within }) => within !== undefined);
@@ -100,7 +100,11 @@ function countToUnpack(state: GroupState): number {
   const laneCount = Math.min(pendingCount, packed.lanes.totals.behindCount);
   // Records in flight do not count, so that busy members cannot keep the retried ones waiting.
   const records = roomFor(retriedCount, state.openCount - state.inFlight, settings.openMax);
-  return Math.min(pendingCount, records, roomFor(laneCount, state.behind, settings.keysBehindMax));
+  return Math.min(
+    pendingCount,
+    records,
+    roomFor(laneCount, state.limitedBehind, settings.keysBehindMax),
+  );
 }
 
 /** Unless all that is wanted fits, it waits for much room, because each step may cost a search of the log. */

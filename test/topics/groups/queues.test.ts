@@ -1,0 +1,120 @@
+// @runtimes bun node
+
+// What the leader does for job queues: pauses, postponements and retries.
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { AbortSource } from "../../../src/base/abortable.ts";
+import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
+import { QUEUES_LEVEL } from "../../../src/metadata/feature-levels.ts";
+import {
+  OUTCOME_DONE,
+  OUTCOME_FAILED,
+  OUTCOME_RELEASED,
+} from "../../../src/topics/groups/commands.ts";
+import type { GroupSettings } from "../../../src/topics/settings.ts";
+import type { Received } from "../../../src/topics/topics.ts";
+import { stop } from "../../cluster/refusals.ts";
+import { keyed } from "../../support/keyed-records.ts";
+import { startNode } from "../../support/simulated/node.ts";
+
+const CALL = { group: "g", member: "m", sequence: 0 };
+
+async function startQueue(t: TestContext, settings: GroupSettings = {}) {
+  const life = await startNode();
+  t.after(() => stop(life));
+  await life.node.topics.create("t", {});
+  const topic = life.node.topics.topic("t");
+  const { groups } = topic;
+  await groups.create("g", 0, settings);
+  const poll = async (waitMs: number) => {
+    const call = { ...CALL, settlements: [], recordsMax: 10, bytesMax: 100_000, waitMs };
+    return (await groups.receive(call, new AbortSource(), new AbortController().signal)).received;
+  };
+  return {
+    groups,
+    clock: life.clock,
+    poll,
+    append: (keys: Iterable<string>) =>
+      topic.produce({ records: Array.from(keys, (key) => keyed(key, "x")) }),
+    async receive() {
+      const polling = poll(0);
+      await life.clock.advance(20);
+      return await polling;
+    },
+    settle({ delivered }: Received, outcome: number, delayMs?: number) {
+      const { deliveryId = 0, offsets = [] } = delivered ?? {};
+      return groups.settle({
+        ...CALL,
+        settlements: [{ deliveryId, offsets, outcome, delayMs, reason: "why" }],
+      });
+    },
+  };
+}
+
+test("a paused group delivers nothing, accepts settlements, and wakes its members when it is resumed", async (t) => {
+  const { groups, clock, append, poll, receive, settle } = await startQueue(t);
+  await append("a");
+  const held = await receive();
+  await groups.update("g", { paused: 1 }, []);
+  assert.equal((await settle(held, OUTCOME_DONE)).lostCount, 0);
+  assert.equal((await receive()).allSettled, true);
+
+  const woken = t.mock.fn();
+  groups.whenReady("g", woken);
+  const waiting = poll(60_000);
+  await append("bcdefghijkl");
+  await clock.advance(5_000);
+  const { delivered, allSettled } = await receive();
+  assert.deepEqual([delivered, allSettled, woken.mock.callCount()], [undefined, false, 0]);
+  const { halt, lagRecords, inFlightRecords } = (await groups.get("g")).status;
+  assert.deepEqual([halt, lagRecords, inFlightRecords], ["paused", 11, 0]);
+
+  await groups.update("g", {}, ["paused"]);
+  await clock.advance(20);
+  assert.deepEqual([(await waiting).delivered?.offsets.length, woken.mock.callCount()], [10, 1]);
+});
+
+test("below feature level 18, the new settings can only have their defaults", async (t) => {
+  const { groups } = await startQueue(t);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => QUEUES_LEVEL - 1);
+  for (const settings of [{ paused: 1 }, { expiriesMax: 1 }, { decodeGraceMs: 1 }]) {
+    await assert.rejects(groups.update("g", settings, []), { reason: "FEATURE_LEVEL_LOW" });
+    await assert.rejects(groups.create("h", 0, settings), { reason: "FEATURE_LEVEL_LOW" });
+  }
+  assert.deepEqual((await groups.update("g", { paused: 0 }, ["expiriesMax"])).settings, {});
+});
+
+test("a postponed record is listed with its reason, and returns without the rest of its key", async (t) => {
+  const { groups, clock, append, receive, settle } = await startQueue(t);
+  await append("aaa");
+  await settle(await receive(), OUTCOME_RELEASED, 5_000);
+  const listed = groups
+    .listRetrying("g", 0, 10)
+    .map((one) => [one.offset, one.attempts, one.reason]);
+  assert.deepEqual(listed, [[0, 0, "why"]]);
+  await clock.advance(5_000);
+  assert.deepEqual((await receive()).delivered?.offsets, [0]);
+});
+
+test("the records behind failed ones leave room for other keys, and keep their order", async (t) => {
+  const settings = { openMax: 20, keysBehindMax: 5, retryDelayMs: 60_000 };
+  const { clock, append, receive, settle } = await startQueue(t, settings);
+  await append(Array.from({ length: 401 }, (_, at) => `${Math.floor(at / 10)}`));
+  for (let key = 0; key < 40; key += 1) await settle(await receive(), OUTCOME_FAILED);
+  const healthy = await receive();
+  assert.deepEqual(healthy.delivered?.offsets, [400]);
+  await settle(healthy, OUTCOME_DONE);
+
+  await clock.advance(75_000);
+  const done: number[] = [];
+  for (let next = await receive(); next.delivered !== undefined; next = await receive()) {
+    done.push(...next.delivered.offsets);
+    await settle(next, OUTCOME_DONE);
+  }
+  // A stable sort: it keeps the order in which each key's records came.
+  done.sort((left, right) => Math.floor(left / 10) - Math.floor(right / 10));
+  assert.deepEqual(
+    done,
+    Array.from({ length: 400 }, (_, at) => at),
+  );
+});
