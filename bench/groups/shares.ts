@@ -2,7 +2,8 @@
  * Measures share groups on proglog and on Kafka, and proglog's own workers. docs/reference/benchmarks.md describes the method.
  *
  *   node bench/groups/shares.ts [--peers-dir dist/peers] [--publish] [--rounds 3] [--records 200000]
- *     [--members 1,10,100] [--keys 0,1000] [--systems shares,kafka,workers] [--profile DIR]
+ *     [--members 1,10,100] [--keys 0,1000,skewed,mixed] [--systems shares,kafka,workers] [--profile DIR]
+ *     [--executable dist/proglog]
  *
  * It needs `npm run build`, Go, Java and Maven. `--publish` rewrites its section of that page, and `--profile` runs proglog
  * from its sources with Bun's CPU profiler.
@@ -32,14 +33,31 @@ const { values: options } = parseArgs({
     rounds: { type: "string", default: "3" },
     records: { type: "string", default: "200000" },
     members: { type: "string", default: "1,10,100" },
-    keys: { type: "string", default: "0,1000" },
+    keys: { type: "string", default: "0,1000,skewed,mixed" },
     systems: { type: "string", default: "shares,kafka,workers" },
+    executable: { type: "string", default: "dist/proglog" },
     profile: { type: "string" },
   },
 });
 
+/** @param keys their number, or the name of a backlog with larger and therefore fewer records */
+function backlogOf(keys: string): { readonly title: string; readonly flags: readonly string[] } {
+  const skewed = [
+    "-keys=10000",
+    "-skewed",
+    "-compressed",
+    "-size=1000",
+    `-records=${Math.ceil(Number(options.records) / 2)}`,
+  ];
+  if (keys === "skewed") return { title: "Skewed", flags: skewed };
+  if (keys === "mixed")
+    return { title: "Skewed, mixed load", flags: [...skewed, "-mixed", "-beside"] };
+  const title = keys === "0" ? "None" : formatNumber(Number(keys));
+  return { title, flags: [`-keys=${keys}`, `-records=${options.records}`] };
+}
+
 function ownSystem(name: string, title: string): System {
-  const system = { ...proglogSystem(name, resolve("dist/proglog")), title };
+  const system = { ...proglogSystem(name, resolve(options.executable)), title };
   if (options.profile === undefined) return system;
   const flags = ["--cpu-prof-md", `--cpu-prof-dir=${resolve(options.profile, name)}`];
   const command = [resolve("node_modules/.bin/bun"), ...flags, resolve("src/main.ts")];
@@ -78,7 +96,7 @@ async function drain(deployment: Deployment, members: string, keys: string) {
     serverCpuSeconds = Number.NaN,
   } = await runGenerator([
     ...[...client, `-addr=${deployment.clientAddress(0)}`, `-pids=${deployment.pids}`],
-    ...[`-records=${options.records}`, `-members=${members}`, `-keys=${keys}`],
+    ...[`-members=${members}`, ...backlogOf(keys).flags],
   ]);
   return { recordsPerSecond, cpuUs: (serverCpuSeconds * 1e6) / records };
 }
@@ -130,7 +148,7 @@ await withBench("shares", async (bench) => {
           await drain(one, WARM_UP_MEMBERS, keys);
       });
       for (const members of options.members.split(",")) {
-        const workload = `${keys === "0" ? "None" : formatNumber(Number(keys))} | ${members}`;
+        const workload = `${backlogOf(keys).title} | ${members}`;
         await comparison.measure(workload, warm, (one) => drain(one, members, keys));
       }
     }

@@ -131,3 +131,17 @@ test("a tail that is aborted keeps its reservation until its read has ended", as
     () => calls.at(-1)?.share?.spareBytes === SMALLEST.answerBytesMax,
   );
 });
+
+test("a Receive of unusually large records stays within the budget, but gets at least one", async (t) => {
+  const { groups, log } = await start(t, { answerBytesMax: 512 * KIB });
+  const records = [...recordsOf(1, 270 * KIB), ...recordsOf(5, 100 * KIB), ...recordsOf(5_000, 1)];
+  await log.produce({ topic, records });
+  await groups.createGroup({ topic, group: "g" });
+  for (const expected of [[1], [1, 1]]) {
+    const response = await groups.receive({ topic, group: "g", member: "m", maxRecords: 6 });
+    assert.deepEqual(
+      response.records.map(({ attempt }) => attempt),
+      expected,
+    );
+  }
+});

@@ -24,9 +24,17 @@ type shareSystem struct {
 	appended atomic.Int64
 }
 
-func newShares(addr string) (system, error) {
-	producer, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ProducerBatchMaxBytes(batchBytes), kgo.ProducerLinger(0),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(50*time.Millisecond))
+func newShareSystem(addr string) (*shareSystem, error) {
+	options := []kgo.Opt{kgo.SeedBrokers(addr), kgo.MetadataMinAge(50 * time.Millisecond)}
+	if isCompressed {
+		options = append(options, kgo.ProducerBatchCompression(kgo.Lz4Compression()))
+	} else {
+		options = append(options, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+	}
+	if !isCompressed && !isMixed {
+		options = append(options, kgo.ProducerBatchMaxBytes(batchBytes))
+	}
+	producer, err := kgo.NewClient(options...)
 	return &shareSystem{addr: addr, topic: fmt.Sprintf("group-%d", time.Now().UnixNano()), producer: producer}, err
 }
 

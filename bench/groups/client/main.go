@@ -43,16 +43,6 @@ var settledWait time.Duration
 // JetStream's client fetches ahead by itself.
 var calls = 1
 
-// keys is how many different keys the records have, on proglog and Kafka. 0: they have none.
-var keys = 0
-
-func keyOf(number int64) []byte {
-	if keys == 0 {
-		return nil
-	}
-	return fmt.Appendf(nil, "key-%d", number%int64(keys))
-}
-
 // openMax is the setting max-open-records of the group of proglog's own workers.
 var openMax = 10_000
 
@@ -77,7 +67,7 @@ var systems = map[string]func(addr string) (system, error){
 	"proglog": newProglog,
 	"nats":    newNats,
 	"redis":   newRedis,
-	"shares":  newShares,
+	"shares":  func(addr string) (system, error) { return newShareSystem(addr) },
 }
 
 type result struct {
@@ -105,6 +95,10 @@ func main() {
 	flag.IntVar(&receivedMax, "take", receivedMax, "records that a member takes at once")
 	flag.IntVar(&calls, "calls", calls, "calls of a member under way, on proglog and Redis")
 	flag.IntVar(&keys, "keys", keys, "different keys of the records, on proglog and Kafka")
+	flag.BoolVar(&isSkewed, "skewed", false, "the keys roughly follow Zipf's distribution")
+	flag.BoolVar(&isMixed, "mixed", false, "every hundredth record is 100 times as large (drain)")
+	flag.BoolVar(&isCompressed, "compressed", false, "a Kafka producer appends batches of up to 1 MB with LZ4")
+	isBeside := flag.Bool("beside", false, "Kafka clients append to another topic and read it meanwhile")
 	flag.DurationVar(&pause, "pause", pause, "time for a cluster to place a new topic, on proglog")
 	flag.IntVar(&openMax, "open", openMax, "records that may be open, on proglog")
 	flag.Func("pids", "process IDs of the servers, separated by commas", servers.Add)
@@ -124,6 +118,13 @@ func main() {
 	target, err := make(*addr)
 	if err == nil {
 		err = target.prepare(ctx)
+	}
+	if *isBeside {
+		go func() {
+			if err := loadBeside(ctx, *addr, *size); ctx.Err() == nil {
+				fail(err)
+			}
+		}()
 	}
 	var found result
 	if err == nil && *load == "drain" {
@@ -195,7 +196,7 @@ func drain(ctx context.Context, target system, members, records, size int) (resu
 	for left := records; left > 0; left -= batch {
 		values := make([][]byte, min(batch, left))
 		for at := range values {
-			values[at] = make([]byte, size)
+			values[at] = valueOf(records-left+at, size)
 		}
 		if err := target.append(ctx, values); err != nil {
 			return result{}, err

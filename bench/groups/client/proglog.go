@@ -23,11 +23,17 @@ type proglogSystem struct {
 	next  atomic.Int64
 	// appended counts the records, of which each has the next key.
 	appended atomic.Int64
+	// kafka appends the records of a compressed backlog.
+	kafka *shareSystem
 }
 
 func newProglog(addr string) (system, error) {
 	conns, err := connect(addr)
-	return &proglogSystem{conns: conns}, err
+	s := &proglogSystem{conns: conns}
+	if err == nil && isCompressed {
+		s.kafka, err = newShareSystem(addr)
+	}
+	return s, err
 }
 
 func connect(addr string) ([]*grpc.ClientConn, error) {
@@ -45,7 +51,12 @@ func connect(addr string) ([]*grpc.ClientConn, error) {
 func (s *proglogSystem) prepare(ctx context.Context) error {
 	s.topic = fmt.Sprintf("group-%d", time.Now().UnixNano())
 	topics := proglogv1.NewTopicServiceClient(s.conns[0])
-	if _, err := topics.CreateTopic(ctx, &proglogv1.CreateTopicRequest{Topic: s.topic}); err != nil {
+	request := &proglogv1.CreateTopicRequest{Topic: s.topic}
+	if isCompressed {
+		s.kafka.topic = s.topic
+		request.Settings = &proglogv1.TopicSettings{Compression: new(true)}
+	}
+	if _, err := topics.CreateTopic(ctx, request); err != nil {
 		return err
 	}
 	if err := s.toLeader(ctx, topics); err != nil {
@@ -75,6 +86,9 @@ func (s *proglogSystem) toLeader(ctx context.Context, topics proglogv1.TopicServ
 }
 
 func (s *proglogSystem) append(ctx context.Context, values [][]byte) error {
+	if isCompressed {
+		return s.kafka.append(ctx, values)
+	}
 	log := proglogv1.NewLogServiceClient(s.conns[s.next.Add(1)%connections])
 	records := make([]*proglogv1.Record, len(values))
 	for at, value := range values {

@@ -1,3 +1,4 @@
+import { BACKLOG_ROWS } from "./backlog-rows.ts";
 import { KAFKA_ROWS } from "./kafka-rows.ts";
 import { KAFKA_TRANSACTION_ROWS } from "./kafka-transaction-rows.ts";
 import { PAGE_ROWS } from "./page-rows.ts";
@@ -11,6 +12,7 @@ export const ROWS: readonly Row[] = [
   ...PAGE_ROWS,
   ...KAFKA_ROWS,
   ...KAFKA_TRANSACTION_ROWS,
+  ...BACKLOG_ROWS,
 ];
 
 /** `ONLY=Receive` selects the rows whose name matches that regular expression. */
