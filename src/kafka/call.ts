@@ -111,6 +111,8 @@ export class KafkaCall extends RequestContext {
   version = 0;
   correlationId = 0;
   clientId = "";
+  /** Is called if the response is replaced by an error, or was not sent as a whole. */
+  onUnsent: (() => void) | undefined;
   /** The bytes that the request holds in the budget for requests. */
   heldBytes = 0;
   /** The request has passed its records to their topics, so that a later one cannot overtake it. */

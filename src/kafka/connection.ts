@@ -118,6 +118,7 @@ export class KafkaConnection implements Session {
     }
     this.#input.end(true);
     await this.#answered;
+    this.shares?.abandon(server);
     this.#hold.close();
     this.#cancelTimer();
     if (this.#closingDelayMs > 0)
@@ -275,35 +276,41 @@ export class KafkaConnection implements Session {
   async #answer(call: KafkaCall, frame: readonly Uint8Array[] | undefined): Promise<void> {
     const [oldest] = this.#inFlight;
     assert(oldest === call, "A response would overtake that of an earlier request");
+    let isSent = false;
     if (frame === undefined) this.#endResponses();
     else {
       if (call.responseDelayMs > 0 && call.hold(sizeOf(frame)) === undefined)
         await pauseUnlessAborted(this.#host.server.clock, call.responseDelayMs, this.ending);
-      if (this.#closed.reason === undefined) await this.#send(call, frame);
+      if (this.#closed.reason === undefined) isSent = await this.#send(call, frame);
     }
+    if (!isSent) call.onUnsent?.();
     call.close(true);
     this.#inFlight.delete(call);
     this.#progress.wake();
   }
 
-  /** Resolves when little of the response is left in memory. Until then it counts among the unread ones. */
-  async #send(call: KafkaCall, frame: readonly Uint8Array[]): Promise<void> {
+  /**
+   * Resolves when little of the response is left in memory. Until then it counts among the unread ones.
+   * @returns false if the connection was closed before that
+   */
+  async #send(call: KafkaCall, frame: readonly Uint8Array[]): Promise<boolean> {
     const { admission, server } = this.#host;
     let isSent = frame.length === 0;
     const onSent = (error?: Error | null) => {
-      // After an error, the event `close` follows.
-      isSent = !error;
+      // After an error, the event `close` follows. A write that `destroy` has canceled may report none.
+      isSent = !error && !this.socket.destroyed;
       call.responseBuffers?.release();
       this.#sent.wake();
     };
     writeParts(this.socket, frame, onSent);
     this.#activeMs = server.clock.monotonicMs();
-    if (isSent || this.socket.writableLength <= SMALL_HOLD_BYTES) return;
+    if (isSent || this.socket.writableLength <= SMALL_HOLD_BYTES) return true;
     const error = admission.holdUnread(call, sizeOf(frame));
     if (error !== undefined) call.disconnect(error);
     while (!isSent && this.#closed.reason === undefined) await this.#sent.wait();
     if (!isSent && call.outcome?.reason === "RATE_LIMITED")
       this.#host.logClosing(this.socket, call.outcome);
+    return isSent;
   }
 
   countMemory(queuedBytes = this.#queuedBytes): void {

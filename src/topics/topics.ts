@@ -755,7 +755,7 @@ export interface TopicGroups {
   /** Whether any record is leased to a member. */
   holdsAny(group: string, member: string): boolean;
   /** The records that are leased to a member. */
-  heldBy(group: string, member: string): readonly HeldRecords[];
+  heldBy(group: string, member: string, only?: "unordered"): readonly HeldRecords[];
   /** Whether a call of {@link receive} may get records now, or would report that the consumer group has stopped. */
   isReady(group: string): boolean;
   /**

@@ -39,6 +39,7 @@ test("share groups", async (t) => {
   await t.test(
     "a key has one record in flight, and continues in order after each outcome",
     async () => {
+      await alter(admin, "Jobs", { "proglog.after.dead.letter": "block" }, OF_GROUP);
       const [first, second] = [await memberOf("Jobs"), await memberOf("Jobs", "second")];
       await append("Jobs", "a", "b", "a", "c", "b", "a", "c");
       assert.deepEqual(await first.fetch(), ["0#1", "1#1", "3#1"]);
@@ -55,12 +56,12 @@ test("share groups", async (t) => {
     },
   );
 
-  await t.test("a member that closes gives its records back without using an attempt", async () => {
+  await t.test("a member that closes gives its records back, which uses an attempt", async () => {
     const [first, second] = [await memberOf("closing"), await memberOf("closing", "second")];
     await append("closing", "a", "b", "c");
     await first.fetch();
     assert.equal(await first.acknowledge({ 0: "accept", 1: "release" }, -1), 0);
-    assert.deepEqual(await second.fetch(), ["1#1", "2#1"]);
+    assert.deepEqual(await second.fetch(), ["1#2", "2#2"]);
     assert.equal(await first.acknowledge({}), CODES.SHARE_SESSION_NOT_FOUND);
     assert.equal(await second.acknowledge({}, 7), CODES.INVALID_SHARE_SESSION_EPOCH);
   });

@@ -45,6 +45,7 @@ async function orError<Response>(call: KafkaCall, serve: () => Promise<Response>
     call.limitTime();
     return await serve();
   } catch (thrown) {
+    call.onUnsent?.();
     call.session.shares = undefined;
     return call.report(thrown, CODES);
   }

@@ -5,11 +5,14 @@ import { pause } from "../../base/pause.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import { DeliveryReservation } from "../../service/admission/delivery-reservation.ts";
 import {
+  ABANDON,
   ACQUIRE,
+  type Acquired,
   type AcquireLimits,
   INSPECT,
   type SharedPartition,
 } from "../../service/kafka/shares/records.ts";
+import type { ShareLease } from "../../service/kafka/shares/share-lease.ts";
 import {
   CONSUME_BYTES_MAX,
   CONSUME_WAIT_MS_MAX,
@@ -42,6 +45,11 @@ interface Source {
   readonly state: SharedPartition;
 }
 
+interface Delivery {
+  readonly partition: SessionPartition;
+  readonly records: Acquired;
+}
+
 /** Gets the records of one ShareFetch. It looks at all partitions of the session once, and later only at those that wake it. */
 export class Acquisition {
   readonly #share: ShareRequest;
@@ -55,6 +63,8 @@ export class Acquisition {
   readonly #states = new Map<SessionPartition, SharedPartition>();
   /** Each passes this member's turn at one partition on. */
   readonly #turns = new Map<SessionPartition, () => void>();
+  /** The deliveries in the response. */
+  readonly #leases: ShareLease[] = [];
   #byteCount = 0;
   /** The response is sent without waiting any longer. */
   #isDue = false;
@@ -77,6 +87,7 @@ export class Acquisition {
     this.#isInTurn = call.session.fetchesInTurn || request.shareAcquireMode === RECORD_LIMIT_MODE;
     this.#buffers = call.borrowBuffers();
     call.responseBuffers = this.#buffers;
+    call.onUnsent = givingBack(this.#leases);
   }
 
   /** @param acknowledged resolves when the request's acknowledgements are settled */
@@ -84,6 +95,14 @@ export class Acquisition {
     const { call, session } = this.#share;
     const wanted = [...session.partitions()].filter(({ isWanted }) => isWanted);
     call.limitTime(this.#waitMs + CONSUME_WAIT_MS_MAX / 2);
+    if (session.lastAttempt !== undefined) {
+      await acknowledged;
+      if (session.lastAttempt.isHeld) {
+        call.responseDelayMs = this.#waitMsFor(true);
+        return;
+      }
+      session.lastAttempt = undefined;
+    }
     // Acknowledgements that are not applied yet may already free keys.
     const promising = (await this.#inspect(wanted)).filter(
       ({ state }) => state.isReady || state.isHeld,
@@ -162,6 +181,8 @@ export class Acquisition {
       await share.call.pace();
       try {
         const state = await share.call.run(INSPECT, share.address(partition));
+        if (!state.isHeld) partition.lease = undefined;
+        else if (!partition.mayBeHeld) await share.call.run(ABANDON, share.address(partition));
         partition.mayBeHeld = state.isHeld;
         share.noteLease(state.leaseMs);
         this.#states.set(partition, state);
@@ -191,7 +212,7 @@ export class Acquisition {
       this.#passTurns();
       await call.share.take(bytes);
     }
-    await Promise.all(
+    const results = await Promise.all(
       reads.map((read) =>
         this.#readFrom(read.partition, {
           ...limits,
@@ -199,6 +220,14 @@ export class Acquisition {
         }),
       ),
     );
+    const found = results.filter((one) => one !== undefined);
+    // A record must not become a dead letter because one of another partition has stopped the consumer.
+    const alone = found.find(({ records }) => records.isLastAttempt);
+    this.#share.session.lastAttempt = alone?.records.lease;
+    for (const one of found) {
+      if (alone === undefined || one === alone) this.#add(one);
+      else void one.records.lease.giveBack();
+    }
     call.share?.hold(this.#byteCount);
   }
 
@@ -213,21 +242,32 @@ export class Acquisition {
     });
   }
 
-  async #readFrom(partition: SessionPartition, limits: AcquireLimits): Promise<void> {
+  async #readFrom(
+    partition: SessionPartition,
+    limits: AcquireLimits,
+  ): Promise<Delivery | undefined> {
     const share = this.#share;
     share.session.endTurn(partition);
     try {
       const records = await share.call.run(ACQUIRE, { ...share.address(partition), ...limits });
-      if (records.parts.length === 0) return;
-      const acquired = encodeAcquired(records, this.#buffers.allocate);
-      share.resultOf(partition).acquired = acquired;
-      share.session.acquiredMs = share.call.server.clock.monotonicMs();
+      if (records.parts.length === 0) return undefined;
       partition.mayBeHeld = true;
-      this.#byteCount += acquired.records.length;
-      this.#isDue = true;
+      return { partition, records };
     } catch (thrown) {
       this.#fail(partition, thrown);
+      return undefined;
     }
+  }
+
+  #add({ partition, records }: Delivery): void {
+    const share = this.#share;
+    partition.lease = records.lease;
+    this.#leases.push(records.lease);
+    const acquired = encodeAcquired(records, this.#buffers.allocate);
+    share.resultOf(partition).acquired = acquired;
+    share.session.acquiredMs = share.call.server.clock.monotonicMs();
+    this.#byteCount += acquired.records.length;
+    this.#isDue = true;
   }
 
   #fail(partition: SessionPartition, thrown: unknown): void {
@@ -243,4 +283,11 @@ export class Acquisition {
     if (fields.errorCode === KAFKA_CODES.UNKNOWN_SERVER_ERROR) this.#onStopped(error);
     else this.#isDue = true;
   }
+}
+
+/** The result refers to nothing else, because it stays in memory for as long as the response is unread. */
+function givingBack(leases: readonly ShareLease[]): () => void {
+  return () => {
+    for (const lease of leases) void lease.giveBack();
+  };
 }

@@ -1,6 +1,5 @@
 /* The items of DescribeConfigs and IncrementalAlterConfigs that name a group. */
 import { KafkaError } from "../../base/kafka-errors.ts";
-import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
 import { checkShareConfig, SHARE_CONFIGS, settingsOf } from "../../service/kafka/shares/configs.ts";
 import {
   checkShareGroupId,
@@ -48,10 +47,10 @@ export async function describeGroupConfigs(
       : await settingsIn(new BackingGroups(call, remote, group), topic).catch((thrown: unknown) =>
           hideTopic(call, thrown),
         );
-  return Array.from(SHARE_CONFIGS, ([name, { fallback, setting }]) => {
+  return Array.from(SHARE_CONFIGS, ([name, { fallback, setting, words }]) => {
     let value = configs.get(name) ?? fallback;
     if (settings !== undefined && setting !== undefined)
-      value = `${setting === "order" ? GROUP_SETTINGS.order.choices[settings.order] : settings[setting]}`;
+      value = words?.[settings[setting]] ?? `${settings[setting]}`;
     const source = configs.has(name) || value !== fallback ? SOURCES.group : SOURCES.default;
     const configType = /^\d+$/.test(fallback) ? TYPES.int : TYPES.string;
     return {

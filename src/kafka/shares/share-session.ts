@@ -1,7 +1,10 @@
+import { onAbort } from "../../base/abortable.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
+import type { ServerContext } from "../../service/context.ts";
 import { invalid } from "../../service/kafka/groups/errors.ts";
 import { checkShareMemberId } from "../../service/kafka/groups/share-group.ts";
 import { checkShareGroupId } from "../../service/kafka/shares/coordination.ts";
+import type { ShareLease } from "../../service/kafka/shares/share-lease.ts";
 import { PRODUCER_ID } from "../../topics/names.ts";
 
 export const OPENING_EPOCH = 0;
@@ -12,6 +15,9 @@ const EPOCH_MAX = 2 ** 31 - 1;
 export const SESSION_PARTITIONS_MAX = 10_000;
 const PARTITION_BYTES = 320;
 
+/** A client may close its connection, and then send its last acknowledgements on a new one within this time. */
+const RECONNECT_MS = 1_000;
+
 export interface SessionPartition {
   readonly topicId: string;
   readonly index: number;
@@ -19,6 +25,8 @@ export interface SessionPartition {
   isWanted: boolean;
   /** The member may hold records of it, which go back when the session is closed. */
   mayBeHeld: boolean;
+  /** The last delivery in this session, while the member may hold records. */
+  lease?: ShareLease | undefined;
 }
 
 /**
@@ -34,6 +42,8 @@ export class ShareSession {
   acquiredMs = Number.NEGATIVE_INFINITY;
   /** The last value of `backlogProgress`, and when it was first seen. */
   backlog = { progress: 0, sinceMs: Number.NEGATIVE_INFINITY };
+  /** While the member holds the last attempt of a record, it gets no others, which would share its failure. */
+  lastAttempt: ShareLease | undefined;
   /** In the order of their turns. */
   readonly #partitions = new Map<string, SessionPartition>();
   #nextEpoch = 1;
@@ -89,6 +99,17 @@ export class ShareSession {
     const partition = this.find(topicId, index);
     partition.isWanted = false;
     if (!partition.mayBeHeld) this.#partitions.delete(topicId + index);
+  }
+
+  /** Reports that the connection was lost. See `ShareLease.abandon`. */
+  abandon({ clock, draining }: Pick<ServerContext, "clock" | "draining">): void {
+    const leases = [...this.partitions()].flatMap(({ lease }) => lease ?? []);
+    if (leases.length === 0 || draining.aborted) return;
+    const cancel = clock.schedule(RECONNECT_MS, () => {
+      unsubscribe();
+      for (const lease of leases) void lease.abandon();
+    });
+    const unsubscribe = onAbort(draining, cancel);
   }
 
   /** Lets all other partitions go first. */

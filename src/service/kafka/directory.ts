@@ -2,7 +2,12 @@ import type { Abortable } from "../../base/abortable.ts";
 import type { Freshness } from "../../base/freshness.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
-import { KAFKA_LEVEL, needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import {
+  KAFKA_LEVEL,
+  needLevel,
+  QUEUES_LEVEL,
+  TRANSACTIONS_LEVEL,
+} from "../../metadata/feature-levels.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import type { NodeSource } from "../node-source.ts";
 import { storedShareTopics } from "./groups/share-group.ts";
@@ -31,6 +36,10 @@ export class KafkaDirectory {
   /** @throws STARTING */
   get hasTransactions(): boolean {
     return this.#node.view.access.featureLevel >= TRANSACTIONS_LEVEL;
+  }
+
+  get hasQueueRules(): boolean {
+    return this.#node.view.access.featureLevel >= QUEUES_LEVEL;
   }
 
   /** Looks up a topic by its name or ID, so that the front end can address its partitions. */

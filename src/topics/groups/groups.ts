@@ -401,8 +401,14 @@ export class GroupsHandle implements TopicGroups {
     return (this.#led.group(group).state.members.get(member)?.inFlight ?? 0) > 0;
   }
 
-  heldBy(group: string, member: string): readonly HeldRecords[] {
-    return this.#led.group(group).state.heldBy(member);
+  heldBy(group: string, member: string, only?: "unordered"): readonly HeldRecords[] {
+    const { state } = this.#led.group(group);
+    const held = state.heldBy(member);
+    if (only === undefined) return held;
+    return held.flatMap(({ deliveryId, offsets: all }) => {
+      const offsets = all.filter((offset) => state.recordAt(offset, deliveryId)?.lane === 0);
+      return offsets.length > 0 ? { deliveryId, offsets } : [];
+    });
   }
 
   isReady(group: string): boolean {

@@ -21,7 +21,7 @@ export interface AcknowledgementBatch {
 /** Kafka's types. A gap says that the offset has no record. */
 export const ACKNOWLEDGE_TYPES = { gap: 0, accept: 1, release: 2, reject: 3, renew: 4 } as const;
 
-type Effect = Pick<Settlement, "outcome" | "reason">;
+export type Effect = Pick<Settlement, "outcome" | "reason">;
 
 /** By type. Only offsets with records are leased, so a member that reports one as a gap has not processed it. */
 const EFFECTS: readonly Effect[] = [
@@ -32,7 +32,17 @@ const EFFECTS: readonly Effect[] = [
   { outcome: OUTCOME_RENEWED, reason: "" },
 ];
 
-/** Clients release their prefetched records when they close. That must not use up attempts. */
+/** As in Kafka, the end of a session uses an attempt, because one of its records may have caused it. */
+const CLOSED: Effect = {
+  outcome: OUTCOME_FAILED,
+  reason: "The Kafka consumer closed before it finished the record",
+};
+export const SESSION_LOST: Effect = {
+  outcome: OUTCOME_FAILED,
+  reason: "The Kafka consumer lost its session",
+};
+
+/** For records that have not reached the client. */
 export const GIVEN_BACK: Effect = { outcome: OUTCOME_RELEASED, reason: "" };
 
 /**
@@ -62,8 +72,8 @@ export function toSettlements(
         );
       const type = typeAt(batches[at], offset);
       if (type !== undefined && type !== gap) missingCount -= 1;
-      const isGivenBack = isClosing && type !== accept && type !== reject;
-      const effect = isGivenBack ? GIVEN_BACK : EFFECTS[type ?? EFFECTS.length];
+      const isUnfinished = isClosing && type !== accept && type !== reject;
+      const effect = isUnfinished ? CLOSED : EFFECTS[type ?? EFFECTS.length];
       if (effect === undefined) continue;
       const same = byEffect.get(effect);
       if (same === undefined) byEffect.set(effect, [offset]);

@@ -7,8 +7,6 @@ import {
   type GroupSettingName,
   type GroupSettings,
   OLD_ASIDE_MAX,
-  ORDER_NONE,
-  ORDER_PER_KEY,
 } from "../../../topics/settings.ts";
 import type { Start } from "../../log/selection.ts";
 
@@ -22,6 +20,8 @@ interface ConfigRule {
   readonly accepts: (value: string) => boolean;
   /** The setting of the consumer group that the config stands for. */
   readonly setting?: GroupSettingName;
+  /** The word for each value of that setting. Without them, the config is a number. */
+  readonly words?: readonly string[];
 }
 
 const START = "share.auto.offset.reset";
@@ -46,9 +46,17 @@ function choice(...words: [string, ...string[]]): ConfigRule {
   };
 }
 
-/** The defaults are Kafka's. */
+/** The defaults give Kafka's behavior, except for the order. */
 export const SHARE_CONFIGS: ReadonlyMap<string, ConfigRule> = new Map<string, ConfigRule>([
-  ["proglog.order", { ...choice("key", "none"), setting: "order" }],
+  [
+    "proglog.after.dead.letter",
+    { ...choice("continue", "block"), setting: "continuesPastAside", words: ["block", "continue"] },
+  ],
+  [
+    "proglog.order",
+    { ...choice("key", "none"), setting: "order", words: GROUP_SETTINGS.order.choices },
+  ],
+  ["proglog.retry.delay.ms", { ...range(0, GROUP_SETTINGS.retryDelayMs), setting: "retryDelayMs" }],
   [
     START,
     {
@@ -101,17 +109,17 @@ export function timesOf(configs: ShareConfigs) {
 export function settingsOf(configs: ShareConfigs, names: Iterable<string>): GroupSettings {
   const settings: Partial<Record<GroupSettingName, number>> = {};
   for (const name of names) {
-    const { setting } = SHARE_CONFIGS.get(name) ?? {};
+    const { setting, words } = SHARE_CONFIGS.get(name) ?? {};
     const value = valueIn(configs, name);
-    if (setting === "order") settings.order = value === "none" ? ORDER_NONE : ORDER_PER_KEY;
-    else if (setting !== undefined) settings[setting] = Number(value);
+    if (setting !== undefined) settings[setting] = words?.indexOf(value) ?? Number(value);
   }
   return settings;
 }
 
-/** Kafka discards rejected records, so a new group has as much room for dead letters as it can. */
-export function settingsOfNewGroup(configs: ShareConfigs): GroupSettings {
-  return { ...settingsOf(configs, SHARE_CONFIGS.keys()), asideMax: OLD_ASIDE_MAX.max };
+/** Kafka has no limit on rejected records. Below feature level 18 every consumer group has one, so it is the highest. */
+export function settingsOfNewGroup(configs: ShareConfigs, hasQueueRules: boolean): GroupSettings {
+  const settings = settingsOf(configs, SHARE_CONFIGS.keys());
+  return hasQueueRules ? settings : { ...settings, asideMax: OLD_ASIDE_MAX.max };
 }
 
 /**

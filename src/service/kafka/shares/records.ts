@@ -5,7 +5,8 @@ import type { ReceivedRecords, ResponseMemory } from "../../../topics/topics.ts"
 import { type GroupRequest, useOfGroup } from "../../groups.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../../operation.ts";
 import { expectedBytes } from "../../reserved-receive.ts";
-import { type AcknowledgementBatch, GIVEN_BACK, toSettlements } from "./acknowledgements.ts";
+import { type AcknowledgementBatch, toSettlements } from "./acknowledgements.ts";
+import { ShareLease } from "./share-lease.ts";
 import { waitInTurn } from "./waiting-members.ts";
 
 export interface MemberRequest extends GroupRequest {
@@ -51,7 +52,7 @@ export const INSPECT = operation(
 
 interface AcknowledgeRequest extends MemberRequest {
   readonly batches: readonly AcknowledgementBatch[];
-  /** The member is stopping, and gives back all records that it has not finished. */
+  /** The member is stopping, so all records that it has not finished have failed. */
   readonly isClosing: boolean;
 }
 
@@ -81,12 +82,23 @@ export const ACKNOWLEDGE = operation(
   },
 );
 
+/** Returns the unordered records that a member got in earlier sessions, which it will not acknowledge any more. */
+export const ABANDON = operation({ ...OF_MEMBER, isWrite: true }, (node, request: MemberRequest) =>
+  new ShareLease(node.topicOf(request).groups, request, Number.POSITIVE_INFINITY).abandon(),
+);
+
 export interface AcquiredRecords extends Pick<ReceivedRecords, "attempts" | "parts"> {
   readonly showsAppendTime: boolean;
 }
 
+export interface Acquired extends AcquiredRecords {
+  readonly lease: ShareLease;
+  /** The only record has failed before, and becomes a dead letter if it fails again. */
+  readonly isLastAttempt: boolean;
+}
+
 /** Leases records to the member, without waiting for any. */
-export const ACQUIRE: Operation<MemberRequest & AcquireLimits, AcquiredRecords> = {
+export const ACQUIRE: Operation<MemberRequest & AcquireLimits, Acquired> = {
   ...OF_MEMBER,
   isWrite: true,
 
@@ -104,15 +116,20 @@ export const ACQUIRE: Operation<MemberRequest & AcquireLimits, AcquiredRecords> 
       groups.receive(call, context, context.server.draining),
     );
     const { delivered, records } = received;
-    if (context.reason === undefined || delivered === undefined)
-      return { ...records, showsAppendTime: showsAppendTime(info.settings) };
-    // Unlike our own workers, a Kafka client cannot repeat a request to get the records of a lost response.
-    const { deliveryId, offsets } = delivered;
-    await groups.settle({
-      ...call,
-      settlements: [{ ...GIVEN_BACK, deliveryId, offsets, delayMs: undefined }],
-    });
-    throw context.reason;
+    const lease = new ShareLease(groups, request, delivered?.deliveryId ?? 0);
+    if (context.reason !== undefined && delivered !== undefined) {
+      // Unlike our own workers, a Kafka client cannot repeat a request to get the records of a lost response.
+      await lease.giveBack();
+      throw context.reason;
+    }
+    const [attempt = 0, another] = records.attempts;
+    const attemptsMax = groups.settingsOf(call.group)?.attemptsMax;
+    return {
+      ...records,
+      showsAppendTime: showsAppendTime(info.settings),
+      lease,
+      isLastAttempt: another === undefined && attempt > 1 && attempt === attemptsMax,
+    };
   },
 
   meterResult(records, meter) {

@@ -8,7 +8,6 @@ import {
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
-  OUTCOME_RELEASED,
   OUTCOME_RENEWED,
   OUTCOME_SET_ASIDE,
 } from "../../../../src/topics/groups/commands.ts";
@@ -47,11 +46,11 @@ test("each type of acknowledgement has its outcome", () => {
   });
 });
 
-test("a closing member gives back all that it has neither accepted nor rejected", () => {
+test("a closing member fails all that it has neither accepted nor rejected", () => {
   assert.deepEqual(settle(EACH_TYPE, [0, 1, 2, 3, 4, 5], true).settled, [
     [OUTCOME_DONE, 0],
     [OUTCOME_SET_ASIDE, 1],
-    [OUTCOME_RELEASED, 2, 3, 4, 5],
+    [OUTCOME_FAILED, 2, 3, 4, 5],
   ]);
 });
 

@@ -1,5 +1,8 @@
 /** The steps for clients that have a share consumer. */
 import assert from "node:assert/strict";
+import { alter } from "../../../kafka/support/admin.ts";
+import { GROUP_RESOURCE } from "../../../kafka/support/shares.ts";
+import { WireClient } from "../../../kafka/support/wire-client.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { Session, Step } from "./step.ts";
 import type { Servers } from "./steps.ts";
@@ -20,6 +23,7 @@ export const MORE_SHARE_STEPS: readonly Step<Servers>[] = [
     run: (session, servers) => acceptInOrder(session, servers, 1, 40, 3_000),
   },
   { name: "explicit", needs, run: acknowledge },
+  { name: "after a rejection", needs, run: continueAfterRejection },
 ];
 
 /** Creates a topic with these keys and values, and a consumer group that starts at the first of them. */
@@ -87,4 +91,34 @@ async function acknowledge(session: Session, servers: Servers): Promise<void> {
   );
   const { group } = await servers.node.calls.groups.getGroup(queue);
   assert.equal(Number(group?.status?.asideRecords), 1);
+}
+
+/** The consumer creates the group. */
+async function continueAfterRejection(session: Session, servers: Servers): Promise<void> {
+  const { name: group } = session;
+  await servers.create(group, { partitions: 3 });
+  await servers.append(
+    group,
+    ["reject", "release", "accept"].map((value) => ({
+      key: Buffer.from("key"),
+      value: Buffer.from(value),
+    })),
+  );
+  const admin = await WireClient.connect(servers.node.address);
+  await alter(
+    admin,
+    group,
+    { "share.auto.offset.reset": "earliest" },
+    { resourceType: GROUP_RESOURCE },
+  ).finally(() => admin.close());
+  const { records = [] } = await session.perform({
+    operation: "share",
+    group,
+    count: 4,
+    explicit: true,
+  });
+  assert.deepEqual(
+    records.map(({ value }) => value),
+    ["reject", "release", "release", "accept"],
+  );
 }

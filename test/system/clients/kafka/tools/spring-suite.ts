@@ -26,18 +26,16 @@ export const SPRING_SUITE = recipeSuite("spring", async (run) => {
     const jobs = CUSTOMERS[partition]?.flatMap((customer) => jobsOf(customer)) ?? [];
     await produceLines(proglog, "orders", jobs, ["-K:", "-p", `${partition}`]);
   };
-  /** @param failingCount how many jobs of the failing customer are done */
-  const checkSent = async (failingCount: number) => {
+  const checkSent = async (isRetried: boolean) => {
     const sent = readFileSync(programs.outputOf("shop"), "utf8").match(/(?<=^sent ).*/gm) ?? [];
     for (const customer of CUSTOMERS.flat()) {
       // A job is repeated if its acknowledgement is lost, but never after the next one.
       const own = sent
         .filter((job) => job.startsWith(customer))
         .filter((job, at, all) => job !== all[at - 1]);
-      assert.deepEqual(
-        own,
-        jobsOf(customer, customer === FAILING.customer ? failingCount : ORDER_COUNT),
-      );
+      const jobs = jobsOf(customer);
+      const failed = customer === FAILING.customer ? jobs.splice(FAILING.order, 1) : [];
+      assert.deepEqual(own, isRetried ? [...jobs, ...failed] : jobs);
     }
   };
 
@@ -57,9 +55,7 @@ export const SPRING_SUITE = recipeSuite("spring", async (run) => {
       assert.equal((await findLeaders(address, ["orders"])).partitions.length, CUSTOMERS.length);
   });
   await Promise.all([2, 3].map(enqueue));
-  await programs.eventually("all jobs but those behind the failure", () =>
-    checkSent(FAILING.order),
-  );
+  await programs.eventually("all jobs but the failed one", () => checkSent(false));
 
   await withChromium(async (browser) => {
     const page = await browser.newPage();
@@ -68,15 +64,15 @@ export const SPRING_SUITE = recipeSuite("spring", async (run) => {
     await page.getByRole("link", { name: "Groups" }).click();
     await page.getByRole("link", { name: "mailer" }).click();
     await page.getByRole("article").getByText(FAILING.customer).first().waitFor();
-    await checkSent(FAILING.order);
+    await checkSent(false);
     await page.screenshot({ path: join(dir, "dead-letter.png"), fullPage: true });
     rmSync(outage);
     await page.getByRole("button", { name: "Retry all 1" }).click();
     await page.getByText("This group has no dead letters.").waitFor();
   });
-  await programs.eventually("the retried job and those behind it", () => checkSent(ORDER_COUNT));
+  await programs.eventually("the retried job", () => checkSent(true));
 });
 
-function jobsOf(customer: string, count = ORDER_COUNT): string[] {
-  return numbered(count, (order) => `${customer}:${order}`);
+function jobsOf(customer: string): string[] {
+  return numbered(ORDER_COUNT, (order) => `${customer}:${order}`);
 }

@@ -99,8 +99,9 @@ export class ShareMember {
           ]);
       }
       acknowledgementBatches = [];
-      // A member that closes gives back what it has fetched ahead.
-      if (fetched === undefined || this.#world.chance(0.1)) break;
+      // A member that closes fails what it has fetched ahead, which must not use up a record's attempts.
+      const isNew = fetched?.acquiredRecords.every(({ deliveryCount }) => deliveryCount === 1);
+      if (fetched === undefined || (this.#world.chance(0.1) && isNew)) break;
       acknowledgementBatches = await this.#process(place, fetched);
     }
     await client.call(leader, SHARE_ACKNOWLEDGE, requestOf(-1));

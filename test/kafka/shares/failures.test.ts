@@ -1,0 +1,139 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SHARE_FETCH } from "../../../src/kafka/gen/messages.ts";
+import { ShareRequest } from "../../../src/kafka/shares/share-request.ts";
+import { alter, createTopic, describe } from "../support/admin.ts";
+import { batchOf, produce } from "../support/batches.ts";
+import { startKafka } from "../support/server.ts";
+import { GROUP_RESOURCE, ShareMember } from "../support/shares.ts";
+
+const LONG_WAIT = { maxWaitMs: 60_000 };
+const AFTER_DEAD_LETTER = "proglog.after.dead.letter";
+
+test("failures in share groups", async (t) => {
+  const { call, connect, server } = await startKafka(t);
+  const admin = await connect();
+  const configure = async (group: string, configs: Record<string, string>) =>
+    assert.equal(
+      (await alter(admin, group, configs, { resourceType: GROUP_RESOURCE })).errorCode,
+      0,
+    );
+  /** Creates a topic, for a group of the same name in which no lease ends. */
+  const fill = async (topic: string, keys: (string | null)[], numPartitions = 1) => {
+    await createTopic(admin, topic, { numPartitions });
+    await configure(topic, {
+      "share.auto.offset.reset": "earliest",
+      "share.record.lock.duration.ms": "3600000",
+    });
+    for (let index = 0; index < numPartitions; index += 1)
+      await produce(admin, topic, batchOf(keys.map((key) => ({ key }))), index);
+  };
+  const start = async (topic: string, memberId = "first") => {
+    const client = await connect();
+    const member = new ShareMember(client, topic, memberId);
+    const { assignment } = await member.join(topic);
+    return { client, member, topicId: assignment?.topicPartitions[0]?.topicId ?? assert.fail() };
+  };
+
+  await t.test(
+    "a key continues after a rejected record, until the group is told to block",
+    async () => {
+      await fill("rejects", ["a", "a", "a"]);
+      const { member } = await start("rejects");
+      assert.deepEqual(await member.fetch(), ["0#1"]);
+      await member.acknowledge({ 0: "reject" });
+      assert.deepEqual(await member.fetch(), ["1#1"]);
+      await configure("rejects", { [AFTER_DEAD_LETTER]: "block" });
+      await member.acknowledge({ 1: "reject" });
+      assert.deepEqual(await member.fetch(), []);
+    },
+  );
+
+  await t.test("a group of an earlier version blocks, until it is told to continue", async () => {
+    await fill("old", ["a", "a"]);
+    await server.run(["group", "create", "old", "old", "--max-dead-letters", "10000"]);
+    const { member } = await start("old");
+    await member.fetch();
+    await member.acknowledge({ 0: "reject" });
+    assert.deepEqual(await member.fetch(), []);
+    assert.equal((await describe(admin, "old", GROUP_RESOURCE)).all[AFTER_DEAD_LETTER], "block");
+    await configure("old", { [AFTER_DEAD_LETTER]: "continue" });
+    assert.deepEqual(await member.fetch({}, LONG_WAIT), ["1#1"]);
+    const found = JSON.stringify(
+      await call("GroupService/GetGroup", { topic: "old", group: "old" }),
+    );
+    assert.match(found, /continuePastAside/);
+    assert.doesNotMatch(found, /"maxAsideRecords":10000\b/);
+  });
+
+  await t.test(
+    "a record that closes its consumer is given up, and its neighbors are not",
+    async () => {
+      await fill("poison", ["poison", "healthy", "poison"]);
+      for (let count = 1; count < 5; count += 1) {
+        const { member } = await start("poison");
+        assert.deepEqual(await member.fetch(), [`0#${count}`, `1#${count}`]);
+        await member.acknowledge({}, -1);
+      }
+      const last = (await start("poison")).member;
+      assert.deepEqual(await last.fetch(), ["0#5"]);
+      assert.deepEqual(await last.fetch(), [], "nothing is fetched ahead");
+      await last.acknowledge({}, -1);
+      const { member } = await start("poison");
+      assert.deepEqual(await member.fetch(), ["1#5"]);
+      assert.deepEqual(await member.fetch({ 1: "accept" }), ["2#1"]);
+    },
+  );
+
+  await t.test(
+    "a last attempt shares no response with the records of another partition",
+    async () => {
+      await fill("wide", [null], 2);
+      await configure("wide", { "share.delivery.count.limit": "2" });
+      const { client, member, topicId } = await start("wide");
+      const topics = [{ topicId, partitions: [{ partitionIndex: 0 }, { partitionIndex: 1 }] }];
+      const request = { groupId: "wide", memberId: "first", maxRecords: 10, topics, ...LONG_WAIT };
+      for (const expected of [[1, 1], [2], [2]]) {
+        const { responses } = await client.call(SHARE_FETCH, request);
+        const ranges = responses[0]?.partitions.flatMap(({ acquiredRecords }) => acquiredRecords);
+        assert.deepEqual(
+          ranges?.map(({ deliveryCount }) => deliveryCount),
+          expected,
+        );
+        await member.acknowledge({}, -1);
+      }
+    },
+  );
+
+  await t.test("a lost connection releases only the records without a key", async () => {
+    await fill("lost", ["a", null]);
+    const [first, second] = [await start("lost"), await start("lost", "second")];
+    assert.deepEqual(await first.member.fetch(), ["0#1", "1#1"]);
+    first.client.close();
+    assert.deepEqual(await second.member.fetch({}, LONG_WAIT), ["1#2"]);
+  });
+
+  await t.test("so does a new session of the same member", async () => {
+    await fill("again", ["a", null]);
+    await (await start("again")).member.fetch();
+    assert.deepEqual(await (await start("again")).member.fetch(), ["1#2"]);
+  });
+
+  await t.test("a response that is not sent uses no attempt", async (t) => {
+    await fill("unsent", ["a"]);
+    const [first, second] = [await start("unsent"), await start("unsent", "second")];
+    const responses = t.mock.method(
+      ShareRequest.prototype,
+      "toResponse",
+      function (this: ShareRequest) {
+        responses.mock.restore();
+        this.call.session.destroy();
+        return {};
+      },
+    );
+    await assert.rejects(first.member.fetch());
+    assert.deepEqual(await second.member.fetch({}, LONG_WAIT), ["0#1"]);
+  });
+});
