@@ -303,6 +303,8 @@ const UNFILTERED_READERS = {
   "service/log/stable-offset.ts": "It finds the keys for which a read must wait.",
   "topics/compactor.ts": "It rewrites files, and consults the aborted ranges itself.",
   "topics/delays/releaser.ts": "A delayed record can become due behind an open transaction.",
+  "topics/jobs/locator.ts":
+    "A job can follow an open transaction. It returns only committed records.",
   "topics/reader.ts": "It is the filter.",
   "topics/replica.ts": "The key index and the conflict window cover all records.",
   "topics/size-meter.ts": "It adds up the sizes of frames.",

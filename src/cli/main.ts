@@ -20,6 +20,7 @@ import { COMPLETE_WORD, complete, completionCommand } from "./commands/completio
 import { consumeCommand, latestCommand } from "./commands/consume.ts";
 import { doctorCommand } from "./commands/doctor.ts";
 import { GROUP_COMMANDS } from "./commands/group.ts";
+import { JOB_COMMANDS } from "./commands/job.ts";
 import { logImportCommand } from "./commands/log-import.ts";
 import { logInspectCommand } from "./commands/log-inspect.ts";
 import { logRepairCommand, logVerifyCommand } from "./commands/log-verify.ts";
@@ -202,6 +203,7 @@ export const COMMANDS: readonly Command[] = [
   ...TOPIC_COMMANDS,
   ...GROUP_COMMANDS,
   ...QUEUE_COMMANDS,
+  ...JOB_COMMANDS,
   ...TRANSACTION_COMMANDS,
   backupCommand,
   restoreCommand,

@@ -44,8 +44,12 @@ const readsOfRequest = new WeakMap<RequestContext, Serial>();
 
 /** @param source has the records of the listed items */
 function listing<Request extends ListRequest, Listed extends Item>(
-  source: "groups" | "delays",
-  list: (topic: Topic, request: Request, fromOffset: number) => readonly Listed[],
+  source: "groups" | "delays" | "jobs",
+  list: (
+    topic: Topic,
+    request: Request,
+    fromOffset: number,
+  ) => readonly Listed[] | Promise<readonly Listed[]>,
 ): Operation<Request, RecordPage<Listed>> {
   return operation(FROM_LEADER, async (node, request: Request, context) => {
     const { after, includesRecords, limit } = request;
@@ -54,7 +58,7 @@ function listing<Request extends ListRequest, Listed extends Item>(
     const partition = topic.partition?.index;
     const last = parseRecordPageKey(after);
     const from = (last.partition ?? partition) === partition ? last.offset + 1 : 0;
-    const found = [...list(topic, request, from)];
+    const found = [...(await list(topic, request, from))];
     const read = async (): Promise<RecordPage<Listed>> => {
       let bytesLeft = context.responseBytesMax(RECORD_PAGE_BYTES);
       for (const [at, item] of found.slice(0, limit - 1).entries()) {
@@ -86,6 +90,16 @@ export const LIST_RETRYING = listing(
 
 export const LIST_DELAYED = listing("delays", ({ delays }, request: ListRequest, from) =>
   delays.list(from, request.limit),
+);
+
+export const LIST_RUNNING = listing("jobs", ({ jobs }, request: ListRequest & GroupRequest, from) =>
+  jobs.listRunning(request.group, from, request.limit),
+);
+
+export const LIST_BLOCKING = listing(
+  "jobs",
+  ({ jobs }, request: ListRequest & GroupRequest, from) =>
+    jobs.listBlocking(request.group, from, request.limit),
 );
 
 interface OffsetsRequest extends TopicRequest {

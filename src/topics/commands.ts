@@ -37,6 +37,7 @@ import {
 } from "./batches.ts";
 import { ERASURE_RANGE } from "./delays/erasure.ts";
 import { type GroupCommand, readGroupCommand, writeGroupCommand } from "./groups/commands.ts";
+import { JOB_EFFECTS } from "./jobs/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
 import { SCHEDULE_REGISTRATION } from "./schedules/table.ts";
@@ -206,6 +207,11 @@ const SINGLE_COMMANDS = {
   sizes: [29, struct({ sizes: RECORD_SIZES })],
   /** As `restore`. Consecutive offsets without a record share one frame. Of feature level 16. */
   "restore-sparse": [30, struct({ source: TEXT, block: REST })],
+  /** As `release`, for a cancellation or a new time. The effects apply unless copies are ignored. Of feature level 18. */
+  "change-delayed": [
+    31,
+    struct({ seenOffset: INTEGER, copies: listOf(BYTES), effects: JOB_EFFECTS }),
+  ],
 } as const;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

@@ -152,6 +152,35 @@ export class RecordIdTable {
     this.#end += 1;
   }
 
+  hasAt(offset: number): boolean {
+    return this.#positionOf(offset) >= 0;
+  }
+
+  /** Forgets the ID of the record at `offset`. Its entry remains until it expires, with a hash of zeros that no ID has. */
+  forgetAt(offset: number): void {
+    const last = this.#positionOf(offset);
+    if (last < 0) return;
+    const hashes = this.#hashes;
+    const hash = this.#hashAt(last).slice();
+    // An earlier ID that this one hides would reappear when the index is rebuilt, which replicas do at different times.
+    for (let at = this.#first; at <= last; at += 1) {
+      if (hashes[at * HASH_WORDS] !== hash[0]) continue;
+      const other = this.#hashAt(at);
+      if (other.every((word, index) => word === hash[index])) other.fill(0);
+    }
+  }
+
+  /** The position of the ID of the record at `offset`, or -1 if it has none or it was forgotten. */
+  #positionOf(offset: number): number {
+    const at = firstNotBefore(this.#first, this.#end, (one) => this.#offsets[one]! < offset);
+    const isFound = at < this.#end && this.#offsets[at] === offset;
+    return isFound && this.#hashAt(at).some((word) => word !== 0) ? at : -1;
+  }
+
+  #hashAt(at: number): Uint32Array {
+    return this.#hashes.subarray(at * HASH_WORDS, (at + 1) * HASH_WORDS);
+  }
+
   /** Forgets the IDs that are older than the window, whichever time is right. */
   expire(clock: IdClock, windowMs: number): void {
     const sinceUs = earliestTimeUs(clock) - windowMs * 1_000;

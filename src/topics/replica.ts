@@ -102,6 +102,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   onTrimmed: (() => void) | undefined;
   /** Called after an entry has added delayed records, or ended a restore. It must not propose anything. */
   onDelayed: (() => void) | undefined;
+  /** Called after each entry. It must not propose anything. */
+  onApplied: (() => void) | undefined;
   readonly reader: TopicReader;
   /** Also reads the records of open and aborted transactions. `test/architecture.test.ts` lists its users. */
   readonly uncommitted: TopicReader;
@@ -225,6 +227,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     if (accepted.parts.length > 0) this.#append(accepted.parts, index);
     accepted.release();
     this.#wakeReaders();
+    this.onApplied?.();
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
     if (wasPlain && this.state.transactions.lastUseUs > 0) this.#options.onCheckpointDue();
     return outcomes;

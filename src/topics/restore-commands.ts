@@ -150,6 +150,7 @@ function merged(end: RestoreEnd): TopicData {
     schedules: archived.schedules.restored(nextOffset),
     archived: own.archived,
     sizes: own.sizes,
+    jobRequests: own.jobRequests,
     transactions: own.transactions,
     decisions: own.decisions,
     transactionalIds: own.transactionalIds,

@@ -20,6 +20,7 @@ import { ERASURE, type Erasure, NO_ERASURE } from "./delays/erasure.ts";
 import { DelayTable } from "./delays/table.ts";
 import { ScopedTokens } from "./fencing.ts";
 import { GroupTable } from "./groups/table.ts";
+import { RecentRequests } from "./jobs/commands.ts";
 import { KafkaOffsetTable } from "./kafka-offsets.ts";
 import { KafkaProducerTable } from "./kafka-producers.ts";
 import { ProducerTable } from "./producers.ts";
@@ -104,6 +105,7 @@ interface SectionData {
   transactionalIds: TransactionalIdTable;
   /** As the leader has last recorded them. A trim does not change them. */
   sizes: RecordSizes;
+  jobRequests: RecentRequests;
   schedules: ScheduleTable;
 }
 
@@ -139,6 +141,7 @@ export function newTopicData(extent: TopicExtent): TopicData {
     decisions: new DecisionTable(),
     transactionalIds: new TransactionalIdTable(),
     sizes: [],
+    jobRequests: new RecentRequests(),
     schedules: new ScheduleTable(),
   };
 }
@@ -235,6 +238,12 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     isOmittedFromBackups: true,
   },
   // Since feature level 18.
+  jobRequests: {
+    tag: 16,
+    codec: codecOf(RecentRequests),
+    isUsed: ({ isEmpty }) => !isEmpty,
+    isOmittedFromBackups: true,
+  },
   schedules: {
     tag: 20,
     codec: codecOf(ScheduleTable),

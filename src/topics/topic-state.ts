@@ -8,6 +8,7 @@ import { type Refusal, refuse } from "./errors.ts";
 import type { GroupCommand } from "./groups/commands.ts";
 import type { GroupOutcome, GroupTable, LeaderClock } from "./groups/table.ts";
 import { expiryInDoubt, latestTimeUs } from "./id-clock.ts";
+import type { JobEffects, RecentRequests } from "./jobs/commands.ts";
 import { hasKafkaSchedule } from "./kafka-configs.ts";
 import type { KafkaOffsetTable } from "./kafka-offsets.ts";
 import { KafkaProducerTable, refusalOfPlainBatch } from "./kafka-producers.ts";
@@ -266,6 +267,15 @@ export class TopicState {
     return this.#data.ids.newestTimeUs;
   }
 
+  /** Whether an append with the key and the ID of this record may be a duplicate of it. */
+  hasIdAt(offset: number): boolean {
+    return this.#data.ids.hasAt(offset);
+  }
+
+  get jobRequests(): RecentRequests {
+    return this.#data.jobRequests;
+  }
+
   get groups(): GroupTable {
     return this.#data.groups;
   }
@@ -401,6 +411,11 @@ export class TopicState {
         return { kind: "compacted" };
       case "release":
         return this.#release(command);
+      case "change-delayed": {
+        const outcome = this.#release({ ...command, kind: "release", lost: [] });
+        if (outcome.copies.length === command.copies.length) this.#jobChanged(command.effects);
+        return outcome;
+      }
       case "forget-kafka-producers":
         data.kafkaProducers.forgetIdle(command.beforeUs, data.transactions);
         return { kind: "forgotten" };
@@ -423,6 +438,9 @@ export class TopicState {
 
   #changeGroups(change: GroupCommand, clock: LeaderClock, clockUs: number): GroupOutcome {
     const data = this.#data;
+    const effects = change.kind === "change-job" ? change.effects : undefined;
+    if (data.jobRequests.has(effects?.requestHash))
+      return { kind: "job-changed", isChanged: false };
     const { aborted } = data.transactions;
     const isSkipping =
       change.kind === "deliver" && (!data.delays.isUnused || aborted.rangeCount > 0);
@@ -431,7 +449,13 @@ export class TopicState {
     const outcome = data.groups.apply(change, clock, clockUs);
     state?.passed.skipped(data.delays.originals.countBetween(from, state.position));
     state?.passed.skipped(aborted.countBetween(from, state.position));
+    if (effects && outcome.kind === "job-changed" && outcome.isChanged) this.#jobChanged(effects);
     return outcome;
+  }
+
+  #jobChanged({ forgetsIdAt, requestHash }: JobEffects): void {
+    if (forgetsIdAt !== undefined) this.#data.ids.forgetAt(forgetsIdAt);
+    if (requestHash !== undefined) this.#data.jobRequests.add(requestHash);
   }
 
   /** Whether it is ignored does not depend on the waiting records, which a lost checkpoint may have changed. */

@@ -21,6 +21,7 @@ import type { DeadLetterMemory } from "./groups/dead-letters/planner.ts";
 import { GroupsHandle } from "./groups/groups.ts";
 import type { GroupBugListener, OtherPartitions } from "./groups/led-groups.ts";
 import { idBaseOf } from "./id-base.ts";
+import { JobsHandle } from "./jobs/jobs.ts";
 import { hashOfKey, toNumber } from "./keys/hash.ts";
 import { TopicKeyedRecords } from "./keys/keyed-records.ts";
 import { checkProducerId } from "./names.ts";
@@ -114,6 +115,7 @@ interface TopicHandleOptions {
 export class TopicHandle implements Topic {
   readonly usage: TopicUsage;
   readonly groups: GroupsHandle;
+  readonly jobs: JobsHandle;
   /** See `id-base.ts`. */
   readonly idBase: number;
   partition: Partition | undefined;
@@ -177,6 +179,7 @@ export class TopicHandle implements Topic {
       logger: options.logger,
       deadLetterMemory: options.deadLetterMemory,
     });
+    this.jobs = new JobsHandle(this.groups, this.delays);
   }
 
   get info(): TopicInfo {
@@ -585,6 +588,7 @@ export class TopicHandle implements Topic {
   /** Reports that this server may have gained or lost the topic's leadership, or that a restore has ended. */
   leaderChanged(): void {
     this.groups.leaderChanged();
+    this.jobs.endPolls();
     this.delays.update();
   }
 
@@ -592,6 +596,7 @@ export class TopicHandle implements Topic {
   end(reason: ProglogError): void {
     this.#gone ??= reason;
     this.groups.end(this.#gone);
+    this.jobs.endPolls();
     this.delays.close();
     this.#replica.reader.waiting.close(this.#gone);
     this.#replica.uncommitted.waiting.close(this.#gone);

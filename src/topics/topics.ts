@@ -14,6 +14,14 @@ import type { DeadLetter } from "./groups/dead-letters/listing.ts";
 import type { Failure } from "./groups/failures.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Delivered, Halt, HeldRecords } from "./groups/state.ts";
+import type {
+  CancelCall,
+  Job,
+  JobAddress,
+  JobCaller,
+  JobCounts,
+  RescheduleCall,
+} from "./jobs/job.ts";
 import type { Partition } from "./partitioning.ts";
 import type { Schedules } from "./schedules/schedules.ts";
 import type {
@@ -499,6 +507,7 @@ export interface Topic extends TopicView {
   readonly deduplication: DeduplicationStatus | undefined;
   readonly groups: TopicGroups;
   readonly delays: TopicDelays;
+  readonly jobs: TopicJobs;
   readonly schedules: Schedules;
   /**
    * Appends a batch, all or none, and resolves when it is durable and applied. Batches that a caller sends without
@@ -608,6 +617,8 @@ export interface StoredRecord {
 
 /** See `GroupStatus` in group_service.proto. */
 export interface GroupProgress extends Lag {
+  /** It is undefined while the blocked records are being counted. */
+  readonly jobCounts: JobCounts | undefined;
   readonly position: number;
   /** The topic's next offset when nothing is open. */
   readonly oldestOpenOffset: number;
@@ -719,6 +730,18 @@ export interface TopicDelays {
   readRecord(offset: number): Promise<StoredRecord | undefined>;
   /** @returns how many of them were still waiting. @throws FEATURE_LEVEL_LOW, and what {@link Topic.trim} throws */
   cancel(offsets: readonly number[]): Promise<number>;
+}
+
+/** The records of one topic as jobs. The methods of `GroupService` with the same names state the rules and the errors. */
+export interface TopicJobs {
+  /** Waits up to `waitMs` for the end of the job. */
+  get(job: JobAddress, waitMs: number, caller: JobCaller, draining: AbortSignal): Promise<Job>;
+  cancel(call: CancelCall, caller: JobCaller): Promise<Job>;
+  reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job>;
+  listRunning(group: string, fromOffset: number, limit: number): readonly Job[];
+  listBlocking(group: string, fromOffset: number, limit: number): Promise<readonly Job[]>;
+  /** @returns undefined if the record was removed, is corrupt or is not committed */
+  readRecord(offset: number): Promise<StoredRecord | undefined>;
 }
 
 /**

@@ -95,6 +95,10 @@ export class FakeTopic implements Topic {
     throw new Error("A fake topic has no delayed records");
   }
 
+  get jobs(): never {
+    throw new Error("A fake topic has no jobs");
+  }
+
   get groups(): TopicGroups {
     return { list: () => [] } as Pick<TopicGroups, "list"> as TopicGroups;
   }

@@ -2,7 +2,7 @@ import { EMPTY_BYTES, spansOf } from "../../src/base/bytes.ts";
 import type { CatalogueCommand } from "../../src/metadata/catalogue-state.ts";
 import { encodeBlock } from "../../src/storage/record-block.ts";
 import type { ProposedCommand } from "../../src/topics/commands.ts";
-import { copyOf } from "../../src/topics/delays/copies.ts";
+import { copyOf, newTimeOf } from "../../src/topics/delays/copies.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import { placesOf, serverOf } from "../metadata/catalogue-arbitrary.ts";
 import fc from "../support/fast-check.ts";
@@ -93,6 +93,12 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     topicsBefore: 1,
     keepsRecords: true,
     state: TopicState.empty({}).encode(),
+  },
+  "change-delayed": {
+    kind: "change-delayed",
+    seenOffset: 9,
+    copies: [newTimeOf(1, 5)],
+    effects: { forgetsIdAt: 1, requestHash: 7 },
   },
   release: { kind: "release", seenOffset: 2, lost: [1], copies: [copyOf(Uint8Array.of(18, 0), 0)] },
   "kafka-offset": {

@@ -43,6 +43,7 @@ export class TopicTwin {
       case "settings":
       case "group":
       case "transaction":
+      case "change-delayed":
       case "release":
       case "kafka-offset":
       case "forget-kafka-producers":

@@ -230,7 +230,7 @@ function readFlags(input: CommandInput) {
   };
 }
 
-function readDue(input: CommandInput): OptionFields["due"] {
+export function readDue(input: CommandInput): OptionFields["due"] {
   const delayMs = input.read("delay", DELAY);
   const timeUs = input.read("not-before", time());
   if (timeUs === undefined) {

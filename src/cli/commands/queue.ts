@@ -9,8 +9,8 @@ import { DELAYED_COLUMNS, printJobs, RETRYING_COLUMNS } from "../status/job-repo
 import { PARTITION_FLAG, readAddress, readOffsets } from "./group.ts";
 import { QUEUE_CREATE } from "./queue-create.ts";
 
-const TOPIC_ARGUMENT = { name: "TOPIC", help: "Topic that holds the jobs." };
-const GROUP_ARGUMENT = { name: "GROUP", help: "Consumer group that processes them." };
+export const TOPIC_ARGUMENT = { name: "TOPIC", help: "Topic that holds the jobs." };
+export const GROUP_ARGUMENT = { name: "GROUP", help: "Consumer group that processes them." };
 
 export const QUEUE_COMMANDS: readonly Command[] = [
   QUEUE_CREATE,

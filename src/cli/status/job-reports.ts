@@ -1,9 +1,15 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { processOfMember } from "../../base/member-names.ts";
-import type { AsideRecord, DelayedRecord } from "../../gen/proglog/v1/group_service_pb.ts";
+import {
+  type AsideRecord,
+  type DelayedRecord,
+  type Job,
+  JobState,
+  UnknownCause,
+} from "../../gen/proglog/v1/group_service_pb.ts";
 import type { CommandContext } from "../context.ts";
 import { visibleBytes } from "../output.ts";
-import { type Cell, protoLines, table } from "../results.ts";
+import { columns as aligned, type Cell, protoLines, table } from "../results.ts";
 import { itemsOf } from "../server-connection.ts";
 import { printTime } from "../time.ts";
 
@@ -16,17 +22,17 @@ type Listed = Pick<AsideRecord, "partition" | "offset" | "record" | "dueTimeUnix
 /** The columns that follow the offset, by their titles. */
 type Columns<T> = Readonly<Record<string, (job: T) => Cell>>;
 
-const WAITING_COLUMNS: Columns<Listed> = {
+const WAITING_COLUMNS = {
   DUE: ({ dueTimeUnixUs }) => printSecond(dueTimeUnixUs),
   KEY: ({ record }) => preview(record?.record?.key),
-};
+} satisfies Columns<Listed>;
 
 export const DELAYED_COLUMNS: Columns<DelayedRecord> = {
   ...WAITING_COLUMNS,
   VALUE: ({ record }) => preview(record?.record?.value),
 };
 
-export const FAILURE_COLUMNS: Columns<AsideRecord> = {
+export const FAILURE_COLUMNS = {
   ATTEMPTS: ({ attempts }) => attempts,
   FAILED: ({ failTimeUnixUs }) => printSecond(failTimeUnixUs),
   WORKER({ member }) {
@@ -34,9 +40,53 @@ export const FAILURE_COLUMNS: Columns<AsideRecord> = {
     return worker === undefined ? member || undefined : `${worker.host}[${worker.pid}]`;
   },
   REASON: ({ reason }) => reason.trim().split("\n", 1)[0]?.replaceAll(/\s+/g, " "),
-};
+} satisfies Columns<Pick<AsideRecord, "attempts" | "failTimeUnixUs" | "member" | "reason">>;
 
 export const RETRYING_COLUMNS: Columns<AsideRecord> = { ...WAITING_COLUMNS, ...FAILURE_COLUMNS };
+
+export const RUNNING_COLUMNS: Columns<Job> = {
+  KEY: WAITING_COLUMNS.KEY,
+  ATTEMPT: ({ attempts }) => attempts + 1,
+  WORKER: FAILURE_COLUMNS.WORKER,
+  "LEASE ENDS": ({ leaseEndTimeUnixUs }) => printSecond(leaseEndTimeUnixUs),
+};
+
+export const BLOCKING_COLUMNS: Columns<Job> = {
+  KEY: WAITING_COLUMNS.KEY,
+  BLOCKED: ({ blockedRecords }) => blockedRecords,
+  STATE: printJobState,
+  DUE: WAITING_COLUMNS.DUE,
+  REASON: FAILURE_COLUMNS.REASON,
+};
+
+export function printJobState({ state, unknownCause }: Job): string {
+  const name = wordsOf(JobState, state);
+  return state === JobState.UNKNOWN ? `${name} (${wordsOf(UnknownCause, unknownCause)})` : name;
+}
+
+function wordsOf(constants: Readonly<Record<string, number>>, value: number): string {
+  const constant = Object.keys(constants).find((name) => constants[name] === value) ?? `${value}`;
+  return constant.toLowerCase().replaceAll("_", " ");
+}
+
+export function describeJob(job: Job): string {
+  const { offset, originalOffset, blockingOffset: blocker, blockingState } = job;
+  const fields = {
+    state: printJobState(job),
+    partition: job.partition,
+    offset,
+    "original offset": originalOffset === offset ? undefined : originalOffset,
+    due: WAITING_COLUMNS.DUE(job),
+    "blocked by":
+      blocker === undefined ? undefined : `${blocker} (${wordsOf(JobState, blockingState)})`,
+    "failed attempts": job.attempts || undefined,
+    worker: FAILURE_COLUMNS.WORKER(job),
+    "lease ends": printSecond(job.leaseEndTimeUnixUs),
+    failed: FAILURE_COLUMNS.FAILED(job),
+    reason: FAILURE_COLUMNS.REASON(job) || undefined,
+  };
+  return aligned(Object.entries(fields).filter(([, value]) => value !== undefined));
+}
 
 /** Prints all pages of a list, and holds the records of only one page in memory. */
 export async function printJobs<D extends DescMessage, T extends MessageShape<D> & Listed>(

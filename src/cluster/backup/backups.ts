@@ -50,7 +50,7 @@ import {
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
-import { hasCancellation, hasDelayed } from "../../topics/delays/copies.ts";
+import { hasCancellation, hasDelayed, hasNewTime } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
 import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
 import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/record-sizes.ts";
@@ -229,6 +229,9 @@ export class ClusterBackups implements TopicBackups {
     }
     if (!this.#node.hasLevel(JOBS_LEVEL) && hasCancellation(decoded)) {
       needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore canceled records");
+    }
+    if (!this.#node.hasLevel(QUEUES_LEVEL) && hasNewTime(decoded)) {
+      needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore rescheduled jobs");
     }
     const command = { kind: usesRuns ? "restore-sparse" : "restore", source, block } as const;
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);

@@ -40,6 +40,7 @@ import { limitForJson, messages } from "../message-method.ts";
 import type { Method, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
 import { spanning } from "../spanning.ts";
+import { JOB_METHODS, toJobCountsMessage } from "./jobs.ts";
 import { kafkaGroupMethods } from "./kafka-groups.ts";
 import { toLagHistoryMessage } from "./load-messages.ts";
 import {
@@ -175,6 +176,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
 
     ...SCHEDULE_METHODS,
     ...WAITING_RECORD_METHODS,
+    ...JOB_METHODS,
   };
 }
 
@@ -241,6 +243,7 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
     status: {
       position: BigInt(status.position),
       lagRecords: BigInt(status.lagRecords),
+      ...(status.jobCounts && { jobCounts: toJobCountsMessage(status.jobCounts) }),
       ...(blockedRecords !== undefined && { blockedRecords: BigInt(blockedRecords) }),
       oldestOpenOffset: BigInt(status.oldestOpenOffset),
       ...(oldestOpenTimeUs !== undefined && { oldestOpenTimeUnixUs: BigInt(oldestOpenTimeUs) }),

@@ -6,6 +6,8 @@ import {
   GroupSettingsSchema,
   type GroupStatus,
   GroupStatusSchema,
+  type JobCounts,
+  JobCountsSchema,
   type LagHistory,
   LagSampleSchema,
   ReachedLimit,
@@ -69,9 +71,25 @@ function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): Gro
       sum.oldestOpenTimeUnixUs = timeUs;
   }
   if (isIncomplete) return sum;
+  sum.jobCounts = sumJobCounts(statuses);
   sum.blockedRecords = exactSum(statuses.map(({ blockedRecords }) => blockedRecords));
   sum.blockingAsideRecords = exactSum(statuses.map((one) => one.blockingAsideRecords));
   sum.delayedRecords = exactSum(statuses.map(({ delayedRecords }) => delayedRecords));
+  return sum;
+}
+
+function sumJobCounts(statuses: readonly GroupStatus[]): JobCounts | undefined {
+  const sum = create(JobCountsSchema);
+  for (const { jobCounts: counts } of statuses) {
+    if (counts === undefined) return undefined;
+    sum.running += counts.running;
+    sum.retrying += counts.retrying;
+    sum.blockedByDeadLetter += counts.blockedByDeadLetter;
+    sum.blockedByRetry += counts.blockedByRetry;
+    sum.queued += counts.queued;
+    sum.blockedKeys += counts.blockedKeys;
+    sum.estimated ||= counts.estimated;
+  }
   return sum;
 }
 

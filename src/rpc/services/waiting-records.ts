@@ -130,7 +130,7 @@ function toFailureMessage({ attempts, reason, member, failTimeUs }: AsideRecord)
   };
 }
 
-function toPageMessage<Item extends { readonly offset: number }, Fields>(
+export function toPageMessage<Item extends { readonly offset: number }, Fields>(
   { found, limit, partition }: RecordPage<Item>,
   list: string,
   toFields: (item: Item) => Fields,
@@ -145,7 +145,7 @@ function toPageMessage<Item extends { readonly offset: number }, Fields>(
   return { records, nextPageToken };
 }
 
-function toRecordMessage({ offset, appendTimeUs, bytes }: StoredRecord) {
+export function toRecordMessage({ offset, appendTimeUs, bytes }: StoredRecord) {
   try {
     const record = fromBinary(RecordSchema, bytes);
     return { offset: BigInt(offset), appendTimeUnixUs: BigInt(appendTimeUs), record };
@@ -163,7 +163,7 @@ interface ListedMessage {
 }
 
 /** Lists partition by partition. It fails at one that cannot be reached, so that the list has no silent gap. */
-async function listPartitions<Item extends ListedMessage>({
+export async function listPartitions<Item extends ListedMessage>({
   topic,
   request,
   serve,

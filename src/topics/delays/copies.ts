@@ -13,6 +13,12 @@
  *
  * A *cancellation* is a copy whose value ends after the varint. Neither readers nor consumer groups get it. It is in the
  * log so that a restore, or the recovery from a lost checkpoint, does not make the original wait again.
+ *
+ * A *new time* is hidden in the same way and is in the log for the same reason, but leaves the original waiting. It exists
+ * from feature level 18:
+ *
+ *     name   proglog-time
+ *     value  [offset of the original: varint][due time in milliseconds since 1970: varint]
  */
 import {
   ByteWriter,
@@ -26,17 +32,25 @@ import {
 import { HEADER_NAME_TAG, HEADER_VALUE_TAG, RECORD_HEADERS_TAG } from "../../gen/fields.ts";
 import { headerOf } from "../record.ts";
 import { COPY_OVERHEAD_BYTES, NOT_BEFORE_HEADER } from "../server-headers.ts";
+import { DUE_MS_MAX } from "./schedule.ts";
 
 const NOT_BEFORE_NAME = encodeText(NOT_BEFORE_HEADER);
 const COPY_NAME = "proglog-copy";
 const ORIGINAL_OFFSET_NAME = "proglog-original-offset";
 
 /** The bytes of a copy's header up to the length of its value. */
-const COPY_PREFIX = new ByteWriter()
-  .u8(HEADER_NAME_TAG)
-  .text(COPY_NAME)
-  .u8(HEADER_VALUE_TAG)
-  .finish();
+const COPY_PREFIX = prefixOf(COPY_NAME);
+/** It has the same length. */
+const TIME_PREFIX = prefixOf("proglog-time");
+
+function prefixOf(name: string): Uint8Array {
+  return new ByteWriter().u8(HEADER_NAME_TAG).text(name).u8(HEADER_VALUE_TAG).finish();
+}
+
+function hasPrefix(bytes: Uint8Array, start: number, prefix: Uint8Array): boolean {
+  for (let at = 0; at < prefix.length; at += 1) if (bytes[start + at] !== prefix[at]) return false;
+  return true;
+}
 
 const DIGIT_ZERO = 48;
 
@@ -59,6 +73,8 @@ export interface FoundCopy {
   originalOffset: number;
   /** The record for consumer groups begins here, and ends with the copy. In a cancellation it is empty. */
   start: number;
+  /** It is set only for a new time, whose record is empty too. */
+  dueMs?: number | undefined;
 }
 
 /** @returns false if the record in [start, end) is not a copy */
@@ -68,22 +84,23 @@ export function findCopy(bytes: Uint8Array, start: number, end: number, found: F
   const header = varint.next;
   if (header < 0 || header + varint.value !== end || varint.value < COPY_PREFIX.length)
     return false;
-  for (let at = 0; at < COPY_PREFIX.length; at += 1) {
-    if (bytes[header + at] !== COPY_PREFIX[at]) return false;
-  }
+  const isTime = !hasPrefix(bytes, header, COPY_PREFIX);
+  if (isTime && !hasPrefix(bytes, header, TIME_PREFIX)) return false;
   readVarint(bytes, header + COPY_PREFIX.length, varint);
   if (varint.next < 0 || varint.next + varint.value !== end) return false;
   readVarint(bytes, varint.next, varint);
   if (varint.next < 0 || varint.next > end) return false;
   found.originalOffset = varint.value;
+  if (isTime) readVarint(bytes, varint.next, varint);
+  found.dueMs = isTime ? Math.min(varint.value, DUE_MS_MAX) : undefined;
   found.start = varint.next;
-  return true;
+  return !isTime || varint.next === end;
 }
 
-const ignored: FoundCopy = { originalOffset: 0, start: 0 };
+const lastFound: FoundCopy = { originalOffset: 0, start: 0 };
 
 export function isCopy(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
-  return findCopy(bytes, start, end, ignored);
+  return findCopy(bytes, start, end, lastFound);
 }
 
 /** Whether the record in [start, end) is an original or a copy. */
@@ -105,9 +122,25 @@ export function hasCancellation({ bytes, starts, ends, count }: RecordSpans): bo
   return false;
 }
 
+export function hasNewTime({ bytes, starts, ends, count }: RecordSpans): boolean {
+  for (let at = 0; at < count; at += 1) {
+    if (isCopy(bytes, starts[at], ends[at]) && lastFound.dueMs !== undefined) return true;
+  }
+  return false;
+}
+
+/** Returns the record that gives the original at `offset` a new time. */
+export function newTimeOf(offset: number, dueMs: number): Uint8Array {
+  return markOf(TIME_PREFIX, new ByteWriter().varint(offset).varint(dueMs));
+}
+
 /** Returns the cancellation of the original at `offset`. */
 export function cancellationOf(offset: number): Uint8Array {
-  const header = new ByteWriter().raw(COPY_PREFIX).varint(varintSize(offset)).varint(offset);
+  return markOf(COPY_PREFIX, new ByteWriter().varint(offset));
+}
+
+function markOf(prefix: Uint8Array, value: ByteWriter): Uint8Array {
+  const header = new ByteWriter().raw(prefix).sized(value.bytes);
   return new ByteWriter().u8(RECORD_HEADERS_TAG).sized(header.bytes).finish();
 }
 

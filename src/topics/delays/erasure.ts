@@ -1,7 +1,8 @@
 /*
  * Erases the copies of delayed records that compaction would otherwise keep for ever (ADR 55). A copy is appended when
  * its record is due, so it can follow the tombstone of its key, and then nothing supersedes it. It is an *orphan* once
- * its original is gone, and is removed when no consumer group needs it. The same applies to a cancellation.
+ * its original is gone, and is removed when no consumer group needs it. The same applies to a cancellation
+ * and a new time.
  */
 import { type Decoded, INTEGER, listOf, struct } from "../../base/codec.ts";
 import type { FrameRun } from "../../storage/frame-run.ts";
@@ -175,7 +176,8 @@ export class OrphanFinder {
         // The leader has not yet checked that no group needs such a copy. Its next erasure does.
         const isTrimmedSince =
           originalOffset >= this.#startOffset && originalOffset < this.#topic.startOffset;
-        const isOrphan = !this.#originals.remove(originalOffset) && !isTrimmedSince;
+        const isOrphan = !this.#originals.has(originalOffset) && !isTrimmedSince;
+        if (copy.dueMs === undefined) this.#originals.remove(originalOffset);
         // A cancellation does not tell whether its original has a key. One without a key may outlast its trim in the files.
         const isErasable =
           copy.start === end

@@ -5,10 +5,12 @@ import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
 import { placeOf, readRecord } from "../groups/received.ts";
+import type { JobEffects } from "../jobs/commands.ts";
+import type { RescheduleCall } from "../jobs/job.ts";
 import type { TopicReplica } from "../replica.ts";
 import type { TopicOutcome } from "../topic-state.ts";
 import type { RecordRun, StoredRecord, TopicDelays, TopicLevels } from "../topics.ts";
-import { cancellationOf, copyOf } from "./copies.ts";
+import { cancellationOf, copyOf, newTimeOf } from "./copies.ts";
 import type { Waiting } from "./schedule.ts";
 
 /** The limits of one release. A single record may be larger. */
@@ -116,6 +118,40 @@ export class Releaser implements TopicDelays {
         if (outcome.copies.length > 0) return waiting.length;
       }
     });
+  }
+
+  /** Returns the due time that a call asks for, which is not in the past. A delay counts as in `DueTimes`. */
+  dueMsOf({ delayMs, notBeforeUs = 0 }: Pick<RescheduleCall, "delayMs" | "notBeforeUs">): number {
+    const [wallUs, aheadUs] = [this.#clock.wallUs(), this.#host.clusterAheadUs()];
+    if (delayMs) return Math.ceil((wallUs + Math.max(0, aheadUs)) / 1_000 + delayMs);
+    const reachedMs = Math.floor((wallUs + Math.min(0, aheadUs)) / 1_000);
+    return Math.max(Math.ceil(notBeforeUs / 1_000), reachedMs);
+  }
+
+  /**
+   * Gives a waiting record a new time, or cancels it if `dueMs` is undefined.
+   * @returns false if nothing has changed, because a release or another attempt of the request came first
+   */
+  change(offset: number, dueMs: number | undefined, effects: JobEffects): Promise<boolean> {
+    return this.#turns.run(async () => {
+      const { delays, jobRequests } = this.#replica.state;
+      if (!delays.waiting.has(offset) || jobRequests.has(effects.requestHash)) return false;
+      const mark = dueMs === undefined ? cancellationOf(offset) : newTimeOf(offset, dueMs);
+      const outcome = await this.#proposeChange([mark], effects).finally(() => this.update());
+      return outcome.kind === "due" && outcome.copies.length > 0;
+    });
+  }
+
+  /** Makes the topic forget the ID of a record that was canceled earlier. */
+  async forgetId(offset: number): Promise<void> {
+    if (!this.#replica.state.hasIdAt(offset)) return;
+    await this.#proposeChange([], { forgetsIdAt: offset, requestHash: undefined });
+  }
+
+  #proposeChange(copies: readonly Uint8Array[], effects: JobEffects) {
+    const seenOffset = this.#replica.state.nextOffset;
+    const command = { kind: "change-delayed", seenOffset, copies, effects } as const;
+    return this.#raft.propose(command, { bytes: PROPOSAL_BYTES });
   }
 
   #propose(seenOffset: number, copies: readonly Uint8Array[], lost: readonly number[]) {

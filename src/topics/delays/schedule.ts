@@ -6,6 +6,9 @@ import { firstNotBefore } from "../../base/search.ts";
 
 const CHUNK_RECORDS = 1_024;
 
+/** A restore can bring any number, and `Schedule` stores twice the difference of two times. */
+export const DUE_MS_MAX = 2 ** 43;
+
 const NEVER = Number.POSITIVE_INFINITY;
 
 /** A delayed record that has not been released yet. */
@@ -124,10 +127,24 @@ export class Schedule {
   }
 
   has(offset: number): boolean {
+    return this.dueMsOf(offset) !== undefined;
+  }
+
+  /** @returns undefined if the record does not wait */
+  dueMsOf(offset: number): number | undefined {
     const chunk = this.#chunks[this.#chunkOf(offset)];
-    if (chunk === undefined) return false;
+    if (chunk === undefined) return undefined;
     const at = chunk.indexOf(offset);
-    return at < chunk.count && chunk.offsets[at] === offset;
+    return at < chunk.count && chunk.offsets[at] === offset ? chunk.duesMs[at] : undefined;
+  }
+
+  /** Does nothing if the record does not wait. */
+  reschedule(offset: number, dueMs: number): void {
+    if (!this.has(offset)) return;
+    const chunk = elementAt(this.#chunks, this.#chunkOf(offset));
+    chunk.duesMs[chunk.indexOf(offset)] = dueMs;
+    chunk.soonestMs = Math.min(...chunk.duesMs.subarray(0, chunk.count));
+    this.#soonestMs = undefined;
   }
 
   /** @returns false if the record does not wait */

@@ -24,7 +24,7 @@ export class DelayTable {
   waiting: Schedule;
   /**
    * The offsets of all originals and of all copies. They let reads skip them, and keep the originals out of the lag. A
-   * cancellation is in both.
+   * cancellation or a new time is in both.
    */
   readonly originals: OffsetRanges;
   readonly copies: OffsetRanges;
@@ -55,7 +55,8 @@ export class DelayTable {
   /** Notes the stored record in [start, end) if it is an original or a copy. Offsets must rise. */
   note(bytes: Uint8Array, start: number, end: number, offset: number): void {
     if (findCopy(bytes, start, end, found)) {
-      this.waiting.remove(found.originalOffset);
+      if (found.dueMs === undefined) this.waiting.remove(found.originalOffset);
+      else this.waiting.reschedule(found.originalOffset, found.dueMs);
       this.copies.add(offset);
       if (found.start === end) this.originals.add(offset);
       return;

@@ -12,6 +12,7 @@ import {
   writeU32,
   writeVarint,
 } from "../../base/bytes.ts";
+import { JOB_CHANGE, type JobChange } from "../jobs/commands.ts";
 import { GROUP_SETTING_TABLE, type GroupSettingName, type GroupSettings } from "../settings.ts";
 import type { PackedBytes } from "./dead-letters/packed-letters.ts";
 import type { Lane } from "./lane.ts";
@@ -21,6 +22,7 @@ const LANE_BYTES = 6;
 
 /** The kind of `create-group` when it has an id base. */
 const KIND_CREATE_ABOVE = 10;
+const KIND_CHANGE_JOB = 16;
 /** Precedes a `create-group` or `update-group` that may oversubscribe the topic. */
 const KIND_OVERSUBSCRIBE = 32;
 /** Precedes a command with `storesFailures`. */
@@ -157,6 +159,8 @@ type GroupChange =
   | { readonly kind: "tick" }
   | SettleCommand
   | DeliverCommand
+  /** See `jobs/changes.ts`. Of feature level 18. */
+  | ({ readonly kind: "change-job"; readonly group: string } & JobChange)
   | { readonly kind: "move-group"; readonly group: string; readonly offset: number }
   | {
       /** The last two also apply to records that await a retry. They are of feature level 14. */
@@ -206,6 +210,7 @@ const KINDS = [
  *     11, 12    as 7 and 8, also for records that await a retry. Since feature level 14
  *     13 pack   [group][limit on bytes of rows][limit on bytes of failures]. Since feature level 18
  *     14 unpack [group][count]. Since feature level 18
+ *     16 job    [group][see JOB_CHANGE]. Since feature level 18
  *     32        a command of kind 10 or 2, which may oversubscribe the topic. Since feature level 9
  *     33        a command of another kind, which stores the details of failures. Since feature level 14
  *     34        [partitions], then as 33. The rules of feature level 18 apply from this command on
@@ -218,6 +223,10 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
   if (command.hasQueueRules === true)
     writer.u8(KIND_QUEUE_RULES).varint(command.partitionCount ?? 1);
   else if (command.storesFailures === true) writer.u8(KIND_STORE_FAILURES);
+  if (command.kind === "change-job") {
+    JOB_CHANGE.write(writer.u8(KIND_CHANGE_JOB).text(command.group), command);
+    return;
+  }
   const isSetting = command.kind === "create-group" || command.kind === "update-group";
   if (isSetting && command.mayOversubscribe === true) writer.u8(KIND_OVERSUBSCRIBE);
   if (command.kind === "create-group" && command.idBase !== undefined) {
@@ -296,6 +305,9 @@ function readChange(reader: ByteReader, number: number): GroupChange {
 
 function readOfKind(reader: ByteReader, number: number): GroupCommand {
   if (number === KIND_CREATE_ABOVE) return readCreateAbove(reader);
+  if (number === KIND_CHANGE_JOB) {
+    return { kind: "change-job", group: reader.text(), ...JOB_CHANGE.read(reader) };
+  }
   const kind = KINDS[number];
   if (kind === undefined) {
     throw new NewerFormatError(`A consumer group command has the unknown kind ${number}`);

@@ -526,7 +526,7 @@ export class Dispatcher implements WaitingReader {
     const unserved: Poll[] = [];
     for (const [at, poll] of recipients.entries()) {
       const own = delivered?.[at];
-      deliveredCount += own?.offsets.length ?? 0;
+      deliveredCount += (own?.offsets.length ?? 0) + (own?.withheldCount ?? 0);
       if (own === undefined || own.offsets.length === 0) unserved.push(poll);
       else void this.#respond(poll, this.responder.read(poll, own, stored), check);
     }

@@ -7,6 +7,8 @@ import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
 import { toOffset } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
+import { countJobs, needsLaneCounts } from "../jobs/blocking.ts";
+import type { JobChange } from "../jobs/commands.ts";
 import type { TopicReplica } from "../replica.ts";
 import {
   type EffectiveGroupSettings,
@@ -136,6 +138,10 @@ export class GroupsHandle implements TopicGroups {
       this.#reporter.trimmed();
       queueMicrotask(() => this.#notifyAll());
     };
+  }
+
+  get led(): LedGroups {
+    return this.#led;
   }
 
   get hasKafkaGroups(): boolean {
@@ -543,6 +549,20 @@ export class GroupsHandle implements TopicGroups {
     return count;
   }
 
+  /** See `jobs/changes.ts`. @returns false if the job was not waiting */
+  async changeJob(group: string, change: JobChange): Promise<boolean> {
+    const command = { kind: "change-job", group, ...change } as const;
+    const { isChanged } = await this.#led.propose(command, "job-changed");
+    this.#changed(group);
+    return isChanged;
+  }
+
+  counterOf(name: string, state: GroupState): PassedCounter {
+    const counter = this.#counters.get(state) ?? new PassedCounter(this.#led, name, state);
+    this.#counters.set(state, counter);
+    return counter;
+  }
+
   #dispatcherOf(group: string): Dispatcher {
     const known = this.#dispatchers.get(group);
     if (known !== undefined) return known;
@@ -589,15 +609,16 @@ export class GroupsHandle implements TopicGroups {
 
   async #describe(group: Group): Promise<GroupInfo> {
     const { name, createTimeUs, settings, state } = group;
-    const counter = this.#counters.get(state) ?? new PassedCounter(this.#led, name, state);
-    this.#counters.set(state, counter);
-    await counter.refresh();
+    const counter = this.counterOf(name, state);
+    await counter.refresh(needsLaneCounts(state, this.#led.nowMs));
     const topic = this.#led.replica.state;
     const oldest = topic.skipHidden(oldestOpenOf(state), "originals");
     const halt = this.haltOf(group);
+    const lag = lagOf(state, topic);
     const progress = {
       position: state.position,
-      ...lagOf(state, topic),
+      ...lag,
+      jobCounts: countJobs(state, lag, counter, this.#led.nowMs),
       delayedRecords: topic.delays.waiting.count,
       oldestOpenOffset: oldest,
       inFlightRecords: state.inFlight,

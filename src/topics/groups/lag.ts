@@ -1,4 +1,6 @@
 /* Figures that describe a consumer group's progress. They are derived from its state, and change nothing. */
+
+import { countCanceled } from "../jobs/progress.ts";
 import { listDeadLetters } from "./dead-letters/listing.ts";
 import { ASIDE, type OpenRecord, WAITING } from "./open-record.ts";
 import type { GroupState } from "./state.ts";
@@ -13,15 +15,18 @@ export interface Lag {
 
 /** @param topic the topic's state */
 export function lagOf(state: GroupState, topic: { countDeliverable(offset: number): number }): Lag {
-  const passedRecords = state.passed.count;
-  const others =
+  const { count } = state.passed;
+  const canceled = countCanceled(state);
+  const counted =
     topic.countDeliverable(state.position) +
     state.inFlight +
     state.waiting +
     state.packed.retriedCount;
-  if (passedRecords === undefined) {
+  const others = Math.max(0, counted - (canceled.all - canceled.passed));
+  if (count === undefined) {
     return { lagRecords: others + keysBehindOf(state), blockedRecords: undefined };
   }
+  const passedRecords = Math.max(0, count - canceled.passed);
   let blockedRecords = passedRecords;
   for (const record of state.keptRecords()) {
     const isFirst = (record.within?.open[0] ?? record) === record;

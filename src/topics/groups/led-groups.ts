@@ -73,7 +73,8 @@ export class LedGroups {
   *appendsInFlight(): Generator<RecordSpans, void, void> {
     for (const command of this.#raft.unapplied) {
       if (command.kind === "append") yield command.records;
-      else if (command.kind === "release") yield spansOf(command.copies);
+      else if (command.kind === "release" || command.kind === "change-delayed")
+        yield spansOf(command.copies);
     }
   }
 

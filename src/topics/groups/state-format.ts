@@ -92,13 +92,14 @@ export function writeGroupState(
 }
 
 /** Omits the reasons of waiting records, which versions before 0.10.0 cannot read. The next failure replaces them anyway. */
-export function forBackup(state: SavedState): SavedState {
+export function forBackup(state: SavedState, keepsJobs: boolean): SavedState {
   const records = state.records.map((one) =>
     one.status === WAITING ? { ...one, reason: "" } : one,
   );
   // A restored consumer group finds its suspects again.
   const sections = { ...state.sections, suspects: undefined, countedLeases: undefined };
-  return { ...state, records, sections };
+  // Without its ledger, which older versions cannot read, a group reports its finished jobs as not recorded.
+  return { ...state, records, sections: keepsJobs ? sections : { ...sections, jobs: undefined } };
 }
 
 function writeRecords(

@@ -7,7 +7,7 @@ import { type ByteReader, type ByteWriter, concat, NewerFormatError } from "../.
 import { writeParts } from "../../base/parts-writer.ts";
 
 /** The index is the section's tag. Tags are never changed or reused. */
-const NAMES = ["suspects", "deadLetters", "countedLeases"] as const;
+const NAMES = ["suspects", "deadLetters", "countedLeases", "jobs"] as const;
 
 /** A section with nothing to store is undefined. */
 export type Sections = { [Name in (typeof NAMES)[number]]?: Section | undefined };

@@ -2,6 +2,7 @@
 
 import { ByteReader } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
+import { JobLedger } from "../jobs/ledger.ts";
 import { type EffectiveGroupSettings, ORDER_TOTAL } from "../settings.ts";
 import {
   type DeliverCommand,
@@ -85,6 +86,8 @@ export interface Delivered extends HeldRecords {
   readonly leaseEndMs: number;
   /** It is 0 unless the order is total. */
   readonly fencingToken: number;
+  /** The number of records that were picked, but are canceled or postponed: see `jobs/changes.ts`. */
+  readonly withheldCount?: number;
 }
 
 export interface Settled extends SettledCall {
@@ -121,6 +124,7 @@ export class GroupState {
   /** The number of waiting records that are postponed. */
   #postponed = 0;
   readonly members: Members;
+  readonly jobs = new JobLedger();
   readonly #counters: GroupCounters;
   readonly #leases: Leases;
   readonly #lanes = new Lanes((record) => this.#isParked(record));
@@ -178,6 +182,10 @@ export class GroupState {
   /** The number of open records that wait for a delivery. */
   get waiting(): number {
     return this.#waiting;
+  }
+
+  get postponed(): number {
+    return this.#postponed;
   }
 
   /** The number of dead letters. */
@@ -315,6 +323,15 @@ export class GroupState {
       }
     }
     return false;
+  }
+
+  leaseOf(deliveryId: number): { readonly member: string; readonly endsMs: number } | undefined {
+    return this.#leases.get(deliveryId);
+  }
+
+  /** Whether the record is among the {@link keptRecords}. */
+  isKept(offset: number): boolean {
+    return this.#kept.has(offset);
   }
 
   /** Returns the waiting records and the dead letters. */
@@ -826,20 +843,43 @@ export class GroupState {
    * @returns how many of the offsets were such records
    */
   release(offsets: readonly number[], again: boolean, includesRetrying = false): number {
-    let count = this.packed.release(offsets, again);
+    let count = this.packed.release(offsets, again, (one) => this.jobs.end(one, "canceled"));
     for (const offset of offsets) {
       const record = this.#kept.get(offset);
       if (record === undefined) continue;
       const isRetrying = includesRetrying && awaitsRetry(record, this.#counters.nowMs);
       if (record.status !== ASIDE && !isRetrying) continue;
       count += 1;
-      if (!again) this.#finish(record);
+      this.jobs.defer(offset, undefined);
+      if (!again) this.cancel(offset, 0);
       else if (isRetrying) {
         record.readyMs = 0;
         this.#setStatus(record, WAITING, record.isPostponed);
       } else this.#retry(record);
     }
     return count;
+  }
+
+  /** Finishes a record that is kept, or is in flight with this delivery, as canceled. */
+  cancel(offset: number, deliveryId: number): void {
+    const record = this.#changeable(offset, deliveryId);
+    if (record === undefined) return;
+    this.#finish(record);
+    this.jobs.end(offset, "canceled");
+  }
+
+  /** Sets the delay of a record that waits, or is in flight with this delivery. It keeps its attempts and its reason. */
+  postpone(offset: number, deliveryId: number, delayMs: number): void {
+    const record = this.#changeable(offset, deliveryId);
+    if (record === undefined) return;
+    record.readyMs = this.#counters.nowMs + delayMs;
+    this.#setStatus(record, WAITING, record.isPostponed || delayMs > 0);
+    this.#takeBackBehind(record);
+  }
+
+  #changeable(offset: number, deliveryId: number): OpenRecord | undefined {
+    this.#openSingle(this.#singleAt(offset, deliveryId));
+    return this.#kept.get(offset) ?? this.#leases.recordAt(offset, deliveryId);
   }
 
   #retry(record: OpenRecord): void {
@@ -927,6 +967,10 @@ export class GroupState {
   moveIfIdle(): void {
     if (this.#moveTo < 0 || this.#inFlight > 0) return;
     const to = Math.max(this.#moveTo, this.#firstKept);
+    const { startOffset } = this.passed.rangeBelow(this.#position);
+    const [retried] = this.packed.letters.list("retried", 0, 1);
+    const waiting = [...this.#kept.values()].filter(({ status }) => status === WAITING);
+    this.jobs.moved(to, Math.min(startOffset, retried?.offset ?? to), waiting);
     this.#moveTo = -1;
     this.#position = to;
     this.#revision += 1;
@@ -960,6 +1004,7 @@ export class GroupState {
     this.#overtaken += letterCount + laneCount;
     if (laneCount > 0) this.passed.reset();
     this.#firstKept = before;
+    this.jobs.trim(before);
     this.#revision += 1;
     for (const record of [...this.#kept.values()]) {
       if (record.offset >= before || record.status === IN_FLIGHT) continue;
@@ -999,6 +1044,7 @@ export class GroupState {
       }),
       behind: this.#lanes.behind().sort((left, right) => left.lane - right.lane),
       sections: {
+        jobs: this.jobs.save(),
         suspects: this.suspects.save(),
         countedLeases: this.#leases.saveCounted(),
         deadLetters: this.packed.isUnused ? undefined : this.packed.encode(),
@@ -1020,6 +1066,7 @@ export class GroupState {
     state.#firstKept = saved.firstKept;
     state.#tokenHolder = saved.tokenHolder;
     state.#moveTo = saved.moveTo;
+    state.jobs.load(saved.sections?.jobs && bytesOf(saved.sections.jobs));
     const { suspects, countedLeases, deadLetters } = saved.sections ?? {};
     state.suspects.restore(suspects && bytesOf(suspects), saved.records);
     const counted = readCounted(countedLeases && bytesOf(countedLeases));

@@ -2,7 +2,13 @@ import { type ByteReader, type ByteWriter, NewerFormatError } from "../../base/b
 import { assert } from "../../base/errors.ts";
 import { type Refusal, refuse } from "../errors.ts";
 import { IDS_LOST_MAX, idBaseAfter } from "../id-base.ts";
-import { effectiveGroupSettings, GROUP_SETTING_TABLE, type GroupSettings } from "../settings.ts";
+import { changeJob, deliverJobs, type JobChanged, startLedger } from "../jobs/changes.ts";
+import {
+  effectiveGroupSettings,
+  GROUP_SETTING_TABLE,
+  type GroupSettings,
+  QUEUE_SETTING_NAMES,
+} from "../settings.ts";
 import type { TransactionSettlement } from "../transactions/commands.ts";
 import type { CreateGroupCommand, GroupCommand } from "./commands.ts";
 import { oldestOpenOf } from "./lag.ts";
@@ -45,6 +51,7 @@ export type GroupOutcome =
   /** `delivered` has what each recipient got. It is undefined if the picks were stale, and nothing has changed. */
   | { readonly kind: "delivered"; readonly delivered: readonly Delivered[] | undefined }
   | { readonly kind: "released"; readonly count: number }
+  | JobChanged
   | Refusal;
 
 /**
@@ -178,7 +185,9 @@ export class GroupTable {
     if (command.kind === "create-group") return this.#create(command, clockUs);
     const group = this.#groups.get(command.group);
     if (group === undefined) return refuse("GROUP_NOT_FOUND", { group: command.group });
-    const outcome = this.#change(group, command);
+    if (group.state.hasQueueRules && !group.state.jobs.isStarted) startLedger(group.state);
+    const outcome = this.#change(group, command, clockUs);
+    group.state.jobs.limit(this.#groups.size);
     group.state.moveIfIdle();
     if (this.#groups.get(group.name) === group) this.#changed(group);
     else this.#reset();
@@ -188,6 +197,7 @@ export class GroupTable {
   #change(
     group: Group,
     command: Exclude<GroupCommand, CreateGroupCommand | { readonly kind: "tick" }>,
+    clockUs: number,
   ): GroupOutcome {
     const { state } = group;
     switch (command.kind) {
@@ -199,7 +209,11 @@ export class GroupTable {
         return refuse("CALL_SUPERSEDED", metadata);
       }
       case "deliver":
-        return { kind: "delivered", delivered: state.deliver(command) };
+        return { kind: "delivered", delivered: deliverJobs(state, command, clockUs) };
+      case "change-job": {
+        const all = Array.from(this.#groups.values(), (one) => one.state);
+        return changeJob(state, command, clockUs, all);
+      }
       case "update-group": {
         const settings = GROUP_SETTING_TABLE.change(
           group.settings,
@@ -247,6 +261,8 @@ export class GroupTable {
     const state = new GroupState(effectiveGroupSettings(settings), offset, counters);
     const group: Group = { name, createTimeUs: clockUs, settings, state };
     const all = [...this.#groups.values(), group];
+    if (state.hasQueueRules) state.jobs.start(offset, "before-start");
+    for (const one of all) one.state.jobs.limit(all.length);
     all.sort((left, right) => (left.name < right.name ? -1 : 1));
     this.#groups = new Map(all.map((one) => [one.name, one]));
     this.#reset();
@@ -311,8 +327,10 @@ export class GroupTable {
         Math.min(oldestOpenOf(group.state), nextOffset),
         counters,
       );
+      state.jobs.load(group.state.jobs.save());
       this.#groups.set(name, { ...group, state });
     }
+    for (const { state } of this.#groups.values()) state.jobs.restored(state.position, nextOffset);
     this.#reset();
   }
 
@@ -326,7 +344,9 @@ export class GroupTable {
   encode(writer: ByteWriter, isBackup = false): void {
     const { nowMs, lastDeliveryId, lastFencingToken } = this.#counters;
     const saved = Array.from(this.#groups.values(), ({ state, ...group }) => {
-      return { ...group, state: isBackup ? forBackup(state.save()) : state.save() };
+      const keepsJobs =
+        state.jobs.wasChanged || QUEUE_SETTING_NAMES.some((name) => name in group.settings);
+      return { ...group, state: isBackup ? forBackup(state.save(), keepsJobs) : state.save() };
     });
     const hasSections = isBackup
       ? saved.some(({ state }) => countSections(state.sections) > 0)

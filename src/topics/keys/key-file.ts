@@ -26,7 +26,7 @@ import { KeyFilter } from "./key-filter.ts";
  *
  *     block   [crc32 u32][used bytes u32] lists, by hash; zeros to 4096
  *     list    [hash, less that of the list before it in the block][offset - first + 1][difference]...[0 u8]
- *     footer  ["PLKY"][version u32 = 1][first][end][records][keys][append time of the last record: u64 each]
+ *     footer  ["PLKY"][version u32 = 2][first][end][records][keys][append time of the last record: u64 each]
  *             [blocks u32][filter words u32][crc32 of fences and filter u32][crc32 u32]
  *
  * The numbers of a list are varints. A long list continues in the next block, with its hash.
@@ -47,7 +47,8 @@ export function toFileHash({ high, low }: KeyHash): number {
 }
 
 const MAGIC = 0x594b4c50; // "PLKY"
-const VERSION = 1;
+const VERSION = 2;
+const VERSION_WITHOUT_COPIES = 1;
 const CRC_AT = FOOTER_BYTES - 4;
 
 /** The records from `first` to `end`. */
@@ -59,6 +60,8 @@ export interface KeyRange {
    * them: then this differs.
    */
   readonly lastTimeUs: number;
+  /** A version before 0.14.0 has indexed some of the records: see `indexed-hashes.ts`. */
+  readonly lacksCopies?: boolean;
 }
 
 interface KeyFooter extends KeyRange {
@@ -81,7 +84,7 @@ function encodeFooter(footer: KeyFooter): Uint8Array {
   const bytes = new Uint8Array(FOOTER_BYTES);
   const view = viewOf(bytes);
   view.setUint32(0, MAGIC, true);
-  view.setUint32(4, VERSION, true);
+  view.setUint32(4, footer.lacksCopies ? VERSION_WITHOUT_COPIES : VERSION, true);
   writeU64(view, 8, footer.first);
   writeU64(view, 16, footer.end);
   writeU64(view, 24, footer.records);
@@ -100,7 +103,7 @@ function decodeFooter(bytes: Uint8Array): KeyFooter {
   const isSound =
     bytes.length === FOOTER_BYTES &&
     view.getUint32(0, true) === MAGIC &&
-    view.getUint32(4, true) === VERSION &&
+    [VERSION, VERSION_WITHOUT_COPIES].includes(view.getUint32(4, true)) &&
     view.getUint32(CRC_AT, true) === crc32(bytes.subarray(0, CRC_AT));
   if (!isSound) throw new DamagedKeyFileError("its footer is invalid");
   return {
@@ -109,6 +112,7 @@ function decodeFooter(bytes: Uint8Array): KeyFooter {
     records: readU64(view, 24),
     keys: readU64(view, 32),
     lastTimeUs: readU64(view, 40),
+    lacksCopies: view.getUint32(4, true) === VERSION_WITHOUT_COPIES,
     blocks: view.getUint32(48, true),
     filterWords: view.getUint32(52, true),
     tablesCrc: view.getUint32(56, true),

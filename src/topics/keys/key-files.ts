@@ -243,7 +243,12 @@ export class KeyFiles {
     const files: KeyFile[] = [];
     try {
       for (const part of parts) files.push(await part.use());
-      const range: KeyRange = { first, end, lastTimeUs: files.at(-1)?.footer.lastTimeUs ?? 0 };
+      const range: KeyRange = {
+        first,
+        end,
+        lastTimeUs: files.at(-1)?.footer.lastTimeUs ?? 0,
+        lacksCopies: files.some(({ footer }) => footer.lacksCopies),
+      };
       const isSaved = await this.#write(first, level, async (write) => {
         for await (const bytes of mergeKeyFiles(files, range, startOffset)) {
           if (this.#isClosed) throw new Error("The topic was closed");

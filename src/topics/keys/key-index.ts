@@ -9,7 +9,8 @@ import type { TopicReader } from "../reader.ts";
 import { emptyRun } from "../runs.ts";
 import type { TopicState } from "../topic-state.ts";
 import type { RecordRun } from "../topics.ts";
-import { HASHED_RECORDS, hashRecordKeys, KEYLESS, type KeyHash } from "./hash.ts";
+import { HASHED_RECORDS, KEYLESS, type KeyHash } from "./hash.ts";
+import { hashIndexed } from "./indexed-hashes.ts";
 import { KeyEntries } from "./key-entries.ts";
 import { DamagedKeyFileError, type KeyQuery, toFileHash } from "./key-file.ts";
 import type { KeyFiles, StoredKeyFile } from "./key-files.ts";
@@ -287,6 +288,10 @@ export class KeyIndex implements Evictable {
       if (!isThere || (isKept && timeUs !== opened.footer.lastTimeUs)) {
         throw new DamagedKeyFileError("it indexes different records");
       }
+      const { copies } = this.#state.delays;
+      if (opened.footer.lacksCopies && copies.mayHaveBetween(file.first, file.end)) {
+        throw new DamagedKeyFileError("it lacks the copies of delayed records");
+      }
     } finally {
       await opened.release();
     }
@@ -302,7 +307,7 @@ export class KeyIndex implements Evictable {
   async #loadRecent(): Promise<void> {
     for (;;) {
       this.#refuseClosed();
-      const recent = new RecentKeys(this.#files.firstOf(this.#state.nextOffset));
+      const recent = new RecentKeys(this.#files.firstOf(this.#state.nextOffset), hashIndexed);
       recent.skipTo(this.#state.startOffset);
       if (await this.#readInto(recent)) return;
     }
@@ -353,7 +358,7 @@ export class KeyIndex implements Evictable {
       }
       for (let from = 0; from < run.count; from += HASHED_RECORDS) {
         const to = Math.min(run.count, from + HASHED_RECORDS);
-        hashRecordKeys(run, from, to, hashes);
+        hashIndexed(run, from, to, hashes);
         for (let record = from, at = 0; record < to; record += 1, at += 2) {
           const high = hashes[at] ?? KEYLESS;
           if (high === KEYLESS) continue;

@@ -4,7 +4,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import type { KeyWaiters } from "../key-waiters.ts";
 import type { RecordRun } from "../topics.ts";
 import { BLOCK_RECORDS, KeyBlock } from "./block.ts";
-import type { KeyHash } from "./hash.ts";
+import { hashRecordKeys, type KeyHash } from "./hash.ts";
 
 /**
  * The keys of a topic's last records: those that no key file has yet, and those that conditions may name.
@@ -19,9 +19,11 @@ export class RecentKeys {
   firstOffset: number;
   nextOffset: number;
   #spare: KeyBlock | undefined;
+  readonly #hash: typeof hashRecordKeys;
 
   /** @param first offset of the first record that will be added */
-  constructor(first: number) {
+  constructor(first: number, hash = hashRecordKeys) {
+    this.#hash = hash;
     this.firstOffset = first;
     this.nextOffset = first;
   }
@@ -40,7 +42,7 @@ export class RecentKeys {
     for (let record = 0; record < records.count; ) {
       if (block === undefined || block.isFull) block = this.#begin();
       const before = block.count;
-      record = block.add(records, record);
+      record = block.add(records, record, this.#hash);
       for (let place = before + 1; waiters !== undefined && place <= block.count; place += 1) {
         waiters.appended(block.high(place), block.low(place));
       }

@@ -169,6 +169,11 @@ function samplesOf({ deliveryId, isPartitioned, topic }: Scene): Fields {
   };
 }
 
+async function newJob({ cluster, name: topic }: Scene): Promise<Fields> {
+  const { firstOffset } = await cluster.admin(LogService).produce({ topic, records: RECORDS });
+  return { offset: firstOffset };
+}
+
 /** What some methods need in place of the samples, by their names. Called for each request that is to succeed. */
 const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<Fields>>> = {
   CreateTopic: (scene) => ({
@@ -216,6 +221,9 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
   ResetKafkaOffsets: () => ({ group: newName() }),
   DeleteKafkaOffsets: existingKafkaGroup,
   RetryAside: ({ isPartitioned }) => (isPartitioned ? { offsets: [] } : {}),
+  GetJob: () => ({ offset: 0n }),
+  CancelJob: newJob,
+  RescheduleJob: newJob,
   CancelDelayed: async ({ cluster, name: topic }) => {
     const recordOptions = [{ due: { case: "delay", value: { seconds: 3_600n } } as const }];
     const request = { topic, records: RECORDS, recordOptions };

@@ -27,6 +27,7 @@ const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
   [/\/(?:Consume|ConsumeStream|Follow|CreateTicket)$/, "consume"],
   [/\/(?:CreateGroup|Receive|Settle|MoveGroup|RetryAside|SkipAside|CancelDelayed)$/, "consume"],
   [/\/(?:Reset|Delete)KafkaOffsets$/, "consume"],
+  [/\/(?:Cancel|Reschedule)Job$/, "consume"],
   [/\/(?:Register|Delete)Schedule$/, "produce"],
   // It is a step of a restore, and returns no records.
   [/\/GetRestore$/, "manage"],
@@ -59,7 +60,7 @@ const NARROW_RULES: readonly (readonly [RegExp, NarrowRule])[] = [
   [/\/(?:Consume|ConsumeStream|Follow)$/, ["read", "whole"]],
   [/\/(?:GetLatest|CreateTicket)$/, ["read", "own"]],
   [/\/FindOffset$/, ["read", "any"]],
-  [/\/(?:Receive|Settle|FindReadyPartitions|GetGroup)$/, ["work", "own"]],
+  [/\/(?:Receive|Settle|FindReadyPartitions|GetGroup|GetJob)$/, ["work", "own"]],
   [/\/ListGroups$/, ["work", "whole"]],
 ];
 
@@ -99,7 +100,7 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|Commit|ListTransactions|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Schedules?|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|Commit|ListTransactions|GetLatest|GetSchema|CreateTicket|AddPartitions|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Schedules?|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListRunning|ListBlocking|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],

@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { encodeText } from "../../../src/base/bytes.ts";
-import { GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
+import { GroupService, JobState, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { failsWith, GRPC } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";
 
@@ -87,4 +87,29 @@ test("the delayed records of all partitions are listed in pages, and canceled by
   await failsWith(groups.cancelDelayed({ topic: "jobs", offsets: [0n] }), "PARTITION_REQUIRED");
   assert.equal((await groups.cancelDelayed({ topic: "jobs~0", offsets: [0n] })).count, 1);
   assert.deepEqual(await list(), ["0:1", "1:0"]);
+});
+
+test("a job keeps its address when its topic grows, and the counts cover all partitions", async (t) => {
+  const { log, groups, topics } = await begin(t);
+  const names = { topic: "jobs", group: "g" };
+  await topics.createTopic({ topic: "jobs" });
+  await groups.createGroup(names);
+  const records = ["a", "b"].map((value) => ({ value: encodeText(value) }));
+  const { appendTimeUnixUs } = await log.produce({ topic: "jobs", records });
+  const address = { ...names, offset: 1n, appendTimeUnixUs };
+  await groups.receive({ ...names, member: "m", maxRecords: 1 });
+  await topics.addPartitions({ topic: "jobs", partitions: 2, partitioning: Partitioning.CLIENT });
+  await log.produce({ topic: "jobs~1", records });
+
+  await failsWith(groups.cancelJob(names), "FIELD_INVALID");
+  await groups.cancelJob(address);
+  const { job } = await groups.getJob({ ...address, includeRecord: true, wait: HOUR });
+  assert.deepEqual([job?.state, job?.partition, job?.record?.offset], [JobState.CANCELED, 0, 1n]);
+  const { records: running } = await groups.listRunning(names);
+  assert.deepEqual(
+    running.map((one) => `${one.partition} ${one.offset} ${one.member}`),
+    ["0 0 m"],
+  );
+  const { group } = await groups.getGroup({ ...names, includePartitions: true });
+  assert.deepEqual([group?.status?.jobCounts?.running, group?.status?.jobCounts?.queued], [1n, 2n]);
 });

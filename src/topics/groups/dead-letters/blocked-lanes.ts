@@ -80,6 +80,18 @@ export class BlockedLanes {
     for (const page of this.#pages) yield* rowsOf(page);
   }
 
+  /** Returns the offset of the first letter from `from` on whose lane is behind, or Infinity. */
+  firstBlockerFrom(from: number): number {
+    let first = Number.POSITIVE_INFINITY;
+    for (const page of this.#pages) {
+      if (page.behindCount === 0) continue;
+      for (const { offset, next } of rowsOf(page)) {
+        if (next >= 0 && offset >= from) first = Math.min(first, offset);
+      }
+    }
+    return first;
+  }
+
   /** Returns the first `limit` freed lanes. */
   freed(limit: number): BlockedLane[] {
     const found: BlockedLane[] = [];

@@ -125,13 +125,18 @@ export class PackedLetters {
   }
 
   /** Retries dead letters if `again` is true, and otherwise skips them. @returns how many of the offsets were such */
-  release(offsets: readonly number[], again: boolean): number {
+  release(
+    offsets: readonly number[],
+    again: boolean,
+    onSkipped?: (offset: number) => void,
+  ): number {
     const countBefore = this.deadCount;
     this.letters.update(offsets, (letter) => {
       if (letter === undefined || letter.isRetried) return letter;
       if (again) return { ...letter, attempts: 0, isRetried: true, failure: NO_FAILURE };
       const blocked = this.blockedBy(letter);
       if (blocked !== undefined) this.lanes.set({ ...blocked, offset: -1 });
+      onSkipped?.(letter.offset);
       return undefined;
     });
     return countBefore - this.deadCount;

@@ -319,6 +319,23 @@ function withSchedules(scene: Scene) {
   });
 }
 
+/** A group with four dead letters, four running jobs, and four jobs that the dead letters block. */
+function withJobs(scene: Scene) {
+  return scene.once("jobs", async () => {
+    const names = { topic: await scene.topic(), group: "jobs" };
+    const value = new Uint8Array(30_000);
+    const records = times(12, (at) => ({ key: Uint8Array.of(at % 8), value }));
+    await scene.admin(LogService).produce({ topic: names.topic, records });
+    const groups = scene.admin(GroupService);
+    await groups.createGroup({ ...names, settings: { lease: { seconds: 3_600n } } });
+    const member = { ...names, member: "first" };
+    const { deliveryId } = await groups.receive(member);
+    const dead = { deliveryId, offsets: [0n, 1n, 2n, 3n], outcome: Outcome.SET_ASIDE };
+    await groups.settle({ ...member, settlements: [{ ...dead, reason: LONGEST_TEXT }] });
+    return names;
+  });
+}
+
 /** A group whose dead letters are the large records. */
 function withDeadLetters(scene: Scene) {
   return scene.once("dead letters", async () => {
@@ -422,6 +439,23 @@ const GROUP_ROWS = [
     topic: await withSchedules(scene),
     name: "retired",
   })),
+  ...[groups.listRunning, groups.listBlocking].map((method) =>
+    rpc(method, async (scene) => ({ ...(await withJobs(scene)), ...PAGE, includeRecords: true }), {
+      count: 21,
+    }),
+  ),
+  rpc(
+    groups.getJob,
+    async (scene) => ({ ...(await withDeadLetters(scene)), offset: 0n, includeRecord: true }),
+    { count: 21 },
+  ),
+  rpc(groups.getJob, async (scene) => ({ ...(await withJobs(scene)), offset: 8n, wait: WAIT }), {
+    variant: "that waits",
+    count: 42,
+    waits: true,
+  }),
+  rpc(groups.cancelJob, async (scene) => ({ ...(await withJobs(scene)), offset: 9n })),
+  rpc(groups.rescheduleJob, async (scene) => ({ ...(await withJobs(scene)), offset: 10n })),
   rpc(groups.cancelDelayed, async (scene) => ({
     ...(await withWaitingRecords(scene)),
     offsets: offsets(scene),

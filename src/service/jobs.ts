@@ -1,0 +1,58 @@
+/* The operations on one job. */
+import type { CancelCall, Job, JobAddress, RescheduleCall } from "../topics/jobs/job.ts";
+import type { StoredRecord, TopicJobs } from "../topics/topics.ts";
+import { wideUse } from "./access/topic-use.ts";
+import type { RequestContext } from "./context.ts";
+import { TO_SETTLE, useOfGroup } from "./groups.ts";
+import { CONSUME_WAIT_MS_MAX } from "./limits.ts";
+import type { Operation, Rule, TopicRequest } from "./operation.ts";
+import { FROM_LEADER, operation, TO_LEADER, withUse } from "./operation.ts";
+
+export { hasEnded } from "../topics/jobs/job.ts";
+
+type JobRequest = TopicRequest & JobAddress;
+
+interface GetRequest extends JobRequest {
+  readonly includesRecord: boolean;
+  readonly waitMs: number;
+}
+
+export interface JobResult extends Job {
+  readonly record?: StoredRecord | undefined;
+  readonly partition?: number | undefined;
+}
+
+function jobOperation<Request extends JobRequest>(
+  rule: Rule<Request>,
+  serve: (jobs: TopicJobs, request: Request, context: RequestContext) => Promise<JobResult>,
+): Operation<Request, JobResult> {
+  // A job that was appended while its topic had one partition keeps its address.
+  const routed: Rule<Request> = { ...rule, partitionOf: TO_SETTLE.partitionOf };
+  return operation(routed, async (node, request: Request, context): Promise<JobResult> => {
+    const topic = node.topicOf(request);
+    await topic.confirm({ caller: context });
+    return { ...(await serve(topic.jobs, request, context)), partition: topic.partition?.index };
+  });
+}
+
+export const GET_JOB = jobOperation(
+  withUse(FROM_LEADER, (request: GetRequest) =>
+    request.includesRecord ? wideUse("read the record of a job") : useOfGroup(request),
+  ),
+  async (jobs, request, context) => {
+    const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
+    const job = await jobs.get(request, waitMs, context, context.server.draining);
+    if (!request.includesRecord) return job;
+    return { ...job, record: await context.reserving(() => jobs.readRecord(job.offset)) };
+  },
+);
+
+export const CANCEL_JOB = jobOperation<TopicRequest & CancelCall>(
+  TO_LEADER,
+  (jobs, request, context) => jobs.cancel(request, context),
+);
+
+export const RESCHEDULE_JOB = jobOperation<TopicRequest & RescheduleCall>(
+  TO_LEADER,
+  (jobs, request, context) => jobs.reschedule(request, context),
+);

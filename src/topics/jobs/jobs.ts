@@ -1,0 +1,186 @@
+/*
+ * A call for one job (ADR 88).
+ *
+ * | step | file | what happens |
+ * | --- | --- | --- |
+ * | 1 | `locator.ts` | The leader reads the record to learn its lane. For a delayed job that is due, it finds the copy. |
+ * | 2 | `status.ts` | The job's state follows from the group's position, lanes and open records, and from `ledger.ts`. |
+ * | 3 | `waiters.ts` | A long poll repeats step 2 when the topic has changed. |
+ * | 4 | this file | A change is proposed: to the topic if the job is delayed, and otherwise to the group. |
+ * | 5 | `changes.ts` | Every replica applies it. If the job's state has changed meanwhile, the call begins again. |
+ */
+import { readU48 } from "../../base/bytes.ts";
+import { ProglogError } from "../../base/errors.ts";
+import { DAY_MS, printDuration } from "../../base/units.ts";
+import { sha256 } from "../../platform/sha256.ts";
+import type { Releaser } from "../delays/releaser.ts";
+import type { GroupsHandle } from "../groups/groups.ts";
+import type { LedGroups } from "../groups/led-groups.ts";
+import { IN_FLIGHT } from "../groups/open-record.ts";
+import type { GroupState } from "../groups/state.ts";
+import type { StoredRecord, TopicJobs } from "../topics.ts";
+import { listBlocking } from "./blocking.ts";
+import type { JobEffects } from "./commands.ts";
+import type { CancelCall, Job, JobAddress, JobCaller, JobState, RescheduleCall } from "./job.ts";
+import { hasEnded } from "./job.ts";
+import { type JobPlace, locate, readJobRecord } from "./locator.ts";
+import { jobAt, openJob } from "./status.ts";
+import { JobWaiters } from "./waiters.ts";
+
+/** The longest time for which a consumer group postpones a job. */
+const POSTPONED_MS_MAX = 7 * DAY_MS;
+
+const UNCHANGEABLE: readonly JobState[] = ["running", "done", "canceled", "unknown"];
+
+interface FoundJob {
+  readonly job: Job;
+  readonly place: JobPlace;
+  /** The consumer group by whose order the place has its lane. */
+  readonly state: GroupState;
+}
+
+export class JobsHandle implements TopicJobs {
+  readonly #groups: GroupsHandle;
+  readonly #led: LedGroups;
+  readonly #delays: Releaser;
+  readonly #waiters: JobWaiters;
+
+  constructor(groups: GroupsHandle, delays: Releaser) {
+    this.#groups = groups;
+    this.#led = groups.led;
+    this.#delays = delays;
+    this.#waiters = new JobWaiters(this.#led.clock);
+    this.#led.replica.onApplied = () => this.#waiters.changed();
+  }
+
+  /** Makes the waiting calls return, because the leader has changed or the topic is closed. */
+  endPolls(): void {
+    this.#waiters.wakeAll();
+  }
+
+  async get(address: JobAddress, waitMs: number, caller: JobCaller, draining: AbortSignal) {
+    const led = this.#led;
+    const endMs = led.clock.monotonicMs() + waitMs;
+    for (;;) {
+      const { job, place, state } = await this.#find(address, caller);
+      const leftMs = Math.ceil(endMs - led.clock.monotonicMs());
+      if (hasEnded(job) || leftMs <= 0) return job;
+      const now = () =>
+        led.table.get(address.group)?.state === state ? jobAt(led, state, place) : undefined;
+      const isOver = (current = now()) => current === undefined || hasEnded(current);
+      await this.#waiters.wait(isOver, leftMs, caller, draining);
+      // A job that seems done is located again, because compaction may have removed it instead.
+      if (!led.isLed) return job;
+      if (!isOver()) return now() ?? job;
+    }
+  }
+
+  async #find(address: JobAddress, caller: JobCaller): Promise<FoundJob> {
+    const led = this.#led;
+    led.levels.needQueues("inspect or change a single job");
+    for (;;) {
+      if (caller.reason !== undefined) throw caller.reason;
+      const { state } = led.group(address.group);
+      const place = await caller.reserving(() => locate(led, address, caller));
+      const job = led.group(address.group).state === state && jobAt(led, state, place);
+      if (job) return { job, place, state };
+    }
+  }
+
+  async cancel(call: CancelCall, caller: JobCaller): Promise<Job> {
+    for (;;) {
+      const found = await this.#find(call, caller);
+      const { offset, originalOffset, state } = found.job;
+      const effects = { forgetsIdAt: originalOffset ?? offset, requestHash: undefined };
+      // SkipAside and CancelDelayed leave the ID in use.
+      if (state === "canceled") await this.#delays.forgetId(effects.forgetsIdAt);
+      if (UNCHANGEABLE.includes(state)) return found.job;
+      const isChanged = await this.#change(call, found, undefined, effects);
+      if (isChanged) return { offset, originalOffset, state: "canceled" };
+    }
+  }
+
+  async reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job> {
+    const led = this.#led;
+    const { group, offset, requestId } = call;
+    const hashed = requestId ? sha256(`${group} ${offset} ${requestId}`) : undefined;
+    const effects = { forgetsIdAt: undefined, requestHash: hashed && readU48(hashed, 0) };
+    const dueMs = this.#delays.dueMsOf(call);
+    for (;;) {
+      const found = await this.#find(call, caller);
+      const { job, place, state } = found;
+      if (led.replica.state.jobRequests.has(effects.requestHash)) return job;
+      if (UNCHANGEABLE.includes(job.state)) {
+        throw led.refusal("JOB_NOT_WAITING", { group, offset: `${offset}`, state: job.state });
+      }
+      this.#checkTime(found, dueMs);
+      if (!(await this.#change(call, found, dueMs, effects))) continue;
+      // Nothing may fail after the change, so a job that was released at once is described as it was then.
+      return jobAt(led, state, place) ?? { ...job, dueTimeUs: dueMs * 1_000 };
+    }
+  }
+
+  /** @returns false if the job must be located again */
+  async #change(
+    { group, isForAllGroups }: CancelCall,
+    { place: { kind, offset, lane = 0 }, state }: FoundJob,
+    dueMs: number | undefined,
+    effects: JobEffects,
+  ): Promise<boolean> {
+    const led = this.#led;
+    // A group that replaces this one may have another order, and therefore other lanes.
+    if (!led.isCurrent(group, state)) throw led.refusal("GROUP_NOT_FOUND", { group });
+    if (kind !== "delayed")
+      return await this.#groups.changeJob(group, { offset, lane, dueMs, effects });
+    if (!isForAllGroups && [...led.table.all()].length > 1) {
+      throw led.refusal("JOB_SHARED", { group, offset: `${offset}` });
+    }
+    return await this.#delays.change(offset, dueMs, effects);
+  }
+
+  /** A job must not wait until retention removes it, nor hold back retention for longer than its producer could. */
+  #checkTime({ job, place, state }: FoundJob, dueMs: number): void {
+    const { clock, replica, topic } = this.#led;
+    const nowMs = this.#delays.dueMsOf({ delayMs: 1 });
+    if (dueMs <= Math.max(nowMs, (job.dueTimeUs ?? 0) / 1_000)) return;
+    const appendMs = Math.ceil((place.appendTimeUs ?? clock.wallUs()) / 1_000);
+    const check = (fromMs: number, maxDelayMs: number, rule: string) => {
+      const delayMs = dueMs - fromMs;
+      if (delayMs <= maxDelayMs) return;
+      throw new ProglogError(
+        "DELAY_TOO_LONG",
+        `Cannot reschedule the job at offset ${job.offset} of topic "${topic}": it must be due within ${printDuration(maxDelayMs)} ${rule}. Cancel it and append it with a delay instead`,
+        { metadata: { topic, delayMs, maxDelayMs } },
+      );
+    };
+    const { maxDelayMs, retentionAgeMs } = replica.effectiveSettings;
+    if (place.kind === "delayed") {
+      check(appendMs, maxDelayMs, "of its append, which is the topic's max_delay");
+      return;
+    }
+    check(nowMs, POSTPONED_MS_MAX, "from now");
+    if (retentionAgeMs > 0 && state.settings.holdsRetention !== 1) {
+      check(appendMs, retentionAgeMs, "of its append, after which retention removes it");
+    }
+  }
+
+  readRecord(offset: number): Promise<StoredRecord | undefined> {
+    return readJobRecord(this.#led.replica, offset);
+  }
+
+  listRunning(group: string, from: number, limit: number): readonly Job[] {
+    const { state } = this.#led.group(group);
+    return state
+      .openRecords()
+      .filter(({ offset, status }) => status === IN_FLIGHT && offset >= from)
+      .sort((left, right) => left.offset - right.offset)
+      .slice(0, limit)
+      .map((record) => openJob(this.#led, state, record));
+  }
+
+  async listBlocking(group: string, from: number, limit: number): Promise<readonly Job[]> {
+    const { state } = this.#led.group(group);
+    const counter = this.#groups.counterOf(group, state);
+    return await listBlocking(this.#led, state, counter, from, limit);
+  }
+}

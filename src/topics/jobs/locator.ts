@@ -1,0 +1,164 @@
+/* Finds the record by which consumer groups know a job. This is the only part of a job's state that needs the log. */
+import type { Abortable } from "../../base/abortable.ts";
+import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
+import { type FoundCopy, findCopy, notBeforeOf } from "../delays/copies.ts";
+import { outOfRange } from "../errors.ts";
+import type { Lane } from "../groups/lane.ts";
+import { laneReader } from "../groups/lane-reader.ts";
+import type { LedGroups } from "../groups/led-groups.ts";
+import { readRecord } from "../groups/received.ts";
+import { findKey, hashOfKey } from "../keys/hash.ts";
+import { hashOfOriginal } from "../keys/indexed-hashes.ts";
+import type { TopicReplica } from "../replica.ts";
+import { select } from "../runs.ts";
+import type { RecordRun, StoredRecord } from "../topics.ts";
+import type { JobAddress } from "./job.ts";
+
+/** The offsets that one search of the key index returns. */
+const MATCHES_MAX = 1_000;
+
+export interface JobPlace {
+  /**
+   * - delayed: it is an original that was waiting when it was found.
+   * - canceled: it is an original with a cancellation.
+   * - stored: consumer groups get the record at `offset`.
+   * - superseded: as stored, but another replica may have compacted it, and led the group past it.
+   * - missing: the record cannot be read.
+   */
+  readonly kind: "delayed" | "canceled" | "stored" | "superseded" | "missing";
+  readonly offset: number;
+  readonly originalOffset?: number | undefined;
+  /** They are absent if the record was not read. */
+  readonly lane?: Lane;
+  readonly appendTimeUs?: number | undefined;
+}
+
+/** One stored record. `copy` is set for copies, cancellations and new times. */
+interface Found {
+  readonly run: RecordRun;
+  readonly copy: (FoundCopy & { readonly isEmpty: boolean }) | undefined;
+  readonly isOriginal: boolean;
+}
+
+/** @throws OFFSET_OUT_OF_RANGE, TOPIC_REPLACED, STORE_CORRUPT, FIELD_INVALID, and the errors of `LedGroups.group` */
+export async function locate(
+  groups: LedGroups,
+  { group, offset, appendTimeUs: latestUs }: JobAddress,
+  caller: Abortable,
+): Promise<JobPlace> {
+  const { replica, topic } = groups;
+  const { state } = groups.group(group);
+  const { startOffset: firstOffset, nextOffset, delays } = replica.state;
+  if (offset >= nextOffset) throw outOfRange(topic, offset, { firstOffset, nextOffset });
+  const found = await readOne(replica, offset).catch((error: unknown) => {
+    // A corrupt job must not prevent its own cancellation.
+    const isKnown = delays.waiting.has(offset) || state.recordAt(offset) !== undefined;
+    if (!isKnown || !hasReason(error, "STORE_CORRUPT")) throw error;
+    return undefined;
+  });
+  const appendTimeUs = found?.run.appendTimesUs[0];
+  // Some clients know times only in milliseconds.
+  if (latestUs && (appendTimeUs ?? 0) >= latestUs + 1_000) throw otherRecord(topic, offset);
+  if (found?.copy?.isEmpty) throw notAJob(topic, offset, found.copy.originalOffset);
+  const { order } = state.settings;
+  if (found?.isOriginal === false) return await placeOf(replica, found, order);
+  const original = { offset, originalOffset: offset, appendTimeUs };
+  if (delays.waiting.has(offset)) return { kind: "delayed", ...original };
+  const last = state.recordAt(offset) ? undefined : await findCopyOf(replica, offset, caller);
+  if (last === undefined) return { kind: "missing", offset };
+  return last.copy?.isEmpty ? { kind: "canceled", ...original } : placeOf(replica, last, order);
+}
+
+/** Returns the record as members get it, or an original. It is undefined if it is not committed or cannot be read. */
+export async function readJobRecord(
+  { state, uncommitted }: TopicReplica,
+  offset: number,
+): Promise<StoredRecord | undefined> {
+  if (state.transactions.countCommitted(offset, offset + 1) === 0) return undefined;
+  const record = await readRecord(uncommitted, offset);
+  const copy: FoundCopy = { originalOffset: 0, start: 0 };
+  if (record === undefined || !findCopy(record.bytes, 0, record.bytes.length, copy)) return record;
+  return { ...record, bytes: record.bytes.subarray(copy.start) };
+}
+
+async function readOne({ uncommitted }: TopicReplica, offset: number): Promise<Found | undefined> {
+  const limits = { recordsMax: 1, bytesMax: KIB, endOffset: offset + 1 };
+  const run = await uncommitted.readKept(offset, limits);
+  if (run === undefined || run.count === 0 || run.offsets[0] !== offset) return undefined;
+  const [start, end] = [elementAt(run.starts, 0), elementAt(run.ends, 0)];
+  const copy: FoundCopy = { originalOffset: 0, start: 0 };
+  if (!findCopy(run.bytes, start, end, copy)) {
+    return { run, copy: undefined, isOriginal: notBeforeOf(run.bytes, start, end) !== undefined };
+  }
+  const isEmpty = copy.start === end;
+  return { run: select(run, () => copy.start), copy: { ...copy, isEmpty }, isOriginal: false };
+}
+
+/** Finds the copy or the cancellation of an original, which retention may have removed since. */
+async function findCopyOf(replica: TopicReplica, original: number, caller: Abortable) {
+  const { state, keys } = replica;
+  const { copies } = state.delays;
+  const before = copies.end;
+  const nextFrom = (offset: number) => copies.nextFrom(Math.max(offset, state.startOffset));
+  for (let from = nextFrom(original + 1); from < before; ) {
+    if (caller.reason !== undefined) throw caller.reason;
+    const query = { from, before, newestFirst: false, max: MATCHES_MAX };
+    const { offsets, resumeOffset } = await keys.find(hashOfOriginal(original), query);
+    let failure: unknown;
+    for (const offset of offsets.toReversed()) {
+      // The index lists every corrupt record, which matters only if the copy is not found.
+      const found = await readOne(replica, offset).catch((error: unknown) => {
+        failure = error;
+      });
+      if (found?.copy?.originalOffset !== original) continue;
+      if (found.copy.dueMs === undefined) return found;
+      // Only other new times precede a new time.
+      break;
+    }
+    if (failure !== undefined) throw failure;
+    from = nextFrom(resumeOffset);
+  }
+  return undefined;
+}
+
+async function placeOf(replica: TopicReplica, { run, copy }: Found, order: number) {
+  return {
+    offset: elementAt(run.offsets, 0),
+    originalOffset: copy?.originalOffset,
+    lane: laneReader(order, 1)(run, 0),
+    appendTimeUs: run.appendTimesUs[0],
+    kind: (await isSuperseded(replica, run)) ? "superseded" : "stored",
+  } satisfies JobPlace;
+}
+
+/** Whether a compaction that this replica has not finished is going to remove the first record of `run`. */
+async function isSuperseded({ state, compactor, keys }: TopicReplica, run: RecordRun) {
+  const { endOffset: before } = state.compaction;
+  const key = { start: 0, end: 0, isDeletion: false };
+  let from = Math.max(elementAt(run.offsets, 0) + 1, compactor.done.cleanOffset);
+  if (!findKey(run.bytes, elementAt(run.starts, 0), elementAt(run.ends, 0), key)) return false;
+  const hash = hashOfKey(run.bytes.subarray(key.start, key.end));
+  while (from < before && from >= state.startOffset) {
+    const found = await keys.find(hash, { from, before, newestFirst: false, max: 1 });
+    if (found.offsets.length > 0) return true;
+    from = found.resumeOffset;
+  }
+  return false;
+}
+
+function otherRecord(topic: string, offset: number): ProglogError {
+  return new ProglogError(
+    "TOPIC_REPLACED",
+    `Cannot find the job at offset ${offset} of topic "${topic}": the record there was appended later, so the topic was probably deleted and created again`,
+    { metadata: { topic } },
+  );
+}
+
+function notAJob(topic: string, offset: number, originalOffset: number): ProglogError {
+  return new ProglogError(
+    "FIELD_INVALID",
+    `Cannot use offset ${offset} of topic "${topic}": it is not a job, but stores a change of the job at offset ${originalOffset}`,
+    { metadata: { field: "offset" } },
+  );
+}

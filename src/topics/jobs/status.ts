@@ -1,0 +1,87 @@
+/* Derives the state of a job from that of its topic and its consumer group, on the leader. Nothing here reads the log. */
+import { parseFailure } from "../groups/failures.ts";
+import type { Lane } from "../groups/lane.ts";
+import type { LedGroups } from "../groups/led-groups.ts";
+import { ASIDE, awaitsRetry, IN_FLIGHT, type OpenRecord } from "../groups/open-record.ts";
+import type { GroupState } from "../groups/state.ts";
+import type { BlockingState, Job, UnknownCause } from "./job.ts";
+import type { JobPlace } from "./locator.ts";
+import { isCanceled, isUndelivered } from "./progress.ts";
+
+/** @returns undefined if the job was delayed and no longer is, so that it must be located again */
+export function jobAt(groups: LedGroups, state: GroupState, place: JobPlace): Job | undefined {
+  const { kind, offset, originalOffset } = place;
+  if (kind !== "delayed") return { ...dueJobAt(groups, state, place), originalOffset };
+  const dueMs = groups.replica.state.delays.waiting.dueMsOf(offset);
+  if (dueMs === undefined) return undefined;
+  return { offset, originalOffset, state: "delayed", dueTimeUs: dueMs * 1_000 };
+}
+
+function dueJobAt(groups: LedGroups, state: GroupState, { kind, offset, lane }: JobPlace): Job {
+  const { startOffset, transactions } = groups.replica.state;
+  const unknown = (unknownCause: UnknownCause): Job => ({ offset, state: "unknown", unknownCause });
+  if (kind === "canceled" || isCanceled(state, offset)) return { offset, state: "canceled" };
+  const isAhead = lane !== undefined && isUndelivered(state, offset, lane);
+  const record = isAhead ? undefined : state.recordAt(offset);
+  if (record !== undefined) return openJob(groups, state, record);
+  if (offset < startOffset) return unknown("removed");
+  if (transactions.aborted.has(offset)) return unknown("aborted");
+  if (transactions.countCommitted(offset, offset + 1) === 0) return unknown("open-transaction");
+  if (isAhead) return waitingJob(groups, state, offset, lane, 0);
+  const ending = state.jobs.endingAt(offset);
+  if (ending === "canceled") return { offset, state: ending };
+  if (kind !== "stored") return unknown("removed");
+  if (ending !== "done") return unknown(ending);
+  // It may be a dead letter that was discarded for lack of memory.
+  return offset < state.packed.discardedEnd ? unknown("not-recorded") : { offset, state: ending };
+}
+
+export function openJob(groups: LedGroups, state: GroupState, record: Readonly<OpenRecord>): Job {
+  const { offset, attempts, readyMs, within } = record;
+  if (record.status === IN_FLIGHT) {
+    const { member = "", endsMs = 0 } = state.leaseOf(record.deliveryId) ?? {};
+    return { offset, attempts, state: "running", member, leaseEndTimeUs: timeOf(groups, endsMs) };
+  }
+  const own = blockingStateOf(record, groups.nowMs);
+  if (own === undefined) {
+    return { ...waitingJob(groups, state, offset, within?.lane ?? 0, readyMs), attempts };
+  }
+  const dueTimeUs = own === "retrying" ? timeOf(groups, readyMs) : undefined;
+  return { offset, attempts, state: own, dueTimeUs, ...parseFailure(record.reason) };
+}
+
+/** Describes a job that waits for a member, for its lane, or for a new time that has not taken effect yet. */
+function waitingJob(
+  groups: LedGroups,
+  state: GroupState,
+  offset: number,
+  lane: Lane,
+  readyMs: number,
+): Job {
+  const { nowMs, clock } = groups;
+  const deferredUs = (state.jobs.deferred.get(offset)?.dueMs ?? 0) * 1_000;
+  const dueUs = readyMs > nowMs ? timeOf(groups, readyMs) : deferredUs;
+  const dueTimeUs = dueUs > clock.wallUs() ? dueUs : undefined;
+  const listed = state.lanes.get(lane)?.open[0];
+  // A packed lane does not know whether its dead letter has been retried.
+  const first = listed?.status === ASIDE ? state.recordAt(listed.offset) : listed;
+  const blockingState = first && blockingStateOf(first, nowMs);
+  if (first !== undefined && blockingState !== undefined) {
+    return { offset, state: "blocked", blockingOffset: first.offset, blockingState, dueTimeUs };
+  }
+  return { offset, state: dueTimeUs === undefined ? "queued" : "retrying", dueTimeUs };
+}
+
+/** Returns undefined if the record is running or queued, or waits for an earlier one. */
+export function blockingStateOf(
+  record: Readonly<OpenRecord>,
+  nowMs: number,
+): BlockingState | undefined {
+  if (record.status === ASIDE) return "dead-letter";
+  return awaitsRetry(record, nowMs) ? "retrying" : undefined;
+}
+
+/** Converts a time of the groups' clock to microseconds since 1970. A past time becomes the present. */
+function timeOf({ clock, nowMs }: LedGroups, timeMs: number): number {
+  return Math.round(clock.wallUs() + Math.max(0, timeMs - nowMs) * 1_000);
+}

@@ -1,0 +1,34 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { sharedServer } from "./support/shared-server.ts";
+
+const { run } = sharedServer();
+
+test("a job is inspected, canceled, retried and awaited", async () => {
+  await run("topic create mail");
+  await run("group create mail g --max-attempts 1");
+  await run("produce mail --key ann -m a -m b -m c");
+  await run("consume mail --group g --exec false", 1);
+  assert.match((await run("job get mail g 1")).stdout, /^blocked by +0 \(dead letter\)$/m);
+  assert.match((await run("job list mail g --blocking")).stdout, /^0 +ann +2 +dead letter/m);
+  await run("job get mail g 0 --wait", 1);
+  await run("job cancel mail g 0-1 --yes");
+  await run("job reschedule mail g 1", 4);
+  await run("job reschedule mail g 0");
+  const waiting = run("job get mail g 2 --wait");
+  assert.equal((await run("consume mail --group g")).stdout, "a\nc\n");
+  assert.match((await waiting).stdout, /^state +done$/m);
+  await run("job cancel mail g 2 --yes", 4);
+  await run("job get mail g 3", 3);
+  assert.match((await run("job get mail g 0-2-1", 3)).stderr, /appended later/);
+});
+
+test("a job of a partitioned topic needs its partition", async () => {
+  await run("queue create wide g --partitions 2");
+  await run("produce wide --partition 1 --delay 1h -m a");
+  await run("job cancel wide g 0 --yes", 2);
+  await run("job cancel wide g 1-0 --partition 0 --yes", 2);
+  assert.match((await run("job get wide g 1-0")).stdout, /^state +delayed$/m);
+});
