@@ -135,12 +135,19 @@ groups:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has stopped delivering because it has reached its limit of dead-lettered records ({{ $value }})."
           description: "List the records and their failure reasons with `proglog group aside`. Redeliver them with `proglog group retry`, or skip them with `proglog group skip`. In a partitioned topic, the limit applies to each partition. The workers have received an error, so also check that they are still running."
       - alert: ProglogGroupBehind
-        expr: proglog_group_lag_seconds > 900 or (proglog_group_oldest_open_age_seconds > 900 unless proglog_group_aside_records > 0)
+        expr: (proglog_group_lag_seconds > 900 or (proglog_group_oldest_open_age_seconds > 900 unless proglog_group_aside_records > 0)) unless proglog_group_paused_partitions > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} is {{ $value | humanizeDuration }} behind."
           description: "Run `proglog group get`. If no records are in flight, no worker is running. If one record is holding up the group, the output identifies it. Otherwise, add workers or make them faster."
+      - alert: ProglogGroupPaused
+        expr: proglog_group_lag_seconds > 900 and proglog_group_paused_partitions > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} is paused, and {{ $value | humanizeDuration }} behind."
+          description: "If the pause is no longer needed, resume the consumer group with `proglog group update`. Retention continues during a pause."
       - alert: ProglogGroupOvertaken
         expr: increase(proglog_group_overtaken_records_total[1h]) > 0
         labels: { severity: critical }

@@ -42,6 +42,7 @@ import {
   SHARE,
   SHARED_MAX,
 } from "../../src/topics/groups/shared-limits.ts";
+import { POSTPONED_MAX, SHARED_POSTPONED_MAX } from "../../src/topics/groups/state.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../src/topics/kafka-offsets.ts";
 import {
   GROUP_NAME,
@@ -154,12 +155,14 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Members of a consumer group that hold records at the same time | ${MEMBERS_MAX} |
 | Lease duration | ${time(GROUP.leaseMs.fallback)} by default, from ${range(GROUP.leaseMs, time)} (\`lease\`) |
 | Failed attempts before a record is dead-lettered | ${adjustable(GROUP.attemptsMax)} (\`max_attempts\`) |
+| Expired leases in isolation before a record is dead-lettered | ${adjustable(GROUP.expiriesMax)} (\`max_expiries\`) |
 | Automatic delay between attempts | Starts at ${time(GROUP.retryDelayMs.fallback)} by default (\`retry_delay\`), and doubles up to ${time(RETRY_DELAY_MS_MAX)} |
 | Delay that a member can request for a record | ${time(DELAY_MS_MAX)} |
 | Delay of an appended record | ${time(TOPIC.maxDelayMs.fallback)} by default (\`max_delay\`) |
 | Delayed records of a topic that are not due | ${WAITING_RECORDS_MAX} |
 | Size of a delayed record | ${bytes(COPY_OVERHEAD_BYTES)} less than that of other records |
 | Pending records (in flight or waiting for redelivery) | ${adjustable(GROUP.openMax)} (\`max_open_records\`) |
+| Further records that wait for a delay of a second or more | Ten times \`max_open_records\`. In each partition, at most ${SHARED_POSTPONED_MAX} divided by the numbers of partitions and groups, or ${POSTPONED_MAX} if that is more. |
 | Dead letters | ${adjustable(GROUP.asideMax)} (\`max_aside_records\`) |
 | Blocked keys | ${adjustable(GROUP.keysBehindMax)} (\`max_keys_behind\`) |
 | Records in a \`Receive\` response | ${calls.RECEIVE_RECORDS_DEFAULT} by default, at most ${calls.RECEIVE_RECORDS_MAX} |

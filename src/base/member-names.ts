@@ -1,6 +1,7 @@
 /*
  * The client libraries and the CLI name the members of a consumer group `HOST.PID.RANDOM`, optionally followed by `-N`, so
- * that operators can tell which process holds or has failed a record. The server gives a name no meaning.
+ * that operators can tell which process holds or has failed a record. The server uses this only to isolate the
+ * suspects of a crash.
  */
 
 /** The end of a long host name is kept, because that is where the names of containers differ. */

@@ -22,6 +22,13 @@ test("a queue is created once, however many commands create it, and is never cha
   await run("topic get never", 3);
 });
 
+test("the reports of a paused group say that it is paused", async () => {
+  await run("queue create held g --partitions 2");
+  await run("group update held g --paused on");
+  assert.match((await run("group list held")).stdout, /^g \(paused\) /m);
+  assert.equal((await run("group get held g")).stdout.match(/ a pause$/gm)?.length, 3);
+});
+
 test("a topic can be created with exactly one partition", async () => {
   await run("topic create single --partitions 1");
 });

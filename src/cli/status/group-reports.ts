@@ -58,7 +58,8 @@ export function groupTable(groups: readonly Group[]): string {
   const hasDelayed = groups.some(({ status }) => (status?.delayedRecords ?? 0n) > 0n);
   const rows = groups.map((group) => {
     const { name, status } = group;
-    const row = [status?.failed ? `${name} (failed)` : name, ...statusCells(group)];
+    const label = group.effectiveSettings?.paused ? `${name} (paused)` : name;
+    const row = [status?.failed ? `${name} (failed)` : label, ...statusCells(group)];
     return hasDelayed ? [...row, status?.delayedRecords] : row;
   });
   return table(["GROUP", ...STATUS_COLUMNS, ...(hasDelayed ? ["DELAYED"] : [])], rows);
@@ -93,7 +94,7 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
   const oldest = [...(hasOffsets ? [`offset ${status.oldestOpenOffset}`] : []), ...appended];
   const bound = group.incomplete ? AT_LEAST : "";
   const count = (records: number | bigint) => `${bound}${countRecords(records)}`;
-  const holdUp = holdUpOf(status);
+  const holdUp = holdUpOf(status, group.effectiveSettings?.paused);
   const blocked =
     blockedRecords === undefined ? "unknown" : `${countRecords(blockedRecords)} of the lag`;
   return [
@@ -113,9 +114,10 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
   ];
 }
 
-function holdUpOf(status: GroupStatus): string {
+function holdUpOf(status: GroupStatus, isPaused = false): string {
   const { blockingOffset, failed, heldBackRecords, moving, reachedLimit } = status;
   if (failed) return FAILURE;
+  if (isPaused) return "a pause";
   if (heldBackRecords > 0n && !moving && reachedLimit === ReachedLimit.UNSPECIFIED)
     return `an open transaction, which holds back ${countRecords(heldBackRecords)}`;
   const reached = LIMITS[reachedLimit] ?? String(reachedLimit);
@@ -123,10 +125,11 @@ function holdUpOf(status: GroupStatus): string {
   return blockingOffset === undefined ? limit : `${limit}, because of offset ${blockingOffset}`;
 }
 
-function partitionTable({ partitions }: Group): string {
-  const rows = partitions.map(({ partition, status, missing }): Cell[] => {
+function partitionTable({ partitions, effectiveSettings }: Group): string {
+  const rows = partitions.map(({ partition, status, missing, settingsDiffer }): Cell[] => {
+    const isPaused = effectiveSettings?.paused && !settingsDiffer;
     if (status !== undefined)
-      return [partition, status.position, ...statusCells({ status }), holdUpOf(status)];
+      return [partition, status.position, ...statusCells({ status }), holdUpOf(status, isPaused)];
     return [
       partition,
       ...Array<Cell>(STATUS_COLUMNS.length + 2).fill(missing ? "missing" : "unknown"),

@@ -515,6 +515,10 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
     "Partitions in which the consumer group has reached its maximum number of dead letters or the memory for them, and delivers no records.",
     ({ isStopped }) => Number(isStopped),
   ),
+  proglog_group_paused_partitions: gauge(
+    "Partitions in which the consumer group is paused.",
+    ({ state }) => state.settings.paused,
+  ),
   proglog_group_oldest_open_age_seconds: largest(
     "Age of the oldest record that the consumer group has neither completed nor skipped, as of the previous scrape. 0 if all records are done.",
     ({ ages }) => ages?.oldestOpen,

@@ -163,11 +163,10 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
   lease?: Duration | undefined;
 
   /**
-   * Number of failed attempts, including expired leases, after which a record is
-   * dead-lettered: 1 to 10,000 (100 below feature level 14). The default is 5. The last
-   * attempt is delivered on its own, so that a record is never dead-lettered because of
-   * another record. If the previous attempt's lease expired, the last attempt also waits until
-   * no member holds another such record.
+   * Number of failed attempts after which a record is dead-lettered: 1 to 10,000 (100 below
+   * feature level 14). The default is 5. The last attempt is delivered on its own, so that a
+   * record is never dead-lettered because of another record. An expired lease counts as an
+   * attempt. From feature level 18 it does not use the last of several: see `max_expiries`.
    *
    * @generated from field: optional uint32 max_attempts = 3;
    */
@@ -175,7 +174,8 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * Delay after the first failed attempt, if the member does not specify one: 0 to 10 min.
-   * It doubles with each attempt, up to 10 min. The default is 1 s.
+   * It doubles with each attempt, up to 10 min. The default is 1 s. From feature level 18,
+   * jitter adds up to a quarter.
    *
    * @generated from field: google.protobuf.Duration retry_delay = 4;
    */
@@ -186,7 +186,8 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
    * 1 to 10,000. The default is 1,000. At the limit, no new records are delivered. From
    * feature level 7, records queued behind dead letters use less than a quarter of the
    * limit; beyond that, their keys are tracked as blocked keys instead, as far as
-   * `max_keys_behind` allows.
+   * `max_keys_behind` allows. From feature level 18, a limited number of records with a retry
+   * delay of 1 s or more count against neither limit.
    *
    * @generated from field: optional uint32 max_open_records = 5;
    */
@@ -1491,7 +1492,8 @@ export type Settlement = Message<"proglog.v1.Settlement"> & {
 
   /**
    * For FAILED and SET_ASIDE: a human-readable explanation. Any length is accepted, but
-   * only the first 1,000 bytes are stored, or 200 below feature level 14.
+   * only the first 1,000 bytes are stored, or 200 below feature level 14. From feature level
+   * 18, it is also stored for RELEASED with a delay.
    *
    * @generated from field: string reason = 5;
    */
@@ -3667,7 +3669,7 @@ export const Outcome = {
    * Returns the record unprocessed. It is redelivered after `delay`, and the delivery does
    * not count as an attempt. Later records of its key wait for it. From feature level 9,
    * records with a delay of 1 s or more do not count against `max_open_records`, up to ten
-   * times that limit and at most 10,000.
+   * times that limit and at most 10,000 (up to 50,000 from feature level 18).
    *
    * @generated from enum value: OUTCOME_RELEASED = 2;
    */

@@ -53,6 +53,10 @@ tests:
         values: 0+60x180
       - series: 'proglog_group_overtaken_records_total{instance="a", topic="t", group="g"}'
         values: 0+1x180
+      - series: 'proglog_group_paused_partitions{instance="a", topic="t", group="paused"}'
+        values: 1x180
+      - series: 'proglog_group_lag_seconds{instance="a", topic="t", group="paused"}'
+        values: 0+60x180
       - series: 'proglog_group_aside_records{instance="a", topic="t", group="one worker hangs"}'
         values: 0x180
       - series: 'proglog_group_lag_seconds{instance="a", topic="t", group="one worker hangs"}'
@@ -138,6 +142,8 @@ tests:
           - labels: '{alertname="ProglogGroupBehind"}'
             value: 2
           - labels: '{alertname="ProglogGroupOvertaken"}'
+            value: 1
+          - labels: '{alertname="ProglogGroupPaused"}'
             value: 1
           - labels: '{alertname="ProglogGroupSetsAside"}'
             value: 2
