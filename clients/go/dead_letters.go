@@ -37,7 +37,8 @@ func (g *Group) deadLetters(ctx context.Context, hasRecords bool) iter.Seq2[Dead
 	return pagesOf(deadLetterInfo, func(token string) ([]*pb.AsideRecord, string, *Error) {
 		var response pb.ListAsideResponse
 		request := &pb.ListAsideRequest{
-			Topic: g.topic.name, Group: g.name, PageToken: token, IncludeRecords: hasRecords, IncludePartitions: true,
+			Topic: g.topic.name, Group: g.name, PageToken: token, PageSize: 1_000,
+			IncludeRecords: hasRecords, IncludePartitions: true,
 		}
 		err := g.topic.client.admin(ctx, g.check(), newCall("GroupService/ListAside", request, &response))
 		return response.Records, response.NextPageToken, err
@@ -87,7 +88,8 @@ func (g *Group) SkipAllDeadLetters(ctx context.Context) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		letters = append(letters, letter)
+		// There can be millions, so their reasons are not kept.
+		letters = append(letters, DeadLetterInfo{Partition: letter.Partition, Offset: letter.Offset})
 	}
 	return g.SkipDeadLetters(ctx, letters...)
 }

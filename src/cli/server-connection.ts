@@ -382,10 +382,15 @@ export function serverConnection(
       itemsOf("topics", (page) => topics.listTopics({ namePrefix, ...page })),
     listGroups: (topic: string) =>
       itemsOf("groups", (page) => groups.listGroups({ topic, includePartitions: true, ...page })),
+    /** Keeps only where the dead letters are, because there can be millions. */
     listAside: (topic: string, group: string) =>
-      itemsOf("records", (page) =>
-        groups.listAside({ topic, group, includePartitions: true, ...page }),
-      ),
+      itemsOf("records", async (page) => {
+        const listed = await groups.listAside({ topic, group, includePartitions: true, ...page });
+        return {
+          ...listed,
+          records: listed.records.map(({ offset, partition }) => ({ offset, partition })),
+        };
+      }),
     listTokens: () => itemsOf("tokens", access.listTokens),
     listAccess: () => itemsOf("names", access.listAccess),
     /** @param isDetailed each server is asked how it is */

@@ -232,6 +232,9 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
   };
 }
 
+/** The most offsets that a request may have. */
+const OFFSETS_MAX = 10_000;
+
 function jobMethods(
   calls: AdminCalls,
 ): Methods<"DeadLetters" | "Delayed" | "Retrying" | "retryNow"> {
@@ -244,8 +247,14 @@ function jobMethods(
     which: readonly DeadLetterRef[],
   ) => {
     let count = 0;
-    for (const [topic, offsets] of offsetsByPartition(names.topic, which))
-      count += await settle(method, { ...names, topic, offsets });
+    for (const [topic, offsets] of offsetsByPartition(names.topic, which)) {
+      for (let at = 0; at < offsets.length; at += OFFSETS_MAX)
+        count += await settle(method, {
+          ...names,
+          topic,
+          offsets: offsets.slice(at, at + OFFSETS_MAX),
+        });
+    }
     return count;
   };
   const list = async (
@@ -287,6 +296,7 @@ function jobMethods(
         "GroupService/ListAside",
         { ...names, ...ALL_PARTITIONS },
         "records",
+        ({ offset, partition }) => ({ offset, partition }),
       );
       const letters = listed.map(({ offset, partition }) => ({
         offset: countOf(offset),

@@ -58,18 +58,21 @@ function listing<Request extends ListRequest, Listed extends Item>(
     const partition = topic.partition?.index;
     const last = parseRecordPageKey(after);
     const from = (last.partition ?? partition) === partition ? last.offset + 1 : 0;
-    const found = [...(await list(topic, request, from))];
     const read = async (): Promise<RecordPage<Listed>> => {
+      // A request that waits for memory must not hold a page of reasons.
+      const found = [...(await list(topic, request, from))];
       let bytesLeft = context.responseBytesMax(RECORD_PAGE_BYTES);
       for (const [at, item] of found.slice(0, limit - 1).entries()) {
         const record = includesRecords ? await topic[source].readRecord(item.offset) : undefined;
         bytesLeft -= (record?.bytes.length ?? 0) + (item.reason?.length ?? 0);
-        if (bytesLeft < 0 && at > 0) return { found, limit: at + 1, partition };
+        if (bytesLeft < 0 && at > 0)
+          return { found: found.slice(0, at + 1), limit: at + 1, partition };
         found[at] = { ...item, record };
       }
       return { found, limit, partition };
     };
-    if (!includesRecords || found.length === 0) return await read();
+    if (!includesRecords || (await list(topic, { ...request, limit: 1 }, from)).length === 0)
+      return await read();
     const reads = readsOfRequest.get(context) ?? new Serial();
     readsOfRequest.set(context, reads);
     return await reads.run(() => context.reserving(read));

@@ -29,6 +29,7 @@ import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, InterruptedError } from "../errors.ts";
 import { columns, plural, printSizeRoughly } from "../results.ts";
 import { readTls, SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
+import { examineDeadLetters } from "../status/dead-letter-checks.ts";
 import { type Diagnosis, fine, problem, warning } from "../status/diagnosis.ts";
 import { measureSyncs, percentile, printMs, readDisk } from "../status/disk.ts";
 import { examinePartitions } from "../status/partition-checks.ts";
@@ -367,6 +368,8 @@ async function* examineServers(
   yield* examineArchive(status);
   if (status.missingTopics.length > 0) yield describeMissingTopics(status.missingTopics);
   if (status.partitions > status.topics) yield* examinePartitions(connection);
+  // Calls would wait for topics without a leader, which have been reported.
+  if (status.topicsLeaderless === 0) yield* await examineDeadLetters(connection);
   yield examineVersions(servers, status.featureLevel);
   const signs = new Map<string, Sign>();
   const waiting = servers.values();

@@ -475,6 +475,9 @@ async function resolvePlace(server: ServerConnection, topic: string, place: Star
   }
 }
 
+/** The most offsets that a request may have. */
+const SKIPPED_AT_ONCE = 10_000;
+
 async function skip(
   server: ServerConnection,
   topic: string,
@@ -484,8 +487,10 @@ async function skip(
   let count = 0;
   for (const [partition, own] of Map.groupBy(letters, (letter) => letter.partition)) {
     const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);
-    const offsets = own.map(({ offset }) => offset);
-    count += (await server.groups.skipAside({ topic: name, group, offsets })).count;
+    for (let at = 0; at < own.length; at += SKIPPED_AT_ONCE) {
+      const offsets = own.slice(at, at + SKIPPED_AT_ONCE).map(({ offset }) => offset);
+      count += (await server.groups.skipAside({ topic: name, group, offsets })).count;
+    }
   }
   return count;
 }

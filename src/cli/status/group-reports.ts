@@ -88,6 +88,7 @@ export function describeGroup(group: Group): string {
 
 function describeStatus(group: Group, status: GroupStatus): (readonly [string, Cell])[] {
   const { activeMembers, blockedRecords, delayedRecords: delayed } = status;
+  const discarded = status.discardedAsideRecords;
   const oldestUs = status.oldestOpenTimeUnixUs;
   const appended = oldestUs === undefined ? [] : [`appended ${printTime(Number(oldestUs))}`];
   const hasOffsets = group.partitions.length === 0;
@@ -108,6 +109,9 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
     ["in flight", `${count(status.inFlightRecords)} of ${bound}${plural(activeMembers, "member")}`],
     ["waiting", count(status.waitingRecords)],
     ["set aside", count(status.asideRecords)],
+    ...(discarded > 0n
+      ? [["discarded", `${count(discarded)} set aside, for lack of memory`] as const]
+      : []),
     ["keys behind", bound === "" ? status.keysBehind : `${bound}${status.keysBehind}`],
     ["overtaken", `${count(status.overtakenRecords)} removed by retention`],
     ["held up by", holdUp === NOTHING && group.incomplete ? "unknown" : holdUp],

@@ -117,7 +117,7 @@ function printSecond(timeUs: bigint | undefined): Cell {
   return timeUs === undefined ? undefined : printTime(Number(timeUs)).replace(/\.\d+Z$/, "Z");
 }
 
-function preview(bytes: Uint8Array | undefined): Cell {
+export function preview(bytes: Uint8Array | undefined): Cell {
   if (bytes === undefined) return "(unreadable)";
   const text = new TextDecoder().decode(visibleBytes(bytes).subarray(0, 4 * PREVIEW_LENGTH_MAX));
   if (text.length <= PREVIEW_LENGTH_MAX) return text || undefined;

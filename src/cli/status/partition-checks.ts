@@ -12,11 +12,7 @@ const CHECK = "partitions";
 
 /** For `doctor`: finds the changes to partitioned topics that have not reached all of their partitions. */
 export async function* examinePartitions(server: ServerConnection): AsyncGenerator<Diagnosis> {
-  const topics = await server.listTopics().catch((thrown: unknown) => {
-    // A caller that only monitors the cluster sees no topics.
-    if (failureOf(thrown).reason === "ACCESS_DENIED") return [];
-    throw thrown;
-  });
+  const topics = await listVisibleTopics(server);
   const partitioned = topics.filter(({ settings }) => (settings?.partitions ?? 1) > 1);
   let isFine = true;
   for (const { name } of partitioned) {
@@ -28,6 +24,14 @@ export async function* examinePartitions(server: ServerConnection): AsyncGenerat
   if (!isFine || partitioned.length === 0) return;
   const what = `the same settings and groups in all partitions of ${plural(partitioned.length, "partitioned topic")}`;
   yield fine(CHECK, what);
+}
+
+export function listVisibleTopics(server: ServerConnection) {
+  return server.listTopics().catch((thrown: unknown) => {
+    // A caller that only monitors the cluster sees no topics.
+    if (failureOf(thrown).reason === "ACCESS_DENIED") return [];
+    throw thrown;
+  });
 }
 
 async function* examineTopic(server: ServerConnection, topic: string): AsyncGenerator<Diagnosis> {

@@ -46,12 +46,17 @@ export class AdminCalls {
   }
 
   /** Collects the items in `field` of all pages. @throws {LogError} */
-  async list(method: string, request: object, field: string): Promise<Json[]> {
+  async list(
+    method: string,
+    request: object,
+    field: string,
+    keep = (item: Json) => item,
+  ): Promise<Json[]> {
     const items: Json[] = [];
     let pageToken: unknown;
     do {
       const page = await this.repeatable(method, { ...request, pageSize: PAGE_SIZE, pageToken });
-      items.push(...((page[field] ?? []) as Json[]));
+      items.push(...((page[field] ?? []) as Json[]).map(keep));
       pageToken = page["nextPageToken"];
     } while (pageToken);
     return items;

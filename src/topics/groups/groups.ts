@@ -3,6 +3,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
+import { Serial } from "../../base/serial.ts";
 import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
 import { toOffset } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
@@ -53,8 +54,8 @@ import { Ticker } from "./ticker.ts";
 
 const NOTHING_LOST: SettleResult = { lost: [], lostCount: 0, leaseEndsAfterMs: undefined };
 
-/** The dead letters of one command, when all are retried. Feature levels below 18 have no more than these. */
-const RETRIED_AT_ONCE = 20_000;
+/** The dead letters of one command, when all are retried. */
+const RETRIED_AT_ONCE = 10_000;
 
 function toLogged(settlement: Settlement, levels: TopicLevels): Settlement {
   const { outcome, delayMs = 0, reason } = settlement;
@@ -106,6 +107,8 @@ export class GroupsHandle implements TopicGroups {
   readonly #dispatchers = new Map<string, Dispatcher>();
   readonly #counters = new WeakMap<GroupState, PassedCounter>();
   readonly #ticker: Ticker;
+  /** Calls that retry all dead letters take turns, so that they do not list the same ones. */
+  readonly #retries = new Serial();
   readonly #reporter: DeadLetterReporter;
   readonly #topicsBefore: number;
   readonly #idBase: number;
@@ -513,9 +516,13 @@ export class GroupsHandle implements TopicGroups {
   async retryAside(group: string, offsets: readonly number[], includesRetrying = false) {
     const kind = includesRetrying ? "retry-failed" : "retry-aside";
     if (offsets.length > 0) return await this.#release(kind, group, offsets);
+    return await this.#retries.run(() => this.#retryAll(kind, group));
+  }
+
+  async #retryAll(kind: "retry-aside" | "retry-failed", group: string): Promise<number> {
     const { state } = this.#led.group(group);
     const { position } = state;
-    let retrying = includesRetrying ? this.#retrying(state).map(({ offset }) => offset) : [];
+    let retrying = kind === "retry-failed" ? this.#retrying(state).map(({ offset }) => offset) : [];
     let count = 0;
     // The offsets only rise, so a record that fails again meanwhile is not retried twice.
     for (let from = 0; ; retrying = []) {

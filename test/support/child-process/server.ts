@@ -50,19 +50,19 @@ export class ServerProcess {
     dataDir: string,
     options: {
       readonly flags?: readonly string[];
+      /** Limits the resources of the process. */
+      readonly cap?: { wrap(command: readonly string[]): string[] };
       readonly cwd?: string;
       readonly env?: Readonly<Record<string, string>>;
     } = {},
   ): Promise<ServerProcess> {
-    const child = spawn(
-      EXECUTABLE,
-      ["serve", "--listen", "127.0.0.1:0", "--data-dir", dataDir, ...(options.flags ?? [])],
-      {
-        stdio: ["ignore", "ignore", "pipe"],
-        ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
-        env: { ...process.env, ...options.env },
-      },
-    );
+    const command = [EXECUTABLE, "serve", "--listen", "127.0.0.1:0", "--data-dir", dataDir];
+    const [program = "", ...args] = options.cap?.wrap(command) ?? command;
+    const child = spawn(program, [...args, ...(options.flags ?? [])], {
+      stdio: ["ignore", "ignore", "pipe"],
+      ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
+      env: { ...process.env, ...options.env },
+    });
     const ended = new Promise<number>((done) => {
       child.once("exit", (code, signal) => done(code ?? (signal === "SIGKILL" ? 137 : 143)));
     });

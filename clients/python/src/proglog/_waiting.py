@@ -6,7 +6,7 @@ import functools
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Literal, Protocol, TypeAlias
+from typing import Any, Generic, Literal, NamedTuple, Protocol, TypeAlias
 
 from ._arguments import COUNT_MAX, from_micros, to_count, to_partition
 from ._gen import group_service_pb2 as pb
@@ -64,6 +64,11 @@ class Place(Protocol):
     def offset(self) -> int: ...
     @property
     def partition(self) -> int: ...
+
+
+class _Place(NamedTuple):
+    offset: int
+    partition: int
 
 
 Letters: TypeAlias = Iterable[DeadLetter] | Literal["all"]
@@ -156,7 +161,9 @@ class Waiting:
                 page = await self._call(method, name, fields, is_repeatable=True)
                 for one in page.records:
                     one.partition = one.partition or partition or 0
-                    entries.append(one)
+                    # Millions of dead letters can be skipped, so their reasons are not kept.
+                    is_whole = fields["include_records"]
+                    entries.append(one if is_whole else _Place(one.offset, one.partition))
                 if not page.next_page_token:
                     break
                 fields["page_token"] = page.next_page_token

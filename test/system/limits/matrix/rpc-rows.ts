@@ -351,6 +351,31 @@ function withDeadLetters(scene: Scene) {
   });
 }
 
+/** More than a page of packed dead letters, whose long reasons take little memory until they are listed. */
+function withPackedLetters(scene: Scene, name: string) {
+  return scene.once(name, async () => {
+    const groups = scene.admin(GroupService);
+    const member = { ...(await groupOf(scene, await scene.topic())), member: "first" };
+    const { topic, group } = member;
+    for (let batch = 0; batch < 30; batch += 1) {
+      const records = times(100, (at) => ({ key: Uint8Array.of(batch, at) }));
+      await scene.admin(LogService).produce({ topic, records });
+      const { deliveryId, records: received } = await groups.receive(member);
+      const settlements = received.map(({ record }) => {
+        const offsets = [record?.offset ?? 0n];
+        return {
+          deliveryId,
+          offsets,
+          outcome: Outcome.SET_ASIDE,
+          reason: `${offsets}`.padEnd(1_000, "x"),
+        };
+      });
+      await groups.settle({ ...member, settlements });
+    }
+    return { topic, group };
+  });
+}
+
 /** The most settlements, with the most offsets. They concern no delivery, so they can be repeated. */
 function settlements({ scale }: Scene) {
   const count = scale.listItems;
@@ -460,6 +485,18 @@ const GROUP_ROWS = [
     ...(await withWaitingRecords(scene)),
     offsets: offsets(scene),
   })),
+  rpc(
+    groups.listAside,
+    async (scene) => ({
+      ...(await withPackedLetters(scene, "listed letters")),
+      ...PAGE,
+      includeRecords: true,
+    }),
+    { variant: "of packed dead letters", count: 21 },
+  ),
+  rpc(groups.retryAside, (scene) => withPackedLetters(scene, "retried letters"), {
+    variant: "of all packed dead letters",
+  }),
   ...[groups.retryAside, groups.skipAside].map((method) =>
     rpc(method, async (scene) => ({ ...(await withDeadLetters(scene)), offsets: offsets(scene) })),
   ),

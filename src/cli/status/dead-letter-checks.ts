@@ -1,0 +1,108 @@
+import { forEachOf } from "../../base/for-each.ts";
+import { partitionName } from "../../base/partitions.ts";
+import type { AsideRecord, Group } from "../../gen/proglog/v1/group_service_pb.ts";
+import { failureOf } from "../client/failure.ts";
+import { listGroups } from "../partitions.ts";
+import { countRecords, plural } from "../results.ts";
+import type { ServerConnection } from "../server-connection.ts";
+import { type Diagnosis, warning } from "./diagnosis.ts";
+import { preview } from "./job-reports.ts";
+import { listVisibleTopics } from "./partition-checks.ts";
+
+const CHECK = "dead letters";
+const ASKED_AT_ONCE = 16;
+/** An example is chosen among this many dead letters. */
+const PAGE_SIZE = 100;
+
+/** For `doctor`: finds the dead letters that need an operator. It reads keys with the caller's own permissions. */
+export async function examineDeadLetters(server: ServerConnection): Promise<Diagnosis[]> {
+  const found: Diagnosis[] = [];
+  const topics = await listVisibleTopics(server);
+  const examine = async (topic: (typeof topics)[number]) => {
+    const { retentionAge, retentionBytes } = topic.effectiveSettings ?? topic.settings ?? {};
+    const hasRetention = Boolean(retentionAge?.seconds || retentionBytes);
+    try {
+      for (const group of await listGroups(server, topic.name)) {
+        found.push(...(await examineGroup(server, group, hasRetention)));
+      }
+    } catch (thrown) {
+      const { reason } = failureOf(thrown);
+      // After another error, such as a timeout, each further topic could take as long.
+      if (reason !== "TOPIC_NOT_FOUND" && reason !== "ACCESS_DENIED") throw thrown;
+    }
+  };
+  await forEachOf(topics, ASKED_AT_ONCE, examine).catch((thrown: unknown) => {
+    const what = `some topics were not checked: ${failureOf(thrown).message}`;
+    found.push(warning(CHECK, what, "Run doctor again when all topics are available."));
+  });
+  return found.sort((left, right) => left.what.localeCompare(right.what));
+}
+
+async function examineGroup(
+  server: ServerConnection,
+  group: Group,
+  hasRetention: boolean,
+): Promise<Diagnosis[]> {
+  const { topic, name, status, effectiveSettings } = group;
+  if (status === undefined) return [];
+  const subject = `consumer group ${name} of topic ${topic}`;
+  const list = `proglog group dead-letters ${topic} ${name}`;
+  const resolve = `List the dead letters with ${list}, and retry or skip them.`;
+  const found: Diagnosis[] = [];
+  const { asideRecords, blockingAsideRecords, discardedAsideRecords, blockedRecords } = status;
+  if (blockingAsideRecords) {
+    const partition = group.partitions.find((one) => one.status?.blockingAsideRecords)?.partition;
+    const letter = await findBlocking(server, group, partition);
+    const key = preview(letter?.record?.record?.key);
+    const example = letter?.record && key !== undefined ? `, such as "${key}"` : "";
+    const waiting = blockedRecords
+      ? `; ${countRecords(blockedRecords)} of the group cannot be delivered yet`
+      : "";
+    const place = `${partition === undefined ? "" : ` --partition ${partition}`} --offsets ${letter?.offset}`;
+    const remedy =
+      letter === undefined
+        ? resolve
+        : `Run proglog group retry ${topic} ${name}${place}, or group skip. To see all, run ${list}.`;
+    found.push(
+      warning(
+        CHECK,
+        `${subject} has ${plural(blockingAsideRecords, "key")} blocked by dead letters${example}${waiting}`,
+        `${remedy} To let keys continue out of order, run proglog group update ${topic} ${name} --continue-past-aside on.`,
+      ),
+    );
+  }
+  if (asideRecords > 0 && hasRetention && effectiveSettings?.holdsRetention) {
+    found.push(
+      warning(
+        CHECK,
+        `${subject} holds back retention with ${plural(asideRecords, "dead letter")}`,
+        resolve,
+      ),
+    );
+  }
+  if (asideRecords > 0 && discardedAsideRecords > 0n) {
+    const what = `${subject} has discarded ${plural(discardedAsideRecords, "dead letter")} for lack of memory`;
+    found.push(warning(CHECK, what, `${resolve} To keep more, raise --memory-limit.`));
+  }
+  return found;
+}
+
+async function findBlocking(
+  server: ServerConnection,
+  { topic: whole, name: group }: Group,
+  partition: number | undefined,
+): Promise<AsideRecord | undefined> {
+  const topic = partition === undefined ? whole : partitionName(whole, partition);
+  try {
+    const { records } = await server.groups.listAside({
+      topic,
+      group,
+      pageSize: PAGE_SIZE,
+      includeRecords: true,
+    });
+    return records.find(({ blocksKey }) => blocksKey);
+  } catch {
+    // The finding stands without an example, which the caller may not be allowed to read.
+    return undefined;
+  }
+}
