@@ -126,14 +126,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has {{ $value }} dead-lettered records."
-          description: "List the records and their failure reasons with `proglog group aside`. Then redeliver them with `proglog group retry`, or skip them with `proglog group skip`."
+          description: "List the records and their failure reasons with `proglog group aside`. Then redeliver them with `proglog group retry`, or skip them with `proglog group skip`. `proglog doctor` says whether they block keys."
       - alert: ProglogGroupStopped
         expr: proglog_group_aside_records >= proglog_group_aside_records_max or (proglog_group_aside_records and proglog_group_stopped_partitions > 0)
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has stopped delivering because it has reached its limit of dead-lettered records ({{ $value }})."
-          description: "List the records and their failure reasons with `proglog group aside`. Redeliver them with `proglog group retry`, or skip them with `proglog group skip`. In a partitioned topic, the limit applies to each partition. The workers have received an error, so also check that they are still running."
+          description: "List the records and their failure reasons with `proglog group aside`. Redeliver them with `proglog group retry`, or skip them with `proglog group skip`. In a partitioned topic, the limit applies to each partition. Workers older than 0.14.0 have exited, so restart those."
+      - alert: ProglogGroupDiscards
+        expr: increase(proglog_group_discarded_aside_records_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has discarded its oldest dead letters for lack of memory."
+          description: "Find out why so many records fail with `proglog group aside`, and retry or skip them. To keep more, raise `--memory-limit`."
       - alert: ProglogGroupBehind
         expr: (proglog_group_lag_seconds > 900 or (proglog_group_oldest_open_age_seconds > 900 unless proglog_group_aside_records > 0)) unless proglog_group_paused_partitions > 0
         for: 5m

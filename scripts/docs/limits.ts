@@ -163,20 +163,20 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Size of a delayed record | ${bytes(COPY_OVERHEAD_BYTES)} less than that of other records |
 | Pending records (in flight or waiting for redelivery) | ${adjustable(GROUP.openMax)} (\`max_open_records\`) |
 | Further records that wait for a delay of a second or more | Ten times \`max_open_records\`. In each partition, at most ${SHARED_POSTPONED_MAX} divided by the numbers of partitions and groups, or ${POSTPONED_MAX} if that is more. |
-| Dead letters | ${adjustable(GROUP.asideMax)} (\`max_aside_records\`) |
+| Dead letters | As many as [fit into memory](../operations/memory.md#dead-letters), unless \`max_aside_records\` is set |
 | Blocked keys | ${adjustable(GROUP.keysBehindMax)} (\`max_keys_behind\`) |
 | Records in a \`Receive\` response | ${calls.RECEIVE_RECORDS_DEFAULT} by default, at most ${calls.RECEIVE_RECORDS_MAX} |
 | Offsets that one request can acknowledge, retry or skip | ${calls.SETTLED_OFFSETS_MAX} |
 | Stored failure reason | The first ${bytes(REASON_BYTES_MAX)}. The groups of a topic have equal shares of ${count(REASONS_LENGTH_MAX)} characters. Beyond its share, a group stores ${bytes(SHORT_REASON_BYTES_MAX)} of each reason, and beyond its share of ${count(SHORT_REASONS_LENGTH_MAX)} only for dead letters. |
 
 The consumer groups of a topic share further limits if there are more than ${RESERVED_MAX.groups} of them, or if their \`max_aside_records\`
-total more than ${RESERVED_MAX.max_aside_records} or their \`max_keys_behind\` more than ${RESERVED_MAX.max_keys_behind}. These limits apply to what the groups actually
+(counted as 1,000 if not set) total more than ${RESERVED_MAX.max_aside_records} or their \`max_keys_behind\` more than ${RESERVED_MAX.max_keys_behind}. These limits apply to what the groups actually
 hold. While one is reached, the limits of every group are lowered, so the groups that hold the most stop and the others
 continue. \`proglog group get\` shows the limits in effect.
 
 | All groups together hold | Limits of each group meanwhile |
 | --- | --- |
-| ${SHARED_MAX.records} pending records and dead letters | ${SHARE.openMax} pending records and ${SHARE.asideMax} dead letters |
+| ${SHARED_MAX.records} pending records and recent dead letters | ${SHARE.openMax} pending records |
 | ${SHARED_MAX.keysBehind} keys with blocked records | ${SHARE.keysBehindMax} such keys |
 | ${SHARED_MAX.members} remembered members | From ${SHARE.members} members on, a new member replaces the one that has been idle for longest |
 

@@ -230,7 +230,7 @@ const TABLE = {
   },
   GROUP_ASIDE_FULL: {
     code: "failed_precondition",
-    when: "The consumer group has reached its limit of dead letters (records set aside) and has stopped delivering. Acknowledgements in the same call were still applied.",
+    when: "The consumer group has reached its limit of dead letters (records set aside), or the memory for them, and has stopped delivering. Acknowledgements in the same call were still applied.",
     fix: "Find out why the records fail, starting with the one at `offset`. Then retry or skip the dead letters, or raise `max_aside_records`.",
     metadata: ["topic", "group", "asideCount", "offset"],
   },

@@ -169,6 +169,8 @@ interface Section<T> {
   readonly isUsed: (value: NonNullable<T>) => boolean;
   /** The section grows with the use of the topic. */
   readonly isLarge?: true;
+  /** The decoded value does not refer to the section's bytes, so they need not be copied. */
+  readonly keepsNoView?: true;
   /** A backup omits the section, and a restored topic has its own. */
   readonly isOmittedFromBackups?: true;
   /** Replaces the codec's `write` in a backup. */
@@ -195,6 +197,7 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   groups: {
     tag: 3,
     codec: codecOf(GroupTable),
+    keepsNoView: true,
     writeBackup: (writer, table) => table.encode(writer, true),
     isUsed: (table) => !table.isUnused,
     isLarge: true,
@@ -268,7 +271,8 @@ const HAS_APPEND_TIME = 1;
 const HAS_FENCING_TOKEN = 2;
 
 const TIME_RESETS = listOf(INTEGER);
-const ENCODED_SECTION = struct({ tag: INTEGER, bytes: BYTES });
+const VIEW: Codec<Uint8Array> = { ...BYTES, read: (reader) => reader.sized() };
+const ENCODED_SECTION = struct({ tag: INTEGER, bytes: VIEW });
 const ENCODED_SECTIONS = listOf(ENCODED_SECTION);
 
 interface EncodedSection {
@@ -358,8 +362,8 @@ function decodeSection<Name extends SectionName>(
   name: Name,
   bytes: Uint8Array,
 ): void {
-  const { tag, codec } = SECTIONS[name];
-  const reader = new ByteReader(bytes);
+  const { tag, codec, keepsNoView } = SECTIONS[name];
+  const reader = new ByteReader(keepsNoView ? bytes : new Uint8Array(bytes));
   data[name] = codec.read(reader);
   if (reader.remaining > 0) {
     throw new MalformedBytesError(`Section ${tag} of a topic's state has trailing bytes`);

@@ -89,3 +89,20 @@ test("doctor says when the certificates of servers end", async (t) => {
   const told = diagnosesOf(stdout).find(({ check }) => check === "certificates");
   assert.match(told?.what ?? "", /^the earliest expires in \d+d$/);
 });
+
+test("doctor names a key that a dead letter blocks, and a command that frees it", async () => {
+  const run = (command: string, ...more: string[]) => server.run([...command.split(" "), ...more]);
+  const examine = async () => {
+    const { stdout } = await run(`doctor ${server.address} -o json`);
+    return diagnosesOf(stdout).filter(({ check }) => check === "dead letters");
+  };
+  await run("topic create mails --partitions 2 --retention-age 1d");
+  await run("group create mails g --max-attempts 1 --holds-retention on");
+  await run("produce mails --key ann\x1b -m first -m second");
+  await run("consume mails --group g --exec", "exit 1");
+  const [blocked, retention] = await examine();
+  assert.match(blocked?.what ?? "", /has 1 key blocked by dead letters, such as "ann\\u001b"/);
+  assert.match(retention?.what ?? "", /holds back retention with 1 dead letter/);
+  await run(/^Run proglog (.*?),/.exec(blocked?.fix ?? "")?.[1] ?? "");
+  assert.deepEqual(await examine(), []);
+});

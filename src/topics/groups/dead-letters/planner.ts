@@ -82,7 +82,7 @@ export function haltOf(leader: Leader, group: Group): Halt | undefined {
   return halt !== "paused" && planPacking(leader, group) === "full" ? "aside" : halt;
 }
 
-/** A consumer group never has to shrink because of others, or because a new leader has less memory. */
+/** They are never below the present size, so that a new leader with less memory does not discard the excess at once. */
 function limitsOf({ table, deadLetterMemory }: Leader, { packed }: GroupState): PackedBytes {
   const [free, used] = [deadLetterMemory.free(), packedBytesOf(table)];
   const bytesMin = PARTITION_BYTES_MIN / [...table.all()].length;
