@@ -42,7 +42,7 @@ import {
   SHARE,
   SHARED_MAX,
 } from "../../src/topics/groups/shared-limits.ts";
-import { POSTPONED_MAX, SHARED_POSTPONED_MAX } from "../../src/topics/groups/state.ts";
+import { POSTPONED_MAX, SHARED_POSTPONED_MAX } from "../../src/topics/groups/state/data.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../src/topics/kafka-offsets.ts";
 import {
   GROUP_NAME,

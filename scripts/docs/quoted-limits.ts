@@ -13,7 +13,7 @@ import { RECORD_BYTES_MAX } from "../../src/storage/scan.ts";
 import { MESSAGES_MAX } from "../../src/streams/writer.ts";
 import { WAITING_RECORDS_MAX } from "../../src/topics/delays/table.ts";
 import { REASON_BYTES_MAX } from "../../src/topics/groups/failures.ts";
-import { POSTPONED_MAX } from "../../src/topics/groups/state.ts";
+import { POSTPONED_MAX } from "../../src/topics/groups/state/data.ts";
 import { RECORD_ID_LENGTH_MAX, TOPIC_NAME_LENGTH } from "../../src/topics/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";

@@ -85,7 +85,7 @@ export class Isolation {
       Array.from(state.suspects.trials, ([deliveryId, trial]) => {
         const seenMs = this.#seenMs.get(trial) ?? nowMs;
         this.#seenMs.set(trial, seenMs);
-        const member = state.memberOf(deliveryId);
+        const member = state.leaseOf(deliveryId)?.member ?? "";
         return { ...trial, member, isOwnPartition: state === own, ageMs: nowMs - seenMs };
       }),
     );

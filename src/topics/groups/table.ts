@@ -258,7 +258,7 @@ export class GroupTable {
     const counters = this.#counters;
     counters.lastFencingToken = Math.max(counters.lastFencingToken, tokensBefore(topicsBefore));
     counters.lastDeliveryId = Math.max(counters.lastDeliveryId, idBase);
-    const state = new GroupState(effectiveGroupSettings(settings), offset, counters);
+    const state = GroupState.create(effectiveGroupSettings(settings), offset, counters);
     const group: Group = { name, createTimeUs: clockUs, settings, state };
     const all = [...this.#groups.values(), group];
     if (state.hasQueueRules) state.jobs.start(offset, "before-start");
@@ -322,7 +322,7 @@ export class GroupTable {
     for (const [name, group] of this.#groups) {
       const { settings, position } = group.state;
       if (position <= nextOffset) continue;
-      const state = new GroupState(
+      const state = GroupState.create(
         settings,
         Math.min(oldestOpenOf(group.state), nextOffset),
         counters,

@@ -53,7 +53,7 @@ function check(
 ): void {
   const log = new MemoryLog();
   for (const lane of [1, 2, 2, 3, 3, 4, 4, ...newLanes]) log.append(lane, lane);
-  const state = new GroupState(effectiveGroupSettings({}), 0, newCounters());
+  const state = GroupState.create(effectiveGroupSettings({}), 0, newCounters());
   const first = [single(1, 0), pick(2, [1, 2]), pick(3, [3, 4]), pick(4, [5], 6)];
   state.deliver({ kind: "deliver", group: "g", revision: 0, to: 7, recipients: first });
   const settlements = [
@@ -110,7 +110,7 @@ for (const [what, wrong, message] of [
 test("an early delivery that does not start at the position is rejected", () => {
   const log = new MemoryLog();
   for (const lane of [1, 1]) log.append(lane, lane);
-  const state = new GroupState(effectiveGroupSettings({}), 0, newCounters());
+  const state = GroupState.create(effectiveGroupSettings({}), 0, newCounters());
   const recipients = [single(1, 1)];
   const command = { kind: "deliver", group: "g", revision: 0, to: 2, recipients } as const;
   const runs = [log.run(1, 2)];

@@ -8,7 +8,7 @@ import { effectiveGroupSettings } from "../../../src/topics/settings.ts";
 
 test("the blocked records are unknown when more are delivered than were counted", () => {
   const counters = { nowMs: 0, lastDeliveryId: 0, lastFencingToken: 0 };
-  const state = new GroupState(effectiveGroupSettings({}), 0, counters);
+  const state = GroupState.create(effectiveGroupSettings({}), 0, counters);
   const deliver = (run: number[], next: number) => {
     const recipients = [{ member: "m", sequence: 0, picks: [{ lane: 1, run, next }] }];
     state.deliver({ kind: "deliver", group: "g", revision: state.revision, to: 10, recipients });

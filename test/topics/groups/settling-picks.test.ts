@@ -24,7 +24,7 @@ function counted(offsets: readonly number[]) {
 // Method: count what is read of a delivery while all of it is being settled, and the key of another one is behind.
 test("what is being settled is looked at once a record, not once for each other record", () => {
   const counters = { nowMs: 0, lastDeliveryId: 0, lastFencingToken: 0 };
-  const state = new GroupState(effectiveGroupSettings({}), 0, counters);
+  const state = GroupState.create(effectiveGroupSettings({}), 0, counters);
   const all = Array.from({ length: RECORDS }, (_, offset) => offset);
   const { reads, offsets } = counted(all);
   const singles = { offsets, lanes: all.map((offset) => 100 + offset) };

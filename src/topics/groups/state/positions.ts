@@ -1,0 +1,50 @@
+/* Moves a consumer group other than by a delivery: by a seek, or because retention has removed records. */
+
+import { IN_FLIGHT, WAITING } from "../open-record.ts";
+import type { GroupData } from "./data.ts";
+
+export function moveIfIdle(data: GroupData): void {
+  if (data.moveTo < 0 || data.inFlight > 0) return;
+  const to = Math.max(data.moveTo, data.firstKept);
+  const { startOffset } = data.passed.rangeBelow(data.position);
+  const [retried] = data.packed.letters.list("retried", 0, 1);
+  const waiting = [...data.kept.values()].filter(({ status }) => status === WAITING);
+  data.jobs.moved(to, Math.min(startOffset, retried?.offset ?? to), waiting);
+  data.moveTo = -1;
+  data.position = to;
+  data.revision += 1;
+  for (const record of [...data.kept.values()]) {
+    if (record.status === WAITING || record.offset >= to) data.finish(record);
+  }
+  for (const state of [...data.lanes.all()]) data.lanes.setNext(state, -1);
+  data.packed.seek(to);
+  data.passed.reset();
+}
+
+export function trim(data: GroupData, before: number): void {
+  data.lastTrimmedLetters = 0;
+  if (before <= data.firstKept) return;
+  const { aside } = data;
+  const { letterCount, laneCount } = data.packed.trim(before, data.position);
+  data.overtaken += letterCount + laneCount;
+  if (laneCount > 0) data.passed.reset();
+  data.firstKept = before;
+  data.jobs.trim(before);
+  data.revision += 1;
+  for (const record of [...data.kept.values()]) {
+    if (record.offset >= before || record.status === IN_FLIGHT) continue;
+    data.overtaken += 1;
+    data.finish(record);
+  }
+  for (const state of [...data.lanes.all()]) {
+    if (state.next < 0 || state.next >= before) continue;
+    data.overtaken += 1;
+    // Only the log knows where the lane continues. The leader searches it, and may find nothing.
+    data.lanes.setNext(state, before < data.position ? before : -1);
+    data.passed.reset();
+  }
+  data.lastTrimmedLetters = aside - data.aside;
+  if (data.position >= before) return;
+  data.overtaken += before - data.position;
+  data.position = before;
+}

@@ -1,0 +1,76 @@
+/* Takes unfinished records back from their members. `retry-rules.ts` decides what becomes of them. */
+
+import { ASIDE, IN_FLIGHT, type OpenRecord, WAITING } from "../open-record.ts";
+import { judgeReturn, judgeSuspect, LEASE_EXPIRY, type Verdict } from "../retry-rules.ts";
+import type { GroupData } from "./data.ts";
+import { moveIfIdle } from "./positions.ts";
+
+export function endLeases(data: GroupData): void {
+  const { nowMs } = data.counters;
+  if (nowMs < data.leases.soonestEndMs) return;
+  data.leases.expire(nowMs, (id, { singles, countsExpiry }) => {
+    for (const offset of singles.offsets) data.openSingle(data.singleAt(offset, id));
+    const records = data.inFlightOf(id);
+    // With one attempt, a record that may have been processed is never delivered again.
+    const areSuspects = data.hasQueueRules && !countsExpiry && data.settings.attemptsMax > 1;
+    for (const record of records) {
+      if (areSuspects) data.suspects.expired(record);
+      else data.suspects.clear(record);
+    }
+    for (const record of records) {
+      // It may have come back already, together with an earlier record of its lane.
+      if (record.status !== IN_FLIGHT) continue;
+      const verdict = areSuspects
+        ? judgeSuspect(data, record, data.suspects.of(record))
+        : judgeReturn(data, record, LEASE_EXPIRY);
+      takeBack(data, record, verdict);
+    }
+  });
+  moveIfIdle(data);
+}
+
+/** Takes an unfinished record back from its member, together with the later records of its lane. */
+export function takeBack(data: GroupData, record: OpenRecord, verdict: Verdict): void {
+  record.attempts = verdict.attempts;
+  record.isOverdue = verdict.isOverdue;
+  if (verdict.isDeadLetter) {
+    setAside(data, record, verdict.reason ?? "");
+    return;
+  }
+  if (verdict.reason !== undefined) storeReason(data, record, verdict.reason, false);
+  record.readyMs = data.counters.nowMs + verdict.delayMs;
+  data.setStatus(record, WAITING, verdict.isPostponed);
+  takeBackBehind(data, record);
+}
+
+function storeReason(
+  data: GroupData,
+  record: OpenRecord,
+  reason: string,
+  isDeadLetter: boolean,
+): void {
+  const member = data.leases.get(record.deliveryId)?.member ?? "";
+  data.reasons.store(record, { reason, member }, isDeadLetter, data.counters.failures);
+}
+
+export function takeBackBehind(data: GroupData, { lane, offset, isPostponed }: OpenRecord): void {
+  // Another member may get the next records, and needs a higher fencing token.
+  data.tokenHolder = "";
+  // The list is copied, because a record that retention has removed leaves it at once.
+  for (const later of [...(data.lanes.get(lane)?.open ?? [])]) {
+    const joins =
+      data.hasQueueRules && isPostponed && later.status === WAITING && !later.isPostponed;
+    if (later.offset <= offset || (later.status !== IN_FLIGHT && !joins)) continue;
+    if (!joins) later.readyMs = 0;
+    data.setStatus(later, WAITING, isPostponed);
+  }
+}
+
+export function setAside(data: GroupData, record: OpenRecord, reason: string): void {
+  data.suspects.clear(record);
+  storeReason(data, record, reason, true);
+  data.setStatus(record, ASIDE);
+  takeBackBehind(data, record);
+  if (data.settings.continuesPastAside === 1) data.lanes.leave(record);
+  if (record.within !== undefined) data.lastLetter = record;
+}

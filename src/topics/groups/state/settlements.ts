@@ -1,0 +1,135 @@
+/* Applies the settlements of a consumer group's members. */
+
+import {
+  OUTCOME_DONE,
+  OUTCOME_FAILED,
+  OUTCOME_POSTPONED,
+  OUTCOME_RENEWED,
+  OUTCOME_SET_ASIDE,
+  type SettleCommand,
+  type Settlement,
+} from "../commands.ts";
+import { ownLane } from "../lanes.ts";
+import { NOTHING_SETTLED, type SettledCall } from "../members.ts";
+import { ASIDE, DONE, IN_FLIGHT } from "../open-record.ts";
+import { judgeReturn } from "../retry-rules.ts";
+import { type GroupData, NO_SINGLES } from "./data.ts";
+import { setAside, takeBack } from "./returns.ts";
+
+/** A response lists at most this many lost offsets, and only counts the others. */
+const LOST_MAX = 100;
+
+export interface Settled extends SettledCall {
+  /** When the first of the renewed leases expires, by the groups' clock. */
+  readonly leaseEndMs: number | undefined;
+}
+
+export function settle(
+  data: GroupData,
+  { member: name, sequence, isReceive, settlements }: SettleCommand,
+): Settled | undefined {
+  const member = data.members.get(name);
+  const last = (isReceive ? member?.settledByReceive : member?.settledBySettle) ?? NOTHING_SETTLED;
+  if (sequence !== 0 && sequence < last.sequence) return undefined;
+  const isRepeated = sequence !== 0 && sequence === last.sequence;
+  const settled = isRepeated ? last : settleAll(data, sequence, settlements);
+  if (!isRepeated && sequence !== 0) remember(data, name, isReceive, settled);
+  return { ...settled, leaseEndMs: data.leases.renewedEnd(settlements) };
+}
+
+function settleAll(
+  data: GroupData,
+  sequence: number,
+  settlements: readonly Settlement[],
+): SettledCall {
+  const lost: number[] = [];
+  for (const settlement of settlements) {
+    if (settlement.outcome === OUTCOME_RENEWED) {
+      data.leases.renew(settlement.deliveryId, data.counters.nowMs + data.settings.leaseMs);
+    }
+    if (settlement.outcome === OUTCOME_DONE) finishAll(data, settlement, lost);
+    else {
+      for (const offset of settlement.offsets) {
+        if (!settleOne(data, offset, settlement)) lost.push(offset);
+      }
+    }
+  }
+  const lostCount = lost.length;
+  if (lostCount > 0) lost.sort((left, right) => left - right);
+  return { sequence, lost: lostCount > LOST_MAX ? lost.slice(0, LOST_MAX) : lost, lostCount };
+}
+
+/** Finishes records that are done, and adds those that come too late to `lost`. This is the hot path. */
+function finishAll(data: GroupData, { deliveryId, offsets }: Settlement, lost: number[]): void {
+  const { records = [], singles = NO_SINGLES } = data.leases.get(deliveryId) ?? {};
+  let atSingle = 0;
+  let at = 0;
+  let count = 0;
+  for (const offset of offsets) {
+    // The three lists are sorted, so one pass merges them.
+    while ((singles.offsets[atSingle] ?? offset) < offset) atSingle += 1;
+    if (singles.offsets[atSingle] === offset) {
+      const lane = singles.lanes[atSingle] ?? ownLane(offset);
+      const slot = data.lanes.slotOf(lane, deliveryId, offset);
+      if (slot >= 0) {
+        data.lanes.singles.removeAt(slot);
+        count += 1;
+        continue;
+      }
+    }
+    while ((records[at]?.offset ?? offset) < offset) at += 1;
+    let record = records[at];
+    const isOwn = record?.offset === offset && record.deliveryId === deliveryId;
+    if (!isOwn || record?.status !== IN_FLIGHT) record = data.kept.get(offset);
+    const lane = record?.within;
+    const isEarly = lane !== undefined && lane.open[0] !== record;
+    if (record === undefined || record.deliveryId !== deliveryId || isEarly) {
+      lost.push(offset);
+    } else if (record.status === IN_FLIGHT) {
+      data.suspects.clear(record);
+      // With this status it no longer counts in its delivery.
+      record.status = DONE;
+      count += 1;
+      if (lane === undefined) continue;
+      lane.open.shift();
+      lane.busy -= 1;
+      data.lanes.update(lane);
+    } else data.finish(record);
+  }
+  data.leaveDelivery(deliveryId, count);
+}
+
+function remember(data: GroupData, name: string, isReceive: boolean, settled: SettledCall): void {
+  // If there is no room for the member, a retry of this call counts as a new call.
+  const member = data.members.touch(name);
+  if (member === undefined) return;
+  if (isReceive) member.settledByReceive = settled;
+  else member.settledBySettle = settled;
+}
+
+/** Applies any outcome but done to one record. @returns false if it comes too late */
+function settleOne(data: GroupData, offset: number, settlement: Settlement): boolean {
+  const { deliveryId, outcome, delayMs, reason } = settlement;
+  const slot = data.singleAt(offset, deliveryId);
+  if (slot >= 0 && outcome === OUTCOME_RENEWED) return true;
+  data.openSingle(slot);
+  const record = data.kept.get(offset) ?? data.leases.recordAt(offset, deliveryId);
+  if (record === undefined || record.deliveryId !== deliveryId) return false;
+  const isHeld = record.status === IN_FLIGHT;
+  if (outcome === OUTCOME_RENEWED) return isHeld;
+  const first = record.within?.open[0];
+  // While an earlier record of its lane is open, this one must be delivered again after it.
+  const isEarly = first !== undefined && first !== record;
+  if (outcome === OUTCOME_SET_ASIDE) {
+    if (isEarly) return false;
+    if (record.status !== ASIDE) setAside(data, record, reason);
+  } else if (isHeld) {
+    // An early record was not attempted, so it has not failed. The attempt of an expired one is already counted.
+    const hasFailed = outcome === OUTCOME_FAILED && !isEarly;
+    const otherCause = outcome === OUTCOME_POSTPONED ? "postponed" : "released";
+    if (hasFailed) data.suspects.clear(record);
+    const cause = hasFailed ? "failed" : otherCause;
+    takeBack(data, record, judgeReturn(data, record, { cause, delayMs, reason }));
+  }
+  return true;
+}
