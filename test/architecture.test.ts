@@ -179,6 +179,7 @@ const FRONT_END_MAY_USE = new Set([
     "storage/batches/to-kafka.ts",
     "storage/frame.ts",
     "storage/record-block.ts",
+    "topics/jobs/job.ts",
     "metadata/members.ts",
   ],
 ]);

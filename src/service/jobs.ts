@@ -8,8 +8,6 @@ import { CONSUME_WAIT_MS_MAX } from "./limits.ts";
 import type { Operation, Rule, TopicRequest } from "./operation.ts";
 import { FROM_LEADER, operation, TO_LEADER, withUse } from "./operation.ts";
 
-export { hasEnded } from "../topics/jobs/job.ts";
-
 type JobRequest = TopicRequest & JobAddress;
 
 interface GetRequest extends JobRequest {

@@ -7,16 +7,10 @@ import {
   type RescheduleJobRequest,
   UnknownCause,
 } from "../../gen/proglog/v1/group_service_pb.ts";
-import {
-  CANCEL_JOB,
-  GET_JOB,
-  hasEnded,
-  type JobResult,
-  RESCHEDULE_JOB,
-} from "../../service/jobs.ts";
+import { CANCEL_JOB, GET_JOB, type JobResult, RESCHEDULE_JOB } from "../../service/jobs.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { LIST_BLOCKING, LIST_RUNNING } from "../../service/waiting-records.ts";
-import type { Job, JobCounts } from "../../topics/jobs/job.ts";
+import { hasEnded, type Job, type JobCounts } from "../../topics/jobs/job.ts";
 import { readPage, toMilliseconds } from "../fields.ts";
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";

@@ -4,11 +4,17 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { encodeText } from "../../../src/base/bytes.ts";
-import { GroupService, JobState, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
+import {
+  GroupService,
+  JobState,
+  Outcome,
+  UnknownCause,
+} from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { failsWith, GRPC } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";
+import { serveTopics } from "../../topics/transactions/served-topic.ts";
 
 const NAMES = { topic: "default", group: "billing" };
 const HOUR = { seconds: 3_600n };
@@ -112,4 +118,26 @@ test("a job keeps its address when its topic grows, and the counts cover all par
   );
   const { group } = await groups.getGroup({ ...names, includePartitions: true });
   assert.deepEqual([group?.status?.jobCounts?.running, group?.status?.jobCounts?.queued], [1n, 2n]);
+});
+
+test("a job of an open or aborted transaction is unknown and hidden, unlike one behind it", async (t) => {
+  const { groups, open } = await serveTopics(t);
+  const { append, abort } = open("default");
+  await groups.createGroup(NAMES);
+  await append("a", 1);
+  await append("bc");
+  const first = { ...NAMES, offset: 0n, includeRecord: true };
+  const { job } = await groups.getJob(first);
+  assert.deepEqual(
+    [job?.unknownCause, job?.ended, job?.record],
+    [UnknownCause.UNCOMMITTED, false, undefined],
+  );
+  assert.equal((await groups.cancelJob({ ...NAMES, offset: 1n })).job?.state, JobState.CANCELED);
+  const [ended] = await Promise.all([groups.getJob({ ...first, wait: HOUR }), abort(1)]);
+  assert.deepEqual([ended.job?.unknownCause, ended.job?.record], [UnknownCause.ABORTED, undefined]);
+  const { records } = await groups.receive({ ...NAMES, member: "m" });
+  assert.deepEqual(
+    records.map(({ record }) => record?.offset),
+    [2n],
+  );
 });

@@ -3,10 +3,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DAY_MS } from "../../../src/base/units.ts";
+import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
+import { QUEUES_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { KeyEntries } from "../../../src/topics/keys/key-entries.ts";
 import { keyed } from "../../support/keyed-records.ts";
-import { jobsOf, readValues, settle, withTime } from "../delays/jobs.ts";
-import { Queue } from "./queue.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { append, drain, jobsOf, readValues, settle, withTime } from "../delays/jobs.ts";
+import { CALLER, Queue } from "./queue.ts";
 
 const DEAD = { outcome: OUTCOME_SET_ASIDE };
 
@@ -99,7 +103,7 @@ test("a wait follows a delayed job through its copy, and ends with the job", asy
   await queue.stop();
 });
 
-test("an old copy is found in key files, also after retention has removed its original", async () => {
+test("an old copy is found in key files, also after retention has removed its original", async (t) => {
   const queue = await Queue.start();
   await queue.append("k", "", { delayMs: 60_000 });
   await queue.reschedule(0, { delayMs: 9_000 });
@@ -107,9 +111,16 @@ test("an old copy is found in key files, also after retention has removed its or
   await queue.clock.advance(1_000);
   await assert.rejects(queue.cancel(1), { reason: "FIELD_INVALID" });
   await queue.topic.produce({ records: new Array(70_000).fill(keyed("", "x")) });
+  // An older version has written the key file, without the copy.
+  const { toFile } = KeyEntries.prototype;
+  const older: typeof toFile = (range) =>
+    toFile.call(new KeyEntries(1), { ...range, lacksCopies: true });
+  const { mock } = t.mock.method(KeyEntries.prototype, "toFile");
+  mock.mockImplementationOnce(older);
   await queue.topic.trim(1);
   await queue.restart(false);
   assert.equal((await withTime(queue.clock, queue.get(0))).offset, 3);
+  assert.equal(mock.callCount(), 2);
   assert.equal(await queue.cancel(0), "canceled");
   assert.equal(jobsOf(await queue.receive(1))[0]?.offset, 4);
   await queue.stop();
@@ -230,4 +241,44 @@ test("after a restore to an earlier offset, a cancellation does not hit another 
   await queue.append("b", "new");
   assert.deepEqual(await queue.drain(), ["new"]);
   await queue.stop();
+});
+
+test("after an upgrade, only the jobs that had finished are not recorded", async (t) => {
+  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => QUEUES_LEVEL - 1);
+  const queue = await Queue.start();
+  for (const key of "abbc") await queue.append(key);
+  await settle(queue.topic, "g", await queue.receive(1));
+  const running = await queue.receive(1);
+  await queue.drain();
+  await assert.rejects(queue.cancel(2), { reason: "FEATURE_LEVEL_LOW" });
+  level.mock.restore();
+  await settle(queue.topic, "g", running);
+  await queue.drain();
+  assert.deepEqual(await queue.states(0, 1, 2, 3), [
+    "not-recorded",
+    "done",
+    "done",
+    "not-recorded",
+  ]);
+  await queue.stop();
+});
+
+test("a new leader keeps the changes of jobs, and recognizes a retried request", async () => {
+  const cluster = await Several.three();
+  await cluster.create("t", {});
+  await cluster.until(() => cluster.isReplicated("t"));
+  const first = await cluster.leads("t");
+  let topic = first.node.topics.topic("t");
+  await cluster.run(topic.groups.create("g", 0, {}));
+  for (const key of "abc") await cluster.run(append(topic, key, key, key === "c" ? DAY_MS : 0));
+  const sooner = { group: "g", offset: 2, requestId: "once" };
+  await cluster.run(topic.jobs.cancel({ group: "g", offset: 0 }, CALLER));
+  await cluster.run(topic.jobs.reschedule({ group: "g", offset: 1, delayMs: DAY_MS }, CALLER));
+  await cluster.run(topic.jobs.reschedule(sooner, CALLER));
+  cluster.kill(first.name);
+  topic = (await cluster.leads("t")).node.topics.topic("t");
+  await cluster.clock.advance(5_000);
+  assert.deepEqual(await cluster.run(drain(topic, "g")), ["c"]);
+  assert.equal((await cluster.run(topic.jobs.reschedule(sooner, CALLER))).state, "done");
+  await cluster.closeAll();
 });

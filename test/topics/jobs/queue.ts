@@ -7,7 +7,7 @@ import { keyed } from "../../support/keyed-records.ts";
 import { startNode } from "../../support/simulated/node.ts";
 import { drain, withTime } from "../delays/jobs.ts";
 
-const CALLER: JobCaller = Object.assign(new AbortSource(), {
+export const CALLER: JobCaller = Object.assign(new AbortSource(), {
   reserving: <T>(read: () => Promise<T>) => read(),
 });
 const NOT_DRAINING = new AbortController().signal;
