@@ -26,7 +26,20 @@ type outcome struct {
 	err           error
 	reason, stack string
 	isLate        bool
+	// isUnknown is true if a newer worker may know the job.
+	isUnknown bool
+	// isShared is true if the failure concerns several jobs, any of which may be its cause.
+	isShared bool
 }
+
+// forAll applies the outcome to count records.
+func (o outcome) forAll(count int) []outcome {
+	o.isShared = o.err != nil && count > 1
+	return slices.Repeat([]outcome{o}, count)
+}
+
+// isOfHandler is false for a record that the worker itself releases.
+func (o outcome) isOfHandler() bool { return o.kind != pb.Outcome_OUTCOME_RELEASED || o.delay != nil }
 
 var released = outcome{kind: pb.Outcome_OUTCOME_RELEASED}
 
@@ -41,6 +54,8 @@ func outcomeOf(err error) outcome {
 	result := outcome{kind: pb.Outcome_OUTCOME_FAILED, err: err}
 	if _, ok := errors.AsType[deadLetter](err); ok {
 		result.kind = pb.Outcome_OUTCOME_SET_ASIDE
+	} else {
+		_, result.isUnknown = errors.AsType[unknownJob](err)
 	}
 	if panicked, ok := errors.AsType[*panicError](err); ok {
 		result.stack = panicked.stack
@@ -58,12 +73,16 @@ func (w *worker) outcomes(err, cause error, count int) []outcome {
 	case cause == ErrTimeLimit:
 		err = fmt.Errorf("%w of %v", ErrTimeLimit, w.timeLimit)
 	case cause != nil:
-		return slices.Repeat([]outcome{released}, count)
+		return released.forAll(count)
+	}
+	if _, isSingly := batchErrorIn(err); !isSingly {
+		result := outcomeOf(err)
+		result.isLate = cause == ErrTimeLimit
+		return result.forAll(count)
 	}
 	results := make([]outcome, count)
 	for at, one := range errorsOf(err, count) {
 		results[at] = outcomeOf(one)
-		results[at].isLate = cause == ErrTimeLimit
 	}
 	return results
 }

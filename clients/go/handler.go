@@ -33,7 +33,7 @@ func (d Delivery) IdempotencyKey() string {
 }
 
 // Handler processes one record. Returning nil acknowledges it. After an error or a panic, the record is retried after a
-// delay, and dead-lettered after the last attempt. See also [RetryAfter] and [DeadLetter].
+// delay, and dead-lettered after the last attempt. See also [RetryAfter], [DeadLetter] and [UnknownJob].
 //
 // ctx has the values of the context of [Group.Run], but does not end with it. If it ends, the handler should stop,
 // and its result is ignored. The [context.Cause] is [ErrTimeLimit], [ErrClosed] at the deadline of a shutdown,
@@ -65,13 +65,28 @@ func DeadLetter(cause error) error {
 	return deadLetter{cause}
 }
 
+type unknownJob struct{ error }
+
+func (u unknownJob) Unwrap() error { return u.error }
+
+// UnknownJob wraps the error of a handler that does not know the kind of its job, to leave the job to a newer worker.
+// While the job is younger than the group's DecodeGrace, it is postponed without using an attempt. After that, the
+// attempt fails.
+func UnknownJob(cause error) error {
+	if cause == nil {
+		cause = errors.New("the handler does not know the job")
+	}
+	return unknownJob{cause}
+}
+
 // BatchHandler is a [Handler] for several records of one partition, in the order of their offsets. Its result applies
-// to all of them, unless it is a [BatchError].
+// to all of them, unless it is a [BatchError]. After any other failure, it is called again with smaller parts of the
+// batch, and only a job that fails alone uses an attempt.
 type BatchHandler func(ctx context.Context, deliveries []Delivery) error
 
 // BatchError holds the results of single records, by their index in the batch. A record without an error is
 // acknowledged, unless an earlier record of its key has one. It is then delivered again, without using an attempt.
-// If the handler has reordered its slice, the indexes are ambiguous, and all records fail. If it has used its [Tx],
+// If the handler has reordered its slice, the indexes are ambiguous, and the batch fails. If it has used its [Tx],
 // that is discarded, and the handler is called again with the remaining records.
 type BatchError map[int]error
 
@@ -104,24 +119,30 @@ func checkingIndexes[T interface{ stored() *StoredRecord }](
 	}
 }
 
+func batchErrorIn(err error) (BatchError, bool) {
+	// errors.As would also search joined errors, of which the others concern the whole batch.
+	for ; err != nil; err = errors.Unwrap(err) {
+		if batch, ok := err.(BatchError); ok {
+			return batch, true
+		}
+	}
+	return nil, false
+}
+
 // errorsOf returns the result of each of count records, given that of their handler.
 func errorsOf(err error, count int) []error {
-	// errors.As would also search joined errors, of which the others concern the whole batch.
-	for inner := err; inner != nil; inner = errors.Unwrap(inner) {
-		batch, ok := inner.(BatchError)
-		if !ok {
-			continue
-		}
-		each := make([]error, count)
-		for index, one := range batch {
-			if index < 0 || index >= count {
-				return errorsOf(invalid("cannot fail record %d of a batch of %d: %v", index, count, one), count)
-			}
-			each[index] = one
-		}
-		return each
+	batch, ok := batchErrorIn(err)
+	if !ok {
+		return slices.Repeat([]error{err}, count)
 	}
-	return slices.Repeat([]error{err}, count)
+	each := make([]error, count)
+	for index, one := range batch {
+		if index < 0 || index >= count {
+			return errorsOf(invalid("cannot fail record %d of a batch of %d: %v", index, count, one), count)
+		}
+		each[index] = one
+	}
+	return each
 }
 
 // IsFailure reports whether the result of a handler fails any record. It is false for nil, for [RetryAfter], and for a

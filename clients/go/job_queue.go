@@ -3,9 +3,11 @@ package proglog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
+	"strings"
 	"time"
 
 	"example.com/proglog/internal/pb"
@@ -15,9 +17,20 @@ const (
 	queueRetryFor       = 24 * time.Hour
 	queueRetryDelay     = time.Second
 	queueOpenRecordsMax = 10_000
+	queueDecodeGrace    = 15 * time.Minute
 	// These are limits of the server.
 	retryDelayMax = 10 * time.Minute
 	attemptsMax   = 10_000
+)
+
+// AfterDeadLetter says what happens to the later jobs of a dead letter's key.
+type AfterDeadLetter string
+
+const (
+	// ContinueKey lets them run.
+	ContinueKey AfterDeadLetter = "continue"
+	// BlockKey lets them wait until the dead letter is retried or skipped.
+	BlockKey AfterDeadLetter = "block"
 )
 
 // QueueOptions configures [Client.CreateQueue].
@@ -26,61 +39,168 @@ type QueueOptions struct {
 	RetryFor time.Duration
 	// Partitions is the number of partitions of a new topic. The default is 1.
 	Partitions int
+	// AfterDeadLetter is [BlockKey] by default.
+	AfterDeadLetter AfterDeadLetter
+	// Lease is how long the jobs of a worker that has died wait. The default is 30 seconds.
+	Lease time.Duration
+	// Retention removes finished jobs that are older. An unfinished job or a dead letter is kept, and with it the later
+	// jobs of its partition. Creating such a queue needs the permission "manage". By default, all jobs are kept.
+	Retention time.Duration
+	// DecodeGrace is the age up to which a job that a worker cannot decode is left for a newer one, as by [UnknownJob].
+	// The default is 15 minutes. It needs feature level 18.
+	DecodeGrace *time.Duration
+}
+
+func (o QueueOptions) check() *Error {
+	switch {
+	case o.RetryFor < 0 || o.RetryFor > retryDuration(queueRetryDelay, attemptsMax):
+		return invalid("cannot retry for %v: expected a positive time of up to 69 days", o.RetryFor)
+	case o.Partitions < 0 || o.Partitions > partitionsMax:
+		return invalid("cannot use %d partitions: expected 1 to %d", o.Partitions, partitionsMax)
+	case !slices.Contains([]AfterDeadLetter{"", ContinueKey, BlockKey}, o.AfterDeadLetter):
+		return invalid("cannot use %q as AfterDeadLetter: expected ContinueKey or BlockKey", o.AfterDeadLetter)
+	case o.Retention < 0:
+		return invalid("cannot use %v as Retention", o.Retention)
+	}
+	_, err := o.groupSettings().encode()
+	return err
+}
+
+func (o QueueOptions) groupSettings() GroupSettings {
+	settings := GroupSettings{
+		MaxAttempts: new(attemptsFor(o.RetryFor)), RetryDelay: new(queueRetryDelay),
+		MaxOpenRecords: new(queueOpenRecordsMax), Lease: unlessZero(o.Lease), DecodeGrace: o.DecodeGrace,
+		HoldsRetention: unlessZero(o.Retention > 0),
+	}
+	if o.AfterDeadLetter != "" {
+		settings.ContinuePastDeadLetters = new(o.AfterDeadLetter == ContinueKey)
+	}
+	return settings
+}
+
+func unlessZero[T comparable](value T) *T {
+	if value == *new(T) {
+		return nil
+	}
+	return &value
 }
 
 // CreateQueue creates what is missing of a job queue: a topic, and a consumer group that starts at its oldest record
 // and retries for a day. Any number of processes may call it at once.
 //
-// If both exist, it changes nothing and needs no permission to create them. It then logs a warning if the group's
-// retries end sooner than requested.
+// If both exist, it changes nothing and needs no permission to create them. It logs a warning if they differ from the
+// options, or if the group's retries end sooner.
 func (c *Client) CreateQueue(ctx context.Context, topic, group string, options QueueOptions) (*Topic, error) {
-	t, retryFor := c.Topic(topic), cmp.Or(options.RetryFor, queueRetryFor)
-	if retryFor < 0 || retryFor > retryDuration(queueRetryDelay, attemptsMax) {
-		return nil, invalid("cannot retry for %v: expected a positive time of up to 69 days", retryFor)
-	}
-	if options.Partitions < 0 || options.Partitions > partitionsMax {
-		return nil, invalid("cannot use %d partitions: expected 1 to %d", options.Partitions, partitionsMax)
-	}
-	g := t.Group(group)
-	settings := GroupSettings{
-		MaxAttempts: new(attemptsFor(retryFor)), RetryDelay: new(queueRetryDelay),
-		MaxOpenRecords: new(queueOpenRecordsMax),
-	}
-	existing, err := g.get(ctx)
-	switch {
-	case err == nil:
-		g.warnOfShortRetries(existing.GetEffectiveSettings(), retryFor)
-		if !slices.ContainsFunc(existing.GetPartitions(), (*pb.GroupPartition).GetMissing) {
-			return t, nil
-		}
-		// Its creation is in progress, or was interrupted.
-		settings = decodeGroupSettings(existing.GetSettings())
-	case err.Reason == ReasonTopicNotFound:
-		var ofTopic TopicSettings
-		if options.Partitions > 0 {
-			ofTopic.Partitions = &options.Partitions
-		}
-		if err := t.Ensure(ctx, ofTopic); err != nil {
-			return nil, err
-		}
-	case err.Reason != ReasonGroupNotFound:
+	options.RetryFor = cmp.Or(options.RetryFor, queueRetryFor)
+	if err := options.check(); err != nil {
 		return nil, err
 	}
-	if err := g.Ensure(ctx, FromStart(), settings); err != nil {
+	t := c.Topic(topic)
+	g := t.Group(group)
+	found, err := g.get(ctx)
+	if err != nil && (err.Reason == ReasonTopicNotFound || err.Reason == ReasonGroupNotFound) {
+		if err := g.createQueue(ctx, options, err.Reason == ReasonTopicNotFound); err != nil {
+			return nil, err
+		}
+		// Another process may have been first, with other settings.
+		found, err = g.get(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// Its creation is in progress, or was interrupted.
+	if slices.ContainsFunc(found.GetPartitions(), (*pb.GroupPartition).GetMissing) {
+		if err := g.Ensure(ctx, FromStart(), decodeGroupSettings(found.GetSettings())); err != nil {
+			return nil, err
+		}
+	}
+	g.compareQueue(found.GetEffectiveSettings(), options)
+	if err := t.compareQueue(ctx, max(len(found.GetPartitions()), 1), options); err != nil {
 		return nil, err
 	}
 	return t, nil
 }
 
-func (g *Group) warnOfShortRetries(settings *pb.GroupSettings, wanted time.Duration) {
-	kept := retryDuration(settings.GetRetryDelay().AsDuration(), int(settings.GetMaxAttempts()))
-	if kept >= wanted {
-		return
+func (g *Group) createQueue(ctx context.Context, options QueueOptions, lacksTopic bool) error {
+	if lacksTopic {
+		ofTopic := TopicSettings{Partitions: unlessZero(options.Partitions), RetentionAge: unlessZero(options.Retention)}
+		if _, err := g.topic.Create(ctx, ofTopic); err != nil && !errors.Is(err, ReasonTopicExists) {
+			return err
+		}
 	}
-	seconds := int64((wanted + time.Second - 1) / time.Second)
-	g.topic.client.logger.Warn("proglog: the consumer group already exists, and its retries end sooner than requested",
-		"topic", g.topic.name, "group", g.name, "kept", kept, "given", wanted,
-		"remedy", fmt.Sprintf("proglog group update %s %s --retry-for %ds", g.topic.name, g.name, seconds))
+	settings := options.groupSettings()
+	settings.DecodeGrace = cmp.Or(settings.DecodeGrace, new(queueDecodeGrace))
+	err := g.Ensure(ctx, FromStart(), settings)
+	if errors.Is(err, ReasonFeatureLevelLow) || errors.Is(err, ReasonFieldUnknown) {
+		settings.DecodeGrace = nil
+		return g.Ensure(ctx, FromStart(), settings)
+	}
+	return err
+}
+
+func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
+	var facts, flags []string
+	firstDelay := found.GetRetryDelay().AsDuration()
+	if kept := retryDuration(firstDelay, int(found.GetMaxAttempts())); kept < options.RetryFor {
+		if firstDelay == 0 {
+			flags = append(flags, "--retry-delay "+flagValue(new(queueRetryDelay)))
+		}
+		facts, flags = append(facts, "retry-for "+flagValue(&kept)), append(flags, "--retry-for "+flagValue(&options.RetryFor))
+	}
+	compare := func(flag, asked, kept, note string) {
+		if asked != "" && asked != kept {
+			facts, flags = append(facts, flag+" "+kept+note), append(flags, "--"+flag+" "+asked)
+		}
+	}
+	asked := options.groupSettings()
+	compare("continue-past-aside", flagValue(asked.ContinuePastDeadLetters), flagValue(new(found.GetContinuePastAside())), "")
+	compare("lease", flagValue(asked.Lease), flagValue(new(found.GetLease().AsDuration())), "")
+	compare("decode-grace", flagValue(asked.DecodeGrace), flagValue(new(found.GetDecodeGrace().AsDuration())),
+		" (a setting of feature level 18)")
+	compare("holds-retention", flagValue(asked.HoldsRetention), flagValue(new(found.GetHoldsRetention())), "")
+	if len(flags) > 0 {
+		g.topic.client.logger.Warn("proglog: the consumer group already exists and keeps its settings",
+			"topic", g.topic.name, "group", g.name, "kept", strings.Join(facts, ", "),
+			"remedy", fmt.Sprintf("proglog group update %s %s %s", g.topic.name, g.name, strings.Join(flags, " ")))
+	}
+}
+
+func (t *Topic) compareQueue(ctx context.Context, partitions int, options QueueOptions) error {
+	const message = "proglog: the topic already exists and keeps its setting"
+	if cmp.Or(options.Partitions, partitions) != partitions {
+		t.client.logger.Warn(message, "topic", t.name, "setting", "Partitions", "kept", partitions, "given", options.Partitions)
+	}
+	if options.Retention == 0 {
+		return nil
+	}
+	info, err := t.Info(ctx)
+	// A worker may be allowed to see only its group.
+	if errors.Is(err, ReasonAccessDenied) {
+		return nil
+	}
+	if asked, kept := flagValue(&options.Retention), flagValue(info.Effective.RetentionAge); err == nil && asked != kept {
+		t.client.logger.Warn(message, "topic", t.name, "setting", "RetentionAge", "kept", kept,
+			"remedy", fmt.Sprintf("proglog topic update %s --retention-age %s", t.name, asked))
+	}
+	return err
+}
+
+// flagValue returns a setting as the CLI takes it, or "" for nil.
+func flagValue[T bool | time.Duration](value *T) string {
+	if value == nil {
+		return ""
+	}
+	length, isDuration := any(*value).(time.Duration)
+	switch {
+	case isDuration && length%time.Second == 0:
+		return fmt.Sprintf("%ds", length/time.Second)
+	case isDuration:
+		return fmt.Sprintf("%dms", length.Milliseconds())
+	case *value == *new(T):
+		return "off"
+	default:
+		return "on"
+	}
 }
 
 // retryDuration returns the sum of the delays between the attempts.

@@ -165,7 +165,7 @@ func (a amount) Validate() error {
 	return nil
 }
 
-func TestATypedBatchDeadLettersOnlyTheInvalidValues(t *testing.T) {
+func TestATypedBatchFailsOnlyTheInvalidValues(t *testing.T) {
 	_, topic := newTopic(t)
 	group, typed := newGroup(t, topic, OrderPerKey, "1", "null", "2", "-1", "", "3"), Typed[amount](topic)
 	if _, err := typed.Append(t.Context(), -1, Record{}); !errors.Is(err, ErrInvalid) {
@@ -182,7 +182,8 @@ func TestATypedBatchDeadLettersOnlyTheInvalidValues(t *testing.T) {
 		}
 		return nil
 	}, RunOptions{}))
-	if info, err := group.Info(t.Context()); info.DeadLetters != 3 || !slices.Equal(seen, []amount{1, 2, 3}) {
+	// Only the value that is not JSON has no further attempt.
+	if info, err := group.Info(t.Context()); info.DeadLetters != 1 || info.Waiting != 2 || !slices.Equal(seen, []amount{1, 2, 3}) {
 		t.Errorf("the handler got %v, and Info returned %+v, %v", seen, info, err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -13,30 +12,10 @@ import (
 )
 
 const (
-	// A member asks for more records at once as long as it finishes them within quickTime. What it has not begun after
-	// slowTime goes back, so that no record waits for the work on another one.
-	quickTime          = 50 * time.Millisecond
-	slowTime           = 200 * time.Millisecond
-	deliveryRecordsMax = 100
-	renewDelayMin      = 100 * time.Millisecond
+	renewDelayMin = 100 * time.Millisecond
+	// stoppedPollTime is how often a member asks a group that has stopped at its limit of dead letters.
+	stoppedPollTime = time.Second
 )
-
-// deliverySize adapts the number of records to ask for to the speed of the handler.
-type deliverySize struct {
-	value atomic.Int32
-	// fixed is the size that a batch handler has chosen, or 0.
-	fixed int
-}
-
-func (s *deliverySize) get() int { return cmp.Or(s.fixed, int(s.value.Load()), 1) }
-
-func (s *deliverySize) adapt(took time.Duration) {
-	if took < quickTime {
-		s.value.Store(int32(min(2*s.get(), deliveryRecordsMax)))
-	} else if took > slowTime {
-		s.value.Store(int32(s.get() / 2))
-	}
-}
 
 // member receives the records of one partition and reports their outcomes. The server recognizes a repeated call by its
 // sequence number. A member makes one call at a time.
@@ -62,11 +41,18 @@ type lease struct {
 	records     []*pb.ReceivedRecord
 	// end is when other members may get the records. It belongs to keep.
 	end time.Time
-	// The records from begun to held have not been passed to the handler. Each has a permit of the rate limit.
-	begun, held int
-	// A transaction has settled those of the records before this index that are done.
-	committed   int
-	maxAttempts int
+	// rest has not been passed to the handler, and each of its records has a permit of the rate limit. batch holds the
+	// unsettled records of the current batch.
+	rest, batch []*pb.ReceivedRecord
+	// A transaction has settled the records that are done below the offset committedEnd. done holds the later ones.
+	done         []*pb.ReceivedRecord
+	committedEnd uint64
+	tally        tally
+	// progress tells keep that a divided batch may have outcomes to report.
+	progress       chan struct{}
+	maxAttempts    int
+	decodeGrace    time.Duration
+	asideBlocksKey bool
 	// isTotal is true if the group processes all records in order, whatever their keys.
 	isTotal bool
 	// source begins the idempotency keys of the records.
@@ -84,16 +70,35 @@ func (m *member) receivePermitted(count int, wait time.Duration) (*lease, *Error
 		taken = permits.tryTake(count)
 	}
 	if l != nil {
-		l.held = min(len(l.records), taken)
-		m.settle(l, l.records[l.held:], released)
-		taken -= l.held
+		l.rest = l.records[:min(len(l.records), taken)]
+		m.settle(l, l.records[len(l.rest):], released)
+		taken -= len(l.rest)
 	}
 	permits.giveBack(taken)
 	return l, err
 }
 
-// receive reports the waiting settlements and gets more records. It returns nil if there are none.
+// receive reports the waiting settlements and gets more records. It returns nil if there are none. It waits for a
+// group that has stopped at its limit of dead letters.
 func (m *member) receive(count int, wait time.Duration) (*lease, *Error) {
+	for wasStopped := false; ; wasStopped = true {
+		l, err := m.receiveOnce(count, wait)
+		if err == nil || err.Reason != ReasonGroupAsideFull {
+			if wasStopped && err == nil {
+				m.worker.stops.Delete(m.topic)
+			}
+			return l, err
+		}
+		// The server has applied the settlements.
+		m.isAnswered, m.retrier.isReached, m.unanswered, m.waiting = true, true, nil, nil
+		m.noteStop(err)
+		if !sleep(m.worker.ctx, stoppedPollTime) {
+			return nil, nil
+		}
+	}
+}
+
+func (m *member) receiveOnce(count int, wait time.Duration) (*lease, *Error) {
 	// The first response shows that the server is the right one.
 	if !m.isAnswered {
 		wait = 0
@@ -121,7 +126,8 @@ func (m *member) receive(count int, wait time.Duration) (*lease, *Error) {
 	return &lease{
 		id: response.DeliveryId, records: response.Records, end: c.sent.Add(response.LeaseEndsAfter.AsDuration()),
 		maxAttempts: int(response.GetMaxAttempts()), isTotal: response.FencingScope != "",
-		source: cmp.Or(response.OriginalName, m.topic), topicID: response.TopicId,
+		source: cmp.Or(response.OriginalName, m.topic), topicID: response.TopicId, progress: make(chan struct{}, 1),
+		decodeGrace: response.DecodeGrace.AsDuration(), asideBlocksKey: response.AsideBlocksKey,
 	}, nil
 }
 
@@ -137,6 +143,14 @@ func (m *member) settle(l *lease, records []*pb.ReceivedRecord, result outcome) 
 	if len(records) == 0 {
 		return
 	}
+	// In an outage, the reason would otherwise be sent once for each record.
+	if result.err != nil && len(m.waiting) > 0 {
+		last := m.waiting[len(m.waiting)-1]
+		if last.DeliveryId == l.id && last.Outcome == result.kind && last.Reason == result.reason {
+			last.Offsets = append(last.Offsets, offsetsOf(records)...)
+			return
+		}
+	}
 	m.waiting = append(m.waiting, &pb.Settlement{
 		DeliveryId: l.id, Offsets: offsetsOf(records), Outcome: result.kind, Reason: result.reason, Delay: result.delay,
 	})
@@ -151,14 +165,14 @@ func offsetsOf(records []*pb.ReceivedRecord) (offsets []uint64) {
 
 // release gives back the records that were not begun. The lock must be held.
 func (m *member) release(l *lease) {
-	m.settle(l, l.records[l.begun:l.held], released)
+	m.settle(l, l.rest, released)
 	m.forget(l)
 }
 
 // forget gives back the permits of the records that were not begun. The lock must be held.
 func (m *member) forget(l *lease) {
-	m.worker.permits.giveBack(l.held - l.begun)
-	l.held = l.begun
+	m.worker.permits.giveBack(len(l.rest))
+	l.rest = nil
 }
 
 func (m *member) settleCall(settlements []*pb.Settlement, end time.Time) (*call, *pb.SettleResponse) {
@@ -177,116 +191,7 @@ func (m *member) try(ctx context.Context, c *call) *Error {
 	return t.inTurn(ctx, c, len(t.urls))
 }
 
-// work passes the records of a lease to the handler, singly or as a batch. It calls before first, if that is not nil.
-func (m *member) work(l *lease, size *deliverySize, before func()) {
-	w := m.worker
-	leased, lose := context.WithCancelCause(w.values)
-	keeping, stopKeeping := context.WithCancel(leased)
-	if time.Until(l.end) <= 0 {
-		lose(ErrLeaseLost)
-	}
-	var keeper sync.WaitGroup
-	keeper.Go(func() { m.keep(keeping, l, func() { lose(ErrLeaseLost) }) })
-	defer lose(nil)
-	// keep puts back the settlements that it could not report.
-	defer m.dropCommitted(l)
-	defer keeper.Wait()
-	defer stopKeeping()
-	if before != nil {
-		before()
-	}
-	handling, done := until(leased, w.handling)
-	defer done()
-	start := time.Now()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for l.begun < l.held && w.ctx.Err() == nil && leased.Err() == nil {
-		received := l.records[l.begun:min(l.begun+max(w.batchSize, 1), l.held)]
-		earlier := l.records[l.committed:l.begun]
-		l.begun += len(received)
-		m.mu.Unlock()
-		w.permits.spend(len(received))
-		results, isCommitted := m.process(handling, l, received, earlier)
-		m.mu.Lock()
-		isDone := (leased.Err() == nil || isCommitted) && m.settleInOrder(l, received, results)
-		if isCommitted {
-			l.committed = l.begun
-			m.dropCommitted(l)
-		}
-		if !isDone {
-			break
-		}
-	}
-	if leased.Err() == nil || l.committed > 0 && l.committed == l.begun {
-		m.release(l)
-	} else if context.Cause(leased) == ErrLeaseLost {
-		w.warn("a lease was lost, so its records will be delivered again", "partition", m.partition)
-	}
-	m.forget(l)
-	size.adapt(time.Since(start))
-}
-
-func (m *member) deliveries(l *lease, received []*pb.ReceivedRecord, tx *Tx) []Delivery {
-	deliveries := make([]Delivery, len(received))
-	for at, one := range received {
-		record := decodeRecord(one.Record, m.partition)
-		record.source = l.source
-		deliveries[at] = Delivery{
-			StoredRecord: record, Attempt: int(one.Attempt), MaxAttempts: l.maxAttempts,
-			Topic: m.worker.topic.name, Group: m.worker.name, Tx: tx,
-		}
-	}
-	return deliveries
-}
-
-// blockedKeys holds the keys of an attempt that have a record that is not done.
-type blockedKeys map[string]bool
-
-// add returns the outcome of the next record, which is released if it must wait for an earlier one.
-func (b blockedKeys) add(l *lease, received *pb.ReceivedRecord, result outcome) (_ outcome, isBehind bool) {
-	key := received.Record.GetRecord().GetKey()
-	isBehind = len(key) > 0 && b[string(key)] || l.isTotal && len(b) > 0
-	// Its failure is still reported. The server counts it only if the group has no order.
-	if isBehind && (result.kind == pb.Outcome_OUTCOME_DONE || result.kind == pb.Outcome_OUTCOME_SET_ASIDE) {
-		result = released
-	}
-	if result.kind != pb.Outcome_OUTCOME_DONE {
-		b[string(key)] = true
-	}
-	return result, isBehind
-}
-
-// settleInOrder queues the outcomes of an attempt, and reports whether all records are done. After a record that is
-// not, the later ones of its key are released, because they must wait for it. The lock must be held.
-func (m *member) settleInOrder(l *lease, received []*pb.ReceivedRecord, results []outcome) bool {
-	blocked := blockedKeys{}
-	for at, result := range results {
-		result, isBehind := blocked.add(l, received[at], result)
-		if result.err != nil && !isBehind {
-			m.logFailure(l, received[at], result)
-		}
-		m.settle(l, received[at:at+1], result)
-	}
-	return len(blocked) == 0
-}
-
-func (m *member) logFailure(l *lease, received *pb.ReceivedRecord, result outcome) {
-	w, attempt := m.worker, int(received.Attempt)
-	args := []any{
-		"topic", w.topic.name, "group", w.name, "partition", m.partition, "offset", received.Record.GetOffset(),
-		"attempt", attempt, "error", result.err,
-	}
-	if result.stack != "" {
-		args = append(args, "stack", result.stack)
-	}
-	if result.kind == pb.Outcome_OUTCOME_SET_ASIDE || l.maxAttempts > 0 && attempt >= l.maxAttempts {
-		w.client.logger.ErrorContext(w.values, "proglog: a record became a dead letter", args...)
-	} else {
-		w.client.logger.WarnContext(w.values, "proglog: an attempt to process a record failed", args...)
-	}
-}
-
-// keep releases the records that have waited too long, and renews the lease until ctx ends.
+// keep releases the records that have waited too long. Until ctx ends, it then reports outcomes and renews the lease.
 func (m *member) keep(ctx context.Context, l *lease, lose func()) {
 	expiry := time.AfterFunc(time.Until(l.end), lose)
 	defer expiry.Stop()
@@ -297,24 +202,29 @@ func (m *member) keep(ctx context.Context, l *lease, lose func()) {
 	}
 	m.mu.Lock()
 	m.release(l)
-	sent, open := m.waiting, l.records[max(l.begun, 1)-1].Record.GetOffset()
-	m.waiting = nil
-	isIdle := l.begun == 0
 	m.mu.Unlock()
-	if len(sent) > 0 {
-		// It is not canceled when the handler returns, because the outcomes would then be reported twice.
-		c, _ := m.settleCall(sent, callEnd())
-		if m.try(m.worker.values, c) != nil {
-			m.mu.Lock()
-			m.waiting = append(sent, m.waiting...)
-			m.mu.Unlock()
+	notify(l.progress)
+	due := time.NewTimer(max(time.Until(l.end)/2, renewDelayMin))
+	defer due.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.progress:
+			m.flush(l, callEnd())
+			continue
+		case <-due.C:
 		}
-	}
-	renewal := []*pb.Settlement{{DeliveryId: l.id, Offsets: []uint64{open}, Outcome: pb.Outcome_OUTCOME_RENEWED}}
-	for delay := time.Until(l.end) / 2; !isIdle && sleep(ctx, max(delay, renewDelayMin)); {
+		m.mu.Lock()
+		open := offsetsOf(l.batch[max(len(l.batch)-1, 0):])
+		m.mu.Unlock()
+		if len(open) == 0 {
+			return
+		}
+		renewal := []*pb.Settlement{{DeliveryId: l.id, Offsets: open, Outcome: pb.Outcome_OUTCOME_RENEWED}}
 		c, response := m.settleCall(renewal, callEnd())
 		if m.try(ctx, c) != nil {
-			delay = min(time.Until(l.end)/4, time.Second)
+			due.Reset(max(min(time.Until(l.end)/4, time.Second), renewDelayMin))
 			continue
 		}
 		if response.LostCount > 0 {
@@ -323,7 +233,25 @@ func (m *member) keep(ctx context.Context, l *lease, lose func()) {
 		}
 		l.end = c.sent.Add(response.LeaseEndsAfter.AsDuration())
 		expiry.Reset(time.Until(l.end))
-		delay = time.Until(l.end) / 2
+		due.Reset(max(time.Until(l.end)/2, renewDelayMin))
+	}
+}
+
+// flush tries once to report the waiting settlements. It is not canceled when the handler returns, because the outcomes
+// would then be reported twice.
+func (m *member) flush(l *lease, end time.Time) {
+	m.mu.Lock()
+	m.dropCommitted(l)
+	sent := m.waiting
+	m.waiting = nil
+	m.mu.Unlock()
+	if len(sent) == 0 {
+		return
+	}
+	if c, _ := m.settleCall(sent, end); m.try(m.worker.values, c) != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.waiting = append(sent, m.waiting...)
 	}
 }
 

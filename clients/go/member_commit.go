@@ -40,7 +40,7 @@ func (m *member) process(
 	case len(done) == 0 || ctx.Err() != nil:
 	case len(done) == len(received):
 		result := m.commit(tx, l, done, earlier)
-		return slices.Repeat([]outcome{result}, len(done)), result.kind == pb.Outcome_OUTCOME_DONE
+		return result.forAll(len(done)), result.kind == pb.Outcome_OUTCOME_DONE
 	default:
 		// The records that are done run again, because the outputs may stem from one that has failed. If they were
 		// released instead, the server would not count a failure behind them, and would deliver the same batch forever.
@@ -109,11 +109,10 @@ func (w *worker) backOff() outcome {
 // dropCommitted removes the acknowledgments that a transaction has made, which the server would count as lost. The lock
 // must be held, or keep must have ended.
 func (m *member) dropCommitted(l *lease) {
-	if l.committed == 0 {
+	if l.committedEnd == 0 {
 		return
 	}
-	last := l.records[l.committed-1].Record.GetOffset()
 	m.waiting = slices.DeleteFunc(m.waiting, func(one *pb.Settlement) bool {
-		return one.DeliveryId == l.id && one.Outcome == pb.Outcome_OUTCOME_DONE && one.Offsets[0] <= last
+		return one.DeliveryId == l.id && one.Outcome == pb.Outcome_OUTCOME_DONE && one.Offsets[0] < l.committedEnd
 	})
 }

@@ -101,7 +101,7 @@ const ReasonScheduleLimit Reason = "SCHEDULE_LIMIT"
 // ReasonGroupLimit: The topic would have more than 1,000 consumer groups. Below feature level 9, the limit is 100, and their combined limits must not exceed 100,000 `max_aside_records` (dead letters) or 1,000,000 `max_keys_behind` (blocked keys).
 const ReasonGroupLimit Reason = "GROUP_LIMIT"
 
-// ReasonGroupAsideFull: The consumer group has reached its limit of dead letters (records set aside) and has stopped delivering. Acknowledgements in the same call were still applied.
+// ReasonGroupAsideFull: The consumer group has reached its limit of dead letters (records set aside), or the memory for them, and has stopped delivering. Acknowledgements in the same call were still applied.
 const ReasonGroupAsideFull Reason = "GROUP_ASIDE_FULL"
 
 // ReasonGroupInUse: The offsets of a consumer group of Kafka's clients cannot be changed, because it has members, an open transaction has offsets of it, or its ID is that of a share group.

@@ -114,6 +114,8 @@ type StoredRecord struct {
 	mark cursorMark
 	// source is the name of the partition, or of the only one's topic, if a consumer group has delivered the record.
 	source string
+	// hasTotalOrder is true if that group processes all records in order, whatever their keys.
+	hasTotalOrder bool
 }
 
 // Cursor returns the position of [Topic.Read] after this record, in all partitions that the read covers. Pass it to

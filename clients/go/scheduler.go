@@ -33,7 +33,7 @@ type scheduler struct {
 	// slots holds a token for each turn that works. Go serves blocked senders in order.
 	slots chan struct{}
 	idle  chan struct{}
-	size  deliverySize
+	size  *deliverySize
 	turns sync.WaitGroup
 
 	mu          sync.Mutex
@@ -53,7 +53,7 @@ type scheduled struct {
 func runPartitions(w *worker, layout *layout, concurrency int) {
 	s := &scheduler{
 		worker: w, slots: make(chan struct{}, concurrency), idle: make(chan struct{}, 1),
-		partitions: map[int]*scheduled{}, size: deliverySize{fixed: w.batchSize},
+		partitions: map[int]*scheduled{}, size: newDeliverySize(w.batchSize),
 	}
 	defer s.turns.Wait()
 	retrier := &retrier{client: w.client, isPatient: true, isReached: true}
@@ -163,7 +163,7 @@ func (s *scheduler) turn(partition int, p *scheduled) {
 		if len(l.records) == wanted {
 			s.queue(partition, true)
 		}
-		m.work(l, &s.size, func() { hasSlot = hasSlot || s.acquire() })
+		m.work(l, s.size, func() { hasSlot = hasSlot || s.acquire() })
 		if !hasSlot || time.Since(start) >= turnTime && s.isOtherQueued(p) {
 			break
 		}

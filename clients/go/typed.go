@@ -6,9 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
-	"slices"
 )
 
 // TypedTopic is a topic whose values are of type T, encoded by [encoding/json]. If T or *T has the method
@@ -112,8 +110,8 @@ func (t TypedTopic[T]) Schedule(ctx context.Context, name string, times Recurren
 	return t.Topic.Schedule(ctx, name, times, record.Value)
 }
 
-// TypedGroup is a consumer group whose handlers get decoded values. A record that cannot be decoded becomes a dead
-// letter at once.
+// TypedGroup is a consumer group whose handlers get decoded values. A record that cannot be decoded is treated as by
+// [UnknownJob]. One that is not JSON becomes a dead letter at once.
 type TypedGroup[T any] struct {
 	*Group
 	typed TypedTopic[T]
@@ -128,15 +126,16 @@ func (g TypedGroup[T]) Run(ctx context.Context, handle func(context.Context, Job
 		return invalid("the handler is nil")
 	}
 	return g.Group.Run(ctx, func(ctx context.Context, delivery Delivery) error {
-		value, err := g.typed.Decode(delivery.StoredRecord)
+		job, err := g.decode(delivery)
 		if err != nil {
-			return DeadLetter(err)
+			return err
 		}
-		return handle(ctx, Job[T]{delivery, value})
+		return handle(ctx, job)
 	}, options)
 }
 
-// RunBatch is [Group.RunBatch] for typed values. A batch ends before a record that cannot be decoded.
+// RunBatch is [Group.RunBatch] for typed values. A batch omits the records that cannot be decoded, and the later ones of
+// their keys.
 func (g TypedGroup[T]) RunBatch(
 	ctx context.Context, size int, handle func(context.Context, []Job[T]) error, options RunOptions,
 ) error {
@@ -146,23 +145,39 @@ func (g TypedGroup[T]) RunBatch(
 	handle = checkingIndexes(handle)
 	return g.Group.RunBatch(ctx, size, func(ctx context.Context, deliveries []Delivery) error {
 		var jobs []Job[T]
-		results := BatchError{}
+		var places []int
+		results, blocked := BatchError{}, blockedKeys{}
 		for at, delivery := range deliveries {
-			if value, err := g.typed.Decode(delivery.StoredRecord); err != nil {
-				results[at] = DeadLetter(err)
-			} else if len(results) > 0 {
-				// The group's order may require it to wait for the dead letter.
+			if blocked.has(delivery.Key, delivery.hasTotalOrder) {
 				results[at] = RetryAfter(0)
+			} else if job, err := g.decode(delivery); err != nil {
+				results[at], blocked[string(delivery.Key)] = err, true
 			} else {
-				jobs = append(jobs, Job[T]{delivery, value})
+				jobs, places = append(jobs, job), append(places, at)
 			}
 		}
-		if len(results) == 0 {
-			return handle(ctx, jobs)
+		if len(jobs) == 0 {
+			return results
 		}
-		if len(jobs) > 0 {
-			maps.Insert(results, slices.All(errorsOf(handle(ctx, jobs), len(jobs))))
+		err := handle(ctx, jobs)
+		if _, isSingly := batchErrorIn(err); len(results) == 0 || !isSingly && IsFailure(err) && len(jobs) > 1 {
+			return err
+		}
+		for at, one := range errorsOf(err, len(jobs)) {
+			results[places[at]] = one
 		}
 		return results
 	}, options)
+}
+
+func (g TypedGroup[T]) decode(delivery Delivery) (Job[T], error) {
+	value, err := g.typed.Decode(delivery.StoredRecord)
+	switch {
+	case err == nil:
+		return Job[T]{delivery, value}, nil
+	case json.Valid(delivery.Value):
+		return Job[T]{}, UnknownJob(err)
+	default:
+		return Job[T]{}, DeadLetter(err)
+	}
 }

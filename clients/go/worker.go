@@ -70,12 +70,15 @@ type worker struct {
 	ctx, values, handling context.Context
 	stop                  func()
 	id                    string
+	// stops holds the names of the partitions in which the group has stopped at its limit of dead letters.
+	stops sync.Map
 
 	mu  sync.Mutex
 	err *Error
 	// conflicts is the backoff of transactions, and unpausedCount the number of handlers that do not wait for it.
 	conflicts     backoff
 	unpausedCount int
+	unknownLogged time.Time
 }
 
 // Run calls handle for the records of the group. Each record is processed at least once, and the records of a key are
@@ -212,7 +215,7 @@ func (w *worker) newMember(topic string, partition, number int) *member {
 
 func (w *worker) runMember(m *member) {
 	defer m.close()
-	size := deliverySize{fixed: w.batchSize}
+	size := newDeliverySize(w.batchSize)
 	for w.ctx.Err() == nil {
 		count := w.permits.tryTake(size.get())
 		if count == 0 {
@@ -229,7 +232,7 @@ func (w *worker) runMember(m *member) {
 		if err != nil {
 			w.fail(err)
 		} else if l != nil {
-			m.work(l, &size, nil)
+			m.work(l, size, nil)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-/** A worker asks for more records at once as long as it is done with them in this time. */
-const QUICK_MS = 50;
+/** A worker asks for more records at once until they take about this time. */
+const TARGET_MS = 120;
 /** It releases the records that it has not begun after this time, so that they do not wait for a slow one. */
 export const SLOW_MS = 200;
 const RECORDS_MAX = 100;
@@ -33,8 +33,10 @@ export class DeliverySize {
 
   adapt({ done, failed, wasted }: Tally, tookMs: number): void {
     let size = this.#size - 2 * wasted;
-    if (this.#batchSize !== undefined || tookMs < QUICK_MS) size += done + failed / 4;
-    else if (tookMs > SLOW_MS) size /= 2;
+    const grown = size + done + failed / 4;
+    const fitting = ((done + failed) * TARGET_MS) / Math.max(tookMs, 1);
+    if (this.#batchSize !== undefined) size = grown;
+    else size = tookMs > SLOW_MS ? size / 2 : Math.max(size, Math.min(grown, fitting));
     this.#size = Math.max(1, Math.min(size, this.#batchSize ?? RECORDS_MAX));
   }
 }

@@ -29,6 +29,20 @@ test("the reports of a paused group say that it is paused", async () => {
   assert.equal((await run("group get held g")).stdout.match(/ a pause$/gm)?.length, 3);
 });
 
+test("the commands in the warnings give an existing queue the requested settings", async () => {
+  const flags = "--after-dead-letter continue --lease 90s --retention 7d --decode-grace 1h";
+  assert.doesNotMatch((await run(`queue create chosen g ${flags}`)).stderr, /Warning/);
+  assert.match((await run("group get chosen g")).stdout, /^holds-retention +on$/m);
+  await run("topic create older");
+  await run("group create older g --retry-delay 0");
+  const { stderr } = await run(`queue create older g ${flags}`);
+  const commands = stderr.match(/(?<=run: proglog ).*/g) ?? [];
+  assert.equal(commands.length, 2);
+  for (const command of commands) await run(command);
+  assert.doesNotMatch((await run(`queue create older g ${flags}`)).stderr, /Warning/);
+  await run("queue create older g --after-dead-letter skip", 2);
+});
+
 test("a topic can be created with exactly one partition", async () => {
   await run("topic create single --partitions 1");
 });

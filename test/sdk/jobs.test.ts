@@ -6,6 +6,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { UnknownJobError } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { schedule } from "proglog/cron";
 import { type Simulation, simulate } from "proglog/testing";
@@ -169,4 +170,45 @@ test("cron expressions have the times of the shared vectors, from wherever the s
   for (const cron of ["0 0 30 2 *", "* * * * * *", "@daily", ""]) {
     assert.throws(() => new CronTimes(cron, "UTC"), /TypeError: Cannot use .* as cron/);
   }
+});
+
+simulated("a queue's retention waits for unfinished jobs and dead letters", async (sim) => {
+  const { log } = connectLogged(sim);
+  const options = { retention: "1m", retryFor: 0, afterDeadLetter: "continue" } as const;
+  const queue = await log.createQueue("jobs", "workers", options);
+  const keptLater = async () => {
+    await sim.sleep(300_000);
+    return (await Array.fromAsync(queue.read())).map((record) => record.text());
+  };
+  await queue.append("bad");
+  assert.deepEqual(await keptLater(), ["bad"]);
+  void queue.group("workers").run(() => assert.fail("refused"));
+  assert.deepEqual(await keptLater(), ["bad"]);
+  await createAdmin(log).skipDeadLetters("jobs", "workers", "all");
+  assert.deepEqual(await keptLater(), []);
+});
+
+simulated("an unknown job is tried ever more rarely, and fails after its grace", async (sim) => {
+  const { log, logged } = connectLogged(sim);
+  const queue = await log.createQueue("jobs", "workers", { retryFor: 0 });
+  await queue.append("new");
+  const times: number[] = [];
+  void queue.group("workers").run(() => {
+    times.push(sim.now().getTime());
+    throw new UnknownJobError("unknown kind");
+  });
+  await sim.sleep(890_000);
+  const gaps = times.slice(1).map((ms, at) => ms - (times[at] as number));
+  assert.ok(gaps.length < 70 && gaps.every((ms) => ms >= 1_000 && ms < 31_000), `${gaps}`);
+  assert.ok(logged.length <= 15 && logged.every((line) => line.includes("newer worker")));
+  await sim.sleep(45_000);
+  assert.match(`${logged.at(-1)}`, /attempt 1 failed, and the record becomes a dead letter/);
+});
+
+simulated("createTopic returns a handle with the given schema", async (sim) => {
+  const topic = await sim.connect().createTopic("numbers", { schema: z.int() });
+  await assert.rejects(topic.append({ value: 1.5 }), { name: "SchemaError" });
+  await topic.append({ value: 2 });
+  const numbers: number[] = await Array.fromAsync(topic.read(), ({ data }) => data);
+  assert.deepEqual(numbers, [2]);
 });

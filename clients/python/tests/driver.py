@@ -210,6 +210,8 @@ async def ask(request: Json, event: Json, transaction: Any = None) -> Json:
         records = await resolve(transaction.latest(topic, item["keys"], partition=partition))
         return await ask(request, {"records": [from_record(one) for one in records]}, transaction)
     time.sleep(reply.get("blockMs", 0) / 1_000)
+    if reply.get("isUnknown"):
+        raise proglog.UnknownJobError(reply["fail"])
     if "fail" in reply:
         cause = OSError(reply["cause"]) if "cause" in reply else None
         raise (PermanentError if reply.get("isPermanent") else RuntimeError)(
@@ -362,7 +364,13 @@ async def perform_on_queue(log: Any, topic: Any, request: Json) -> Any:
     job = SimpleNamespace(offset=request.get("offset"), partition=request.get("partition", 0))
     match request["op"]:
         case "createQueue":
-            options = {"partitions": request.get("partitions")}
+            options = {
+                "partitions": request.get("partitions"),
+                "after_dead_letter": request.get("afterDeadLetter"),
+                "lease": seconds(request, "leaseMs"),
+                "retention": seconds(request, "retentionMs"),
+                "decode_grace": seconds(request, "decodeGraceMs"),
+            }
             if "retryForMs" in request:
                 options["retry_for"] = seconds(request, "retryForMs")
             await resolve(log.create_queue(topic.name, request["group"], **options))

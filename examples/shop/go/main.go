@@ -41,7 +41,7 @@ func main() {
 	tracing := trace.NewTracerProvider(trace.WithSyncer(must(stdouttrace.New())))
 	client := must(proglog.Connect(os.Getenv("PROGLOG_SERVER"), proglog.WithMiddleware(otelproglog.Middleware(tracing))))
 	defer client.Close()
-	orders := proglog.Typed[Order](must(client.CreateQueue(ctx, "orders", "mailer", proglog.QueueOptions{})))
+	orders := proglog.Typed[Order](must(client.CreateQueue(ctx, "orders", "mailer", proglog.QueueOptions{AfterDeadLetter: "continue"})))
 	if len(os.Args) == 3 && os.Args[1] == "order" {
 		ctx, span := tracing.Tracer("shop").Start(ctx, "checkout")
 		defer span.End()

@@ -19,7 +19,9 @@ async def main(url: str, arguments: list[str]) -> None:
     traces = TracerProvider()
     traces.add_span_processor(export.SimpleSpanProcessor(export.ConsoleSpanExporter()))
     async with aio.connect(url, middleware=[otel.Tracing(traces)]) as log:
-        orders = await log.create_queue("orders", "mailer", value_type=Order)
+        orders = await log.create_queue(
+            "orders", "mailer", value_type=Order, after_dead_letter="continue"
+        )
         if arguments[:1] == ["order"]:
             with traces.get_tracer("shop").start_as_current_span("checkout"):
                 for n in range(1, int(arguments[1]) + 1):

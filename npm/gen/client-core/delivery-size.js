@@ -1,6 +1,6 @@
 // Generated from src/client-core/delivery-size.ts by "npm run generate". Do not edit.
-/** A worker asks for more records at once as long as it is done with them in this time. */
-const QUICK_MS = 50;
+/** A worker asks for more records at once until they take about this time. */
+const TARGET_MS = 120;
 /** It releases the records that it has not begun after this time, so that they do not wait for a slow one. */
 export const SLOW_MS = 200;
 const RECORDS_MAX = 100;
@@ -21,10 +21,12 @@ export class DeliverySize {
     }
     adapt({ done, failed, wasted }, tookMs) {
         let size = this.#size - 2 * wasted;
-        if (this.#batchSize !== undefined || tookMs < QUICK_MS)
-            size += done + failed / 4;
-        else if (tookMs > SLOW_MS)
-            size /= 2;
+        const grown = size + done + failed / 4;
+        const fitting = ((done + failed) * TARGET_MS) / Math.max(tookMs, 1);
+        if (this.#batchSize !== undefined)
+            size = grown;
+        else
+            size = tookMs > SLOW_MS ? size / 2 : Math.max(size, Math.min(grown, fitting));
         this.#size = Math.max(1, Math.min(size, this.#batchSize ?? RECORDS_MAX));
     }
 }

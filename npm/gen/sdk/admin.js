@@ -185,13 +185,21 @@ function groupMethods(calls) {
         },
     };
 }
+/** The most offsets that a request may have. */
+const OFFSETS_MAX = 10_000;
 function jobMethods(calls) {
     const settle = async (method, request) => countOf((await calls.once(`GroupService/${method}`, request))["count"]);
     /** Makes no call for an empty list, which for the server means all. */
     const settleEach = async (method, names, which) => {
         let count = 0;
-        for (const [topic, offsets] of offsetsByPartition(names.topic, which))
-            count += await settle(method, { ...names, topic, offsets });
+        for (const [topic, offsets] of offsetsByPartition(names.topic, which)) {
+            for (let at = 0; at < offsets.length; at += OFFSETS_MAX)
+                count += await settle(method, {
+                    ...names,
+                    topic,
+                    offsets: offsets.slice(at, at + OFFSETS_MAX),
+                });
+        }
         return count;
     };
     const list = async (method, names, options = {}) => {
@@ -221,7 +229,7 @@ function jobMethods(calls) {
             const names = groupOf(topic, group);
             if (which !== "all")
                 return await settleEach("SkipAside", names, which);
-            const listed = await calls.list("GroupService/ListAside", { ...names, ...ALL_PARTITIONS }, "records");
+            const listed = await calls.list("GroupService/ListAside", { ...names, ...ALL_PARTITIONS }, "records", ({ offset, partition }) => ({ offset, partition }));
             const letters = listed.map(({ offset, partition }) => ({
                 offset: countOf(offset),
                 partition: partition === undefined ? undefined : countOf(partition),

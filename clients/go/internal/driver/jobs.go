@@ -19,7 +19,10 @@ type jobFields struct {
 	RetryForMs, HandlerTimeoutMs, ShutdownMs, Offset int64
 	Partitions                                       int
 	BatchSize                                        *int
-	IsTyped, IsPermanent, AwaitsCancel               bool
+	IsTyped, IsPermanent, IsUnknown, AwaitsCancel    bool
+	AfterDeadLetter                                  proglog.AfterDeadLetter
+	LeaseMs, RetentionMs                             int64
+	DecodeGraceMs                                    *int64
 	Middleware                                       []string
 	FailAt                                           []int
 	Data                                             typedValue
@@ -77,6 +80,9 @@ func (r *request) result() error {
 		err := errors.New(*r.Fail)
 		if r.Cause != "" {
 			err = fmt.Errorf("%s: %w", *r.Fail, errors.New(r.Cause))
+		}
+		if r.IsUnknown {
+			return proglog.UnknownJob(err)
 		}
 		if r.IsPermanent {
 			return proglog.DeadLetter(err)
@@ -162,6 +168,12 @@ func (r *request) work(ctx context.Context, topic *proglog.Topic) error {
 		return err
 	}
 	switch {
+	case r.BatchSize != nil && r.IsTyped:
+		group := proglog.Typed[typedValue](topic).Group(r.Group)
+		describe := func(job proglog.Job[typedValue]) object { return describeDelivery(job.Delivery) }
+		return group.RunBatch(ctx, *r.BatchSize, func(ctx context.Context, all []proglog.Job[typedValue]) error {
+			return handle(ctx, all[0].Tx, object{"batch": mapped(all, describe)})
+		}, options)
 	case r.BatchSize != nil:
 		return topic.Group(r.Group).RunBatch(ctx, *r.BatchSize, func(ctx context.Context, all []proglog.Delivery) error {
 			return handle(ctx, all[0].Tx, object{"batch": mapped(all, describeDelivery)})

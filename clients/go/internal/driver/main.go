@@ -208,7 +208,10 @@ func (r *request) perform(ctx context.Context) (object, error) {
 	case "logs":
 		return object{"entries": c.logs.all()}, nil
 	case "createQueue":
-		options := proglog.QueueOptions{RetryFor: *duration(&r.RetryForMs), Partitions: r.Partitions}
+		options := proglog.QueueOptions{
+			RetryFor: *duration(&r.RetryForMs), Partitions: r.Partitions, AfterDeadLetter: r.AfterDeadLetter,
+			Lease: *duration(&r.LeaseMs), Retention: *duration(&r.RetentionMs), DecodeGrace: duration(r.DecodeGraceMs),
+		}
 		_, err := c.CreateQueue(ctx, r.Topic, r.Group, options)
 		return object{}, err
 	}

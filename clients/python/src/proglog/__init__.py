@@ -2,7 +2,7 @@
 
 from ._admin import GroupInfo, GroupSettings, PartitionInfo, TopicInfo, TopicSettings
 from ._connections import TLS
-from ._delivery import Delivery, PermanentError
+from ._delivery import Delivery, PermanentError, UnknownJobError
 from ._errors import LogError
 from ._middleware import Middleware
 from ._records import Appended, AppendedAll, NewRecord, Record
@@ -36,6 +36,7 @@ __all__ = [
     "TopicInfo",
     "TopicSettings",
     "Transaction",
+    "UnknownJobError",
     "WorkerOptions",
     "connect",
 ]

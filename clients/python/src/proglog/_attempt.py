@@ -10,12 +10,13 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from typing import NamedTuple, TypeAlias
 
-from ._delivery import Delivery, PermanentError
+from ._delivery import Delivery, PermanentError, UnknownJobError
 from ._failures import REASON_BYTES_MAX, failure_reason, shorten
 from ._gen import group_service_pb2 as pb
 from ._middleware import Middleware, enter, enter_async
 from ._staging import Staging
 from ._tasks import Threads, for_asyncio, wrap
+from ._values import NotJSONError
 
 Handler: TypeAlias = Callable[[list[Delivery]], object]
 
@@ -29,6 +30,10 @@ class Outcome(NamedTuple):
     reason: str = ""
     delay: float | None = None
     error: BaseException | None = None
+    is_unknown: bool = False
+    """A newer worker may know the job."""
+    is_shared: bool = False
+    """The failure concerns several jobs, and any of them may be its cause."""
 
 
 Outcomes: TypeAlias = list[tuple[Delivery, Outcome, bool]]
@@ -37,14 +42,21 @@ Outcomes: TypeAlias = list[tuple[Delivery, Outcome, bool]]
 DONE = Outcome(pb.OUTCOME_DONE)
 RELEASED = Outcome(pb.OUTCOME_RELEASED)
 # Any other exception of a validator, such as a lost connection, says nothing about the value.
-_INVALID = (ValueError, TypeError, AssertionError, RecursionError, PermanentError)
+_MISMATCH = (ValueError, TypeError, AssertionError, RecursionError, UnknownJobError)
 
 
 def failure(error: BaseException) -> Outcome:
     if isinstance(error, Interrupted):
         return RELEASED
     kind = pb.OUTCOME_SET_ASIDE if isinstance(error, PermanentError) else pb.OUTCOME_FAILED
-    return Outcome(kind, failure_reason(error), None, error)
+    return Outcome(kind, failure_reason(error), None, error, isinstance(error, UnknownJobError))
+
+
+def _undecodable(error: Exception) -> Outcome:
+    reason = f"Cannot decode the record: {failure_reason(error)}"
+    if isinstance(error, NotJSONError | PermanentError):
+        return Outcome(pb.OUTCOME_SET_ASIDE, reason)
+    return Outcome(pb.OUTCOME_FAILED, reason, is_unknown=isinstance(error, _MISMATCH))
 
 
 def _requested(record: Delivery) -> Outcome:
@@ -76,9 +88,7 @@ class Attempt:
             try:
                 _ = record.data
             except Exception as error:
-                reason = f"Cannot decode the record: {failure_reason(error)}"
-                kind = pb.OUTCOME_SET_ASIDE if isinstance(error, _INVALID) else pb.OUTCOME_FAILED
-                self._withheld[record] = Outcome(kind, reason)
+                self._withheld[record] = _undecodable(error)
                 blocked.add(self._lane(record))
         return [record for record in self._records if record not in self._withheld]
 
@@ -93,6 +103,8 @@ class Attempt:
 
     def outcomes(self, common: Outcome | None) -> Outcomes:
         """`common` applies to all records that the handler got."""
+        if common and common.error is not None and len(self._records) - len(self._withheld) > 1:
+            common = common._replace(is_shared=True)
         outcomes = []
         blocked: set[object] = set()
         for record in self._records:

@@ -18,6 +18,14 @@ class PermanentError(Exception):
     """Raise it in a handler to dead-letter the record without further attempts."""
 
 
+class UnknownJobError(Exception):
+    """Raise it in a handler that does not know the kind of its job, to leave it to a newer worker.
+
+    While the job is younger than the group's `decode_grace`, it is postponed without using an
+    attempt. After that, the attempt fails. A value that is not of the topic's type does the same.
+    """
+
+
 class Delivery(Record[V]):
     """A record that a consumer group has delivered. For a test, use `proglog.testing.delivery`.
 

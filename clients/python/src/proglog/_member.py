@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import re
 import secrets
@@ -28,6 +29,8 @@ _RECEIVE = "GroupService/Receive"
 _SETTLE = "GroupService/Settle"
 # A lease is renewed when half of it is left, but not more often than this.
 _RENEW_SECONDS_MIN = 0.2
+# How often a member asks a group that has stopped at its limit of dead letters.
+_STOPPED_POLL_SECONDS = 1
 
 
 @dataclass
@@ -45,6 +48,9 @@ class Lease:
     source: str
     """The name with which the idempotency keys of the records begin."""
     topic_id: int
+    is_partitioned: bool
+    decode_grace: float
+    aside_blocks_key: bool
     done: list[int] = field(default_factory=list)
     """The offsets of the records that are done."""
     committing_offset: int = -1
@@ -83,8 +89,11 @@ async def persist(
 class Member:
     """The server recognizes a retry by its sequence number, so a name is never used again."""
 
-    def __init__(self, transport: Transport, topic: str, group: str, name: str) -> None:
-        self._transport = transport
+    def __init__(
+        self, transport: Transport, topic: str, group: str, name: str, stops: set[str]
+    ) -> None:
+        """The members of a worker share `stops`: the partitions in which the group has stopped."""
+        self._transport, self._stops = transport, stops
         self.topic, self.group, self._name = topic, group, name
         self._receive_count = 0
         self._settle_count = 0
@@ -93,6 +102,36 @@ class Member:
         self._unanswered: pb.ReceiveRequest | None = None
 
     async def receive(self, count: int, wait: int) -> Lease | None:
+        """Waits for a group that has stopped at its limit of dead letters."""
+        was_stopped = False
+        while True:
+            try:
+                lease = await self._receive_once(count, wait)
+            except LogError as error:
+                if error.reason != "GROUP_ASIDE_FULL":
+                    raise
+                self._note_stop(error)
+            else:
+                if was_stopped:
+                    self._stops.discard(self.topic)
+                return lease
+            # The server has applied the settlements.
+            was_stopped, self._unanswered = True, None
+            await asyncio.sleep(_STOPPED_POLL_SECONDS)
+
+    def _note_stop(self, error: LogError) -> None:
+        if self.topic not in self._stops:
+            self._stops.add(self.topic)
+            self._transport.warn(
+                "%s. The worker waits until then. "
+                "To list them, run: proglog group dead-letters %s %s",
+                error,
+                self.topic.partition("~")[0],
+                self.group,
+                level=logging.ERROR,
+            )
+
+    async def _receive_once(self, count: int, wait: int) -> Lease | None:
         self._receive_count += 1
         request = self._unanswered = pb.ReceiveRequest(
             topic=self.topic,
@@ -122,6 +161,9 @@ class Member:
             bool(response.fencing_scope),
             response.original_name or self.topic,
             response.topic_id,
+            "~" in self.topic,
+            response.decode_grace.ToNanoseconds() / 1e9,
+            response.aside_blocks_key,
         )
 
     def settle(
@@ -133,7 +175,11 @@ class Member:
         delay: float | None = None,
     ) -> None:
         """Note an outcome, which the next call reports."""
-        if offsets:
+        last = self._settlements[-1] if reason and delay is None and self._settlements else None
+        if last and (last.delivery_id, last.outcome, last.reason) == (delivery_id, outcome, reason):
+            # In an outage, the reason would otherwise be sent once for each record.
+            last.offsets.extend(offsets)
+        elif offsets:
             settlement = pb.Settlement(
                 delivery_id=delivery_id,
                 offsets=offsets,
@@ -235,6 +281,9 @@ class Member:
             if response.lost_count:
                 # A commit may have settled the record. Its response shows if the lease was lost.
                 if renewal.offsets[0] <= lease.committing_offset:
+                    continue
+                # If the work has moved on, this member may have settled the record itself.
+                if renewal.offsets[0] != lease.open_offset:
                     continue
                 break
             lease.ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9

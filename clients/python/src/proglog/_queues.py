@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import bisect
 import itertools
-import math
+from collections.abc import Mapping
+from typing import Any, Literal, TypeAlias
 
 from ._admin import GroupAdmin, GroupInfo, TopicAdmin
 from ._arguments import PARTITIONS_MAX, Duration, to_count, to_seconds
@@ -17,6 +18,15 @@ _FIRST_DELAY_SECONDS = 1
 _DELAY_SECONDS_MAX = 600
 _ATTEMPTS_MAX = 10_000
 _OPEN_RECORDS = 10_000
+_DECODE_GRACE_SECONDS = 900
+_FLAGS = {
+    "continue_past_dead_letters": "continue-past-aside",
+    "lease": "lease",
+    "decode_grace": "decode-grace",
+    "holds_retention": "holds-retention",
+}
+
+AfterDeadLetter: TypeAlias = Literal["continue", "block"]
 
 
 def _retry_times(first_delay: float, attempts: int) -> list[float]:
@@ -25,53 +35,129 @@ def _retry_times(first_delay: float, attempts: int) -> list[float]:
     return list(itertools.accumulate(delays, initial=0))
 
 
-async def create_queue(
-    transport: Transport, name: str, group_name: str, retry_for: Duration, partitions: int | None
-) -> None:
-    times = _retry_times(_FIRST_DELAY_SECONDS, _ATTEMPTS_MAX)
-    seconds = to_seconds(retry_for, "retry_for", times[-1])
-    wanted = {}
-    if partitions is not None:
-        wanted["partitions"] = to_count(partitions, "partitions", 1, PARTITIONS_MAX)
-    topic, group = TopicAdmin(transport, name), GroupAdmin(transport, name, group_name)
-    info: GroupInfo | None = None
-    has_topic = True
-    # Looking first needs no permission to create.
-    try:
-        info = await group.info()
-    except LogError as error:
-        if error.reason not in ("TOPIC_NOT_FOUND", "GROUP_NOT_FOUND"):
-            raise
-        has_topic = error.reason == "GROUP_NOT_FOUND"
-    if not has_topic:
-        await topic.create("keep", wanted)
-    elif wanted:
-        await topic.warn_of_differences(wanted)
+def _print(value: Any) -> str:
+    """Return a switch or a duration as the CLI takes it."""
+    if isinstance(value, bool):
+        return "on" if value else "off"
+    ms = round(to_seconds(value, "a setting") * 1_000)
+    return f"{ms}ms" if ms % 1_000 else f"{ms // 1_000}s"
 
-    if info is None:
+
+class QueuePlan:
+    """The checked arguments of `create_queue`."""
+
+    def __init__(
+        self,
+        after_dead_letter: AfterDeadLetter | None,
+        retry_for: Duration,
+        lease: Duration | None,
+        retention: Duration | None,
+        decode_grace: Duration | None,
+        partitions: int | None,
+    ) -> None:
+        times = _retry_times(_FIRST_DELAY_SECONDS, _ATTEMPTS_MAX)
+        self._retry_for = to_seconds(retry_for, "retry_for", times[-1])
+        self._attempts = bisect.bisect_left(times, self._retry_for) + 1
+        self._layout = {}
+        if partitions is not None:
+            self._layout["partitions"] = to_count(partitions, "partitions", 1, PARTITIONS_MAX)
+        # The settings of the group that the caller has chosen.
+        self._chosen: dict[str, object] = {}
+        if after_dead_letter not in ("continue", "block", None):
+            raise ValueError(
+                f'after_dead_letter must be "continue" or "block", not {after_dead_letter!r}'
+            )
+        if after_dead_letter is not None:
+            self._chosen["continue_past_dead_letters"] = after_dead_letter == "continue"
+        for name, duration in (("lease", lease), ("decode_grace", decode_grace)):
+            if duration is not None:
+                self._chosen[name] = to_seconds(duration, name)
+        self._retention = None if retention is None else to_seconds(retention, "retention")
+        if self._retention:
+            self._chosen["holds_retention"] = True
+
+    async def create(self, transport: Transport, name: str, group_name: str) -> None:
+        topic, group = TopicAdmin(transport, name), GroupAdmin(transport, name, group_name)
+        info: GroupInfo | None = None
+        has_topic = True
+        # Looking first needs no permission to create.
+        try:
+            info = await group.info()
+        except LogError as error:
+            if error.reason not in ("TOPIC_NOT_FOUND", "GROUP_NOT_FOUND"):
+                raise
+            has_topic = error.reason == "GROUP_NOT_FOUND"
+        if not has_topic:
+            await topic.create("keep", {**self._layout, "retention_age": self._retention})
+        elif self._layout:
+            await topic.warn_of_differences(self._layout)
+
+        if info is None:
+            await self._create_group(group)
+            # Another process may have been first, with other settings.
+            info = await group.info()
+        elif info.is_incomplete:
+            # Its creator may have ended before all partitions had the group.
+            try:
+                await group.create("start", "keep", info.settings)
+            except LogError as error:
+                if error.code != "permission_denied":
+                    raise
+        for warning in (self._compare_group(group, info.settings), await self._compare(topic)):
+            if warning:
+                await asyncio.wrap_future(transport.warn("%s", warning))
+
+    async def _create_group(self, group: GroupAdmin) -> None:
         settings = {
             "retry_delay": _FIRST_DELAY_SECONDS,
-            "max_attempts": bisect.bisect_left(times, seconds) + 1,
+            "max_attempts": self._attempts,
             "max_open_records": _OPEN_RECORDS,
+            "decode_grace": _DECODE_GRACE_SECONDS,
+            **self._chosen,
         }
-        await group.create("start", "keep", settings)
-        # Another process may have been first, with other settings.
-        info = await group.info()
-    elif info.is_incomplete:
-        # Its creator may have ended before all partitions had the group.
         try:
-            await group.create("start", "keep", info.settings)
+            await group.create("start", "keep", settings)
         except LogError as error:
+            if error.reason not in ("FEATURE_LEVEL_LOW", "FIELD_UNKNOWN"):
+                raise
+            await group.create("start", "keep", {**settings, "decode_grace": None})
+
+    def _compare_group(self, group: GroupAdmin, found: Mapping[str, Any]) -> str | None:
+        facts, flags = [], []
+        first_delay = to_seconds(found["retry_delay"], "retry_delay")
+        lasts = _retry_times(first_delay, found["max_attempts"] or 1)[-1]
+        if lasts < self._retry_for:
+            facts.append(f"retries a job for only {int(lasts)} s")
+            if not first_delay:
+                flags.append(f"--retry-delay {_print(_FIRST_DELAY_SECONDS)}")
+            flags.append(f"--retry-for {_print(self._retry_for)}")
+        for name, asked in self._chosen.items():
+            if (kept := _print(found.get(name, 0))) != _print(asked):
+                note = " (a setting of feature level 18)" if name == "decode_grace" else ""
+                facts.append(f"its {_FLAGS[name]} is {kept}{note}")
+                flags.append(f"--{_FLAGS[name]} {_print(asked)}")
+        if not flags:
+            return None
+        command = " ".join(["proglog group update", group.topic, group.name, *flags])
+        return (
+            f'Group "{group.name}" of "{group.topic}" already exists, '
+            f"and {', and '.join(facts)}. To change that, run: {command}"
+        )
+
+    async def _compare(self, topic: TopicAdmin) -> str | None:
+        if self._retention is None:
+            return None
+        try:
+            kept = (await topic.info()).settings.get("retention_age") or 0
+        except LogError as error:
+            # A worker may be allowed to see only its group.
             if error.code != "permission_denied":
                 raise
-
-    first_delay = to_seconds(info.settings["retry_delay"], "retry_delay")
-    lasts = _retry_times(first_delay, info.settings["max_attempts"] or 1)[-1]
-    if lasts < seconds:
-        flags = ("" if first_delay else "--retry-delay 1s ") + f"--retry-for {math.ceil(seconds)}s"
-        message = (
-            'Group "%s" of "%s" already exists, and retries a job for only %d s. '
-            "To change that, run: proglog group update %s %s %s"
+            return None
+        if _print(kept) == _print(self._retention):
+            return None
+        return (
+            f'Topic "{topic.name}" already exists, and its retention is '
+            f"{_print(kept) if kept else 'unlimited'}. To change that, run: "
+            f"proglog topic update {topic.name} --retention-age {_print(self._retention)}"
         )
-        details = (group.name, name, lasts, name, group.name, flags)
-        await asyncio.wrap_future(transport.warn(message, *details))

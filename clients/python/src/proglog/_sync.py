@@ -26,7 +26,7 @@ from ._handles import Handle, Root, TopicHandle
 from ._logging import Logger
 from ._middleware import Middleware, appending, to_middleware
 from ._pending import Append, Bulk
-from ._queues import DAY, create_queue
+from ._queues import DAY, AfterDeadLetter, QueuePlan
 from ._reader import Read
 from ._records import (
     AnyRecord,
@@ -112,16 +112,31 @@ class Log(Handle):
         group: str,
         *,
         value_type: TypeForm[B] = BYTES,
+        after_dead_letter: AfterDeadLetter | None = None,
         retry_for: Duration = DAY,
+        lease: Duration | None = None,
+        retention: Duration | None = None,
+        decode_grace: Duration | None = None,
         partitions: int | None = None,
     ) -> Topic[B]:
         """Create what is missing of a topic and a group that retries a job for `retry_for`.
 
         Every process can call it at its start. It changes nothing that exists, but logs a warning
-        if the group retries for a shorter time.
+        if that differs from the arguments.
+
+        Args:
+            after_dead_letter: With "continue", the later jobs of a dead letter's key run. With
+                "block", the default, they wait until it is retried or skipped.
+            lease: How long the jobs of a worker that has died wait. The default is 30 seconds.
+            retention: Finished jobs are removed once they are older than this. An unfinished job or
+                a dead letter is kept, and with it the later jobs of its partition. Creating such a
+                queue needs the permission `manage`. By default, all jobs are kept.
+            decode_grace: Up to this age, a job that a worker cannot decode is left for a newer one,
+                and uses no attempt. The default is 15 minutes. It needs feature level 18.
         """
         queue: Topic[B] = Topic(self._root, topic, value_type)
-        work = create_queue(self._client.transport, queue.name, group, retry_for, partitions)
+        plan = QueuePlan(after_dead_letter, retry_for, lease, retention, decode_grace, partitions)
+        work = plan.create(self._client.transport, queue.name, group)
         self._client.call(work).result()
         return queue
 

@@ -48,8 +48,9 @@ class Group(GroupHandle[V]):
     ) -> None:
         """Like `run`, with up to `size` records of one partition at a time, in offset order.
 
-        It does not wait for a batch to fill. An exception fails all records, and `Delivery.fail`
-        fails one. The later records of its key are then delivered again, so skip them.
+        It does not wait for a batch to fill. After an exception, the handler is called again with
+        smaller parts of the batch, and only a job that fails alone uses an attempt. `Delivery.fail`
+        fails one job. The later records of its key are then delivered again, so skip them.
         """
         check_handler(handler)
         check_synchronous(handler, "handler")

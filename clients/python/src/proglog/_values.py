@@ -56,6 +56,10 @@ _SCALARS: dict[object, tuple[tuple[type, ...], Callable[[Any], object]]] = {
 }
 
 
+class NotJSONError(ValueError):
+    """No type can match the value."""
+
+
 class Codec:
     def __init__(self, value_type: object) -> None:
         self._convert = _converter(value_type, {})
@@ -73,7 +77,7 @@ class Codec:
         try:
             parsed = json.loads(data)
         except (ValueError, RecursionError):
-            raise ValueError("value is not valid JSON") from None
+            raise NotJSONError("value is not valid JSON") from None
         return self._convert(parsed, "value")
 
 

@@ -10,8 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import itertools
-import logging
 import math
 import threading
 from collections import Counter, defaultdict
@@ -32,7 +30,10 @@ from ._arguments import (
 from ._attempt import Attempt, Interrupted, Outcomes, failure
 from ._committer import Committer
 from ._delivery import Delivery
+from ._delivery_size import DeliverySize
+from ._delivery_work import DeliveryWork
 from ._errors import LogError
+from ._failure_log import FailureLog
 from ._gen import group_service_pb2 as pb
 from ._member import Lease, Member, new_worker_id, persist
 from ._partitions import partition_name
@@ -45,11 +46,6 @@ from ._values import Codec
 
 _CONCURRENCY_MAX = 1_000
 _WAIT_SECONDS = 10
-# A member takes more records at once as long as it is done with them in the first time. It
-# releases those that it has not begun after the second, so that they do not wait for a slow one.
-_QUICK_SECONDS = 0.05
-_SLOW_SECONDS = 0.2
-_AT_ONCE_MAX = 100
 BATCH_SIZE_MAX = 1_000
 # A canceled handler has this long to end, before its records are settled without it.
 _GRACE_SECONDS = 1.0
@@ -113,7 +109,7 @@ class Worker:
         if shutdown_timeout is not None:
             self._shutdown_seconds = to_seconds(shutdown_timeout, "shutdown_timeout")
         self._rate_limit = None if rate_limit is None else RateLimit(rate_limit)
-        self._codec, self._batch_size = codec, batch_size
+        self._codec, self._size = codec, DeliverySize(batch_size)
         self._concurrency = to_count(concurrency, "concurrency", 1, _CONCURRENCY_MAX)
         self._start = start
         if start is not None:
@@ -130,7 +126,8 @@ class Worker:
         self._left_count = 0
         # For each handler in progress, a function that cancels it with an error.
         self._cancels: set[Callable[[Exception], None]] = set()
-        self._at_once = 1
+        self._failures = FailureLog(transport)
+        self._stops: set[str] = set()
         self._tasks = Tasks()
         self._slots = asyncio.Semaphore(concurrency)
         self._idle: defaultdict[int, list[Member]] = defaultdict(list)
@@ -220,7 +217,8 @@ class Worker:
             self._spawn(self._serve(self._new_member(self._topic)))
 
     def _new_member(self, name: str) -> Member:
-        member = Member(self._transport, name, self._group, f"{self._id}-{len(self._members)}")
+        member_id = f"{self._id}-{len(self._members)}"
+        member = Member(self._transport, name, self._group, member_id, self._stops)
         self._members.append(member)
         return member
 
@@ -230,7 +228,7 @@ class Worker:
             # Outcomes go with the next Receive, but must not wait for the rate limit.
             if permits.may_wait:
                 await until(self._stopped, member.drain())
-            wanted = await self._reserve(permits, self._batch_size or self._at_once)
+            wanted = await self._reserve(permits, self._size.count)
             try:
                 lease = await until(self._stopped, member.receive(wanted, _WAIT_SECONDS))
             except LogError as error:
@@ -254,24 +252,8 @@ class Worker:
         return until(self._stopped, reserving) if permits.may_wait else reserving
 
     async def _work(self, member: Member, lease: Lease, partition: int, permits: Permits) -> None:
-        began_at = monotonic()
-        rest = list(lease.records)
-        permits.keep(len(rest))
-        canceled = threading.Event()
-        flushes = Tasks()
-
-        def release() -> None:
-            member.release(lease.id, rest)
-            rest.clear()
-            permits.keep(0)
-
-        def on_slow() -> None:
-            release()
-            member.drop_committed(lease)
-            flushes.start(member.flush())
-
         async def process(received: list[pb.ReceivedRecord]) -> Outcomes:
-            staging = Staging(self._transport)
+            staging, canceled = Staging(self._transport), threading.Event()
             shared = lease.lost, lease.source, self._group, canceled, staging
             records: list[Delivery] = [
                 Delivery(one.record, partition, one.attempt, *shared) for one in received
@@ -292,37 +274,8 @@ class Worker:
 
             return await self._committer.finish(member, lease, attempt, outcomes, again)
 
-        timer = asyncio.get_running_loop().call_later(_SLOW_SECONDS, on_slow)
-        try:
-            while rest and not self.is_stopping() and not lease.lost.is_set():
-                count = permits.spend(min(len(rest), self._batch_size or 1))
-                if not count:
-                    break
-                taken = rest[:count]
-                del rest[:count]
-                lease.open_offset = taken[0].record.offset
-                outcomes = await process(taken)
-                await self._log(outcomes, lease)
-                # Another member may have the records already.
-                if lease.lost.is_set():
-                    return
-                for outcome, same in itertools.groupby(outcomes, lambda one: one[1][:3]):
-                    member.settle(lease.id, [record.offset for record, _, _ in same], *outcome)
-                # Later records of their keys must wait for them.
-                if any(outcome.kind != pb.OUTCOME_DONE for _, outcome, _ in outcomes):
-                    break
-                lease.done += [one.record.offset for one in taken]
-            release()
-        finally:
-            timer.cancel()
-            permits.keep(0)
-            await flushes.wait()
-            member.drop_committed(lease)
-            elapsed = monotonic() - began_at
-            if elapsed < _QUICK_SECONDS:
-                self._at_once = min(self._at_once * 2, _AT_ONCE_MAX)
-            elif elapsed > _SLOW_SECONDS:
-                self._at_once = (self._at_once + 1) // 2
+        work = DeliveryWork(member, lease, permits, self._failures, process, self.is_stopping)
+        await work.run(self._size)
 
     async def _call(self, attempt: Attempt, canceled: threading.Event) -> BaseException | None:
         """Call the handler, and return the error that applies to all its records."""
@@ -364,29 +317,6 @@ class Worker:
             self._fail(TypeError(f"the handler has returned an unfinished {kind}"))
             return Interrupted()
         return None
-
-    async def _log(self, outcomes: Outcomes, lease: Lease) -> None:
-        shown = logged = None
-        for record, (kind, reason, _, error), is_behind in outcomes:
-            if is_behind or kind not in (pb.OUTCOME_FAILED, pb.OUTCOME_SET_ASIDE):
-                continue
-            is_last = kind == pb.OUTCOME_SET_ASIDE or 0 < lease.max_attempts <= record.attempt
-            is_dead = is_last and not lease.lost.is_set()
-            names = ("attempt", "offset", "topic", "partition", "group")
-            fields = {name: getattr(record, name) for name in names}
-            logged = self._transport.warn(
-                'Attempt %d at offset %d of "%s" (partition %d) has failed in group "%s"%s: %s',
-                *fields.values(),
-                ", and the record is now a dead letter" if is_dead else "",
-                reason.partition("\n")[0],
-                # A batch that fails as a whole gets one traceback.
-                error=None if error is shown else error,
-                level=logging.ERROR if is_dead else logging.WARNING,
-                fields=fields,
-            )
-            shown = error
-        if logged is not None:
-            await asyncio.wrap_future(logged)
 
     async def _poll(self, response: pb.FindReadyPartitionsResponse) -> None:
         request = pb.FindReadyPartitionsRequest(
@@ -448,7 +378,7 @@ class Worker:
             member = idle.pop() if idle else self._new_member(name)
             ends_at = monotonic() + _TURN_SECONDS
             while not self.is_stopping():
-                wanted = await self._reserve(permits, self._batch_size or self._at_once)
+                wanted = await self._reserve(permits, self._size.count)
                 lease = await self._receive(member, partition, wanted, give_up)
                 if lease is None:
                     break

@@ -34,7 +34,7 @@ from ._handles import Handle, Root, TopicHandle
 from ._logging import Logger
 from ._middleware import Middleware, appending_async, to_middleware
 from ._pending import Append, Bulk
-from ._queues import DAY, create_queue
+from ._queues import DAY, AfterDeadLetter, QueuePlan
 from ._reader import Read
 from ._records import (
     AnyRecord,
@@ -116,12 +116,17 @@ class Log(Handle):
         group: str,
         *,
         value_type: TypeForm[B] = BYTES,
+        after_dead_letter: AfterDeadLetter | None = None,
         retry_for: Duration = DAY,
+        lease: Duration | None = None,
+        retention: Duration | None = None,
+        decode_grace: Duration | None = None,
         partitions: int | None = None,
     ) -> Topic[B]:
         """Create what is missing of a topic and a group that retries a job for `retry_for`."""
         queue: Topic[B] = Topic(self._root, topic, value_type)
-        work = create_queue(self._client.transport, queue.name, group, retry_for, partitions)
+        plan = QueuePlan(after_dead_letter, retry_for, lease, retention, decode_grace, partitions)
+        work = plan.create(self._client.transport, queue.name, group)
         await self._client.call_async(work)
         return queue
 

@@ -33,12 +33,12 @@ export class AdminCalls {
         }
     }
     /** Collects the items in `field` of all pages. @throws {LogError} */
-    async list(method, request, field) {
+    async list(method, request, field, keep = (item) => item) {
         const items = [];
         let pageToken;
         do {
             const page = await this.repeatable(method, { ...request, pageSize: PAGE_SIZE, pageToken });
-            items.push(...(page[field] ?? []));
+            items.push(...(page[field] ?? []).map(keep));
             pageToken = page["nextPageToken"];
         } while (pageToken);
         return items;

@@ -22,6 +22,8 @@ const IS_TRACED = process.env["TRACE"] === "1";
 
 /** The runner's end of the protocol in README.md. */
 export class DriverProcess {
+  /** Starts another process of the same driver. */
+  readonly startAnother: () => DriverProcess;
   readonly #name: string;
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #pending = new Map<number, Pending>();
@@ -31,6 +33,7 @@ export class DriverProcess {
 
   constructor(name: string, [command = "", ...args]: readonly string[], env: Fields = {}) {
     this.#name = name;
+    this.startAnother = () => new DriverProcess(name, [command, ...args], env);
     this.#child = spawn(command, args, { env: { ...process.env, ...(env as NodeJS.ProcessEnv) } });
     this.#child.stdin.on("error", () => {});
     this.#child.stderr.on("data", (chunk: Buffer) => {

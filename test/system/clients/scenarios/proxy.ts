@@ -6,6 +6,8 @@ const SEEN_BYTES_MAX = 2 ** 16;
 
 /** Relays TCP connections to the servers of a cluster, with one port for each, so it serves every protocol. */
 export class Proxies {
+  /** In both directions together. */
+  relayedBytes = 0;
   readonly #listeners = new Map<number, Server>();
   readonly #sockets = new Set<Socket>();
   /** For each server, how many more bytes of its responses are relayed. */
@@ -79,6 +81,9 @@ export class Proxies {
     ] as const) {
       this.#sockets.add(socket);
       socket.on("error", () => {});
+      socket.on("data", (chunk: Buffer) => {
+        this.relayedBytes += chunk.length;
+      });
       socket.on("close", () => {
         this.#sockets.delete(socket);
         other.destroySoon();

@@ -13,6 +13,7 @@ import type { Fields, Language, NewRecord, Outcome, Request, Scenario, Step } fr
 import { BATCH_RECORDS_MAX, PATIENCE_MS, serverFaultOf, valuesOf } from "./scenario.ts";
 import { type Party, PUBLIC_PREFIX, type Servers } from "./servers.ts";
 import { startStaleServer } from "./stale-server.ts";
+import { Supervisor } from "./supervisor.ts";
 
 const GROUP = "workers";
 /** The interval doubles, so that polling does not slow down a busy machine further. */
@@ -158,6 +159,7 @@ class Run {
       await this.#dispatch({ admin: "getGroup", args: [this.#topic, GROUP], until });
       return this.#handlings.check(step.handled, step.mayRepeat === true);
     }
+    if ("supervise" in step) return await this.#supervise(step);
     if ("given" in step) {
       const topic = this.#servers.log.topic(this.#topic);
       for (let at = 0; at < step.given.length; at += BATCH_RECORDS_MAX)
@@ -182,6 +184,10 @@ class Run {
       if (step.proxy !== "drop-responses") return await this.#proxies.set(step.proxy);
       const server = step.of && (await this.#servers.leaderOf(this.#topic));
       return this.#proxies.dropResponses(step.afterBytes, server);
+    }
+    if ("relayedBytes" in step) {
+      const [bytes, [min, max]] = [this.#proxies.relayedBytes, step.relayedBytes];
+      return assert.ok(bytes >= min && bytes <= max, `The proxy has relayed ${bytes} bytes`);
     }
     if ("request" in step) {
       if (step.request === "hold") return this.#proxies.hold(step.containing ?? `${this.#topic}~0`);
@@ -219,6 +225,22 @@ class Run {
     if (step.op === "connect" && error) this.#clients.delete(client);
     if (start === undefined) this.#save(step, await operation.finish(step));
     else this.#started.set(start, operation);
+  }
+
+  async #supervise(step: Extract<Step, { fatalValue: string }>): Promise<void> {
+    const { urls, token } = this.#servers;
+    const requests = [
+      { op: "connect", client: "main", urls, token, timeoutMs: PATIENCE_MS },
+      { op: "work", client: "main", topic: this.#topic, group: GROUP, ...step.supervise },
+    ];
+    const driver = this.#clients.get("main") as DriverProcess;
+    const supervisor = new Supervisor(driver, requests, step.fatalValue);
+    try {
+      await this.#dispatch({ admin: "getGroup", args: [this.#topic, GROUP], until: { lag: 0 } });
+    } finally {
+      supervisor.stop();
+    }
+    assert.ok(supervisor.crashCount <= step.crashesMax, `${supervisor.crashCount} crashes`);
   }
 
   async #urls(via: unknown): Promise<readonly unknown[]> {

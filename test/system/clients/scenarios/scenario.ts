@@ -93,6 +93,8 @@ export type Step =
   | { readonly hold: readonly string[] }
   /** Waits until the group is done, and checks that the workers got these records, each key in order and one at a time. */
   | { readonly handled: readonly NewRecord[]; readonly mayRepeat?: true }
+  /** Runs a worker with these fields until the group has no lag. The fatal value kills its process, which is then replaced. */
+  | { readonly supervise: Fields; readonly fatalValue: string; readonly crashesMax: number }
   /** The runner appends these records. */
   | { readonly given: readonly (NewRecord | string)[] }
   /** Waits until the topic has as many records, and compares them in order, or by key if it is partitioned. */
@@ -111,6 +113,8 @@ export type Step =
   | { readonly proxy: "pass" | "refuse" }
   /** The proxy relays only requests, and keeps its connections open. `of` limits this to the topic's leader. */
   | { readonly proxy: "drop-responses"; readonly of?: "leader"; readonly afterBytes?: number }
+  /** Checks how many bytes the proxy has relayed in both directions together. */
+  | { readonly relayedBytes: readonly [min: number, max: number] }
   /** Holds back the next request that contains this text, which by default is the name of partition 0. */
   | { readonly request: "hold"; readonly containing?: string }
   /** Waits until a request is held back, or relays it. */

@@ -9,7 +9,13 @@ import { z } from "zod";
 import { createAdmin } from "../../../../src/sdk/admin.ts";
 import { schedule } from "../../../../src/sdk/cron.ts";
 import type { Middleware } from "../../../../src/sdk/middleware-types.ts";
-import { addMiddleware, connect, LogError, PermanentError } from "../../../../src/sdk/node.ts";
+import {
+  addMiddleware,
+  connect,
+  LogError,
+  PermanentError,
+  UnknownJobError,
+} from "../../../../src/sdk/node.ts";
 import type { Fetch } from "../../../../src/sdk/transport/fetch-calls.ts";
 import type {
   AnyRecord,
@@ -119,6 +125,7 @@ async function ask(emit: Emit, event: object, within?: [Log, Transaction]): Prom
   }
   if (reply.blockMs) await pause(reply.blockMs);
   const cause = reply.cause && new Error(reply.cause);
+  if (reply.isUnknown) throw new UnknownJobError(reply.fail);
   if (reply.fail) throw new (reply.isPermanent ? PermanentError : Error)(reply.fail, { cause });
   return reply;
 }
@@ -258,7 +265,14 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       return await context.run(request.context, () => work(handle, request, emit, signal));
     }
     case "createQueue": {
-      const options = defined({ retryFor: request.retryForMs, partitions: request.partitions });
+      const options = defined({
+        retryFor: request.retryForMs,
+        partitions: request.partitions,
+        afterDeadLetter: request.afterDeadLetter,
+        lease: request.leaseMs,
+        retention: request.retentionMs,
+        decodeGrace: request.decodeGraceMs,
+      });
       return void (await log.createQueue(topic.name, group, options));
     }
     case "logs":

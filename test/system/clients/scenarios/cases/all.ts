@@ -2,6 +2,7 @@ import type { Scenario } from "../scenario.ts";
 import { ADMINISTRATION } from "./administration.ts";
 import { APPENDS } from "./appends.ts";
 import { CONNECTIONS } from "./connections.ts";
+import { FAILING_JOBS } from "./failing-jobs.ts";
 import { FAILOVERS } from "./failovers.ts";
 import { GROWTH } from "./growth.ts";
 import { HEALTH } from "./health.ts";
@@ -14,6 +15,7 @@ import { WORKERS } from "./workers.ts";
 export const SCENARIOS: readonly Scenario[] = [
   WORKERS,
   JOBS,
+  FAILING_JOBS,
   APPENDS,
   CONNECTIONS,
   READS,

@@ -1,10 +1,10 @@
 import { keyed, numbered, plain, type Scenario, type Step } from "../scenario.ts";
 
-const GROUP = ["$topic", "workers"];
+export const GROUP = ["$topic", "workers"];
 
-const job = (value: string, attempt: number) => ({ record: { value }, attempt });
-const groupHas = (until: object): Step => ({ admin: "getGroup", args: GROUP, until });
-const deadLetters = (...until: object[]): Step => ({
+export const job = (value: string, attempt: number) => ({ record: { value }, attempt });
+export const groupHas = (until: object): Step => ({ admin: "getGroup", args: GROUP, until });
+export const deadLetters = (...until: object[]): Step => ({
   admin: "listDeadLetters",
   args: GROUP,
   until,
@@ -75,10 +75,10 @@ export const JOBS: readonly Scenario[] = [
     ],
   },
   {
-    name: "jobs: a permanent error and a value of the wrong type are dead letters at once",
+    name: "jobs: a permanent error and a value that is not JSON are dead letters at once",
     group: { retryDelay: "10m" },
     steps: [
-      { given: plain('{"id": "seven"}') },
+      { given: plain("seven") },
       { op: "appendTyped", data: { id: 7 } },
       { op: "work", isTyped: true, start: "worker" },
       { next: "worker", event: { data: { id: 7 } } },
@@ -142,14 +142,14 @@ export const JOBS: readonly Scenario[] = [
     ],
   },
   {
-    name: "jobs: a batch fails as a whole or in single records, and each key keeps its order",
+    name: "jobs: a batch fails in all or in single records, and each key keeps its order",
     // The server delivers a last attempt on its own.
     group: { lease: "1h", maxAttempts: 2, retryDelay: 0 },
     steps: [
       { given: keyed("x1", "y1") },
       { op: "work", batchSize: 3, start: "worker" },
       { next: "worker", event: { batch: [job("x1", 1), job("y1", 1)] } },
-      { reply: "worker", with: { fail: "all" } },
+      { reply: "worker", with: { failAt: [0, 1] } },
       { next: "worker", event: { batch: [{ attempt: 2 }] } },
       { reply: "worker" },
       { next: "worker", event: { batch: [{ attempt: 2 }] } },
@@ -171,10 +171,10 @@ export const JOBS: readonly Scenario[] = [
       { given: keyed("a1", "a2") },
       { op: "work", batchSize: 2, start: "worker" },
       { next: "worker", event: { batch: [job("a1", 1), job("a2", 1)] } },
-      { reply: "worker", with: { fail: "outage" } },
+      { reply: "worker", with: { failAt: [0, 1] } },
       {
         op: "listRetrying",
-        ok: { jobs: Array(2).fill({ reason: { contains: "outage" } }) },
+        ok: { jobs: [{ value: "a1" }, { value: "a2" }] },
         repeats: true,
       },
     ],

@@ -1,0 +1,102 @@
+"""Turns the failures of a worker into settlements and log entries."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import random
+from concurrent.futures import Future
+from time import monotonic, time
+
+from ._attempt import Outcome
+from ._delivery import Delivery
+from ._gen import group_service_pb2 as pb
+from ._member import Lease
+from ._transport import Transport
+
+# An unknown job is postponed for a tenth of its age within these limits, and for up to half of
+# that again.
+_POSTPONE_SECONDS_MIN = 1
+_POSTPONE_SECONDS_MAX = 20
+_UNKNOWN_LOG_SECONDS = 60
+_KEY_BYTES_MAX = 200
+
+
+class FailureLog:
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+        self._unknown_logged_at = -math.inf
+        self._logged: Future[None] | None = None
+
+    def report(self, lease: Lease, record: Delivery, outcome: Outcome, is_behind: bool) -> Outcome:
+        """Log a failure, unless its record is behind another one. Return its settlement."""
+        if outcome.is_unknown:
+            age = max(0, time() - record.time.timestamp())
+            if age < lease.decode_grace:
+                return self._postpone(record, outcome, age)
+        if is_behind or outcome.kind not in (pb.OUTCOME_FAILED, pb.OUTCOME_SET_ASIDE):
+            return outcome
+        is_last = outcome.kind == pb.OUTCOME_SET_ASIDE or 0 < lease.max_attempts <= record.attempt
+        if is_last and not lease.lost.is_set():
+            effect = ", and the record is now a dead letter"
+            self._log(record, outcome, effect, logging.ERROR, _blockage(lease, record))
+        else:
+            self._log(record, outcome, "")
+        return outcome
+
+    def report_division(self, first: Delivery, count: int, outcome: Outcome) -> None:
+        if not outcome.is_unknown:
+            effect = f" in a batch of {count}, and is repeated in smaller batches"
+            self._log(first, outcome, effect)
+
+    async def flush(self) -> None:
+        """Wait for the entries, so that a slow logger does not let them pile up."""
+        if self._logged is not None and not self._logged.done():
+            await asyncio.wrap_future(self._logged)
+
+    def _postpone(self, record: Delivery, outcome: Outcome, age: float) -> Outcome:
+        if monotonic() - self._unknown_logged_at >= _UNKNOWN_LOG_SECONDS:
+            self._unknown_logged_at = monotonic()
+            effect = ", and the record is left for a newer worker (logged at most once a minute)"
+            self._log(record, outcome, effect)
+        least = min(max(age / 10, _POSTPONE_SECONDS_MIN), _POSTPONE_SECONDS_MAX)
+        summary = outcome.reason.partition("\n")[0]
+        return Outcome(pb.OUTCOME_RELEASED, summary, least * random.uniform(1, 1.5))
+
+    def _log(
+        self,
+        record: Delivery,
+        outcome: Outcome,
+        effect: str,
+        level: int = logging.WARNING,
+        advice: str = "",
+    ) -> None:
+        names = ("attempt", "offset", "topic", "partition", "group")
+        fields = {name: getattr(record, name) for name in names}
+        self._logged = self._transport.warn(
+            'Attempt %d at offset %d of "%s" (partition %d) has failed in group "%s"%s: %s',
+            *fields.values(),
+            effect,
+            outcome.reason.partition("\n")[0] + advice,
+            error=outcome.error,
+            level=level,
+            fields=fields,
+        )
+
+
+def _blockage(lease: Lease, record: Delivery) -> str:
+    """Describe what a dead letter blocks, and the remedy."""
+    if not lease.aside_blocks_key or not (record.key or lease.has_total_order):
+        return ""
+    # repr keeps a key from forging a line of the log or controlling a terminal.
+    key = repr(record.key[:_KEY_BYTES_MAX].decode(errors="replace"))
+    more = "..." if len(record.key) > _KEY_BYTES_MAX else ""
+    blocked = "all later records" if lease.has_total_order else f"the key {key}{more}"
+    names = f"{record.topic} {record.group}"
+    partition = f"--partition {record.partition} " if lease.is_partitioned else ""
+    return (
+        f". It blocks {blocked} until you run `proglog group retry {names} {partition}--offsets "
+        f"{record.offset}`, or the same with `skip`. To continue after dead letters, run "
+        f"`proglog group update {names} --continue-past-aside on`"
+    )
