@@ -149,6 +149,8 @@ type GroupSettings struct {
 	MaxExpiries *int
 	// DecodeGrace is how long workers leave a record that they cannot decode for a newer worker.
 	DecodeGrace *time.Duration
+	// DeadLetterHold is how long a dead letter that blocks no key holds retention. Zero means no limit.
+	DeadLetterHold *time.Duration
 	// Order is OrderPerKey by default. It cannot be changed later.
 	Order Order
 }
@@ -167,6 +169,7 @@ func (s GroupSettings) encode() (*pb.GroupSettings, *Error) {
 		Paused:            s.Paused,
 		MaxExpiries:       unsigned[uint32](s.MaxExpiries, "MaxExpiries", &err),
 		DecodeGrace:       duration(s.DecodeGrace, "DecodeGrace", &err),
+		DeadLetterHold:    duration(s.DeadLetterHold, "DeadLetterHold", &err),
 	}
 	encoded.Order = pb.GroupOrder(s.Order)
 	return encoded, err
@@ -188,6 +191,7 @@ func decodeGroupSettings(s *pb.GroupSettings) GroupSettings {
 		Paused:                  s.Paused,
 		MaxExpiries:             signed[int](s.MaxExpiries),
 		DecodeGrace:             durationOf(s.DecodeGrace),
+		DeadLetterHold:          durationOf(s.DeadLetterHold),
 		Order:                   Order(s.Order),
 	}
 }

@@ -55,6 +55,7 @@ import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
 import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
 import { COPY_OVERHEAD_BYTES } from "../../src/topics/server-headers.ts";
+import { OLD_ASIDE_MAX } from "../../src/topics/settings.ts";
 import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/topic.ts";
 import { COMMIT_ID_LIFETIME_MS, COMMIT_IDS_MAX } from "../../src/topics/transactions/decisions.ts";
 import {
@@ -170,7 +171,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Stored failure reason | The first ${bytes(REASON_BYTES_MAX)}. The groups of a topic have equal shares of ${count(REASONS_LENGTH_MAX)} characters. Beyond its share, a group stores ${bytes(SHORT_REASON_BYTES_MAX)} of each reason, and beyond its share of ${count(SHORT_REASONS_LENGTH_MAX)} only for dead letters. |
 
 The consumer groups of a topic share further limits if there are more than ${RESERVED_MAX.groups} of them, or if their \`max_aside_records\`
-(counted as 1,000 if not set) total more than ${RESERVED_MAX.max_aside_records} or their \`max_keys_behind\` more than ${RESERVED_MAX.max_keys_behind}. These limits apply to what the groups actually
+(counted as ${OLD_ASIDE_MAX.fallback} if not set) total more than ${RESERVED_MAX.max_aside_records} or their \`max_keys_behind\` more than ${RESERVED_MAX.max_keys_behind}. These limits apply to what the groups actually
 hold. While one is reached, the limits of every group are lowered, so the groups that hold the most stop and the others
 continue. \`proglog group get\` shows the limits in effect.
 

@@ -397,4 +397,17 @@ export const GROUP_SETTINGS = {
     help: "How long after its append workers leave a record that they cannot decode for a newer worker. After that, it counts as a failed attempt.",
     hint: "How long workers leave a record that they cannot decode for a newer worker.",
   },
+  deadLetterHoldMs: {
+    tag: 13,
+    field: "dead_letter_hold",
+    kind: "duration",
+    min: 0,
+    max: TOPIC_SETTINGS.retentionAgeMs.max,
+    fallback: 0,
+    level: 18,
+    isAdvanced: true,
+    canRemoveRecords: true,
+    help: "If the group holds retention, how long after its last failure a dead letter that blocks no key still holds it. 0 means until it is retried or skipped.",
+    hint: "How long a dead letter that blocks no key holds retention. 0 means no limit.",
+  },
 } as const satisfies SettingDefinitions;

@@ -115,3 +115,9 @@ test("a stopped command fails even if it exits with 0, and only after its childr
   assert.deepEqual(await handled, { reason: "terminated by SIGTERM" });
   assert.equal(readFileSync(log, "utf8"), "ended\n");
 });
+
+test("more dead letters can be skipped than one request holds", async () => {
+  await run("queue create many g");
+  const { stderr } = await run(`group skip many g --yes --offsets ${[...Array(10_001).keys()]}`);
+  assert.match(stderr, /skipped 0 records/);
+});

@@ -91,6 +91,7 @@ test("a consumer group takes every setting, shows its lag, and can be moved", as
     paused: false,
     maxExpiries: 6,
     decodeGrace: 7_000,
+    deadLetterHold: 8_000,
   };
   assert.equal(Object.keys(settings).length, GroupSettingsSchema.fields.length);
   await (await log.createTopic("lag")).appendAll(["a", "b", "c"]);
@@ -252,4 +253,10 @@ test("tokens and grants, with keys and groups", async () => {
   } finally {
     await server.stop();
   }
+});
+
+test("more dead letters can be skipped than one request holds", async () => {
+  await log.createTopic("many");
+  await admin.createGroup("many", "g");
+  assert.equal(await admin.skipDeadLetters("many", "g", [...Array(10_001).keys()]), 0);
 });

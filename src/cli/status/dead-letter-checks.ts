@@ -71,11 +71,14 @@ async function examineGroup(
       ),
     );
   }
-  if (asideRecords > 0 && hasRetention && effectiveSettings?.holdsRetention) {
+  const holdingCount = effectiveSettings?.deadLetterHold?.seconds
+    ? blockingAsideRecords
+    : asideRecords;
+  if (holdingCount && hasRetention && effectiveSettings?.holdsRetention) {
     found.push(
       warning(
         CHECK,
-        `${subject} holds back retention with ${plural(asideRecords, "dead letter")}`,
+        `${subject} holds back retention with ${plural(holdingCount, "dead letter")}`,
         resolve,
       ),
     );

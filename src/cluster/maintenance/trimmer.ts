@@ -129,7 +129,9 @@ export class Trimmer {
   /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. */
   #heldFrom(topic: OpenTopic): number {
     const { state } = topic.partition.machine;
-    const { retainedFrom } = state.groups;
+    const { clock, clockWatch } = this.#node;
+    // No dead letter expires by a clock that may be wrong.
+    const retainedFrom = state.groups.retainedFrom(clockWatch.isTrusted ? clock.wallUs() : 0);
     // No consumer group has finished the records that are not due.
     const byGroups =
       retainedFrom === undefined

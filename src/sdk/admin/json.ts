@@ -100,6 +100,7 @@ export const GROUP_FIELDS: Fields<GroupSettings> = {
   paused: [FLAG],
   maxExpiries: [COUNT],
   decodeGrace: [DURATION],
+  deadLetterHold: [DURATION],
 };
 
 export const LIMIT_FIELDS: Fields<Limits> = {

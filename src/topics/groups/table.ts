@@ -11,6 +11,7 @@ import {
 } from "../settings.ts";
 import type { TransactionSettlement } from "../transactions/commands.ts";
 import type { CreateGroupCommand, GroupCommand } from "./commands.ts";
+import { neededFrom } from "./dead-letters/retention.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
 import { type Delivered, type GroupCounters, GroupState, type Settled } from "./state.ts";
@@ -124,21 +125,22 @@ export class GroupTable {
   }
 
   /** The offset from which records must be kept, or undefined if no consumer group blocks retention. */
-  get retainedFrom(): number | undefined {
-    return this.#finishedBy(({ settings }) => settings.holdsRetention === 1);
+  retainedFrom(nowUs: number): number | undefined {
+    return this.#finishedBy((state) =>
+      state.settings.holdsRetention === 1 ? neededFrom(state, nowUs) : undefined,
+    );
   }
 
   /** The offset below which all consumer groups have finished, or undefined if there is no consumer group. */
   get finishedTo(): number | undefined {
-    return this.#finishedBy(() => true);
+    return this.#finishedBy(oldestOpenOf);
   }
 
-  #finishedBy(isMeant: (state: GroupState) => boolean): number | undefined {
+  #finishedBy(oldestOf: (state: GroupState) => number | undefined): number | undefined {
     let to: number | undefined;
     for (const { state } of this.#groups.values()) {
-      if (!isMeant(state)) continue;
-      const oldest = oldestOpenOf(state);
-      to = Math.min(to ?? oldest, oldest);
+      const oldest = oldestOf(state);
+      if (oldest !== undefined) to = Math.min(to ?? oldest, oldest);
     }
     return to;
   }

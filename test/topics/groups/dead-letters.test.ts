@@ -25,7 +25,7 @@ function sorted(offsets: readonly number[]): number[] {
 
 async function start(t: TestContext, groupSettings: GroupSettings, deadLetterBytesMax = 2 ** 30) {
   const logs = [t.mock.method(SILENT_LOGGER, "warn"), t.mock.method(SILENT_LOGGER, "error")];
-  const settings = { deadLetterBytesMax };
+  const settings = { deadLetterBytesMax, retentionIntervalMs: 5_000 };
   let life = await startNode({ settings });
   t.after(() => stop(life));
   await life.node.topics.create("t", { maxSegmentBytes: 2 ** 24, maxSegmentRecords: 100_000 });
@@ -72,6 +72,8 @@ async function start(t: TestContext, groupSettings: GroupSettings, deadLetterByt
       await append(count, prefix);
       await work(OUTCOME_SET_ASIDE);
     },
+    advance: (delayMs: number) => life.clock.advance(delayMs),
+    retain: (retentionAgeMs: number) => life.node.topics.update("t", { retentionAgeMs }, []),
     async restart() {
       await stop(life);
       life = await startNode({ fs: life.fs.reopen(), seed: 2, settings });
@@ -190,3 +192,21 @@ test("the log names the start of a blocked key and the remedy, but not for every
   assert.deepEqual([entry?.["key"], others], [`${"語".repeat(21)}...`, []]);
   assert.match(`${entry?.["remedy"]}`, /proglog group retry t g --offsets 0/);
 });
+
+for (const count of [3, 200]) {
+  test(`${count} dead letters hold retention for the group's time, or while they block keys`, async (t) => {
+    const queue = await start(t, { holdsRetention: 1, deadLetterHoldMs: 60_000 });
+    await queue.retain(1_000);
+    const firstOffsetAfter = async (delayMs: number) => {
+      await queue.advance(delayMs);
+      return queue.topic().status().firstOffset;
+    };
+    await queue.fail(count);
+    assert.equal(await firstOffsetAfter(90_000), 0);
+    await queue.groups().update("g", { continuesPastAside: 1 }, []);
+    await queue.fail(count);
+    assert.equal(await firstOffsetAfter(40_000), count);
+    assert.equal(await firstOffsetAfter(40_000), 2 * count);
+    assert.equal((await queue.status()).overtakenRecords, 2 * count);
+  });
+}

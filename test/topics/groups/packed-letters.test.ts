@@ -115,6 +115,8 @@ test("the oldest reasons are dropped first, the latest are shortened, and both s
     dropped,
   ]);
   assert.equal(list.totals.deadCount, 768);
+  list.keep(300, ALL);
+  assert.equal(list.firstFailedSince(700), 300, "a dropped time must not count as long ago");
 });
 
 test("a restore refuses packed letters with any changed byte, or can use them", () => {

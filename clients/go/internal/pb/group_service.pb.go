@@ -507,6 +507,7 @@ type GroupSettings struct {
 	Paused            *bool                  `protobuf:"varint,10,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
 	MaxExpiries       *uint32                `protobuf:"varint,11,opt,name=max_expiries,json=maxExpiries,proto3,oneof" json:"max_expiries,omitempty"`
 	DecodeGrace       *durationpb.Duration   `protobuf:"bytes,12,opt,name=decode_grace,json=decodeGrace,proto3" json:"decode_grace,omitempty"`
+	DeadLetterHold    *durationpb.Duration   `protobuf:"bytes,13,opt,name=dead_letter_hold,json=deadLetterHold,proto3" json:"dead_letter_hold,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -621,6 +622,13 @@ func (x *GroupSettings) GetMaxExpiries() uint32 {
 func (x *GroupSettings) GetDecodeGrace() *durationpb.Duration {
 	if x != nil {
 		return x.DecodeGrace
+	}
+	return nil
+}
+
+func (x *GroupSettings) GetDeadLetterHold() *durationpb.Duration {
+	if x != nil {
+		return x.DeadLetterHold
 	}
 	return nil
 }
@@ -5883,7 +5891,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.GroupStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x18\n" +
 	"\amissing\x18\x04 \x01(\bR\amissing\x12'\n" +
-	"\x0fsettings_differ\x18\x05 \x01(\bR\x0esettingsDiffer\"\xdd\x05\n" +
+	"\x0fsettings_differ\x18\x05 \x01(\bR\x0esettingsDiffer\"\xa2\x06\n" +
 	"\rGroupSettings\x12,\n" +
 	"\x05order\x18\x01 \x01(\x0e2\x16.proglog_go.GroupOrderR\x05order\x12/\n" +
 	"\x05lease\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12&\n" +
@@ -5898,7 +5906,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x06paused\x18\n" +
 	" \x01(\bH\x06R\x06paused\x88\x01\x01\x12&\n" +
 	"\fmax_expiries\x18\v \x01(\rH\aR\vmaxExpiries\x88\x01\x01\x12<\n" +
-	"\fdecode_grace\x18\f \x01(\v2\x19.google.protobuf.DurationR\vdecodeGraceB\x0f\n" +
+	"\fdecode_grace\x18\f \x01(\v2\x19.google.protobuf.DurationR\vdecodeGrace\x12C\n" +
+	"\x10dead_letter_hold\x18\r \x01(\v2\x19.google.protobuf.DurationR\x0edeadLetterHoldB\x0f\n" +
 	"\r_max_attemptsB\x13\n" +
 	"\x11_max_open_recordsB\x14\n" +
 	"\x12_max_aside_recordsB\x12\n" +
@@ -6564,120 +6573,121 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	81, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
 	81, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
 	81, // 9: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
-	2,  // 10: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
-	69, // 11: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
-	7,  // 12: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	5,  // 13: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
-	5,  // 14: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
-	15, // 15: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
-	13, // 16: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	81, // 17: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
-	14, // 18: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
-	5,  // 19: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
-	20, // 20: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
-	20, // 21: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
-	23, // 22: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
-	25, // 23: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
-	13, // 24: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	24, // 25: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
-	26, // 26: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
-	46, // 27: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
-	46, // 28: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
-	7,  // 29: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	82, // 30: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
-	5,  // 31: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
-	1,  // 32: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	81, // 33: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
-	35, // 34: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	81, // 35: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	83, // 36: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
-	37, // 37: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	81, // 38: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	81, // 39: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	81, // 40: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
-	35, // 41: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	81, // 42: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	81, // 43: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
-	43, // 44: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	84, // 45: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
-	46, // 46: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	83, // 47: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
-	47, // 48: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
-	47, // 49: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	83, // 50: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
-	57, // 51: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
-	57, // 52: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
-	56, // 53: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	83, // 54: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
-	3,  // 55: proglog_go.Job.state:type_name -> proglog_go.JobState
-	4,  // 56: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
-	3,  // 57: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
-	81, // 58: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
-	68, // 59: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
-	68, // 60: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
-	81, // 61: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
-	68, // 62: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
-	68, // 63: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
-	68, // 64: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
-	9,  // 65: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	11, // 66: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	16, // 67: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	18, // 68: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	21, // 69: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
-	27, // 70: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
-	29, // 71: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
-	31, // 72: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	33, // 73: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	36, // 74: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	39, // 75: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	41, // 76: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	44, // 77: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	48, // 78: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	50, // 79: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	52, // 80: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	54, // 81: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	58, // 82: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
-	60, // 83: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
-	62, // 84: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
-	64, // 85: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	66, // 86: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	70, // 87: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
-	72, // 88: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
-	74, // 89: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
-	76, // 90: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
-	78, // 91: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
-	10, // 92: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	12, // 93: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	17, // 94: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	19, // 95: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	22, // 96: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
-	28, // 97: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
-	30, // 98: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
-	32, // 99: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	34, // 100: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	38, // 101: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	40, // 102: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	42, // 103: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	45, // 104: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	49, // 105: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	51, // 106: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	53, // 107: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	55, // 108: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	59, // 109: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
-	61, // 110: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
-	63, // 111: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
-	65, // 112: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	67, // 113: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	71, // 114: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
-	73, // 115: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
-	75, // 116: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
-	77, // 117: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
-	79, // 118: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
-	92, // [92:119] is the sub-list for method output_type
-	65, // [65:92] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	81, // 10: proglog_go.GroupSettings.dead_letter_hold:type_name -> google.protobuf.Duration
+	2,  // 11: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
+	69, // 12: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
+	7,  // 13: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	5,  // 14: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
+	5,  // 15: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
+	15, // 16: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
+	13, // 17: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	81, // 18: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	14, // 19: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
+	5,  // 20: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
+	20, // 21: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
+	20, // 22: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
+	23, // 23: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
+	25, // 24: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
+	13, // 25: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	24, // 26: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
+	26, // 27: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
+	46, // 28: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
+	46, // 29: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
+	7,  // 30: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	82, // 31: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	5,  // 32: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
+	1,  // 33: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
+	81, // 34: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	35, // 35: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
+	81, // 36: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	83, // 37: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	37, // 38: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
+	81, // 39: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	81, // 40: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	81, // 41: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
+	35, // 42: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
+	81, // 43: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	81, // 44: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	43, // 45: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
+	84, // 46: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	46, // 47: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
+	83, // 48: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	47, // 49: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
+	47, // 50: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
+	83, // 51: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	57, // 52: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
+	57, // 53: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
+	56, // 54: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	83, // 55: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
+	3,  // 56: proglog_go.Job.state:type_name -> proglog_go.JobState
+	4,  // 57: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
+	3,  // 58: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
+	81, // 59: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
+	68, // 60: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
+	68, // 61: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
+	81, // 62: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
+	68, // 63: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
+	68, // 64: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
+	68, // 65: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
+	9,  // 66: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	11, // 67: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	16, // 68: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	18, // 69: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	21, // 70: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	27, // 71: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	29, // 72: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	31, // 73: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	33, // 74: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	36, // 75: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	39, // 76: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	41, // 77: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	44, // 78: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	48, // 79: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	50, // 80: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	52, // 81: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	54, // 82: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	58, // 83: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
+	60, // 84: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
+	62, // 85: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
+	64, // 86: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	66, // 87: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	70, // 88: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
+	72, // 89: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
+	74, // 90: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
+	76, // 91: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
+	78, // 92: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
+	10, // 93: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	12, // 94: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	17, // 95: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	19, // 96: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	22, // 97: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	28, // 98: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	30, // 99: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	32, // 100: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	34, // 101: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	38, // 102: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	40, // 103: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	42, // 104: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	45, // 105: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	49, // 106: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	51, // 107: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	53, // 108: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	55, // 109: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	59, // 110: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
+	61, // 111: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
+	63, // 112: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
+	65, // 113: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	67, // 114: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	71, // 115: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
+	73, // 116: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
+	75, // 117: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
+	77, // 118: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
+	79, // 119: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
+	93, // [93:120] is the sub-list for method output_type
+	66, // [66:93] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }

@@ -71,6 +71,7 @@ class GroupSettings(TypedDict, total=False):
     paused: bool | None
     max_expiries: int | None
     decode_grace: Duration | None
+    dead_letter_hold: Duration | None
 
 
 @dataclass(frozen=True)

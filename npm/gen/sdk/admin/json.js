@@ -55,6 +55,7 @@ export const GROUP_FIELDS = {
     paused: [FLAG],
     maxExpiries: [COUNT],
     decodeGrace: [DURATION],
+    deadLetterHold: [DURATION],
 };
 export const LIMIT_FIELDS = {
     callsPerSecond: [QUOTA],

@@ -14,7 +14,7 @@ export interface GroupSettings {
     readonly retryDelay?: Duration;
     /** The most records that are in flight or await redelivery. Defaults to 1,000. */
     readonly maxOpenRecords?: number;
-    /** The number of dead letters at which the group stops. Defaults to 1,000. */
+    /** The number of dead letters at which the group stops. By default, only memory limits them. */
     readonly maxDeadLetters?: number;
     /** The number of blocked keys at which the group stops advancing. Defaults to 10,000. */
     readonly maxBlockedKeys?: number;
@@ -28,6 +28,8 @@ export interface GroupSettings {
     readonly maxExpiries?: number;
     /** How long workers leave a record that they cannot decode for a newer worker. Defaults to 0. */
     readonly decodeGrace?: Duration;
+    /** How long a dead letter that blocks no key holds retention. Defaults to 0, which means no limit. */
+    readonly deadLetterHold?: Duration;
 }
 /** Settings as the server reports them, with durations in milliseconds and sizes in bytes. */
 export type Reported<Settings> = {

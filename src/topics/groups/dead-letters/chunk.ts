@@ -44,7 +44,7 @@ export interface Letter extends LetterRow {
 export interface Chunk {
   readonly rows: Uint8Array;
   readonly failures: Uint8Array;
-  /** The time of its last failure, or 0. */
+  /** None of its failures is later, also if they have been dropped. */
   readonly lastTimeUs: number;
   readonly firstOffset: number;
   readonly lastOffset: number;
@@ -55,8 +55,11 @@ export interface Chunk {
 /** Shared by all calls, which are synchronous. */
 const writer = new ByteWriter();
 
-/** @param letters by rising offset */
-export function encodeChunk(letters: readonly Letter[]): Chunk {
+/**
+ * @param letters by rising offset
+ * @param lastTimeUs that of the chunks from which they come
+ */
+export function encodeChunk(letters: readonly Letter[], lastTimeUs: number): Chunk {
   writer.reset();
   let last = 0;
   for (const { offset, attempts, lane, isRetried } of letters) {
@@ -71,7 +74,11 @@ export function encodeChunk(letters: readonly Letter[]): Chunk {
   if (letters.some(({ failure, isRetried }) => !isRetried && failure !== DROPPED_FAILURE)) {
     writeFailures(failures);
   }
-  return toChunk(rows, writer.finish(), Math.max(...failures.map(timeOf)));
+  return toChunk(
+    rows,
+    writer.finish(),
+    Math.max(...failures.map((one) => (one.failTimeUs === undefined ? lastTimeUs : timeOf(one)))),
+  );
 }
 
 /** @throws MalformedBytesError */

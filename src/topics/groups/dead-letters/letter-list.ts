@@ -42,6 +42,18 @@ export class LetterList {
     return at < 0 ? undefined : readLetters(chunk)[at];
   }
 
+  /** Returns the first offset whose failure may have been at `timeUs` or later, or Infinity. */
+  firstFailedSince(timeUs: number): number {
+    for (const chunk of this.#chunks) {
+      if (chunk.lastTimeUs < timeUs) continue;
+      const found = readLetters(chunk).find(
+        ({ failure }) => (failure.failTimeUs ?? timeUs) >= timeUs,
+      );
+      if (found !== undefined) return found.offset;
+    }
+    return Number.POSITIVE_INFINITY;
+  }
+
   /** Yields all rows. */
   *rows(): Generator<LetterRow, void, void> {
     for (const { rows } of this.#chunks) yield* readRows(rows);
@@ -125,7 +137,7 @@ export class LetterList {
     for (const chunk of byAge) {
       const at = this.#indexOf(chunk.firstOffset);
       if (chunk === byAge.at(-1))
-        this.#splice(at, 1, [encodeChunk(readLetters(chunk).map(shorten))]);
+        this.#splice(at, 1, [encodeChunk(readLetters(chunk).map(shorten), chunk.lastTimeUs)]);
       if (!fits()) this.#splice(at, 1, [{ ...chunk, failures: EMPTY_BYTES }]);
       if (fits()) return;
     }
@@ -146,8 +158,12 @@ export class LetterList {
     // Most letters are added at the end. Elsewhere, an even split leaves room for more.
     const evenCount = Math.ceil(letters.length / Math.ceil(letters.length / CHUNK_LETTERS_MAX));
     const count = at >= this.#chunks.length - 1 ? CHUNK_LETTERS_MAX : evenCount;
+    const lastTimeUs = Math.max(
+      this.#chunks[at]?.lastTimeUs ?? 0,
+      isMerged ? previous.lastTimeUs : 0,
+    );
     const chunks: Chunk[] = [];
-    while (letters.length > 0) chunks.push(encodeChunk(letters.splice(0, count)));
+    while (letters.length > 0) chunks.push(encodeChunk(letters.splice(0, count), lastTimeUs));
     if (isMerged) this.#splice(at - 1, 2, chunks);
     else this.#splice(at, 1, chunks);
   }

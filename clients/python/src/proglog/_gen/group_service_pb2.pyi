@@ -122,7 +122,7 @@ class GroupPartition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., error: _Optional[str] = ..., missing: bool = ..., settings_differ: bool = ...) -> None: ...
 
 class GroupSettings(_message.Message):
-    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention", "paused", "max_expiries", "decode_grace")
+    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention", "paused", "max_expiries", "decode_grace", "dead_letter_hold")
     ORDER_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -135,6 +135,7 @@ class GroupSettings(_message.Message):
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     MAX_EXPIRIES_FIELD_NUMBER: _ClassVar[int]
     DECODE_GRACE_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTER_HOLD_FIELD_NUMBER: _ClassVar[int]
     order: GroupOrder
     lease: _duration_pb2.Duration
     max_attempts: int
@@ -147,7 +148,8 @@ class GroupSettings(_message.Message):
     paused: bool
     max_expiries: int
     decode_grace: _duration_pb2.Duration
-    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ..., paused: bool = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    dead_letter_hold: _duration_pb2.Duration
+    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ..., paused: bool = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
     __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocked_records", "failed", "delayed_records", "held_back_records", "blocking_aside_records", "discarded_aside_records", "job_counts")

@@ -71,6 +71,7 @@ const GROUP_CHOICES: Choices<GroupSettingName> = {
   paused: [0, 0],
   expiriesMax: [1, 100],
   decodeGraceMs: [0, 1_000],
+  deadLetterHoldMs: [0, 86_400_000],
 };
 
 /** The other configs are only stored, or take effect through a setting above. */
