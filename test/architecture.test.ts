@@ -171,6 +171,7 @@ const FRONT_END_MAY_USE = new Set([
   ...[
     "topics/groups/commands.ts",
     "topics/partitioning.ts",
+    "topics/schedules/limits.ts",
     "topics/server-headers.ts",
     "storage/batches/from-kafka.ts",
     "storage/batches/kafka-format.ts",

@@ -309,6 +309,18 @@ func (g *Group) Update(ctx context.Context, settings GroupSettings, reset ...str
 	return groupInfo(response.Group), nil
 }
 
+// Pause stops deliveries to all workers, which finish the jobs that they hold.
+func (g *Group) Pause(ctx context.Context) error {
+	_, err := g.Update(ctx, GroupSettings{Paused: new(true)})
+	return err
+}
+
+// Resume reverses [Group.Pause].
+func (g *Group) Resume(ctx context.Context) error {
+	_, err := g.Update(ctx, GroupSettings{Paused: new(false)})
+	return err
+}
+
 // Seek moves the consumer group, to replay or skip records, once its records in flight are settled. The position cannot
 // be a cursor. In a partitioned topic, [FromOffset] and [FromLast] need [Group.SeekPartition].
 func (g *Group) Seek(ctx context.Context, to Position) error { return g.seek(ctx, g.topic, to) }

@@ -50,7 +50,7 @@ func TestANightlyJobOccursOnceOnEveryDay(t *testing.T) {
 
 func TestCronRefusesWhatOtherProcessesWouldReadDifferently(t *testing.T) {
 	for _, bad := range [][2]string{
-		{"", "UTC"}, {"@daily", "UTC"}, {"0 0 3 * * *", "UTC"}, {"TZ=UTC 3 * * *", "UTC"}, {"H 3 * * *", "UTC"},
+		{"", "UTC"}, {"@every 1h", "UTC"}, {"0 0 3 * * *", "UTC"}, {"TZ=UTC 3 * * *", "UTC"}, {"H 3 * * *", "UTC"},
 		{"0 0 30 2 *", "UTC"}, {"*/0 * * * *", "UTC"}, {"0 3 * * *", ""}, {"0 3 * * *", "Local"},
 	} {
 		if _, err := cron.Parse(bad[0], bad[1]); !errors.Is(err, proglog.ErrInvalid) {

@@ -54,6 +54,7 @@ import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
 import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
+import { SCHEDULE_LIMITS } from "../../src/topics/schedules/limits.ts";
 import { COPY_OVERHEAD_BYTES } from "../../src/topics/server-headers.ts";
 import { OLD_ASIDE_MAX } from "../../src/topics/settings.ts";
 import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/topic.ts";
@@ -162,6 +163,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Delay of an appended record | ${time(TOPIC.maxDelayMs.fallback)} by default (\`max_delay\`) |
 | Delayed records of a topic that are not due | ${WAITING_RECORDS_MAX} |
 | Size of a delayed record | ${bytes(COPY_OVERHEAD_BYTES)} less than that of other records |
+| Stored [schedules](schedules.md) of a partition | ${SCHEDULE_LIMITS.count} |
 | Pending records (in flight or waiting for redelivery) | ${adjustable(GROUP.openMax)} (\`max_open_records\`) |
 | Further records that wait for a delay of a second or more | Ten times \`max_open_records\`. In each partition, at most ${SHARED_POSTPONED_MAX} divided by the numbers of partitions and groups, or ${POSTPONED_MAX} if that is more. |
 | Dead letters | As many as [fit into memory](../operations/memory.md#dead-letters), unless \`max_aside_records\` is set |

@@ -5,6 +5,8 @@ import { warningOnce } from "./warnings.ts";
 /** Has every property of `T` and no other, so the compiler keeps such a table equal to its type. */
 export type Names<T> = { readonly [Name in keyof T]-?: unknown };
 
+type Synonyms = Readonly<Record<string, RegExp>>;
+
 /** For each of our names, those of other libraries and of the API, in lower case and without separators. */
 const SYNONYMS = {
   id: /^(job|message|msg|record|task|dedup\w*|idempotency)(id|key)$/,
@@ -18,6 +20,10 @@ const SYNONYMS = {
   timeoutMs: /timeout/,
   handlerTimeout: /timeout/,
   concurrency: /concurren|^(workers|parallel\w*)$/,
+};
+
+/** The same for the settings of topics, groups and servers. They are separate so that pages do not load them at once. */
+export const SETTING_SYNONYMS = {
   partitions: /^(numpartitions|partitioncount)$/,
   retentionAge: /^(retention(ms)?|maxage|ttl)$/,
   tombstoneRetention: /^delet\w+retention/,
@@ -26,12 +32,14 @@ const SYNONYMS = {
 };
 
 /** `. Did you mean "id"?`, or nothing if none of the `known` names is near. */
-export function suggestion(name: string, known: object): string {
+export function suggestion(name: string, known: object, synonyms?: Synonyms): string {
   const names = Object.keys(known);
   const plain = name.toLowerCase().replace(/[-_.]/g, "");
   const meant =
     names.find((one) => one.toLowerCase() === plain) ??
-    Object.entries(SYNONYMS).find(([one, others]) => one in known && others.test(plain))?.[0];
+    Object.entries({ ...SYNONYMS, ...synonyms }).find(
+      ([one, others]) => one in known && others.test(plain),
+    )?.[0];
   return didYouMean(meant ?? name, names);
 }
 
@@ -47,6 +55,7 @@ export function warnUnknown<T extends object>(
   options: T | undefined,
   known: Names<NoInfer<T>>,
   advice?: string,
+  synonyms?: Synonyms,
 ): void {
   if (options === undefined || options === null) return;
   const type =
@@ -60,7 +69,7 @@ export function warnUnknown<T extends object>(
     if (options[name] === undefined) continue;
     warnOnce(
       `${method} ignores the unknown option ${JSON.stringify(name)}`,
-      suggestion(name, known) ||
+      suggestion(name, known, synonyms) ||
         `. ${advice ?? `Its options are ${Object.keys(known).join(", ")}`}.`,
     );
   }

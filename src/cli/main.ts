@@ -26,7 +26,9 @@ import { logInspectCommand } from "./commands/log-inspect.ts";
 import { logRepairCommand, logVerifyCommand } from "./commands/log-verify.ts";
 import { produceCommand } from "./commands/produce.ts";
 import { QUEUE_COMMANDS } from "./commands/queue.ts";
+import { QUEUE_PAUSE_COMMANDS } from "./commands/queue-pause.ts";
 import { restoreCommand } from "./commands/restore.ts";
+import { SCHEDULE_COMMANDS } from "./commands/schedule.ts";
 import { configShowCommand, logLevelCommand, serveCommand } from "./commands/serve.ts";
 import { topCommand } from "./commands/top.ts";
 import { TOPIC_COMMANDS } from "./commands/topic.ts";
@@ -204,6 +206,8 @@ export const COMMANDS: readonly Command[] = [
   ...GROUP_COMMANDS,
   ...QUEUE_COMMANDS,
   ...JOB_COMMANDS,
+  ...QUEUE_PAUSE_COMMANDS,
+  ...SCHEDULE_COMMANDS,
   ...TRANSACTION_COMMANDS,
   backupCommand,
   restoreCommand,

@@ -39,7 +39,7 @@ import {
   TOPIC_NAME_LENGTH,
   ZONE,
 } from "../topics/names.ts";
-import { SCHEDULE_LIMITS } from "../topics/schedules/table.ts";
+import { SCHEDULE_LIMITS } from "../topics/schedules/limits.ts";
 import { toMilliseconds, unknownFieldError } from "./fields.ts";
 import { decodeRequest } from "./protobuf.ts";
 import { hasTooManyFields, tooManyValues } from "./value-count.ts";

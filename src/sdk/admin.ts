@@ -27,6 +27,7 @@ import {
   TOPIC_FIELDS,
   timeOf,
 } from "./admin/json.ts";
+import { scheduleMethods } from "./admin/schedules.ts";
 import type { Admin, DeadLetterRef, Limits, ListOptions, Position } from "./admin/types.ts";
 import { readStart } from "./arguments.ts";
 import { checkKnown, invalid, toCount, toName } from "./input.ts";
@@ -50,6 +51,7 @@ export function createAdmin(log: Log, extra?: unknown): Admin {
     ...topicMethods(calls),
     ...groupMethods(calls),
     ...jobMethods(calls),
+    ...scheduleMethods(calls),
     ...accessMethods(calls),
   };
   for (const [name, method] of Object.entries(admin)) {
@@ -87,6 +89,8 @@ const PARAMETER_COUNTS: {
   listRetrying: 3,
   cancelRetrying: 3,
   retryNow: 3,
+  listSchedules: 1,
+  deleteSchedule: 2,
   createToken: 2,
   replaceToken: 2,
   listTokens: 0,

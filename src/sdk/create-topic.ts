@@ -1,5 +1,5 @@
 import { ByteWriter } from "../base/bytes.ts";
-import { warnUnknown } from "../base/option-names.ts";
+import { SETTING_SYNONYMS, warnUnknown } from "../base/option-names.ts";
 import { CREATE_TOPIC_REQUEST_TOPIC_TAG } from "../gen/fields.ts";
 import { AdminCalls } from "./admin/calls.ts";
 import { TOPIC_FIELDS } from "./admin/json.ts";
@@ -24,7 +24,8 @@ export async function ensureTopic(
 ): Promise<Topic> {
   const schema = options?.schema;
   const handle = schema === undefined ? log.topic(name) : log.topic(name, { schema });
-  if (!Array.isArray(list)) warnUnknown("createTopic", options, { ...OPTIONS, schema: 1 });
+  if (!Array.isArray(list))
+    warnUnknown("createTopic", options, { ...OPTIONS, schema: 1 }, undefined, SETTING_SYNONYMS);
   // As in the other methods, an option may be inherited or be a getter of a class.
   const given = Object.keys(OPTIONS)
     .map((option) => [option, options?.[option as keyof CreateTopicOptions]])

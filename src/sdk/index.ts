@@ -9,6 +9,8 @@ import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
+export { jobId } from "./jobs/job-id.ts";
+export type * from "./jobs/types.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.ts";

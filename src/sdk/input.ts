@@ -1,5 +1,5 @@
 /** Checks what a program passes to the client. Every function throws a `TypeError` that names the option. */
-import { type Names, suggestion } from "../base/option-names.ts";
+import { type Names, SETTING_SYNONYMS, suggestion } from "../base/option-names.ts";
 import { parseDuration, parseSize } from "../base/units.ts";
 
 /** Refuses options that are not `known`, so that a typing error is not ignored. */
@@ -11,7 +11,7 @@ export function checkKnown<T extends object>(options: T, known: Names<NoInfer<T>
   if (name === undefined) return;
   const expected = Object.keys(known).join(", ");
   throw new TypeError(
-    `Cannot use the option "${name}": expected one of ${expected}${suggestion(name, known)}`,
+    `Cannot use the option "${name}": expected one of ${expected}${suggestion(name, known, SETTING_SYNONYMS)}`,
   );
 }
 

@@ -2,6 +2,8 @@ import { warnUnknown } from "../base/option-names.ts";
 import { Appender } from "./append/appender.ts";
 import { BatchSender } from "./append/batch-sender.ts";
 import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./arguments.ts";
+import type * as Control from "./jobs/control.ts";
+import type { JobRef } from "./jobs/types.ts";
 import type { LogError } from "./log-error.ts";
 import { logRecords } from "./read/log-records.ts";
 import type { Reading } from "./read/partitioned-read.ts";
@@ -82,8 +84,13 @@ export class OpenTopic implements Topic, TopicInternals {
     records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
     options: TransactOptions = {},
   ): Promise<AppendedAll> {
-    const load = () => import("./append/bulk.ts");
-    return handled(this.#later(load, options, (bulk, call) => bulk.appendAll(call, records)));
+    return handled(
+      this.#later(
+        () => import("./append/bulk.ts"),
+        options,
+        (bulk, call) => bulk.appendAll(call, records),
+      ),
+    );
   }
 
   async latest(
@@ -171,13 +178,35 @@ export class OpenTopic implements Topic, TopicInternals {
     checkGroup(name, extra);
     const runner =
       (isBatch: boolean) =>
-      (handle: TransactionHandler | TransactionBatchHandler, options: RunOptions = {}) => {
-        const load = () => import("./groups/group.ts");
-        return this.#track(
-          this.#later(load, options, (group, call) => group.run(call, name, handle, isBatch)),
+      (handle: TransactionHandler | TransactionBatchHandler, options: RunOptions = {}) =>
+        this.#track(
+          this.#later(
+            () => import("./groups/group.ts"),
+            options,
+            (group, call) => group.run(call, name, handle, isBatch),
+          ),
         );
-      };
-    return { name, run: runner(false), runBatches: runner(true) };
+    const control =
+      <Name extends keyof typeof Control>(method: Name, job?: JobRef) =>
+      (options = {}) =>
+        this.#later(
+          () => import("./jobs/control.ts"),
+          options,
+          (methods, call): Promise<unknown> => methods[method](call, name, job as JobRef),
+        ) as ReturnType<(typeof Control)[Name]>;
+    return {
+      name,
+      run: runner(false),
+      runBatches: runner(true),
+      pause: control("pause"),
+      resume: control("resume"),
+      job: (job) => ({
+        status: control("status", job),
+        wait: control("wait", job),
+        cancel: control("cancel", job),
+        reschedule: control("reschedule", job),
+      }),
+    };
   }
 
   async #later<Module, Options extends TransactOptions, Result>(

@@ -1,4 +1,5 @@
 /** The public types of the client. Editors show these comments as the API documentation. */
+import type { JobHandle, JobRef } from "./jobs/types.ts";
 
 /** A length of time: milliseconds, or a text in the units of the CLI, such as `"30s"`, `"10m"`, `"1h30m"` or `"7d"`. */
 export type Duration = number | string;
@@ -382,6 +383,11 @@ export interface Group<Read = LogRecord> {
   run(handle: TransactionHandler<Read>, options?: RunOptions): Promise<void>;
   /** Like `run`, but passes several records to each call of `handle`. `concurrency` counts batches. */
   runBatches(handle: TransactionBatchHandler<Read>, options?: BatchOptions): Promise<void>;
+  /** Returns a handle to one job, without sending a request. */
+  job(job: JobRef): JobHandle;
+  /** Stops deliveries to all workers, which finish the jobs that they hold. Like `resume`, it needs the action `manage`. */
+  pause(): Promise<void>;
+  resume(): Promise<void>;
 }
 
 /** The records that `transact` appends atomically. Return undefined or an empty array to append nothing. */

@@ -22,6 +22,7 @@ import { watchHealth } from "./transport/health-checks.ts";
 import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
+export { jobId } from "./jobs/job-id.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export { SchemaError } from "./values/schema-error.ts";
@@ -144,6 +145,15 @@ class WorkerdLog implements Log, Session {
           name: group,
           run: (...args) => alone((topic) => topic.group(group).run(...args)),
           runBatches: (...args) => alone((topic) => topic.group(group).runBatches(...args)),
+          pause: () => alone((topic) => topic.group(group).pause()),
+          resume: () => alone((topic) => topic.group(group).resume()),
+          job: (job) => ({
+            status: (options) => alone((topic) => topic.group(group).job(job).status(options)),
+            wait: (options) => alone((topic) => topic.group(group).job(job).wait(options)),
+            cancel: (options) => alone((topic) => topic.group(group).job(job).cancel(options)),
+            reschedule: (options) =>
+              alone((topic) => topic.group(group).job(job).reschedule(options)),
+          }),
         };
       },
     };

@@ -1,5 +1,6 @@
 /* The operations on the stored schedules of recurring jobs (ADR 89). */
 import { elementAt } from "../base/errors.ts";
+import { hasEnded } from "../topics/jobs/job.ts";
 import { keyOfSchedule, scheduledTimeOf } from "../topics/schedules/occurrences.ts";
 import { type Definition, isSameDefinition, type Occurrence } from "../topics/schedules/table.ts";
 import type { Topic } from "../topics/topics.ts";
@@ -46,7 +47,9 @@ export const REGISTER_SCHEDULE = operation(
       context.reserving(() => findLatest(topic, request.name, context)),
     );
     const isSuperseded = !isSameDefinition(schedule, request);
-    return { schedule, isSuperseded, partition: topic.partition?.index };
+    const last = request.checksUnfinished ? schedule.occurrences.at(-1) : undefined;
+    const isLastUnfinished = last !== undefined && (await isUnfinished(topic, last, context));
+    return { schedule, isSuperseded, isLastUnfinished, partition: topic.partition?.index };
   },
 );
 
@@ -58,6 +61,20 @@ export const DELETE_SCHEDULE = operation(
     return await topic.schedules.delete(request.name);
   },
 );
+
+/** One group that has finished the job is enough, so that an abandoned group cannot hold a schedule back. */
+async function isUnfinished(
+  topic: Topic,
+  { offset }: Occurrence,
+  context: RequestContext,
+): Promise<boolean> {
+  const groups = topic.groups.list(undefined, Number.MAX_SAFE_INTEGER);
+  for (const group of groups) {
+    const job = await topic.jobs.get({ group, offset }, 0, context, context.server.draining);
+    if (hasEnded(job)) return false;
+  }
+  return groups.length > 0;
+}
 
 async function findLatest(
   topic: Topic,

@@ -11,7 +11,8 @@ import { IN_FLIGHT, type OpenRecord, WAITING } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
 import type { Group, GroupTable } from "./groups/table.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "./kafka-offsets.ts";
-import { SCHEDULE_LIMITS, type StoredSchedule } from "./schedules/table.ts";
+import { SCHEDULE_LIMITS } from "./schedules/limits.ts";
+import type { StoredSchedule } from "./schedules/table.ts";
 import {
   GROUP_SETTING_TABLE,
   OLD_ASIDE_MAX,

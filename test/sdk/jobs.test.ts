@@ -11,7 +11,7 @@ import { createAdmin } from "proglog/admin";
 import { schedule } from "proglog/cron";
 import { type Simulation, simulate } from "proglog/testing";
 import { z } from "zod";
-import { CronTimes } from "../../src/sdk/cron-times.ts";
+import { CronTimes } from "../../src/sdk/schedules/cron-times.ts";
 
 const simulated = (name: string, work: (simulation: Simulation) => Promise<void>) =>
   test(name, () => simulate({ servers: 1 }, work));
@@ -167,7 +167,7 @@ test("cron expressions have the times of the shared vectors, from wherever the s
       lastMs = nextMs;
     }
   }
-  for (const cron of ["0 0 30 2 *", "* * * * * *", "@daily", ""]) {
+  for (const cron of ["0 0 30 2 *", "* * * * * *", "@reboot", ""]) {
     assert.throws(() => new CronTimes(cron, "UTC"), /TypeError: Cannot use .* as cron/);
   }
 });

@@ -4,6 +4,7 @@
 package cron
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -22,17 +23,23 @@ const (
 	searchYearsMax = 41
 )
 
+var nicknames = map[string]string{
+	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
+	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
+}
+
 // recurrence lets the library match readings of the local clock, which it gets as times in UTC. Changes of the zone's
 // offset are handled here, because the libraries for all languages must agree on them.
 type recurrence struct {
 	clock gocron.Schedule
 	zone  *time.Location
 	// isFixed is true if neither the minute nor the hour starts with "*".
-	isFixed bool
+	isFixed    bool
+	expression string
 }
 
-// Parse accepts an expression with the fields minute, hour, day of month, month and day of week, and the IANA name of a
-// time zone, such as "Europe/Berlin" or "UTC". Its errors match [proglog.ErrInvalid].
+// Parse accepts an expression with the fields minute, hour, day of month, month and day of week, or a nickname such as
+// "@daily", and the IANA name of a time zone, such as "Europe/Berlin". Its errors match [proglog.ErrInvalid].
 //
 // Daylight saving time is handled as in Debian's cron. If the minute or the hour starts with "*", every instant whose
 // local time matches is an occurrence. Otherwise a skipped local time occurs at the end of the gap, and a repeated one
@@ -42,7 +49,8 @@ func Parse(expression, timeZone string) (proglog.Recurrence, error) {
 	if err != nil || timeZone == "" || timeZone == "Local" {
 		return nil, invalid("time zone", timeZone, "expected a name such as Europe/Berlin or UTC")
 	}
-	fields := strings.Fields(expression)
+	expression = strings.Join(strings.Fields(expression), " ")
+	fields := strings.Fields(cmp.Or(nicknames[strings.ToLower(expression)], expression))
 	if len(fields) != 5 {
 		return nil, invalid("cron expression", expression, "expected five fields, as in 0 3 * * *")
 	}
@@ -56,7 +64,7 @@ func Parse(expression, timeZone string) (proglog.Recurrence, error) {
 	if clock.Next(time.Now()).IsZero() {
 		return nil, invalid("cron expression", expression, "it matches no date")
 	}
-	return recurrence{clock, zone, fields[0][0] != '*' && fields[1][0] != '*'}, nil
+	return recurrence{clock, zone, fields[0][0] != '*' && fields[1][0] != '*', expression}, nil
 }
 
 // MustParse is like [Parse], but panics if an argument is invalid.
@@ -70,6 +78,10 @@ func MustParse(expression, timeZone string) proglog.Recurrence {
 
 func invalid(kind, value, problem string) error {
 	return fmt.Errorf("proglog: %w: cannot use the %s %q: %s", proglog.ErrInvalid, kind, value, problem)
+}
+
+func (r recurrence) Definition() (expression, timeZone string) {
+	return r.expression, r.zone.String()
 }
 
 func (r recurrence) Next(after time.Time) time.Time {

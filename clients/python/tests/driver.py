@@ -28,7 +28,18 @@ from typing import Any
 
 import proglog
 import proglog.aio
-from proglog import TLS, Appended, Delivery, LogError, Middleware, NewRecord, PermanentError, Record
+from proglog import (
+    TLS,
+    Appended,
+    Delivery,
+    LogError,
+    Middleware,
+    NewRecord,
+    PermanentError,
+    Record,
+    job_id,
+)
+from proglog._cron import Cron
 
 Json = dict[str, Any]
 
@@ -172,6 +183,7 @@ def from_appended(result: Appended) -> Json:
         "offset": result.offset,
         "partition": result.partition,
         "isDuplicate": result.is_duplicate,
+        "job": job_id(result),
     }
 
 
@@ -380,8 +392,8 @@ async def perform_on_queue(log: Any, topic: Any, request: Json) -> Any:
             return from_appended(await resolve(topic.append(Typed(**request["data"]))))
         case "schedule":
             arguments = request["name"], request["cron"], request["value"]
-            zone = request["timeZone"]
-            await resolve(topic.schedule(*arguments, time_zone=zone, stop=stop_of(request)))
+            options = {"time_zone": request["timeZone"], "coalesce": "coalesce" in request}
+            await resolve(topic.schedule(*arguments, **options, stop=stop_of(request)))
         case "listDelayed":
             return {"jobs": [from_waiting(one) for one in await resolve(topic.list_delayed())]}
         case "listRetrying":
@@ -393,6 +405,61 @@ async def perform_on_queue(log: Any, topic: Any, request: Json) -> Any:
             return {"isInTime": await resolve(topic.group(request["group"]).cancel_retrying(job))}
         case "retryNow":
             return {"isInTime": await resolve(topic.group(request["group"]).retry_now(job))}
+        case _:
+            return await control(topic, request)
+
+
+def to_ms(at: Any) -> int | None:
+    return None if at is None else int((at - EPOCH) // MILLISECOND)
+
+
+def from_status(status: Any) -> Json:
+    return {
+        "state": status.state,
+        "isEnded": status.is_ended,
+        "attempts": status.attempts,
+        "reason": status.reason,
+        "dueMs": to_ms(status.due_time),
+        "blockedBy": status.blocked_by,
+        "unknownCause": status.unknown_cause,
+    }
+
+
+def from_schedule(one: Any) -> Json:
+    return {
+        "name": one.name,
+        "cron": one.cron,
+        "timeZone": one.time_zone,
+        "lastRunMs": to_ms(one.last_run),
+        "lastJob": one.last_job,
+        "nextRunMs": to_ms(one.next_run),
+        "isOverdue": one.is_overdue,
+    }
+
+
+async def control(topic: Any, request: Json) -> Any:
+    group = topic.group(request["group"])
+    job, all_groups = group.job(request.get("job", "0-0")), "allGroups" in request
+    match request["op"]:
+        case "pause" | "resume":
+            await resolve(getattr(group, request["op"])())
+        case "jobStatus":
+            return from_status(await resolve(job.status()))
+        case "waitForJob":
+            return from_status(await resolve(job.wait()))
+        case "cancelJob":
+            return {"isInTime": await resolve(job.cancel(all_groups=all_groups))}
+        case "rescheduleJob":
+            at = request.get("notBeforeMs")
+            due = {"delay": 0} if at is None else {"not_before": EPOCH + at * MILLISECOND}
+            return from_status(await resolve(job.reschedule(**due, all_groups=all_groups)))
+        case "listSchedules":
+            return {"schedules": [*map(from_schedule, await resolve(topic.list_schedules()))]}
+        case "deleteSchedule":
+            return {"isDeleted": await resolve(topic.delete_schedule(request["name"]))}
+        case "cronTimes":
+            cron = Cron(request["cron"], request["timeZone"])
+            return {"nextMs": [cron.after(one // 1_000) * 1_000 for one in request["afterMs"]]}
         case unknown:
             raise NotImplementedError(unknown)
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import sys
 import threading
 import time
 import uuid
@@ -71,6 +72,40 @@ def test_a_schedule_outlasts_errors(log: Log, monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(Keys, "commit", lose_response)
     topic.schedule("s", "0 * * * *", "v", stop=stop)
     assert [record.id for record in topic.read()] == ["s@3600", "s@7200", "s@18000"]
+
+
+def test_a_started_schedule_fails_in_its_caller(log: Log, topic: Topic, monkeypatch: Any) -> None:
+    stop = threading.Event()
+    running = topic.start_schedule("s", "* * * * *", "v", stop=stop)
+    assert next(topic.read(follow=True)).key == b"schedule:s"
+    stop.set()
+    running.result()
+    assert isinstance(log.topic("missing").start_schedule("s", "@daily", "v").exception(), LogError)
+    with pytest.raises(ValueError, match="hour"):
+        topic.start_schedule("s", "0 24 * * *", "v")
+    monkeypatch.setitem(sys.modules, "cronsim", None)
+    with pytest.raises(ImportError, match="extra `cron`"):
+        topic.start_schedule("s", "@daily", "v")
+
+
+def test_the_task_of_a_schedule_logs_its_error(url: str, caplog: Any) -> None:
+    async def main() -> None:
+        async with aio.connect(url) as log:
+            with pytest.raises(LogError):
+                await log.topic("missing").start_schedule("nightly", "@daily", "v")
+            while '"nightly" of topic missing has stopped' not in caplog.text:
+                await asyncio.sleep(0.01)
+
+    asyncio.run(asyncio.wait_for(main(), 120))
+
+
+def test_the_wait_for_a_listed_job_has_a_time_limit(topic: Topic) -> None:
+    topic.append("work", delay=3_600)
+    job = topic.create_group("g").job(topic.list_delayed()[0])
+    with pytest.raises(TimeoutError, match="has not ended"):
+        job.wait(0.01)
+    assert job.cancel()
+    assert job.wait(0).state == "canceled"
 
 
 @pytest.mark.parametrize("canceled", ["run", "close"])

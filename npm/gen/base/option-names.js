@@ -15,6 +15,9 @@ const SYNONYMS = {
     timeoutMs: /timeout/,
     handlerTimeout: /timeout/,
     concurrency: /concurren|^(workers|parallel\w*)$/,
+};
+/** The same for the settings of topics, groups and servers. They are separate so that pages do not load them at once. */
+export const SETTING_SYNONYMS = {
     partitions: /^(numpartitions|partitioncount)$/,
     retentionAge: /^(retention(ms)?|maxage|ttl)$/,
     tombstoneRetention: /^delet\w+retention/,
@@ -22,11 +25,11 @@ const SYNONYMS = {
     listen: /^(port|host|address)$/,
 };
 /** `. Did you mean "id"?`, or nothing if none of the `known` names is near. */
-export function suggestion(name, known) {
+export function suggestion(name, known, synonyms) {
     const names = Object.keys(known);
     const plain = name.toLowerCase().replace(/[-_.]/g, "");
     const meant = names.find((one) => one.toLowerCase() === plain) ??
-        Object.entries(SYNONYMS).find(([one, others]) => one in known && others.test(plain))?.[0];
+        Object.entries({ ...SYNONYMS, ...synonyms }).find(([one, others]) => one in known && others.test(plain))?.[0];
     return didYouMean(meant ?? name, names);
 }
 const warnOnce = /* @__PURE__ */ warningOnce();
@@ -35,7 +38,7 @@ const warnOnce = /* @__PURE__ */ warningOnce();
  * @param method the name of the function that got them
  * @param advice what to say if no known name is near; by default, the known names
  */
-export function warnUnknown(method, options, known, advice) {
+export function warnUnknown(method, options, known, advice, synonyms) {
     if (options === undefined || options === null)
         return;
     const type = typeof options === "object" && Symbol.iterator in options ? "collection" : typeof options;
@@ -48,7 +51,7 @@ export function warnUnknown(method, options, known, advice) {
             continue;
         if (options[name] === undefined)
             continue;
-        warnOnce(`${method} ignores the unknown option ${JSON.stringify(name)}`, suggestion(name, known) ||
+        warnOnce(`${method} ignores the unknown option ${JSON.stringify(name)}`, suggestion(name, known, synonyms) ||
             `. ${advice ?? `Its options are ${Object.keys(known).join(", ")}`}.`);
     }
 }

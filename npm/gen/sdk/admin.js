@@ -9,6 +9,7 @@ import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin/calls.js";
 import { decodeDelayed, decodeLetter, decodeRetrying, listJobs } from "./admin/job-lists.js";
 import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, TOPIC_FIELDS, timeOf, } from "./admin/json.js";
+import { scheduleMethods } from "./admin/schedules.js";
 import { readStart } from "./arguments.js";
 import { checkKnown, invalid, toCount, toName } from "./input.js";
 import { partitionRequired } from "./partition-errors.js";
@@ -23,6 +24,7 @@ export function createAdmin(log, extra) {
         ...topicMethods(calls),
         ...groupMethods(calls),
         ...jobMethods(calls),
+        ...scheduleMethods(calls),
         ...accessMethods(calls),
     };
     for (const [name, method] of Object.entries(admin)) {
@@ -57,6 +59,8 @@ const PARAMETER_COUNTS = {
     listRetrying: 3,
     cancelRetrying: 3,
     retryNow: 3,
+    listSchedules: 1,
+    deleteSchedule: 2,
     createToken: 2,
     replaceToken: 2,
     listTokens: 0,

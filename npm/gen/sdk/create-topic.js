@@ -1,6 +1,6 @@
 // Generated from src/sdk/create-topic.ts by "npm run generate". Do not edit.
 import { ByteWriter } from "../base/bytes.js";
-import { warnUnknown } from "../base/option-names.js";
+import { SETTING_SYNONYMS, warnUnknown } from "../base/option-names.js";
 import { AdminCalls } from "./admin/calls.js";
 import { TOPIC_FIELDS } from "./admin/json.js";
 import { createTopic } from "./topic-calls.js";
@@ -11,7 +11,7 @@ export async function ensureTopic(log, ...[name, options, list]) {
     const schema = options?.schema;
     const handle = schema === undefined ? log.topic(name) : log.topic(name, { schema });
     if (!Array.isArray(list))
-        warnUnknown("createTopic", options, { ...OPTIONS, schema: 1 });
+        warnUnknown("createTopic", options, { ...OPTIONS, schema: 1 }, undefined, SETTING_SYNONYMS);
     // As in the other methods, an option may be inherited or be a getter of a class.
     const given = Object.keys(OPTIONS)
         .map((option) => [option, options?.[option]])

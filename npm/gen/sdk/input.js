@@ -1,6 +1,6 @@
 // Generated from src/sdk/input.ts by "npm run generate". Do not edit.
 /** Checks what a program passes to the client. Every function throws a `TypeError` that names the option. */
-import { suggestion } from "../base/option-names.js";
+import { SETTING_SYNONYMS, suggestion } from "../base/option-names.js";
 import { parseDuration, parseSize } from "../base/units.js";
 /** Refuses options that are not `known`, so that a typing error is not ignored. */
 export function checkKnown(options, known) {
@@ -11,7 +11,7 @@ export function checkKnown(options, known) {
     if (name === undefined)
         return;
     const expected = Object.keys(known).join(", ");
-    throw new TypeError(`Cannot use the option "${name}": expected one of ${expected}${suggestion(name, known)}`);
+    throw new TypeError(`Cannot use the option "${name}": expected one of ${expected}${suggestion(name, known, SETTING_SYNONYMS)}`);
 }
 /** Reads milliseconds, or a text such as `10m`. */
 export function toMs(value, name) {

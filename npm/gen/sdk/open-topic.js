@@ -51,8 +51,7 @@ export class OpenTopic {
         return running.finally(() => this.#runs.delete(running));
     }
     appendAll(records, options = {}) {
-        const load = () => import("./append/bulk.js");
-        return handled(this.#later(load, options, (bulk, call) => bulk.appendAll(call, records)));
+        return handled(this.#later(() => import("./append/bulk.js"), options, (bulk, call) => bulk.appendAll(call, records)));
     }
     async latest(keys, options = {}) {
         const wanted = keys.map(toKey);
@@ -118,11 +117,21 @@ export class OpenTopic {
     }
     group(name, extra) {
         checkGroup(name, extra);
-        const runner = (isBatch) => (handle, options = {}) => {
-            const load = () => import("./groups/group.js");
-            return this.#track(this.#later(load, options, (group, call) => group.run(call, name, handle, isBatch)));
+        const runner = (isBatch) => (handle, options = {}) => this.#track(this.#later(() => import("./groups/group.js"), options, (group, call) => group.run(call, name, handle, isBatch)));
+        const control = (method, job) => (options = {}) => this.#later(() => import("./jobs/control.js"), options, (methods, call) => methods[method](call, name, job));
+        return {
+            name,
+            run: runner(false),
+            runBatches: runner(true),
+            pause: control("pause"),
+            resume: control("resume"),
+            job: (job) => ({
+                status: control("status", job),
+                wait: control("wait", job),
+                cancel: control("cancel", job),
+                reschedule: control("reschedule", job),
+            }),
         };
-        return { name, run: runner(false), runBatches: runner(true) };
     }
     async #later(load, options, work) {
         const log = this.#log;

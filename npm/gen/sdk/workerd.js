@@ -18,6 +18,7 @@ import { run } from "./transactions/run.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 import { watchHealth } from "./transport/health-checks.js";
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
+export { jobId } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export { SchemaError } from "./values/schema-error.js";
@@ -124,6 +125,14 @@ class WorkerdLog {
                     name: group,
                     run: (...args) => alone((topic) => topic.group(group).run(...args)),
                     runBatches: (...args) => alone((topic) => topic.group(group).runBatches(...args)),
+                    pause: () => alone((topic) => topic.group(group).pause()),
+                    resume: () => alone((topic) => topic.group(group).resume()),
+                    job: (job) => ({
+                        status: (options) => alone((topic) => topic.group(group).job(job).status(options)),
+                        wait: (options) => alone((topic) => topic.group(group).job(job).wait(options)),
+                        cancel: (options) => alone((topic) => topic.group(group).job(job).cancel(options)),
+                        reschedule: (options) => alone((topic) => topic.group(group).job(job).reschedule(options)),
+                    }),
                 };
             },
         };

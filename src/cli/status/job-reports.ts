@@ -113,7 +113,7 @@ export async function printJobs<D extends DescMessage, T extends MessageShape<D>
   context.print("", table(head, shown));
 }
 
-function printSecond(timeUs: bigint | undefined): Cell {
+export function printSecond(timeUs: bigint | undefined): Cell {
   return timeUs === undefined ? undefined : printTime(Number(timeUs)).replace(/\.\d+Z$/, "Z");
 }
 

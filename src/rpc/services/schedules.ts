@@ -6,8 +6,8 @@ import {
 } from "../../gen/proglog/v1/group_service_pb.ts";
 import { DELETE_SCHEDULE, LIST_SCHEDULES, REGISTER_SCHEDULE } from "../../service/schedules.ts";
 import type { SpanningRequest } from "../../service/service.ts";
+import { byName } from "../../topics/schedules/limits.ts";
 import type { ScheduleStatus } from "../../topics/schedules/status.ts";
-import { byName } from "../../topics/schedules/table.ts";
 import { type Page, pageOf, readPage, writePageToken } from "../fields.ts";
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";
@@ -52,9 +52,10 @@ export const SCHEDULE_METHODS: Readonly<Record<string, Method>> = {
       nextTimesUs: nextTimesUnixUs.map(Number),
       checksUnfinished: checkUnfinished,
     }),
-    ({ schedule, isSuperseded, partition }) => ({
+    ({ schedule, isSuperseded, isLastUnfinished, partition }) => ({
       schedule: toMessage(schedule, partition),
       superseded: isSuperseded,
+      lastUnfinished: isLastUnfinished,
       changed: schedule.replaced.length > 0,
       lastAppendedTimeUnixUs: toBigInt(schedule.occurrences.at(-1)?.timeUs),
     }),

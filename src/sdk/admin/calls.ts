@@ -13,8 +13,11 @@ const UTF8 = new TextDecoder();
 /** The calls of administration, in the JSON encoding of the Connect protocol. */
 export class AdminCalls {
   readonly #log: Session;
+  readonly #signal: AbortSignal | undefined;
 
-  constructor(log: Session) {
+  /** @param signal also aborts a call in flight. It must be aborted when the client is closed. */
+  constructor(log: Session, signal?: AbortSignal) {
+    this.#signal = signal;
     this.#log = log;
   }
 
@@ -74,7 +77,8 @@ export class AdminCalls {
     format: "json" | "proto",
     isRepeatable: boolean,
   ): Promise<Uint8Array> {
-    const { calls, timeoutMs, waitsForServer, closing } = this.#log;
+    const { calls, timeoutMs, waitsForServer } = this.#log;
+    const closing = this.#signal ?? this.#log.closing;
     closing.throwIfAborted();
     const endMs = calls.clock.monotonicMs() + timeoutMs;
     let unansweredCount = 0;
@@ -84,7 +88,8 @@ export class AdminCalls {
       const isAbsent = unansweredCount > calls.urls.length && !waitsForServer;
       return !isAbsent && (isRepeatable || !mayBeDone);
     };
-    const call = () => calls.callOnce(method, body, endMs - calls.clock.monotonicMs(), format);
+    const call = () =>
+      calls.callOnce(method, body, endMs - calls.clock.monotonicMs(), format, this.#signal);
     return await withRetries(calls, timeoutMs, closing, mayRetry, call);
   }
 }

@@ -336,7 +336,7 @@ export function timeOf(timestamp: unknown): Date | undefined {
   return timestamp === undefined ? undefined : new Date(`${timestamp}`);
 }
 
-function timeOfUs(json: unknown): Date | undefined {
+export function timeOfUs(json: unknown): Date | undefined {
   return json === undefined ? undefined : new Date(Number(json) / 1_000);
 }
 

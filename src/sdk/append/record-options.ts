@@ -55,13 +55,16 @@ export function encodeOptions(own?: RecordOptions, given?: RecordOptions): Uint8
     writer.u8(RECORD_OPTIONS_DELAY_TAG).sized(encodeDuration(Math.ceil(toMs(delay, "delay"))));
   }
   if (notBefore !== undefined) {
-    const timeUs = notBefore instanceof Date ? notBefore.getTime() * 1_000 : Number.NaN;
-    if (!Number.isSafeInteger(timeUs) || timeUs < 0) {
-      throw invalid(notBefore, "notBefore", "a Date between the years 1970 and 2255");
-    }
-    writer.u8(RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG).varint(timeUs);
+    writer.u8(RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG).varint(toNotBeforeUs(notBefore));
   }
   return writer.finish();
+}
+
+/** @throws {TypeError} */
+export function toNotBeforeUs(notBefore: unknown): number {
+  const timeUs = notBefore instanceof Date ? notBefore.getTime() * 1_000 : Number.NaN;
+  if (Number.isSafeInteger(timeUs) && timeUs >= 0) return timeUs;
+  throw invalid(notBefore, "notBefore", "a Date between the years 1970 and 2255");
 }
 
 /** Writes the options of the record at `index` as a field of a ProduceRequest. */

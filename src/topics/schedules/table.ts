@@ -8,20 +8,8 @@ import { type Decoded, FLAG, INTEGER, listOf, optional, struct, TEXT } from "../
 import { elementAt } from "../../base/errors.ts";
 import { type Refusal, refuse } from "../errors.ts";
 import { hashOfKey, toNumber } from "../keys/hash.ts";
+import { byName, SCHEDULE_LIMITS } from "./limits.ts";
 import { scheduledTimeOf, scheduleNameOf } from "./occurrences.ts";
-
-/** These limits decide the outcome of commands, so they never change. */
-export const SCHEDULE_LIMITS = {
-  /** For each partition. */
-  count: 1_000,
-  nameLength: 200,
-  cronLength: 1_000,
-  timeZoneLength: 100,
-  nextTimes: 2,
-  /** Two occurrences can be waiting if a scheduler's clock is ahead, and the one before them is the last run. */
-  occurrences: 3,
-  replaced: 8,
-} as const;
 
 /** The memory of a schedule without its texts, including what its leader keeps. */
 const SCHEDULE_BYTES = 1_000;
@@ -141,10 +129,6 @@ export class ScheduleTable {
 const TOO_MANY_SCHEDULES = refuse("SCHEDULE_LIMIT", {
   why: `its partition has ${SCHEDULE_LIMITS.count} schedules`,
 });
-
-export function byName(left: { readonly name: string }, right: { readonly name: string }): number {
-  return left.name < right.name ? -1 : 1;
-}
 
 export function memoryBytesOf(schedule: Definition | undefined): number {
   if (schedule === undefined) return 0;

@@ -113,6 +113,9 @@ func (r *request) useJobs(ctx context.Context, topic *proglog.Topic) (object, er
 		if err != nil {
 			return nil, err
 		}
+		if r.Coalesce {
+			times = proglog.Coalesce(times)
+		}
 		return object{}, topic.Schedule(ctx, r.Name, times, []byte(r.Value))
 	case "listDelayed":
 		return listJobs(topic.Delayed(ctx), func(j proglog.DelayedInfo) object {
@@ -128,7 +131,7 @@ func (r *request) useJobs(ctx context.Context, topic *proglog.Topic) (object, er
 			}
 		})
 	}
-	return nil, errors.New("unknown operation: " + r.Op)
+	return r.control(ctx, topic)
 }
 
 func (r *request) changeJob(

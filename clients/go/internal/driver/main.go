@@ -40,6 +40,7 @@ type request struct {
 	Limit, Concurrency, Total                            int
 	Settings                                             settings
 	jobFields
+	controlFields
 	transactionFields
 }
 

@@ -4,8 +4,10 @@ from ._admin import GroupInfo, GroupSettings, PartitionInfo, TopicInfo, TopicSet
 from ._connections import TLS
 from ._delivery import Delivery, PermanentError, UnknownJobError
 from ._errors import LogError
+from ._job import Job, JobState, JobStatus, job_id
 from ._middleware import Middleware
 from ._records import Appended, AppendedAll, NewRecord, Record
+from ._schedules import ScheduleInfo
 from ._sync import Log, PendingAppend, Reader, Topic, connect
 from ._sync_group import Group
 from ._transaction import Transaction
@@ -22,6 +24,9 @@ __all__ = [
     "Group",
     "GroupInfo",
     "GroupSettings",
+    "Job",
+    "JobState",
+    "JobStatus",
     "Log",
     "LogError",
     "Middleware",
@@ -32,6 +37,7 @@ __all__ = [
     "Reader",
     "Record",
     "RetryingRecord",
+    "ScheduleInfo",
     "Topic",
     "TopicInfo",
     "TopicSettings",
@@ -39,4 +45,5 @@ __all__ = [
     "UnknownJobError",
     "WorkerOptions",
     "connect",
+    "job_id",
 ]

@@ -12,6 +12,7 @@ from ._arguments import Start, check_handler, to_count
 from ._attempt import Handler, OnLoop
 from ._delivery import Delivery
 from ._handles import GroupHandle
+from ._job import AsyncJob
 from ._tasks import event_of
 from ._values import V
 from ._waiting import DeadLetter, Letters, Place, RetryingRecord, to_selection
@@ -46,6 +47,17 @@ class Group(GroupHandle[V]):
         """Like `run`, with up to `size` records of one partition at a time, in offset order."""
         check_handler(handler)
         await self._run(handler, to_count(size, "size", 1, BATCH_SIZE_MAX), options)
+
+    def job(self, job: Place | str) -> AsyncJob:
+        """Return a handle to a result of `append` or a listing, or to the job with this ID."""
+        return AsyncJob(self, job)
+
+    async def pause(self) -> None:
+        """Stop deliveries to all workers, which finish the jobs that they hold."""
+        await self.update(paused=True)
+
+    async def resume(self) -> None:
+        await self.update(paused=False)
 
     async def info(self) -> GroupInfo:
         return await self._client.call_async(self._admin.info())

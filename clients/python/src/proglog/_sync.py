@@ -40,6 +40,7 @@ from ._records import (
     typed,
 )
 from ._scheduler import Scheduler
+from ._schedules import ScheduleInfo, delete_schedule, list_schedules
 from ._staging import Staging, conflict_backoff
 from ._sync_group import Group
 from ._tasks import Threads, wait_for_end
@@ -399,16 +400,43 @@ class Topic(TopicHandle[V]):
         value: V | AnyRecord,
         *,
         time_zone: str = "UTC",
+        coalesce: bool = False,
         stop: threading.Event | None = None,
     ) -> None:
         """Append `value` at the times of `cron`, until `stop` is set or the client is closed.
 
         Any number of processes can run a schedule of the same name, and each occurrence is appended
         once. Of the occurrences that all have missed, only the latest is appended. It needs the
-        extra `cron`.
+        extra `cron`. A schedule that is new or has changed starts with its next occurrence.
+
+        Args:
+            coalesce: Appends no occurrence while the previous one waits or runs, and afterwards
+                only the latest. Otherwise they pile up behind a failing one, or in a paused queue.
         """
         times, job = Cron(cron, time_zone), self.record(value)
-        scheduler = Scheduler(self._client, self.name, name, times, job, stop)
+        scheduler = Scheduler(self._client, self.name, name, times, job, stop, coalesce)
+        self._run_schedule(scheduler)
+
+    def start_schedule(
+        self,
+        name: str,
+        cron: str,
+        value: V | AnyRecord,
+        *,
+        time_zone: str = "UTC",
+        coalesce: bool = False,
+        stop: threading.Event | None = None,
+    ) -> Future[None]:
+        """Run `schedule` in a daemon thread.
+
+        An invalid argument or a missing extra is raised at once. An error that ends the schedule
+        later is logged, and is the exception of the result.
+        """
+        times, job = Cron(cron, time_zone), self.record(value)
+        scheduler = Scheduler(self._client, self.name, name, times, job, stop, coalesce)
+        return scheduler.start_thread(self._run_schedule)
+
+    def _run_schedule(self, scheduler: Scheduler) -> None:
         while not scheduler.is_stopping():
             with scheduler.round():
                 waiting = self._client.call(scheduler.next())
@@ -416,6 +444,14 @@ class Topic(TopicHandle[V]):
                 record = waiting.result()
                 with appending(self._root.middleware, self.name, [record]) as records:
                     self._client.call(scheduler.commit(records)).result()
+
+    def list_schedules(self) -> list[ScheduleInfo]:
+        """Return the stored schedules, by name."""
+        return self._client.call(list_schedules(self._client.transport, self.name)).result()
+
+    def delete_schedule(self, name: str) -> bool:
+        """Delete a schedule whose schedulers have stopped. Return whether it existed."""
+        return self._client.call(delete_schedule(self._client.transport, self.name, name)).result()
 
     def list_delayed(
         self, *, limit: int | None = None, partition: int | None = None

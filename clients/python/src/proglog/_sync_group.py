@@ -10,6 +10,7 @@ from ._arguments import Start, check_handler, check_synchronous, to_count
 from ._attempt import Handler, OnThreads
 from ._delivery import Delivery
 from ._handles import GroupHandle
+from ._job import Job
 from ._tasks import wait_for_end
 from ._values import V
 from ._waiting import DeadLetter, Letters, Place, RetryingRecord, to_selection
@@ -55,6 +56,17 @@ class Group(GroupHandle[V]):
         check_handler(handler)
         check_synchronous(handler, "handler")
         self._run(handler, to_count(size, "size", 1, BATCH_SIZE_MAX), options)
+
+    def job(self, job: Place | str) -> Job:
+        """Return a handle to a result of `append` or a listing, or to the job with this ID."""
+        return Job(self, job)
+
+    def pause(self) -> None:
+        """Stop deliveries to all workers, which finish the jobs that they hold."""
+        self.update(paused=True)
+
+    def resume(self) -> None:
+        self.update(paused=False)
 
     def info(self) -> GroupInfo:
         return self._client.call(self._admin.info()).result()

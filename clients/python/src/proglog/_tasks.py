@@ -97,6 +97,15 @@ async def poll(condition: Callable[[], bool]) -> None:
         await asyncio.sleep(0.1)
 
 
+async def until_true(condition: Callable[[], bool], work: Awaitable[T]) -> T:
+    """Await `work`, but cancel it and raise Stopped once `condition` holds."""
+    stopped = asyncio.create_task(poll(condition))
+    try:
+        return await until(stopped, work)
+    finally:
+        stopped.cancel()
+
+
 async def gather(works: Iterable[Awaitable[T]]) -> list[T]:
     """Like asyncio.gather, but the first failure cancels the rest."""
     tasks = [asyncio.ensure_future(work) for work in works]

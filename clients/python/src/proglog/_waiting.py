@@ -86,7 +86,7 @@ def to_selection(letters: Letters) -> Selection:
     raise TypeError('expected dead letters from list_dead_letters(), or "all"')
 
 
-def _time(entry: Any, field: str) -> datetime | None:
+def time_in(entry: Any, field: str) -> datetime | None:
     return from_micros(getattr(entry, field)) if entry.HasField(field) else None
 
 
@@ -104,7 +104,7 @@ class Waiting:
 
     async def retrying(self, limit: int | None, partition: int | None) -> list[RetryingRecord]:
         return [
-            RetryingRecord(**self._failure(one), due_time=_time(one, "due_time_unix_us"))
+            RetryingRecord(**self._failure(one), due_time=time_in(one, "due_time_unix_us"))
             for one in await self._list("ListRetrying", limit, partition)
         ]
 
@@ -144,7 +144,7 @@ class Waiting:
             **self._entry(one),
             "attempts": one.attempts,
             "reason": one.reason,
-            "fail_time": _time(one, "fail_time_unix_us"),
+            "fail_time": time_in(one, "fail_time_unix_us"),
             "member": one.member or None,
         }
 

@@ -31,6 +31,7 @@ from ._cron import Cron
 from ._delivery import Delivery
 from ._errors import LogError
 from ._handles import Handle, Root, TopicHandle
+from ._job import AsyncJob as Job
 from ._logging import Logger
 from ._middleware import Middleware, appending_async, to_middleware
 from ._pending import Append, Bulk
@@ -48,6 +49,7 @@ from ._records import (
     typed,
 )
 from ._scheduler import Scheduler
+from ._schedules import ScheduleInfo, delete_schedule, list_schedules
 from ._staging import Staging, conflict_backoff
 from ._tasks import Threads, event_of
 from ._transaction import Transaction, check_finished
@@ -58,7 +60,17 @@ from ._waiting import DelayedRecord, Place
 if TYPE_CHECKING:
     from typing_extensions import TypeForm, Unpack
 
-__all__ = ["Delivery", "Group", "Log", "PendingAppend", "Reader", "Topic", "Transaction", "connect"]
+__all__ = [
+    "Delivery",
+    "Group",
+    "Job",
+    "Log",
+    "PendingAppend",
+    "Reader",
+    "Topic",
+    "Transaction",
+    "connect",
+]
 
 T = TypeVar("T")
 
@@ -384,16 +396,49 @@ class Topic(TopicHandle[V]):
         value: V | AnyRecord,
         *,
         time_zone: str = "UTC",
+        coalesce: bool = False,
         stop: asyncio.Event | None = None,
     ) -> None:
         """Append `value` at the times of `cron`, until `stop` is set or the client is closed."""
         times, job = Cron(cron, time_zone), self.record(value)
-        scheduler = Scheduler(self._client, self.name, name, times, job, stop)
+        scheduler = Scheduler(self._client, self.name, name, times, job, stop, coalesce)
+        await self._run_schedule(scheduler)
+
+    def start_schedule(
+        self,
+        name: str,
+        cron: str,
+        value: V | AnyRecord,
+        *,
+        time_zone: str = "UTC",
+        coalesce: bool = False,
+        stop: asyncio.Event | None = None,
+    ) -> asyncio.Task[None]:
+        """Run `schedule` in a task.
+
+        An invalid argument or a missing extra is raised at once. An error that ends the schedule
+        later is logged, and is the exception of the result.
+        """
+        times, job = Cron(cron, time_zone), self.record(value)
+        scheduler = Scheduler(self._client, self.name, name, times, job, stop, coalesce)
+        return scheduler.start_task(self._run_schedule)
+
+    async def _run_schedule(self, scheduler: Scheduler) -> None:
         while not scheduler.is_stopping():
             with scheduler.round():
                 record = await self._client.call_async(scheduler.next())
                 async with appending_async(self._root.middleware, self.name, [record]) as records:
                     await self._client.call_async(scheduler.commit(records))
+
+    async def list_schedules(self) -> list[ScheduleInfo]:
+        """Return the stored schedules, by name."""
+        return await self._client.call_async(list_schedules(self._client.transport, self.name))
+
+    async def delete_schedule(self, name: str) -> bool:
+        """Delete a schedule whose schedulers have stopped. Return whether it existed."""
+        return await self._client.call_async(
+            delete_schedule(self._client.transport, self.name, name)
+        )
 
     async def list_delayed(
         self, *, limit: int | None = None, partition: int | None = None

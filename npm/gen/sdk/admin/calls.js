@@ -7,7 +7,10 @@ const UTF8 = new TextDecoder();
 /** The calls of administration, in the JSON encoding of the Connect protocol. */
 export class AdminCalls {
     #log;
-    constructor(log) {
+    #signal;
+    /** @param signal also aborts a call in flight. It must be aborted when the client is closed. */
+    constructor(log, signal) {
+        this.#signal = signal;
         this.#log = log;
     }
     /** Makes a call that does no harm if it is made twice. @throws {LogError} */
@@ -49,7 +52,8 @@ export class AdminCalls {
     }
     /** @throws {LogError} */
     async send(method, body, format, isRepeatable) {
-        const { calls, timeoutMs, waitsForServer, closing } = this.#log;
+        const { calls, timeoutMs, waitsForServer } = this.#log;
+        const closing = this.#signal ?? this.#log.closing;
         closing.throwIfAborted();
         const endMs = calls.clock.monotonicMs() + timeoutMs;
         let unansweredCount = 0;
@@ -59,7 +63,7 @@ export class AdminCalls {
             const isAbsent = unansweredCount > calls.urls.length && !waitsForServer;
             return !isAbsent && (isRepeatable || !mayBeDone);
         };
-        const call = () => calls.callOnce(method, body, endMs - calls.clock.monotonicMs(), format);
+        const call = () => calls.callOnce(method, body, endMs - calls.clock.monotonicMs(), format, this.#signal);
         return await withRetries(calls, timeoutMs, closing, mayRetry, call);
     }
 }

@@ -262,7 +262,7 @@ export function countOf(json) {
 export function timeOf(timestamp) {
     return timestamp === undefined ? undefined : new Date(`${timestamp}`);
 }
-function timeOfUs(json) {
+export function timeOfUs(json) {
     return json === undefined ? undefined : new Date(Number(json) / 1_000);
 }
 function toEnum(prefix, word) {

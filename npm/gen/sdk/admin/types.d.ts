@@ -307,6 +307,10 @@ export interface Admin {
     cancelRetrying(topic: string, group: string, job: DeadLetterRef): Promise<boolean>;
     /** Delivers a record that awaits a retry, or a dead letter, at once. @returns false if it is neither */
     retryNow(topic: string, group: string, job: DeadLetterRef): Promise<boolean>;
+    /** Lists the stored schedules of recurring jobs, by name. */
+    listSchedules(topic: string): Promise<ScheduleInfo[]>;
+    /** Deletes a retired schedule. A scheduler that still runs stores it again. @returns false if it does not exist */
+    deleteSchedule(topic: string, name: string): Promise<boolean>;
     /** Creates an access token. After the first token or grant, the server refuses callers without a grant. */
     createToken(name: string, options: {
         readonly grants: readonly Grant[];
@@ -342,4 +346,17 @@ export interface Admin {
         readonly ticket: string;
         readonly expireTime: Date | undefined;
     }>;
+}
+export interface ScheduleInfo {
+    readonly name: string;
+    /** Empty if a Go program computes the times itself. */
+    readonly cron: string;
+    readonly timeZone: string;
+    /** The scheduled time of the latest occurrence that is due, and its ID for `Group.job`. */
+    readonly lastRun: Date | undefined;
+    readonly lastJob: string | undefined;
+    /** Undefined if no scheduler has reported it. */
+    readonly nextRun: Date | undefined;
+    /** True if no scheduler has appended the next run a minute after it was due. */
+    readonly isOverdue: boolean;
 }

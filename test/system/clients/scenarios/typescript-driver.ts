@@ -8,14 +8,17 @@ import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promi
 import { z } from "zod";
 import { createAdmin } from "../../../../src/sdk/admin.ts";
 import { schedule } from "../../../../src/sdk/cron.ts";
+import type { JobStatus } from "../../../../src/sdk/jobs/types.ts";
 import type { Middleware } from "../../../../src/sdk/middleware-types.ts";
 import {
   addMiddleware,
   connect,
+  jobId,
   LogError,
   PermanentError,
   UnknownJobError,
 } from "../../../../src/sdk/node.ts";
+import { CronTimes } from "../../../../src/sdk/schedules/cron-times.ts";
 import type { Fetch } from "../../../../src/sdk/transport/fetch-calls.ts";
 import type {
   AnyRecord,
@@ -225,8 +228,13 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
   const topic = log.topic(request.topic);
   const from = toPosition(request.from);
   switch (op) {
-    case "append":
-      return await topic.append(toRecord(request.record), defined({ ifNextOffset, partition }));
+    case "append": {
+      const result = await topic.append(
+        toRecord(request.record),
+        defined({ ifNextOffset, partition }),
+      );
+      return { ...result, job: jobId(result) };
+    }
     case "appendEach": {
       const results = request.records.map((one: Json, at: number) => {
         const result = settle(topic.append(toRecord(one)));
@@ -280,8 +288,47 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
     case "appendTyped":
       return await log.topic(topic.name, TYPED).append({ value: request.data });
     case "schedule": {
-      const { name, cron, timeZone, value } = request;
-      return await schedule(topic, { name, cron, timeZone, value, signal });
+      const { name, cron, timeZone, value, coalesce } = request;
+      return await schedule(topic, { name, cron, timeZone, value, coalesce, signal });
+    }
+    default:
+      return await control(log, request);
+  }
+}
+
+async function control(log: Log, request: Json): Promise<unknown> {
+  const { op, topic, allGroups, notBeforeMs } = request;
+  const group = () => log.topic(topic).group(request.group);
+  const job = () => group().job(request.job);
+  const fromStatus = (status: JobStatus) => ({ ...status, dueMs: status.dueTime?.getTime() });
+  switch (op) {
+    case "pause":
+      return await group().pause();
+    case "resume":
+      return await group().resume();
+    case "jobStatus":
+      return fromStatus(await job().status());
+    case "waitForJob":
+      return fromStatus(await job().wait());
+    case "cancelJob":
+      return { isInTime: await job().cancel({ allGroups }) };
+    case "rescheduleJob": {
+      const due = notBeforeMs === undefined ? { delay: 0 } : { notBefore: new Date(notBeforeMs) };
+      return fromStatus(await job().reschedule({ ...due, allGroups }));
+    }
+    case "listSchedules":
+      return {
+        schedules: (await createAdmin(log).listSchedules(topic)).map((one) => ({
+          ...one,
+          lastRunMs: one.lastRun?.getTime(),
+          nextRunMs: one.nextRun?.getTime(),
+        })),
+      };
+    case "deleteSchedule":
+      return { isDeleted: await createAdmin(log).deleteSchedule(topic, request.name) };
+    case "cronTimes": {
+      const times = new CronTimes(request.cron, request.timeZone);
+      return { nextMs: request.afterMs.map((timeMs: number) => times.after(timeMs)) };
     }
     default:
       return await administer(log, request);

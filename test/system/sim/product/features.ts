@@ -23,6 +23,7 @@ import { PRODUCERS } from "./actors/producers.ts";
 import { READERS } from "./actors/readers.ts";
 import { restores } from "./actors/restores.ts";
 import { ROUTES } from "./actors/routes.ts";
+import { SCHEDULES } from "./actors/schedules.ts";
 import { STREAMS } from "./actors/streams.ts";
 import { TAILS } from "./actors/tails.ts";
 import { TOKENS } from "./actors/tokens.ts";
@@ -46,6 +47,7 @@ export const FEATURES: readonly Feature[] = [
   STREAMS,
   TRANSACTIONS,
   DELAYS,
+  SCHEDULES,
   groups({ hasShareMember: true }),
   READERS,
   ...KAFKA,

@@ -6,9 +6,11 @@ import { FAILING_JOBS } from "./failing-jobs.ts";
 import { FAILOVERS } from "./failovers.ts";
 import { GROWTH } from "./growth.ts";
 import { HEALTH } from "./health.ts";
+import { JOB_HANDLES } from "./job-handles.ts";
 import { JOBS } from "./jobs.ts";
 import { PARTITIONS } from "./partitions.ts";
 import { READS } from "./reads.ts";
+import { SCHEDULES } from "./schedules.ts";
 import { TRANSACTIONS } from "./transactions.ts";
 import { WORKERS } from "./workers.ts";
 
@@ -20,6 +22,8 @@ export const SCENARIOS: readonly Scenario[] = [
   CONNECTIONS,
   READS,
   PARTITIONS,
+  SCHEDULES,
+  JOB_HANDLES,
   GROWTH,
   ADMINISTRATION,
   FAILOVERS,

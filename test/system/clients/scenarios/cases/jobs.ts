@@ -10,22 +10,6 @@ export const deadLetters = (...until: object[]): Step => ({
   until,
 });
 
-/** The yearly schedule was last due about half a year ago, so that it cannot become due during the test. */
-const LAST_DUE = new Date(Date.now() - 180 * 86_400_000);
-const YEARLY = {
-  op: "schedule",
-  name: "report",
-  cron: `0 9 1 ${LAST_DUE.getUTCMonth() + 1} *`,
-  timeZone: "Asia/Tokyo",
-  value: "due",
-};
-
-function occurrence(yearsAgo: number) {
-  const ms = Date.UTC(LAST_DUE.getUTCFullYear() - yearsAgo, LAST_DUE.getUTCMonth());
-  const headers = { "scheduled-time": new Date(ms).toISOString().replace(".000", "") };
-  return { key: "schedule:report", id: `report@${ms / 1_000}`, headers };
-}
-
 export const JOBS: readonly Scenario[] = [
   {
     name: "jobs: createQueue creates what is missing, with retries for a day, and changes nothing else",
@@ -193,44 +177,6 @@ export const JOBS: readonly Scenario[] = [
       { handled: numbered("job", 6, 6) },
       { seen: "slow", events: { atMost: 1 } },
       { cancel: "slow" },
-    ],
-  },
-  {
-    name: "jobs: schedulers append only the latest missed occurrence, and only once",
-    topic: { partitions: 2 },
-    group: {},
-    steps: [
-      { ...YEARLY, cron: "0 25 * * *", error: { kind: "argument" } },
-      { ...YEARLY, timeZone: "Asia/Nowhere", error: { kind: "argument" } },
-      { given: [{ ...occurrence(3), value: "old" }] },
-      { ...YEARLY, name: "new", start: "without history" },
-      { ...YEARLY, start: "one" },
-      { ...YEARLY, start: "other" },
-      { storedAtLeast: 2 },
-      { pauseMs: 300 },
-      { cancel: "without history" },
-      { cancel: "one" },
-      { cancel: "other" },
-      { op: "read", events: [{}, { record: { ...occurrence(0), value: "due" } }] },
-    ],
-  },
-  {
-    name: "jobs: if clients choose the partitions, a schedule is in partition 0, where growth leaves it",
-    topic: { partitions: 2, partitioning: "client" },
-    steps: [
-      {
-        op: "append",
-        record: {
-          key: "schedule:report",
-          value: "old",
-          headers: Object.entries(occurrence(1).headers),
-        },
-        partition: 0,
-      },
-      { ...YEARLY, start: "scheduler" },
-      { storedAtLeast: 2 },
-      { cancel: "scheduler" },
-      { op: "read", events: [{}, { record: { ...occurrence(0), partition: 0 } }] },
     ],
   },
   {

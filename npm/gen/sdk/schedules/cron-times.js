@@ -1,12 +1,18 @@
-// Generated from src/sdk/cron-times.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/schedules/cron-times.ts by "npm run generate". Do not edit.
 /** The times of a cron expression in a time zone, by the rules of Debian's cron. */
 import { Cron, CronPattern } from "croner";
-import { invalid, toName } from "./input.js";
+import { invalid, toName } from "../input.js";
+import { toCronerFields } from "./cron-syntax.js";
 export class CronTimes {
+    /** With single spaces between its fields. */
+    expression;
+    timeZone;
     #cron;
     /** @throws {TypeError} */
     constructor(expression, timeZone) {
-        const fields = toName(expression, "cron").trim().split(/\s+/);
+        this.expression = toName(expression, "cron").trim().replace(/\s+/g, " ");
+        this.timeZone = timeZone;
+        const fields = toCronerFields(this.expression);
         if (fields.length !== 5)
             throw invalid(expression, "cron", 'five fields, as in "0 3 * * *"');
         try {

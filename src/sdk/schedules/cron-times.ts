@@ -1,13 +1,19 @@
 /** The times of a cron expression in a time zone, by the rules of Debian's cron. */
 import { Cron, CronPattern } from "croner";
-import { invalid, toName } from "./input.ts";
+import { invalid, toName } from "../input.ts";
+import { toCronerFields } from "./cron-syntax.ts";
 
 export class CronTimes {
+  /** With single spaces between its fields. */
+  readonly expression: string;
+  readonly timeZone: string;
   readonly #cron: Cron;
 
   /** @throws {TypeError} */
   constructor(expression: string, timeZone: string) {
-    const fields = toName(expression, "cron").trim().split(/\s+/);
+    this.expression = toName(expression, "cron").trim().replace(/\s+/g, " ");
+    this.timeZone = timeZone;
+    const fields = toCronerFields(this.expression);
     if (fields.length !== 5) throw invalid(expression, "cron", 'five fields, as in "0 3 * * *"');
     try {
       new Intl.DateTimeFormat("en", { timeZone: toName(timeZone, "timeZone") });

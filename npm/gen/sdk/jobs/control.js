@@ -1,0 +1,91 @@
+// Generated from src/sdk/jobs/control.ts by "npm run generate". Do not edit.
+/** The methods of a job's handle, and those that pause and resume its queue. They are loaded on first use. */
+import { partitionName } from "../../base/partitions.js";
+import { pause as sleep } from "../../base/pause.js";
+import { randomId } from "../../client-core/random.js";
+import { AdminCalls } from "../admin/calls.js";
+import { countOf, encodeDuration, timeOfUs } from "../admin/json.js";
+import { toNotBeforeUs } from "../append/record-options.js";
+import { checkKnown, toFlag } from "../input.js";
+import { jobId, placeOf } from "./job-id.js";
+/** It is below the time in which a server must answer an ordinary call. */
+const POLL_MS = 5_000;
+const OUTAGE_PAUSE_MS = 500;
+export function pause(call, group) {
+    return setPaused(call, group, true);
+}
+export function resume(call, group) {
+    return setPaused(call, group, false);
+}
+async function setPaused({ log, sender, signal }, group, paused) {
+    const change = { settings: { paused }, updateMask: "paused", includePartitions: true };
+    const request = { topic: sender.topic.name, group, ...change };
+    await new AdminCalls(log, signal).repeatable("GroupService/UpdateGroup", request);
+}
+export function status(call, group, job) {
+    checkKnown(call.options, { signal: 1 });
+    return send(call, "GetJob", job, { group });
+}
+export async function wait(call, group, job) {
+    const { log, signal } = call;
+    const fields = { group, wait: encodeDuration(Math.min(POLL_MS, log.timeoutMs / 2), "wait") };
+    // The first call fails if no server responds, so that a wrong address is noticed.
+    let latest = await status(call, group, job);
+    while (!latest.isEnded) {
+        try {
+            latest = await send(call, "GetJob", job, fields);
+        }
+        catch (error) {
+            if (!error?.isRetryable)
+                throw error;
+            await sleep(log.calls.clock, OUTAGE_PAUSE_MS, signal);
+        }
+    }
+    return latest;
+}
+export async function cancel(call, group, job) {
+    checkKnown(call.options, { signal: 1, allGroups: 1 });
+    const allGroups = toFlag(call.options.allGroups ?? false, "allGroups");
+    return (await send(call, "CancelJob", job, { group, allGroups })).state === "canceled";
+}
+export function reschedule(call, group, job) {
+    checkKnown(call.options, { signal: 1, allGroups: 1, delay: 1, notBefore: 1 });
+    const { delay, notBefore, allGroups = false } = call.options;
+    if ((delay === undefined) === (notBefore === undefined))
+        throw new TypeError("Cannot reschedule the job: expected either { delay } or { notBefore }");
+    return send(call, "RescheduleJob", job, {
+        group,
+        allGroups: toFlag(allGroups, "allGroups"),
+        delay: encodeDuration(delay, "delay"),
+        notBeforeUnixUs: notBefore === undefined ? undefined : `${toNotBeforeUs(notBefore)}`,
+        requestId: randomId(),
+    });
+}
+async function send({ log, sender, signal }, method, job, fields) {
+    const { partition, offset, timeUs } = placeOf(job);
+    const { name } = sender.topic;
+    const request = { ...fields, offset: `${offset}`, appendTimeUnixUs: `${timeUs}` };
+    const ask = (topic) => new AdminCalls(log, signal).repeatable(`GroupService/${method}`, { ...request, topic });
+    // An ID has partition 0 also if the topic is not partitioned.
+    const response = await ask(partition ? partitionName(name, partition) : name).catch((error) => {
+        if (error?.reason !== "PARTITION_REQUIRED" || partition !== 0)
+            throw error;
+        return ask(partitionName(name, 0));
+    });
+    return decodeStatus(response["job"]);
+}
+function decodeStatus(job) {
+    const wordOf = (field, prefix) => job[field]?.slice(prefix.length).toLowerCase().replaceAll("_", "-");
+    const blocking = { partition: countOf(job["partition"]), offset: countOf(job["blockingOffset"]) };
+    return {
+        state: wordOf("state", "JOB_STATE_"),
+        isEnded: job["ended"] === true,
+        attempts: countOf(job["attempts"]),
+        reason: job["reason"],
+        failTime: timeOfUs(job["failTimeUnixUs"]),
+        member: job["member"],
+        dueTime: timeOfUs(job["dueTimeUnixUs"]),
+        blockedBy: "blockingOffset" in job ? jobId(blocking) : undefined,
+        unknownCause: wordOf("unknownCause", "UNKNOWN_CAUSE_"),
+    };
+}

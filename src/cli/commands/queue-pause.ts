@@ -1,0 +1,38 @@
+import type { Command } from "../command.ts";
+import { serverCommand } from "../server-connection.ts";
+
+export const QUEUE_PAUSE_COMMANDS: readonly Command[] = [
+  pauseCommand(true, {
+    words: ["queue", "pause"],
+    summary: "Stop delivering the jobs of a queue.",
+    examples: { "proglog queue pause orders mailer": "Give the workers no further jobs." },
+    details: [
+      "Workers finish the jobs that they hold, and then wait. Appends, schedules, retention and other consumer groups continue. The command changes the group's setting `paused`, so it needs the action `manage`.",
+    ],
+  }),
+  pauseCommand(false, {
+    words: ["queue", "resume"],
+    summary: "Deliver the jobs of a paused queue again.",
+    examples: { "proglog queue resume orders mailer": "Let the workers continue." },
+  }),
+];
+
+function pauseCommand(
+  paused: boolean,
+  help: Pick<Command, "words" | "summary" | "examples" | "details">,
+): Command {
+  return serverCommand({
+    ...help,
+    arguments: [
+      { name: "TOPIC", help: "Topic that holds the jobs." },
+      { name: "GROUP", help: "Consumer group that processes them." },
+    ],
+    flags: [],
+    async call({ groups }, input, context) {
+      const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
+      const change = { settings: { paused }, updateMask: { paths: ["paused"] } };
+      await groups.updateGroup({ topic, group, ...change, includePartitions: true });
+      context.say(`${paused ? "Paused" : "Resumed"} consumer group ${group} of topic ${topic}`);
+    },
+  });
+}

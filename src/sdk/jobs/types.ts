@@ -1,0 +1,75 @@
+/** The types of `Group.job`. */
+
+/**
+ * Identifies a job within its topic: the result of `append`, a record, an item of a listing, or the text that `jobId`
+ * returns.
+ */
+export type JobRef =
+  | string
+  | {
+      readonly offset: number;
+      readonly partition?: number | undefined;
+      readonly time?: Date | undefined;
+      readonly isDuplicate?: boolean | undefined;
+    };
+
+/** A `blocked` job waits for an earlier job of its key that is retrying or is a dead letter. */
+export type JobState =
+  | "delayed"
+  | "queued"
+  | "blocked"
+  | "running"
+  | "retrying"
+  | "dead-letter"
+  | "done"
+  | "canceled"
+  | "unknown";
+
+export interface JobStatus {
+  readonly state: JobState;
+  /** True if the state does not change unless somebody acts. Only `done` means that the job has succeeded. */
+  readonly isEnded: boolean;
+  /** The number of failed attempts. It is 0 once the job is done or canceled. */
+  readonly attempts: number;
+  /** The last failure of a job that is retrying or is a dead letter. */
+  readonly reason: string | undefined;
+  readonly failTime: Date | undefined;
+  /** The worker that runs the job, or else the one whose attempt failed last. */
+  readonly member: string | undefined;
+  /** The job does not run before this time. */
+  readonly dueTime: Date | undefined;
+  /** The ID of the job for which a blocked one waits. */
+  readonly blockedBy: string | undefined;
+  /** Why the state is `unknown`, such as `removed` after retention. */
+  readonly unknownCause: string | undefined;
+}
+
+export interface JobOptions {
+  readonly signal?: AbortSignal;
+}
+
+export interface JobChangeOptions extends JobOptions {
+  /** A delayed job can only be changed for all consumer groups. If the topic has several, this must be true. */
+  readonly allGroups?: boolean;
+}
+
+/** It needs either `delay` or `notBefore`. */
+export interface RescheduleOptions extends JobChangeOptions {
+  /** Milliseconds from now, or a text such as `"10m"`. With 0, the job is due at once. */
+  readonly delay?: number | string;
+  readonly notBefore?: Date;
+}
+
+/** One job in one consumer group. Its methods need feature level 18, and reject with a `LogError`. */
+export interface JobHandle {
+  status(options?: JobOptions): Promise<JobStatus>;
+  /**
+   * Waits until the job has ended, and outlasts outages. Check `state`, because it also resolves for a dead letter. To limit
+   * the time, pass `AbortSignal.timeout(ms)`.
+   */
+  wait(options?: JobOptions): Promise<JobStatus>;
+  /** @returns true if the job is canceled, and false if it is running, done or unknown */
+  cancel(options?: JobChangeOptions): Promise<boolean>;
+  /** Moves the time of a waiting job, or retries a dead letter. Any other job fails with JOB_NOT_WAITING. */
+  reschedule(options: RescheduleOptions): Promise<JobStatus>;
+}
