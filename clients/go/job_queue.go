@@ -43,8 +43,9 @@ type QueueOptions struct {
 	AfterDeadLetter AfterDeadLetter
 	// Lease is how long the jobs of a worker that has died wait. The default is 30 seconds.
 	Lease time.Duration
-	// Retention removes finished jobs that are older. An unfinished job or a dead letter is kept, and with it the later
-	// jobs of its partition. Creating such a queue needs the permission "manage". By default, all jobs are kept.
+	// Retention removes finished jobs that are older. An unfinished job is kept, and with it the later jobs of its
+	// partition. So is a dead letter: for this long after its failure, or while it blocks its key.
+	// Creating such a queue needs the permission "manage". By default, all jobs are kept.
 	Retention time.Duration
 	// DecodeGrace is the age up to which a job that a worker cannot decode is left for a newer one, as by [UnknownJob].
 	// The default is 15 minutes. It needs feature level 18.
@@ -70,7 +71,7 @@ func (o QueueOptions) groupSettings() GroupSettings {
 	settings := GroupSettings{
 		MaxAttempts: new(attemptsFor(o.RetryFor)), RetryDelay: new(queueRetryDelay),
 		MaxOpenRecords: new(queueOpenRecordsMax), Lease: unlessZero(o.Lease), DecodeGrace: o.DecodeGrace,
-		HoldsRetention: unlessZero(o.Retention > 0),
+		HoldsRetention: unlessZero(o.Retention > 0), DeadLetterHold: unlessZero(o.Retention),
 	}
 	if o.AfterDeadLetter != "" {
 		settings.ContinuePastDeadLetters = new(o.AfterDeadLetter == ContinueKey)
@@ -132,13 +133,14 @@ func (g *Group) createQueue(ctx context.Context, options QueueOptions, lacksTopi
 	settings.DecodeGrace = cmp.Or(settings.DecodeGrace, new(queueDecodeGrace))
 	err := g.Ensure(ctx, FromStart(), settings)
 	if errors.Is(err, ReasonFeatureLevelLow) || errors.Is(err, ReasonFieldUnknown) {
-		settings.DecodeGrace = nil
+		settings.DecodeGrace, settings.DeadLetterHold = nil, nil
 		return g.Ensure(ctx, FromStart(), settings)
 	}
 	return err
 }
 
 func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
+	const needsLevel = " (a setting of feature level 18)"
 	var facts, flags []string
 	firstDelay := found.GetRetryDelay().AsDuration()
 	if kept := retryDuration(firstDelay, int(found.GetMaxAttempts())); kept < options.RetryFor {
@@ -155,9 +157,9 @@ func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
 	asked := options.groupSettings()
 	compare("continue-past-aside", flagValue(asked.ContinuePastDeadLetters), flagValue(new(found.GetContinuePastAside())), "")
 	compare("lease", flagValue(asked.Lease), flagValue(new(found.GetLease().AsDuration())), "")
-	compare("decode-grace", flagValue(asked.DecodeGrace), flagValue(new(found.GetDecodeGrace().AsDuration())),
-		" (a setting of feature level 18)")
+	compare("decode-grace", flagValue(asked.DecodeGrace), flagValue(new(found.GetDecodeGrace().AsDuration())), needsLevel)
 	compare("holds-retention", flagValue(asked.HoldsRetention), flagValue(new(found.GetHoldsRetention())), "")
+	compare("dead-letter-hold", flagValue(asked.DeadLetterHold), flagValue(new(found.GetDeadLetterHold().AsDuration())), needsLevel)
 	if len(flags) > 0 {
 		g.topic.client.logger.Warn("proglog: the consumer group already exists and keeps its settings",
 			"topic", g.topic.name, "group", g.name, "kept", strings.Join(facts, ", "),

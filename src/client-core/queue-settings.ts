@@ -9,12 +9,15 @@ export const QUEUE_OPEN_RECORDS_MAX = 10_000;
 export const QUEUE_DECODE_GRACE_MS = 15 * 60_000;
 export const AFTER_DEAD_LETTER = ["continue", "block"] as const;
 
+const NEEDS_LEVEL = " (a setting of feature level 18)";
+
 /** The settings of the group that a caller can choose. Those that it has not given are undefined. */
 interface Choices {
   readonly continues: boolean | undefined;
   readonly leaseMs: number | undefined;
   readonly decodeGraceMs: number | undefined;
   readonly holdsRetention: boolean | undefined;
+  readonly deadLetterHoldMs: number | undefined;
 }
 
 /** Whether a server may have refused to create a group because its version or its feature level lacks a setting. */
@@ -39,8 +42,9 @@ export function groupWarning(
   for (const [choice, flag, note = ""] of [
     ["continues", "continue-past-aside"],
     ["leaseMs", "lease"],
-    ["decodeGraceMs", "decode-grace", " (a setting of feature level 18)"],
+    ["decodeGraceMs", "decode-grace", NEEDS_LEVEL],
     ["holdsRetention", "holds-retention"],
+    ["deadLetterHoldMs", "dead-letter-hold", NEEDS_LEVEL],
   ] as const) {
     const [asked, kept = 0] = [wanted[choice], found[choice]];
     if (asked === undefined || asked === kept) continue;

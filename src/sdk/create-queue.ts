@@ -39,7 +39,7 @@ export async function createQueue(
   const wanted = readOptions(options);
   const { partitions, retentionMs } = wanted;
   const admin = createAdmin(log);
-  const create = (decodeGrace?: number) =>
+  const create = (ofLevel18: object) =>
     admin.createGroup(topic, group, {
       maxAttempts: wanted.attemptsMax,
       retryDelay: QUEUE_RETRY_DELAY_MS,
@@ -49,13 +49,16 @@ export async function createQueue(
         continuePastDeadLetters: wanted.continues,
         lease: wanted.leaseMs,
         holdsRetention: wanted.holdsRetention,
-        decodeGrace,
+        ...ofLevel18,
       }),
     });
   const createGroup = () =>
-    create(wanted.decodeGraceMs ?? QUEUE_DECODE_GRACE_MS).catch((error: LogError) => {
+    create({
+      decodeGrace: wanted.decodeGraceMs ?? QUEUE_DECODE_GRACE_MS,
+      deadLetterHold: wanted.deadLetterHoldMs,
+    }).catch((error: LogError) => {
       if (!mayLackSetting(error)) throw error;
-      return create();
+      return create({});
     });
   const found = await admin.getGroup(topic, group).then(
     (existing) =>
@@ -77,6 +80,7 @@ export async function createQueue(
       leaseMs: settings.lease,
       decodeGraceMs: settings.decodeGrace,
       holdsRetention: settings.holdsRetention,
+      deadLetterHoldMs: settings.deadLetterHold,
     }),
   );
   if (retentionMs !== undefined) {
@@ -110,6 +114,7 @@ function readOptions(options: QueueOptions) {
     attemptsMax,
     retentionMs,
     holdsRetention: retentionMs ? true : undefined,
+    deadLetterHoldMs: retentionMs || undefined,
     leaseMs: msOf("lease"),
     decodeGraceMs: msOf("decodeGrace"),
     partitions: partitions === undefined ? undefined : toCount(partitions, "partitions"),

@@ -172,21 +172,25 @@ test("cron expressions have the times of the shared vectors, from wherever the s
   }
 });
 
-simulated("a queue's retention waits for unfinished jobs and dead letters", async (sim) => {
-  const { log } = connectLogged(sim);
-  const options = { retention: "1m", retryFor: 0, afterDeadLetter: "continue" } as const;
-  const queue = await log.createQueue("jobs", "workers", options);
-  const keptLater = async () => {
-    await sim.sleep(300_000);
-    return (await Array.fromAsync(queue.read())).map((record) => record.text());
-  };
-  await queue.append("bad");
-  assert.deepEqual(await keptLater(), ["bad"]);
-  void queue.group("workers").run(() => assert.fail("refused"));
-  assert.deepEqual(await keptLater(), ["bad"]);
-  await createAdmin(log).skipDeadLetters("jobs", "workers", "all");
-  assert.deepEqual(await keptLater(), []);
-});
+simulated(
+  "a queue's retention waits for unfinished jobs, and for a time for dead letters",
+  async (sim) => {
+    const { log } = connectLogged(sim);
+    const options = { retention: "3m", retryFor: 0, afterDeadLetter: "continue" } as const;
+    const queue = await log.createQueue("jobs", "workers", options);
+    const keptAfter = async (ms: number) => {
+      await sim.sleep(ms);
+      const kept: string[] = [];
+      for await (const record of queue.read()) kept.push(record.text());
+      return kept;
+    };
+    await queue.append("bad");
+    assert.deepEqual(await keptAfter(400_000), ["bad"]);
+    void queue.group("workers").run(() => assert.fail("refused"));
+    assert.deepEqual(await keptAfter(170_000), ["bad"]);
+    assert.deepEqual(await keptAfter(200_000), []);
+  },
+);
 
 simulated("an unknown job is tried ever more rarely, and fails after its grace", async (sim) => {
   const { log, logged } = connectLogged(sim);
@@ -209,6 +213,7 @@ simulated("createTopic returns a handle with the given schema", async (sim) => {
   const topic = await sim.connect().createTopic("numbers", { schema: z.int() });
   await assert.rejects(topic.append({ value: 1.5 }), { name: "SchemaError" });
   await topic.append({ value: 2 });
-  const numbers: number[] = await Array.fromAsync(topic.read(), ({ data }) => data);
+  const numbers: number[] = [];
+  for await (const { data } of topic.read()) numbers.push(data);
   assert.deepEqual(numbers, [2]);
 });

@@ -7,6 +7,7 @@ export const QUEUE_RETRY_DELAY_MS = 1_000;
 export const QUEUE_OPEN_RECORDS_MAX = 10_000;
 export const QUEUE_DECODE_GRACE_MS = 15 * 60_000;
 export const AFTER_DEAD_LETTER = ["continue", "block"];
+const NEEDS_LEVEL = " (a setting of feature level 18)";
 /** Whether a server may have refused to create a group because its version or its feature level lacks a setting. */
 export function mayLackSetting({ reason }) {
     return ["FEATURE_LEVEL_LOW", "FIELD_UNKNOWN", "MESSAGE_INVALID"].includes(reason ?? "");
@@ -24,8 +25,9 @@ export function groupWarning(topic, group, wanted, found) {
     for (const [choice, flag, note = ""] of [
         ["continues", "continue-past-aside"],
         ["leaseMs", "lease"],
-        ["decodeGraceMs", "decode-grace", " (a setting of feature level 18)"],
+        ["decodeGraceMs", "decode-grace", NEEDS_LEVEL],
         ["holdsRetention", "holds-retention"],
+        ["deadLetterHoldMs", "dead-letter-hold", NEEDS_LEVEL],
     ]) {
         const [asked, kept = 0] = [wanted[choice], found[choice]];
         if (asked === undefined || asked === kept)

@@ -22,7 +22,7 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
     const wanted = readOptions(options);
     const { partitions, retentionMs } = wanted;
     const admin = createAdmin(log);
-    const create = (decodeGrace) => admin.createGroup(topic, group, {
+    const create = (ofLevel18) => admin.createGroup(topic, group, {
         maxAttempts: wanted.attemptsMax,
         retryDelay: QUEUE_RETRY_DELAY_MS,
         maxOpenRecords: QUEUE_OPEN_RECORDS_MAX,
@@ -31,13 +31,16 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
             continuePastDeadLetters: wanted.continues,
             lease: wanted.leaseMs,
             holdsRetention: wanted.holdsRetention,
-            decodeGrace,
+            ...ofLevel18,
         }),
     });
-    const createGroup = () => create(wanted.decodeGraceMs ?? QUEUE_DECODE_GRACE_MS).catch((error) => {
+    const createGroup = () => create({
+        decodeGrace: wanted.decodeGraceMs ?? QUEUE_DECODE_GRACE_MS,
+        deadLetterHold: wanted.deadLetterHoldMs,
+    }).catch((error) => {
         if (!mayLackSetting(error))
             throw error;
-        return create();
+        return create({});
     });
     const found = await admin.getGroup(topic, group).then((existing) => existing.partitions?.some(({ isMissing }) => isMissing) ? createGroup() : existing, async (error) => {
         if (error.reason === "TOPIC_NOT_FOUND")
@@ -55,6 +58,7 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
         leaseMs: settings.lease,
         decodeGraceMs: settings.decodeGrace,
         holdsRetention: settings.holdsRetention,
+        deadLetterHoldMs: settings.deadLetterHold,
     }));
     if (retentionMs !== undefined) {
         const info = await admin.getTopic(topic).catch((error) => {
@@ -87,6 +91,7 @@ function readOptions(options) {
         attemptsMax,
         retentionMs,
         holdsRetention: retentionMs ? true : undefined,
+        deadLetterHoldMs: retentionMs || undefined,
         leaseMs: msOf("lease"),
         decodeGraceMs: msOf("decodeGrace"),
         partitions: partitions === undefined ? undefined : toCount(partitions, "partitions"),

@@ -61,14 +61,14 @@ export const QUEUE_CREATE: Command = serverCommand({
       .map((one) => ({ ...one, fallback: printDuration(QUEUE_DECODE_GRACE_MS) })),
     flag(
       "--retention DURATION",
-      "Remove finished jobs that are older than this. An unfinished job or a dead letter is kept, and with it the later jobs of its partition. By default, all jobs are kept.",
+      "Remove finished jobs that are older than this. An unfinished job is kept, and with it the later jobs of its partition. So is a dead letter: for this long after its failure, or while it blocks its key. By default, all jobs are kept.",
     ),
     ...TOPIC_SETTINGS.flags.filter(({ name }) => name === "partitions"),
     OUTPUT_FLAG,
   ],
   details: [
     "The command creates only what is missing, so any number of processes can run it at every start. It never changes an existing topic or group, but warns if they differ from the flags, or if the group's retries are shorter.",
-    `The group starts at the oldest record, with --retry-delay ${printDuration(QUEUE_RETRY_DELAY_MS)} and --max-open-records ${QUEUE_OPEN_RECORDS_MAX}. With --retention, it also has --holds-retention on, which needs the permission \`manage\`. Manage it with the \`proglog group\` commands.`,
+    `The group starts at the oldest record, with --retry-delay ${printDuration(QUEUE_RETRY_DELAY_MS)} and --max-open-records ${QUEUE_OPEN_RECORDS_MAX}. With --retention, it also has that --dead-letter-hold, and --holds-retention on, which needs the permission \`manage\`. Manage it with the \`proglog group\` commands.`,
   ],
   async call(server, input, context) {
     const [topic, name] = [input.argument("TOPIC"), input.argument("GROUP")];
@@ -91,8 +91,12 @@ export const QUEUE_CREATE: Command = serverCommand({
           settings: found?.settings ?? own,
           includePartitions: true,
         });
-      const { decodeGrace = durationFromMs(QUEUE_DECODE_GRACE_MS), ...older } = settings;
-      const creation = createGroup({ ...older, decodeGrace }).catch((thrown) => {
+      const {
+        decodeGrace = durationFromMs(QUEUE_DECODE_GRACE_MS),
+        deadLetterHold: _,
+        ...older
+      } = settings;
+      const creation = createGroup({ ...settings, decodeGrace }).catch((thrown) => {
         if (!mayLackSetting(failureOf(thrown))) throw thrown;
         return createGroup(older);
       });
@@ -128,7 +132,10 @@ function readFlags(input: CommandInput) {
   settings.maxOpenRecords = QUEUE_OPEN_RECORDS_MAX;
   if (policy !== undefined) settings.continuePastAside = policy === "continue";
   if (retentionMs !== undefined) topicSettings.retentionAge = durationFromMs(retentionMs);
-  if (retentionMs) settings.holdsRetention = true;
+  if (retentionMs) {
+    settings.holdsRetention = true;
+    settings.deadLetterHold = durationFromMs(retentionMs);
+  }
   return { retryForMs, retentionMs, settings, topicSettings };
 }
 
@@ -140,6 +147,7 @@ function compared(settings: GroupSettings) {
     leaseMs: settings.lease && durationMs(settings.lease),
     decodeGraceMs: settings.decodeGrace && durationMs(settings.decodeGrace),
     holdsRetention: settings.holdsRetention,
+    deadLetterHoldMs: settings.deadLetterHold && durationMs(settings.deadLetterHold),
   };
 }
 

@@ -24,7 +24,9 @@ _FLAGS = {
     "lease": "lease",
     "decode_grace": "decode-grace",
     "holds_retention": "holds-retention",
+    "dead_letter_hold": "dead-letter-hold",
 }
+_OF_LEVEL_18 = ("decode_grace", "dead_letter_hold")
 
 AfterDeadLetter: TypeAlias = Literal["continue", "block"]
 
@@ -74,7 +76,7 @@ class QueuePlan:
                 self._chosen[name] = to_seconds(duration, name)
         self._retention = None if retention is None else to_seconds(retention, "retention")
         if self._retention:
-            self._chosen["holds_retention"] = True
+            self._chosen.update(holds_retention=True, dead_letter_hold=self._retention)
 
     async def create(self, transport: Transport, name: str, group_name: str) -> None:
         topic, group = TopicAdmin(transport, name), GroupAdmin(transport, name, group_name)
@@ -120,7 +122,7 @@ class QueuePlan:
         except LogError as error:
             if error.reason not in ("FEATURE_LEVEL_LOW", "FIELD_UNKNOWN"):
                 raise
-            await group.create("start", "keep", {**settings, "decode_grace": None})
+            await group.create("start", "keep", {**settings, **dict.fromkeys(_OF_LEVEL_18)})
 
     def _compare_group(self, group: GroupAdmin, found: Mapping[str, Any]) -> str | None:
         facts, flags = [], []
@@ -133,7 +135,7 @@ class QueuePlan:
             flags.append(f"--retry-for {_print(self._retry_for)}")
         for name, asked in self._chosen.items():
             if (kept := _print(found.get(name, 0))) != _print(asked):
-                note = " (a setting of feature level 18)" if name == "decode_grace" else ""
+                note = " (a setting of feature level 18)" if name in _OF_LEVEL_18 else ""
                 facts.append(f"its {_FLAGS[name]} is {kept}{note}")
                 flags.append(f"--{_FLAGS[name]} {_print(asked)}")
         if not flags:

@@ -129,8 +129,9 @@ class Log(Handle):
             after_dead_letter: With "continue", the later jobs of a dead letter's key run. With
                 "block", the default, they wait until it is retried or skipped.
             lease: How long the jobs of a worker that has died wait. The default is 30 seconds.
-            retention: Finished jobs are removed once they are older than this. An unfinished job or
-                a dead letter is kept, and with it the later jobs of its partition. Creating such a
+            retention: Finished jobs are removed once they are older than this. An unfinished job is
+                kept, and with it the later jobs of its partition. So is a dead letter: for this
+                long after its failure, or while it blocks its key. Creating such a
                 queue needs the permission `manage`. By default, all jobs are kept.
             decode_grace: Up to this age, a job that a worker cannot decode is left for a newer one,
                 and uses no attempt. The default is 15 minutes. It needs feature level 18.

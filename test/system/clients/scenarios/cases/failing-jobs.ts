@@ -100,6 +100,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
           continuePastDeadLetters: true,
           lease: 7_000,
           holdsRetention: true,
+          deadLetterHold: 50_000,
           decodeGrace: 0,
         },
       }),
@@ -115,7 +116,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
       logged(),
       { op: "createQueue", group: "plain", ...OPTIONS, retentionMs: 40_000 },
       logged(
-        "proglog group update \\S+ plain --continue-past-aside on --lease 7s --decode-grace 0s? --holds-retention on",
+        "proglog group update \\S+ plain --continue-past-aside on --lease 7s --decode-grace 0s? --holds-retention on --dead-letter-hold 40s",
         "proglog topic update \\S+ --retention-age 40s",
       ),
       {
