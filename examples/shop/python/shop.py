@@ -29,10 +29,8 @@ async def main(url: str, arguments: list[str]) -> None:
             return
         stop, report = asyncio.Event(), Order(0, "staff@example.com")
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-        await asyncio.gather(
-            orders.schedule("nightly", "0 3 * * *", report, time_zone="Europe/Berlin", stop=stop),
-            orders.group("mailer").run(mail, concurrency=8, shutdown_timeout=10, stop=stop),
-        )
+        orders.start_schedule("nightly", "0 3 * * *", report, time_zone="Europe/Berlin", stop=stop)
+        await orders.group("mailer").run(mail, concurrency=8, shutdown_timeout=10, stop=stop)
 
 if __name__ == "__main__":
     asyncio.run(main(os.environ.get("PROGLOG_SERVER", "http://127.0.0.1:8400"), sys.argv[1:]))

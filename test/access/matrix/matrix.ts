@@ -222,7 +222,8 @@ export class Matrix {
 
   /** Sends a new request to each server, with the least narrow grant that is enough. */
   async #checkNarrow(entrance: Entrance, scene: Scene): Promise<string[]> {
-    const [action, part] = entrance.narrow ?? (entrance.rule === "sight" ? ["read", "any"] : []);
+    const [action, part, unless] =
+      entrance.narrow ?? (entrance.rule === "sight" ? ["read", "any"] : []);
     if (action === undefined) return [];
     const faults: string[] = [];
     for (const [server, kind] of (["token", "jwt"] as const).entries()) {
@@ -236,7 +237,7 @@ export class Matrix {
         ...(await this.#checkCell(
           entrance,
           encoded,
-          [credential, entrance.allowed],
+          [credential, unless && kind === "jwt" ? DENIED : entrance.allowed],
           server,
           false,
         )),

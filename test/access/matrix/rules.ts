@@ -49,13 +49,13 @@ export function ruleOf({ idempotency, input, name, parent }: DescMethod): Rule {
 }
 
 /** The narrow action that is enough too, and on how much of the topic: all of it, the request's key or group, or any part. */
-export type NarrowRule = readonly [NarrowAction, "whole" | "own" | "any"];
+export type NarrowRule = readonly [NarrowAction, "whole" | "own" | "any", "unless end user"?];
 
 /** No narrow action is enough for a method that is not listed. */
 const NARROW_RULES: readonly (readonly [RegExp, NarrowRule])[] = [
   [/^log\.v1\.Log\/Produce$/, ["append", "whole"]],
   [/\/(?:Produce|ProduceStream)$/, ["append", "own"]],
-  [/\/RegisterSchedule$/, ["append", "whole"]],
+  [/\/RegisterSchedule$/, ["append", "whole", "unless end user"]],
   [/\/OpenProducer$/, ["append", "any"]],
   [/\/(?:Consume|ConsumeStream|Follow)$/, ["read", "whole"]],
   [/\/(?:GetLatest|CreateTicket)$/, ["read", "own"]],
