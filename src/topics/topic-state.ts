@@ -414,6 +414,8 @@ export class TopicState {
       case "change-delayed": {
         const outcome = this.#release({ ...command, kind: "release", lost: [] });
         if (outcome.copies.length === command.copies.length) this.#jobChanged(command.effects);
+        // Backups then have the ledgers, so that older versions refuse them instead of misreading a new time.
+        for (const { state } of data.groups.all()) state.jobs.wasChanged ||= state.jobs.isStarted;
         return outcome;
       }
       case "forget-kafka-producers":

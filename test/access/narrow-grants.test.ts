@@ -394,3 +394,13 @@ onBothServers("each part of a transaction needs its own grant", async ({ topic, 
     ["jwt:ann"],
   );
 });
+
+onBothServers("a worker sees the state of a job, but not its record", async ({ topic, server }) => {
+  const job = { topic, group: "billing", offset: 0n };
+  await cluster.admin(LogService).produce({ topic, records: [record("in")] });
+  await cluster.admin(GroupService).createGroup({ topic, group: job.group });
+  const secret = await cluster.issuer.jwt("ann", [{ may: ["work"], topic, group: job.group }]);
+  const groups = cluster.client(GroupService, secret, server);
+  await groups.getJob(job);
+  await failsWith(groups.getJob({ ...job, includeRecord: true }), "ACCESS_DENIED");
+});

@@ -1,8 +1,8 @@
 /* Figures that describe a consumer group's progress. They are derived from its state, and change nothing. */
 
-import { countCanceled } from "../jobs/progress.ts";
+import { countCanceled, isCanceled } from "../jobs/progress.ts";
 import { listDeadLetters } from "./dead-letters/listing.ts";
-import { ASIDE, type OpenRecord, WAITING } from "./open-record.ts";
+import { ASIDE, isFollower, type OpenRecord, WAITING } from "./open-record.ts";
 import type { GroupState } from "./state.ts";
 
 /** The records that a consumer group still has to process. Dead letters do not count, nor do records that are not due. */
@@ -29,8 +29,8 @@ export function lagOf(state: GroupState, topic: { countDeliverable(offset: numbe
   const passedRecords = Math.max(0, count - canceled.passed);
   let blockedRecords = passedRecords;
   for (const record of state.keptRecords()) {
-    const isFirst = (record.within?.open[0] ?? record) === record;
-    if (record.status === WAITING && !isFirst) blockedRecords += 1;
+    if (record.status === WAITING && isFollower(record) && !isCanceled(state, record.offset))
+      blockedRecords += 1;
   }
   return { lagRecords: others + passedRecords, blockedRecords };
 }

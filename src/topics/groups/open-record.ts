@@ -90,6 +90,11 @@ export function isInFlight({ status, deliveryId }: OpenRecord, id: number): bool
   return status === IN_FLIGHT && deliveryId === id;
 }
 
+/** Whether an earlier record of its lane is open. */
+export function isFollower(record: Readonly<OpenRecord>): boolean {
+  return (record.within?.open[0] ?? record) !== record;
+}
+
 /** Whether the record waits because it has failed or was postponed, and not only for a member or for its lane. */
 export function awaitsRetry(record: Readonly<OpenRecord>, nowMs: number): boolean {
   const { status, within, attempts, readyMs } = record;

@@ -347,7 +347,7 @@ export class GroupState {
     return release(this.#data, offsets, again, includesRetrying);
   }
 
-  /** Finishes a record that is kept, or is in flight with this delivery, as canceled. */
+  /** Cancels a record that is kept, or is in flight with this delivery. A follower waits with a deferred cancellation. */
   cancel(offset: number, deliveryId: number): void {
     cancel(this.#data, offset, deliveryId);
   }

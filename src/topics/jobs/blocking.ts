@@ -7,7 +7,7 @@ import type { LaneState, OpenRecord } from "../groups/open-record.ts";
 import type { PassedCounter } from "../groups/passed-counter.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { BlockingState, Job, JobCounts } from "./job.ts";
-import { countCanceled } from "./progress.ts";
+import { countCanceled, isCanceled } from "./progress.ts";
 import { blockingStateOf, openJob } from "./status.ts";
 
 /** The packed dead letters that a listing examines before it lets other work run. */
@@ -40,7 +40,8 @@ function followerCounter(group: GroupState, counter: PassedCounter) {
   return ({ lane, open, next }: Readonly<LaneState>): number | undefined => {
     const passed = next < 0 ? 0 : counter.countOf(lane);
     if (passed === undefined) return undefined;
-    return open.length - 1 + Math.max(0, passed - (canceled.get(lane) ?? 0));
+    const openCount = open.filter(({ offset }, at) => at > 0 && !isCanceled(group, offset)).length;
+    return openCount + Math.max(0, passed - (canceled.get(lane) ?? 0));
   };
 }
 

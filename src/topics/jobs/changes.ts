@@ -1,13 +1,13 @@
 /*
  * Applies the cancellation and the rescheduling of jobs to a consumer group. Like `GroupState`, this is deterministic.
  *
- * A job with an open record is changed at once. For any other, the change is *deferred*: the leader picks the job as usual,
+ * A lane's first open record is changed at once. Any other change is *deferred*: the leader picks the job as usual,
  * and every replica withholds it when it applies that delivery. The order of the log therefore decides each race between a
  * change and a delivery, and a change never voids the leader's picks.
  */
 import { type Refusal, refuse } from "../errors.ts";
 import type { DeliverCommand } from "../groups/commands.ts";
-import { ASIDE, IN_FLIGHT } from "../groups/open-record.ts";
+import { ASIDE, IN_FLIGHT, isFollower } from "../groups/open-record.ts";
 import type { Delivered, GroupState } from "../groups/state.ts";
 import type { JobChange } from "./commands.ts";
 import { DEFERRED_MAX } from "./ledger.ts";
@@ -46,7 +46,8 @@ export function changeJob(
     const needsRoom = isLater && record?.isPostponed !== true;
     if (needsRoom && state.postponed + jobs.rescheduledCount >= state.exemptMax)
       return state.exemptMax;
-    const mayDefer = isLater || (!state.isKept(offset) && record?.status !== ASIDE);
+    const isFirst = record !== undefined && state.isKept(offset) && !isFollower(record);
+    const mayDefer = isLater || (!isFirst && record?.status !== ASIDE);
     const count = all.reduce((sum, one) => sum + one.jobs.deferred.size, 0);
     return mayDefer && count >= DEFERRED_MAX ? DEFERRED_MAX : undefined;
   };
@@ -84,9 +85,9 @@ function carryOut(
   const delayMs = delayOf(dueMs, clockUs);
   state.postpone(offset, deliveryId, delayMs);
   // A record behind another one can become a passed record again, which has no time.
-  const { lane = 0, open = [] } = state.recordAt(offset, deliveryId)?.within ?? {};
-  const isBehind = (open[0]?.offset ?? offset) !== offset;
-  state.jobs.defer(offset, isBehind && delayMs > 0 ? { lane, dueMs } : undefined);
+  const record = state.recordAt(offset, deliveryId);
+  const isDeferred = record !== undefined && isFollower(record) && delayMs > 0;
+  state.jobs.defer(offset, isDeferred ? { lane: record.lane, dueMs } : undefined);
 }
 
 /** Applies a delivery, and takes back its jobs that have deferred changes before any member sees them. */

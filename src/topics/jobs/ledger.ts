@@ -26,7 +26,7 @@ const DEFERRED = struct({ offset: INTEGER, lane: INTEGER, dueMs: optional(INTEGE
 export class JobLedger {
   /** It is undefined until the group's first command of feature level 18. */
   #endings: Endings | undefined;
-  /** The changes of jobs that have no open record yet, by offset. */
+  /** The changes of jobs that are not yet the first open records of their lanes, by offset. */
   readonly #deferred = new Map<number, DeferredChange>();
   #rescheduledCount = 0;
   /** A job has been canceled or rescheduled at some time. */

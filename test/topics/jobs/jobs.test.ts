@@ -282,3 +282,18 @@ test("a new leader keeps the changes of jobs, and recognizes a retried request",
   assert.equal((await cluster.run(topic.jobs.reschedule(sooner, CALLER))).state, "done");
   await cluster.closeAll();
 });
+
+test("changes survive when the jobs behind a dead letter give up their room", async () => {
+  const queue = await Queue.start({ openMax: 6 });
+  for (const value of "abcdef") await queue.append("k", value);
+  await queue.cancel(2);
+  await settle(queue.topic, "g", await queue.receive(), DEAD);
+  await queue.cancel(4);
+  await queue.reschedule(5, { delayMs: DAY_MS });
+  await queue.drain();
+  const { waitingRecords, lagRecords } = await queue.status();
+  assert.deepEqual([waitingRecords, lagRecords], [0, 3]);
+  await queue.reschedule(0);
+  assert.deepEqual(await queue.drain(), ["a", "b", "d"]);
+  await queue.stop();
+});

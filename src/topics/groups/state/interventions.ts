@@ -1,6 +1,6 @@
 /* Retries, cancels and postpones records at the request of an operator or a program. */
 
-import { ASIDE, awaitsRetry, type OpenRecord, WAITING } from "../open-record.ts";
+import { ASIDE, awaitsRetry, isFollower, type OpenRecord, WAITING } from "../open-record.ts";
 import type { GroupData } from "./data.ts";
 import { takeBackBehind } from "./returns.ts";
 
@@ -30,8 +30,17 @@ export function release(
 export function cancel(data: GroupData, offset: number, deliveryId: number): void {
   const record = changeable(data, offset, deliveryId);
   if (record === undefined) return;
-  data.finish(record);
-  data.jobs.end(offset, "canceled");
+  if (!isFollower(record)) {
+    data.finish(record);
+    data.jobs.end(offset, "canceled");
+    return;
+  }
+  // If an earlier follower became a passed record, the lane would continue there and deliver this record again.
+  postpone(data, offset, deliveryId, 0);
+  data.jobs.defer(offset, { lane: record.lane, dueMs: undefined });
+  // It must neither count as retrying nor accept a late settlement.
+  record.attempts = 0;
+  record.deliveryId = 0;
 }
 
 export function postpone(

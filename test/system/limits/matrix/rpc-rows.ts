@@ -323,7 +323,7 @@ function withSchedules(scene: Scene) {
 function withJobs(scene: Scene) {
   return scene.once("jobs", async () => {
     const names = { topic: await scene.topic(), group: "jobs" };
-    const value = new Uint8Array(30_000);
+    const value = new Uint8Array(20_000);
     const records = times(12, (at) => ({ key: Uint8Array.of(at % 8), value }));
     await scene.admin(LogService).produce({ topic: names.topic, records });
     const groups = scene.admin(GroupService);
