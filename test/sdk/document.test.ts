@@ -54,7 +54,13 @@ test("the examples of job queues run", async (t) => {
   const server = await ServerForTests.start();
   t.after(() => server.stop());
   const env = { PROGLOG_BIN: "bin/proglog", ...process.env, PROGLOG_SERVER: server.address };
-  const expected = ["mailed ann@example.com", "indexed ann@example.com", "canceled true", "tested"];
+  const expected = [
+    "mailed ann@example.com",
+    "indexed ann@example.com",
+    "canceled true",
+    "ended as done",
+    "tested",
+  ];
   await runUntilPrinted([jobs], { env }, expected);
 });
 

@@ -18,7 +18,8 @@ const OPTIONS = { timeout: 600_000 };
 
 /** What the guide's program prints, after the lines of its other examples. */
 const PRINTED = [
-  ...["read 0 paid", "appended 3", "resumed at shipped", "lag 0", "the topic is not empty"],
+  ...["read 0 paid", "appended 3", "resumed at shipped", "has a backlog true"],
+  "the topic does not exist",
   "billed order-17",
 ];
 
