@@ -5,6 +5,8 @@ import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { retryAfterMs } from "../../src/cli/consume/webhook.ts";
+import { Rejections } from "../../src/cli/consume/webhook-rejections.ts";
+import { signatureHeaders } from "../../src/cli/consume/webhook-signature.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
@@ -110,7 +112,7 @@ for (const partitions of [1, 2]) {
 }
 
 test("failures become dead letters without secrets, and redirects are not followed", async () => {
-  await fill("dead", values("200", "307", "404", "reset"));
+  await fill("dead", values("307", "200", "404", "reset"));
   const { url, requests } = await receiver(({ body, headers, response }) => {
     if (body === "reset") return void response.destroy();
     response.writeHead(Number(body), { location: "/other" });
@@ -126,15 +128,127 @@ test("failures become dead letters without secrets, and redirects are not follow
   assert.match(reset.reason, /^no response from /);
 });
 
-test("a wrong URL fails one record and ends the worker, unless that status is expected", async () => {
-  await fill("wrong", values("a", "b", "c"), "--retry-delay 10m");
+test("a wrong URL fails only one record, and ends only a worker without --follow", async () => {
+  await fill("wrong", values(..."x".repeat(25)));
   const { url, requests } = await receiver(({ response }) => response.writeHead(404).end());
   const command = `consume wrong --group g --post ${url}`;
-  assert.match((await run(`${command} --follow`, 1)).stderr, /Check the URL/);
-  assert.equal(requests.length, 1);
-  await run(`${command} --dead-letter-on 400,404`, 1);
+  assert.match((await run(command, 1)).stderr, /20 records in a row. Check the URL.*\n$/);
+  assert.equal((await list("group aside wrong g")).length, 1);
+  requests.length = 0;
+  await run(`${command} --follow --count 24`, 1);
+  assert.equal(requests.length, 24);
   assert.equal((await list("group aside wrong g")).length, 2);
+  await run("group retry wrong g --include-retrying");
+  await run(`${command} --dead-letter-on 400,404`, 1);
+  assert.equal((await list("group aside wrong g")).length, 25);
 });
+
+test("a 404 for the first record delays only its key", async () => {
+  const records = ["a1", "a2", "b1", "b2"].map((value) => ({ key: value[0], value }));
+  await fill("unknown", records, "--retry-delay 10m");
+  const { url, requests } = await receiver(({ body, response }) =>
+    response.writeHead(body === "a1" ? 404 : 200).end(),
+  );
+  await run(`consume unknown --group g --post ${url} --follow --count 3`, 1);
+  assert.equal(requests.map(({ body }) => body).join(), "a1,b1,b2");
+});
+
+test("a rejection counts if it is the only one, or is repeated after another record's success", () => {
+  const rejections = new Rejections();
+  const reject = (keys: string) =>
+    [...keys].map((key) => rejections.noteRejection(key) ?? "counts").join(" ");
+  assert.equal(reject("aabcba"), "counts counts 1000 1000 2000 4000");
+  rejections.noteSuccess("z");
+  assert.equal(reject("abcdb"), "counts counts counts 1000 8000");
+});
+
+test("selected headers of a record are passed on, but no protected, invalid or oversized one", async () => {
+  const forged =
+    "Authorization Host Cookie Content-Length Transfer-Encoding Content-Encoding Expect Webhook-Signature Idempotency-Key Proglog_Key X-Forwarded-For X-Tenant x_tenant traceparent";
+  const headers = [
+    ...[...forged.split(" "), "a b", "é", ":path", "__proto__", "event"].map((name) => ({
+      name,
+      value: "forged",
+    })),
+    ...["forged\r\nA: 1", "forged\0", "forged€", "forged".repeat(700)].map((value, at) => ({
+      name: `bad${at}`,
+      value,
+    })),
+    { name: "Event", value: "paid" },
+    { name: "ce-id", value: "7" },
+    { name: "constructor", value: "c" },
+    { name: "content-type", value: "text/csv" },
+  ];
+  await fill("passed", [
+    { value: "1", headers },
+    { value: "2", headers },
+  ]);
+  const { url, requests } = await receiver(({ response }) => response.end());
+  const command = `consume passed --group g --count 1 --post ${url} --post-headers ${file("tenant", "X-Tenant: shop")}`;
+  assert.match((await run(`${command} --post-record-headers *`)).stderr, /without 8 headers/);
+  assert.equal((await run(`${command} --post-record-headers EVENT,ce-*`)).stderr, "");
+  assert.doesNotMatch(JSON.stringify(requests.map((one) => one.headers)), /forged/);
+  const names = ["event", "ce-id", "x-tenant", "content-type"];
+  assert.deepEqual(
+    requests.map((one) => names.map((name) => one.headers[name]).join()),
+    ["paid,7,shop,text/csv", "paid,7,shop,application/json"],
+  );
+});
+
+test("each attempt is signed with every secret, under an ID that stays the same", async () => {
+  const keys = [Buffer.alloc(24, "a"), Buffer.alloc(64, "b")];
+  const body = Buffer.from('{"name":"Zoë"}');
+  // The npm package standardwebhooks 1.4.2 computed these signatures.
+  assert.deepEqual(
+    signatureHeaders(keys, "shop.orders~2:17:1798365000123456", body, 1_798_365_001_999),
+    {
+      "webhook-id": "msg_4edad44c3aff23faa63bfd5744c046ff",
+      "webhook-timestamp": "1798365001",
+      "webhook-signature":
+        "v1,btQQ4Xkj56uTkjpzI8gVnXvVePIQnIB6O4N4KSFWmj8= v1,mHpNdFcaFGqq01L128V4ABXxeFF5FYbrwHmBGyiVG00=",
+    },
+  );
+
+  await fill("signed", values(`${body}`), "--retry-delay 0 --max-attempts 2");
+  const { url, requests } = await receiver(({ response }) => response.writeHead(500).end());
+  const secrets = keys.map((key) => `whsec_${key.toString("base64")}\r\n`).join("");
+  const startMs = Date.now() - 1_000;
+  await run(
+    `consume signed --group g --follow --count 2 --post ${url} --post-secret-file ${file("keys", secrets)}`,
+    1,
+  );
+  assert.equal(requests.length, 2);
+  const key = `${requests[0]?.headers["idempotency-key"]}`;
+  for (const { headers } of requests) {
+    const sentMs = Number(headers["webhook-timestamp"]) * 1_000;
+    assert.ok(sentMs >= startMs && sentMs <= Date.now());
+    assert.deepEqual({ ...headers }, { ...headers, ...signatureHeaders(keys, key, body, sentMs) });
+  }
+});
+
+for (const partitions of [1, 2]) {
+  test(`a worker explains a pause, a blocked key and a full group, and outlasts them (partitions: ${partitions})`, async () => {
+    const topic = `held${partitions}`;
+    const records = ["bad", "good"].map((value) => ({ key: "a\nb", value }));
+    await fill(topic, records, "--max-attempts 1 --max-aside-records 1 --paused on", partitions);
+    const { url, requests } = await receiver(({ body, response }) =>
+      response.writeHead(body === "bad" ? 500 : 200).end(),
+    );
+    const command = `consume ${topic} --group g --post ${url}`;
+    assert.match((await run(command)).stderr, /g is paused/);
+    const worker = new CliProcess(`${command} --follow --count 2`.split(" "), {
+      PROGLOG_SERVER: address(),
+    });
+    const suggested = (pattern: RegExp) => pattern.exec(worker.stderr)?.[0] ?? "";
+    await worker.until(() => worker.stderr.includes("is paused"));
+    await run(suggested(/queue resume .*/));
+    await worker.until(() => worker.stderr.includes("Waiting until the group continues"));
+    assert.match(worker.stderr, /blocks? the key "a\\nb"/);
+    await run(`${suggested(/group skip .*/)} --yes`);
+    await worker.ended;
+    assert.equal(requests.map(({ body }) => body).join(), "bad,good");
+  });
+}
 
 test("a receiver that never responds fails the record, and an endless body does not", async () => {
   await fill("slow", values("silent", "endless"));
@@ -190,6 +304,11 @@ test("invalid flags are refused without showing secrets", async () => {
     [`--post ${url} --exec cat`, /--post with --exec/],
     [`--post ${url} --dead-letter-on 200`, /--dead-letter-on/],
     ["--time-limit 1s", /without --exec or --post/],
+    ["--exec cat --post-record-headers a", /without --post/],
+    [`--post ${url} --post-record-headers Authorization`, /must not set/],
+    [`--post ${url} --post-record-headers a*b`, /expected a header name/],
+    [`--post ${url} --post-secret-file ${file("short", "whsec_secret")}`, /24 to 64 bytes/],
+    [`--post ${url} --post-secret-file ${file("none", "")}`, /expected whsec_/],
     [withHeaders("bare", "secret"), /header 1 of .*"Name: value"/],
     [withHeaders("reserved", "Idempotency-Key: secret"), /reserved/],
     [withHeaders("empty", ""), /contains no header/],

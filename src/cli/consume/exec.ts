@@ -38,7 +38,7 @@ export function commandHandler(command: string, streams: StandardStreams): Handl
       if (hasRun || failure === undefined) return failure;
       const { reason } = failure;
       const fatal = `Cannot run the --exec command: ${reason}, which means that it was not found or is not executable. The record was released for redelivery`;
-      return { reason, isUntried: true, fatal };
+      return { reason, isUncounted: true, fatal };
     },
   };
 }

@@ -7,12 +7,13 @@ import {
   partitionName,
   topicOfName,
 } from "../../base/partitions.ts";
-import { pause } from "../../base/pause.ts";
+import { pause, pauseUnlessAborted } from "../../base/pause.ts";
 import { retryDelayMs } from "../../base/retries.ts";
 import { printDuration } from "../../base/units.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type Delivery, type GroupMember, groupMember } from "../../client-core/group-member.ts";
 import { runPartitions } from "../../client-core/group-scheduler.ts";
+import { GroupStops } from "../../client-core/group-stops.ts";
 import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import { Outcome, type ReceivedRecord } from "../../gen/proglog/v1/group_service_pb.ts";
@@ -25,6 +26,7 @@ import { plural } from "../results.ts";
 import { firstDelayMsOf } from "../retries.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
 import type { Decoding } from "./decoding.ts";
+import { deadLetterNotice, pauseNotice, settingsReader } from "./group-notices.ts";
 import type { Job, JobFailure } from "./handler.ts";
 import type { Handling } from "./handler-flags.ts";
 
@@ -34,7 +36,8 @@ const PRINTED_AT_ONCE = 1_000;
 /** With `--follow`, one call waits this long for records. */
 const WAIT_MS = 20_000;
 
-const DEAD_LETTERED = "The record becomes a dead letter";
+/** How often a worker that receives nothing checks whether its group is paused. */
+const PAUSE_CHECK_MS = 10_000;
 
 /** The records that a member holds. */
 interface Lease {
@@ -81,6 +84,13 @@ class GroupWorker {
   #attemptsMax = Number.POSITIVE_INFINITY;
   /** The `original_name` that each partition has last reported. */
   readonly #originalNames = new Map<string | undefined, string>();
+  readonly #finished = new AbortController();
+  readonly #settingsOf: ReturnType<typeof settingsReader>;
+  readonly #stops = new GroupStops((_name, { message }) => {
+    this.#context.say(`${message}\nWaiting until the group continues`);
+  });
+  /** As it was last reported. */
+  #isPaused = false;
   #count = 0;
   #failedCount = 0;
 
@@ -89,7 +99,9 @@ class GroupWorker {
     this.#context = context;
     this.#what = what;
     this.#stopped = AbortSignal.any([context.interrupted, this.#outputClosed.signal]);
-    setMaxListeners(0, this.#stopped);
+    const ended = AbortSignal.any([this.#stopped, this.#finished.signal]);
+    setMaxListeners(0, this.#stopped, ended);
+    this.#settingsOf = settingsReader(server, what.group, this.#clock, ended);
   }
 
   async run(): Promise<void> {
@@ -101,11 +113,13 @@ class GroupWorker {
       if ((stopped.reason as Error | undefined)?.cause !== "SIGTERM") this.#canceled.abort();
     });
     try {
-      await this.#runMembers().catch((thrown: unknown) => {
+      const { topic } = this.#what;
+      await this.#reportingPauses(topic, this.#runMembers()).catch((thrown: unknown) => {
         if (failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
-        return this.#runPartitions();
+        return this.#reportingPauses(partitionName(topic, 0), this.#runPartitions());
       });
     } finally {
+      this.#finished.abort();
       unwatch();
       stopListening();
     }
@@ -114,6 +128,28 @@ class GroupWorker {
     throw new CommandError(
       `The ${this.#what.handling?.handler.noun} failed ${times}. A failed record is retried, and dead-lettered after its last attempt`,
     );
+  }
+
+  /** Waits for `work`. To a member, a paused group looks like an empty one. @param name of the topic or a partition */
+  async #reportingPauses(name: string, work: Promise<void>): Promise<void> {
+    const ended = new AbortController();
+    const check = async () => this.#notePaused((await this.#settingsOf(name))?.paused);
+    const watch = async () => {
+      for (let count = this.#count; !ended.signal.aborted; ) {
+        if (count === this.#count || this.#isPaused) await check();
+        count = this.#count;
+        await pauseUnlessAborted(this.#clock, PAUSE_CHECK_MS, ended.signal);
+      }
+    };
+    if (this.#what.isFollowing) void watch();
+    await work.finally(() => ended.abort());
+    if (this.#recordsMax() > 0) await check();
+  }
+
+  #notePaused(isPaused: boolean | undefined): void {
+    if (isPaused === undefined || isPaused === this.#isPaused) return;
+    this.#isPaused = isPaused;
+    this.#context.say(pauseNotice(topicOfName(this.#what.topic), this.#what.group, isPaused));
   }
 
   #memberOptions(signal: AbortSignal) {
@@ -136,6 +172,7 @@ class GroupWorker {
       random: WEB_RANDOM,
       answerMs: callOptions.timeoutMs,
       giveUpMs: isFollowing ? Number.POSITIVE_INFINITY : callOptions.timeoutMs,
+      stops: isFollowing ? this.#stops : undefined,
       onTaken: (count: number) => {
         this.#context.say(
           `The lease expired for ${plural(count, "record")}, which the group redelivered to other members`,
@@ -253,16 +290,15 @@ class GroupWorker {
       idempotencyKey: idempotencyKeyOf(this.#originalNames.get(address) || address, record),
       say: (notice) => this.#context.say(`${place}: ${notice}`),
     };
-    const { failure, delayMs, wasLeased } = await member.whileLeased(
+    const { failure, settings, wasLeased } = await member.whileLeased(
       delivery,
       async (leaseEnded) => {
         const failure = await this.#attempt(job, handling, leaseEnded);
-        // A short Retry-After must not use up the attempts sooner than the group's back-off would.
-        const delayMs =
-          failure?.delayMs && Math.max(failure.delayMs, await this.#backoffMs(address, attempt));
-        return { failure, delayMs, wasLeased: !leaseEnded.aborted };
+        const settings = failure && (await this.#settingsOf(address));
+        return { failure, settings, wasLeased: !leaseEnded.aborted };
       },
     );
+    const deadLettered = () => deadLetterNotice(job, this.#what.group, partition, settings);
     const report = (text: string) => {
       this.#failedCount += 1;
       this.#context.say(`${place}, attempt ${attempt}: ${text}`);
@@ -276,15 +312,18 @@ class GroupWorker {
       member.settle(delivery, offsets, Outcome.DONE);
     } else if (this.#stopped.aborted) {
       member.settle(delivery, offsets, Outcome.RELEASED);
-    } else if (failure.isUntried) {
+    } else if (failure.isUncounted) {
       if (failure.fatal === undefined) report(`${failure.reason}; this attempt does not count`);
-      member.settle(delivery, offsets, Outcome.RELEASED);
+      member.settle(delivery, offsets, Outcome.RELEASED, failure.reason, failure.delayMs);
       await this.#holdOff(member, failure);
     } else if (handling.permanentCodes.includes(failure.code ?? 0)) {
-      report(`${failure.reason}\n${DEAD_LETTERED}`);
+      report(`${failure.reason}\n${deadLettered()}`);
       member.settle(delivery, offsets, Outcome.SET_ASIDE, failure.reason);
     } else {
-      report(attempt < this.#attemptsMax ? failure.reason : `${failure.reason}\n${DEAD_LETTERED}`);
+      report(attempt < this.#attemptsMax ? failure.reason : `${failure.reason}\n${deadLettered()}`);
+      // A short Retry-After must not use up the attempts sooner than the group's back-off would.
+      const backoffMs = retryDelayMs(firstDelayMsOf(settings), attempt);
+      const delayMs = failure.delayMs && Math.max(failure.delayMs, backoffMs);
       member.settle(delivery, offsets, Outcome.FAILED, failure.reason, delayMs);
       await this.#holdOff(member, failure);
     }
@@ -306,16 +345,14 @@ class GroupWorker {
     return { reason: `exceeded the time limit of ${printDuration(timeLimitMs)}` };
   }
 
-  /** The group's own delay after this attempt. If its settings cannot be read, the default is assumed. */
-  async #backoffMs(topic: string, attempt: number): Promise<number> {
-    const request = { topic, group: this.#what.group };
-    const response = await this.#server.groups.getGroup(request).catch(() => undefined);
-    return retryDelayMs(firstDelayMsOf(response?.group?.effectiveSettings), attempt);
-  }
-
   /** Waits or exits after a failure that other records would have too. The member holds no record meanwhile. */
-  async #holdOff(member: Lease["member"], { fatal, pauseMs }: JobFailure): Promise<void> {
+  async #holdOff(member: Lease["member"], failure: JobFailure): Promise<void> {
+    const { fatal, suspicion, pauseMs } = failure;
     if (fatal !== undefined) throw new CommandError(fatal);
+    if (suspicion !== undefined) {
+      if (!this.#what.isFollowing) throw new CommandError(suspicion);
+      this.#context.say(`Warning: ${suspicion}`);
+    }
     if (pauseMs === undefined || this.#recordsMax() === 0) return;
     if (!this.#what.isFollowing) {
       throw new CommandError("The webhook is unavailable. To wait for it, add --follow");

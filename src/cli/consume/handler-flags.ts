@@ -8,6 +8,8 @@ import { isOnThisMachine, readSecrets } from "../server-connection.ts";
 import { commandHandler } from "./exec.ts";
 import type { Handler } from "./handler.ts";
 import { type Webhook, webhookHandler } from "./webhook.ts";
+import { isProtected, PASSED_NAME } from "./webhook-headers.ts";
+import { SECRET_FORMAT, SIGNATURE_HEADER, signingKeyOf } from "./webhook-signature.ts";
 
 const POST_TIME_LIMIT_MS = 30_000;
 const TIME_LIMIT = duration({ min: 1, max: 7 * DAY_MS });
@@ -15,6 +17,7 @@ const CONCURRENCY = integer({ min: 1, max: 100 });
 const EXIT_CODE = integer({ min: 1, max: 255 });
 const HTTP_STATUS = integer({ min: 300, max: 599 });
 
+const SECRET_VARIABLE = "PROGLOG_POST_SECRET";
 const HEADERS_VARIABLE = "PROGLOG_POST_HEADERS";
 const HEADER_LINE = /^([\w!#$%&'*+.^`|~-]+):[ \t]*([!-~][\t -~]*)$/;
 const RESERVED_HEADER =
@@ -32,6 +35,15 @@ export const HANDLER_FLAGS = [
   flag(
     "--post-headers FILE",
     `File with additional headers for --post, one \`Name: value\` per line. Alternatively, put the lines themselves in ${HEADERS_VARIABLE}.`,
+  ),
+  flag(
+    "--post-record-headers NAME,...",
+    "Pass on these headers of each record with --post. A name that ends in `*` is a prefix.",
+    { isRepeatable: true },
+  ),
+  flag(
+    "--post-secret-file FILE",
+    `Sign the requests of --post as Standard Webhooks specifies, with each \`whsec_\` secret in this file. Alternatively, put the secrets themselves in ${SECRET_VARIABLE}.`,
   ),
   flag("--time-limit DURATION", "Stop a command or request after this time, and fail its record.", {
     fallback: `${printDuration(POST_TIME_LIMIT_MS)} for --post, none for --exec`,
@@ -64,8 +76,9 @@ export async function readHandling(
   if (given === undefined) return undefined;
   if (!input.has("group")) throw new UsageError(`Cannot use --${given} without --group`);
   const [exec, isPost] = [input.value("exec"), input.has("post")];
-  if (!isPost && input.has("post-headers")) {
-    throw new UsageError("Cannot use --post-headers without --post");
+  const ofPost = HANDLER_FLAGS.find(({ name }) => name.startsWith("post-") && input.has(name));
+  if (!isPost && ofPost !== undefined) {
+    throw new UsageError(`Cannot use --${ofPost.name} without --post`);
   }
   if (!isPost && exec === undefined) {
     throw new UsageError(`Cannot use --${given} without --exec or --post`);
@@ -74,16 +87,17 @@ export async function readHandling(
   if (isPost && other !== undefined) throw new UsageError(`Cannot use --post with --${other}`);
   // A blank command succeeds: each record would count as done.
   if (exec?.trim() === "") throw new UsageError("Cannot use --exec: the command is empty");
+  const permanentCodes = input
+    .values("dead-letter-on")
+    .flatMap(splitList)
+    .map((code) => readValue(code, "--dead-letter-on", isPost ? HTTP_STATUS : EXIT_CODE));
   return {
     concurrency: input.read("concurrency", CONCURRENCY) ?? 1,
     timeLimitMs: input.read("time-limit", TIME_LIMIT) ?? (isPost ? POST_TIME_LIMIT_MS : undefined),
-    permanentCodes: input
-      .values("dead-letter-on")
-      .flatMap(splitList)
-      .map((code) => readValue(code, "--dead-letter-on", isPost ? HTTP_STATUS : EXIT_CODE)),
+    permanentCodes,
     handler:
       exec === undefined
-        ? webhookHandler(await readWebhook(input, context))
+        ? webhookHandler(await readWebhook(input, context), permanentCodes)
         : commandHandler(exec, context.streams),
   };
 }
@@ -110,7 +124,41 @@ async function readWebhook(input: CommandInput, context: CommandContext): Promis
       `Warning: sending the headers to ${url.origin} in plain text, where they can be intercepted. Use https://`,
     );
   }
-  return { url, headers };
+  const signingKeys = await readSigningKeys(input.value("post-secret-file"), context);
+  const replaced = Object.keys(headers).find((name) => SIGNATURE_HEADER.test(name));
+  if (signingKeys.length > 0 && replaced !== undefined) {
+    throw new UsageError(`Cannot set the header ${replaced}: it is reserved in signed requests`);
+  }
+  const recordHeaders = input.values("post-record-headers").flatMap(splitList).map(readPassedName);
+  return { url, headers, recordHeaders, signingKeys };
+}
+
+function readPassedName(written: string): string {
+  const name = written.toLowerCase();
+  const refusal = (why: string) =>
+    new UsageError(`Cannot use ${written} in --post-record-headers: ${why}`);
+  if (name !== "*" && !PASSED_NAME.test(name.replace(/\*$/, ""))) {
+    throw refusal("expected a header name, or a prefix followed by *");
+  }
+  // A valid trace context is always passed on.
+  if (name !== "traceparent" && isProtected(name))
+    throw refusal("a record must not set this header");
+  return name;
+}
+
+/** An empty file or variable is an error, so that a secret that failed to load does not turn signing off. */
+async function readSigningKeys(path: string | undefined, { env }: CommandContext) {
+  const text =
+    path === undefined
+      ? env[SECRET_VARIABLE]
+      : (await readSecrets(path, "--post-secret-file")).join(" ");
+  return (text?.trim().split(/\s+/) ?? []).map((secret, at) => {
+    const key = signingKeyOf(secret);
+    if (key !== undefined) return key;
+    throw new UsageError(
+      `Cannot use signing key ${at + 1} of ${path ?? SECRET_VARIABLE}: expected ${SECRET_FORMAT}`,
+    );
+  });
 }
 
 async function readHeaders(path: string | undefined, { env }: CommandContext) {

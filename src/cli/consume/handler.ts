@@ -17,12 +17,14 @@ export interface JobFailure {
   readonly reason: string;
   /** The exit code or the HTTP status. */
   readonly code?: number;
-  /** The record was not handed over, so it is released without using an attempt. */
-  readonly isUntried?: boolean;
+  /** The record was not handed over or may not be the cause, so it is released without using an attempt. */
+  readonly isUncounted?: boolean;
   /** The least delay before the record's next attempt. */
   readonly delayMs?: number;
   /** Other records would fail too. The worker waits this long or, without `--follow`, exits. */
   readonly pauseMs?: number;
+  /** The worker may be misconfigured. It reports this message or, without `--follow`, exits with it. */
+  readonly suspicion?: string;
   /** The worker seems to be misconfigured, and exits with this message. */
   readonly fatal?: string;
 }

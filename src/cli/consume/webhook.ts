@@ -1,19 +1,14 @@
-import { isUtf8 } from "node:buffer";
 import { request as httpRequest, type IncomingMessage, STATUS_CODES } from "node:http";
 import { request as httpsRequest } from "node:https";
 import { onAbort } from "../../base/abortable.ts";
 import { DAY_MS } from "../../base/units.ts";
-import { printTime } from "../time.ts";
 import type { Handler, Job, JobFailure } from "./handler.ts";
+import { type HeaderOptions, requestHeaders } from "./webhook-headers.ts";
+import { Rejections } from "./webhook-rejections.ts";
 
-export interface Webhook {
+export interface Webhook extends HeaderOptions {
   readonly url: URL;
-  /** Names are in lower case. */
-  readonly headers: Readonly<Record<string, string>>;
 }
-
-/** Web servers limit the size of headers, so longer keys are omitted. */
-const HEADER_KEY_BYTES_MAX = 1_024;
 
 /** The status decides the outcome. The body is read only within these limits, for the reason of a failure. */
 const BODY_BYTES_MAX = 65_536;
@@ -28,23 +23,34 @@ const PAUSE_MS_MAX = 60_000;
 const UNREACHABLE =
   /^E(CONNREFUSED|NOTFOUND|AI_AGAIN|HOSTUNREACH|NETUNREACH|PROTO)$|CERT|^UNABLE_TO_|WRONG_VERSION/;
 
-/** Statuses that, like redirects, suggest a wrong URL or wrong credentials. */
-const MISDIRECTED = [401, 403, 404, 405];
+/** Statuses that, like redirects, can be caused by the record, but also by a wrong URL or wrong credentials. */
+const REJECTED = [401, 403, 404, 405, 410];
+/** After this many different records were rejected in a row, the worker says that it may be misconfigured. */
+const SUSPICIOUS_STREAK = 20;
 const OVERLOADED = [429, 503];
 
 /** Shorter parts of the URL and the headers are not treated as secrets. */
 const SECRET_LENGTH_MIN = 8;
 
-const TRACEPARENT = /^[\da-f]{2}-[\da-f]{32}-[\da-f]{16}-[\da-f]{2}$/;
-
 /** Posts each record's value. Messages name only the URL's origin, because its path may be a secret. */
-export function webhookHandler(webhook: Webhook): Handler {
+export function webhookHandler(webhook: Webhook, permanentCodes: readonly number[]): Handler {
   const { url } = webhook;
-  let hasSucceeded = false;
+  const rejections = new Rejections();
+  const rejectionOf = (job: Job, code: number, leastMs: number): Partial<JobFailure> => {
+    const wasSuspicious = rejections.streak >= SUSPICIOUS_STREAK;
+    const postponedMs = rejections.noteRejection(job.idempotencyKey);
+    const isSuspicious = !wasSuspicious && rejections.streak >= SUSPICIOUS_STREAK;
+    return {
+      ...(postponedMs && { isUncounted: true, delayMs: Math.max(postponedMs, leastMs) }),
+      ...(isSuspicious && {
+        suspicion: `${url.origin} has rejected ${SUSPICIOUS_STREAK} records in a row. Check the URL and the credentials, or add --dead-letter-on ${code} if the records are the cause`,
+      }),
+    };
+  };
   return {
     noun: "request",
     async handle(job, signal) {
-      const headers = { ...headersOf(job), ...webhook.headers };
+      const headers = requestHeaders(job, webhook);
       let response: IncomingMessage;
       try {
         response = await post(url, headers, job.record.value, signal);
@@ -53,7 +59,7 @@ export function webhookHandler(webhook: Webhook): Handler {
       }
       const code = response.statusCode ?? 0;
       const isSuccess = code >= 200 && code < 300;
-      hasSucceeded ||= isSuccess;
+      if (isSuccess) rejections.noteSuccess(job.idempotencyKey);
       const body = await readBody(response);
       if (isSuccess) return undefined;
       const isRedirect = code >= 300 && code < 400;
@@ -61,15 +67,13 @@ export function webhookHandler(webhook: Webhook): Handler {
       const status = isRedirect ? `${title} (redirects are not followed)` : title;
       const delayMs = retryAfterMs(response.headers, Date.now());
       const isOverloaded = delayMs > 0 && OVERLOADED.includes(code);
-      const isMisdirected = !hasSucceeded && (isRedirect || MISDIRECTED.includes(code));
+      const isRejected = (isRedirect || REJECTED.includes(code)) && !permanentCodes.includes(code);
       return {
         reason: `${status}\n${excerptOf(body, webhook)}`.trim(),
         code,
         ...(delayMs > 0 && { delayMs }),
         ...(isOverloaded && { pauseMs: Math.min(delayMs, PAUSE_MS_MAX) }),
-        ...(isMisdirected && {
-          fatal: `Cannot post to ${url.origin}: it responded with ${status} before any request succeeded. Check the URL and the headers, or add --dead-letter-on ${code} if the record is the cause`,
-        }),
+        ...(isRejected && rejectionOf(job, code, delayMs)),
       };
     },
   };
@@ -112,7 +116,7 @@ function connectionFailure(url: URL, { code, message }: NodeJS.ErrnoException): 
     return { reason: `no response from ${url.origin}: ${code ?? message}` };
   }
   const reason = `cannot connect to ${url.origin}: ${code}`;
-  return { reason, isUntried: true, pauseMs: UNREACHABLE_PAUSE_MS };
+  return { reason, isUncounted: true, pauseMs: UNREACHABLE_PAUSE_MS };
 }
 
 /** The beginning of a response on one line. Error pages often repeat the request's path or credentials. */
@@ -135,50 +139,4 @@ export function retryAfterMs(headers: IncomingMessage["headers"], nowMs: number)
     ? Math.ceil(Number(text) * 1_000)
     : timeOf(text) - (timeOf(headers.date) || nowMs);
   return delayMs > 0 ? Math.min(delayMs, DAY_MS) : 0;
-}
-
-/** A producer must not be able to set headers of the request, so only a valid trace context is copied from the record. */
-function headersOf(job: Job): Record<string, string> {
-  const { record } = job;
-  const trace = record.headers().findLast(({ name }) => name === "traceparent");
-  const traceparent = Buffer.from(trace?.value ?? []).toString();
-  return {
-    "content-type": contentTypeOf(record.value),
-    "content-length": String(record.value.length),
-    "user-agent": "proglog",
-    "idempotency-key": job.idempotencyKey,
-    "proglog-topic": job.topic,
-    "proglog-partition": String(job.partition),
-    "proglog-offset": String(record.offset),
-    "proglog-time": printTime(record.appendTimeUs),
-    "proglog-attempt": String(job.attempt),
-    ...keyHeader(job),
-    ...(record.isDeletion() && { "proglog-deletion": "1" }),
-    ...(TRACEPARENT.test(traceparent) && { traceparent }),
-  };
-}
-
-/** Only printable ASCII without spaces at its ends passes through a header unchanged. */
-function keyHeader(job: Job): Record<string, string> {
-  const key = Buffer.from(job.record.key);
-  if (key.length === 0) return {};
-  if (key.length > HEADER_KEY_BYTES_MAX) {
-    job.say(
-      `posting without the key, because it is ${key.length} bytes and the limit is ${HEADER_KEY_BYTES_MAX}`,
-    );
-    return {};
-  }
-  const text = key.toString("latin1");
-  if (/^[ -~]+$/.test(text) && text === text.trim()) return { "proglog-key": text };
-  return { "proglog-key-base64": key.toString("base64") };
-}
-
-function contentTypeOf(value: Uint8Array): string {
-  if (!isUtf8(value)) return "application/octet-stream";
-  try {
-    JSON.parse(Buffer.from(value).toString());
-    return "application/json";
-  } catch {
-    return "text/plain; charset=utf-8";
-  }
 }
