@@ -23,6 +23,7 @@ export function NewGroupDialog(props: {
     const start = startOf(parseStart(`${fields.get("place")}`, !includePartitions));
     const settings = {
       order: Number(fields.get("order")) as GroupOrder,
+      ...(fields.get("dead") === "continue" && { continuePastAside: true }),
       ...RETRY_CHOICES.get(`${fields.get("retries")}`),
     };
     await groups.createGroup({ topic, group, start, settings, includePartitions });
@@ -57,6 +58,13 @@ export function NewGroupDialog(props: {
             {[...RETRY_CHOICES.keys()].map((title) => (
               <option key={title}>{title}</option>
             ))}
+          </select>
+        </label>
+        <label>
+          After a dead letter
+          <select name="dead">
+            <option value="block">Block its key, to keep the order</option>
+            <option value="continue">Continue with its key (recommended for jobs)</option>
           </select>
         </label>
       </Form>

@@ -5,24 +5,32 @@ import {
   type GroupMember,
   GroupSettingsSchema,
 } from "../gen/proglog/v1/group_service_pb.ts";
+import { BlockedNotice } from "./blocked-notice.tsx";
+import { LAG_COLUMNS, LagCells } from "./group-cells.tsx";
 import { MoveDialog } from "./group-dialogs.tsx";
 import {
   exactLagOf,
   figureOf,
   groupWarnings,
+  healthOf,
   isHeldBack,
   isPartitioned,
-  isStopped,
+  isPaused,
+  jobCountOf,
+  lagParts,
   lagText,
   oldestPendingText,
 } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
-import { DeadLetters, RetryingRecords } from "./job-kinds.tsx";
+import { BlockedKeys, DeadLetters, RetryingRecords, RunningJobs } from "./job-kinds.tsx";
+import { jobPlace } from "./job-link.ts";
 import { workerOf } from "./jobs.ts";
 import { LagChart } from "./lag-chart.tsx";
 import { PartitionTable } from "./partition-table.tsx";
-import { Deletion, Failure, Figures, Heading, Table, Tabs } from "./parts.tsx";
+import { Badge, Deletion, Failure, Figures, Heading, Table, Tabs } from "./parts.tsx";
+import { PauseButtons } from "./pause-buttons.tsx";
 import { retriesText } from "./retries.ts";
+import { SchedulesPart } from "./schedules-part.tsx";
 import { groups } from "./session.ts";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
@@ -32,8 +40,14 @@ import { TransactionWarning } from "./transactions-part.tsx";
 
 const EVERY_MS = 2_000;
 
-const MORE_COLUMNS = ["Position", "Oldest pending", "In flight", "Awaiting redelivery"];
+const MORE_COLUMNS = ["Position", "Oldest pending", ...LAG_COLUMNS];
 const PARTITION_COLUMNS = ["Lag", ...MORE_COLUMNS, "Dead letters"];
+
+const JOB_PARTS = new Map([
+  ["running", RunningJobs],
+  ["retries", RetriesPart],
+  ["blocked", BlockedKeys],
+]);
 
 export function GroupPage(props: {
   readonly topic: string;
@@ -54,7 +68,10 @@ export function GroupPage(props: {
   const found = value?.group;
   const tabs = {
     overview: "Overview",
+    running: "Running",
     retries: "Awaiting retry",
+    blocked: "Blocked",
+    schedules: "Schedules",
     ...(found && isPartitioned(found) && { partitions: "Partitions" }),
     settings: "Settings",
   };
@@ -66,11 +83,15 @@ export function GroupPage(props: {
           ["Topics", placeOf()],
           [topic, placeOf("topics", topic, "groups")],
         ]}
-        badge={found && error === undefined && <GroupBadge group={found} />}
+        badge={found && error === undefined && <Badge status={healthOf(found)} />}
       >
-        <button type="button" disabled={found === undefined} onClick={() => setMoving(true)}>
-          Move…
-        </button>
+        <div class="bar">
+          <a href={jobPlace(topic, group)}>Find a job</a>
+          {found && <PauseButtons found={found} onChange={refresh} />}
+          <button type="button" disabled={found === undefined} onClick={() => setMoving(true)}>
+            Move…
+          </button>
+        </div>
       </Heading>
       <Failure text={error} />
       <Tabs
@@ -79,14 +100,14 @@ export function GroupPage(props: {
         chosen={part}
         placeOf={(name) => placeOf("topics", topic, "groups", group, name)}
       />
-      {value === undefined || found === undefined ? null : part === "settings" ? (
-        <SettingsPart found={found} onChange={refresh} />
-      ) : part === "retries" ? (
-        <RetriesPart found={found} onChange={refresh} />
-      ) : part === "partitions" && isPartitioned(found) ? (
-        <PartitionsPart found={found} />
-      ) : (
-        <Overview found={found} response={value} isStale={error !== undefined} onChange={refresh} />
+      {value && found && (
+        <Part
+          part={part}
+          found={found}
+          response={value}
+          isStale={error !== undefined}
+          onChange={refresh}
+        />
       )}
       {isMoving && found !== undefined && (
         <MoveDialog group={found} onDone={refresh} onClose={() => setMoving(false)} />
@@ -95,14 +116,19 @@ export function GroupPage(props: {
   );
 }
 
-function GroupBadge({ group }: { readonly group: Group }) {
-  const { moving, activeMembers } = group.status ?? {};
-  if (isStopped(group)) return <span class="badge bad">stopped</span>;
-  if (moving) return <span class="badge">moving</span>;
-  if (activeMembers) return <span class="badge accent">working</span>;
-  if (exactLagOf(group) !== 0) return null;
-  if (isHeldBack(group)) return <span class="badge">waiting for a transaction</span>;
-  return <span class="badge accent">up to date</span>;
+function Part(props: Parameters<typeof Overview>[0] & { readonly part: string }) {
+  const { part, found } = props;
+  if (part === "settings") return <SettingsPart {...props} />;
+  if (part === "partitions" && isPartitioned(found)) return <PartitionsPart found={found} />;
+  if (part === "schedules")
+    return <SchedulesPart topic={found.topic} group={found.name} partitions={found.partitions} />;
+  const Jobs = JOB_PARTS.get(part) ?? Overview;
+  return (
+    <>
+      <Warnings found={found} />
+      <Jobs {...props} />
+    </>
+  );
 }
 
 function Overview(props: {
@@ -121,19 +147,18 @@ function Overview(props: {
     groups.getGroup({ topic, group, includeLagHistory: true, includePartitions: true }, { signal });
   return (
     <>
-      <Warnings found={found} />
+      {jobCountOf(found, "blockedByDeadLetter") > 0 && <BlockedNotice found={found} />}
       {isHeldBack(found) && <TransactionWarning topic={topic} />}
-      <Figures
-        all={[
-          ["Lag", lagText(found)],
-          ["In flight", figureOf(found, "inFlightRecords")],
-          ["Awaiting redelivery", figureOf(found, "waitingRecords")],
-          ["Blocked", figureOf(found, "blockedRecords")],
-          ["Delayed", figureOf(found, "delayedRecords")],
-          ["Dead letters", figureOf(found, "asideRecords")],
-          ["Oldest pending", oldestPendingText(found)],
-        ]}
-      />
+      <div class="tiles">
+        <Figures all={[["Lag", lagText(found)], ...lagParts(found)]} isSum />
+        <Figures
+          all={[
+            ["Delayed", figureOf(found, "delayedRecords")],
+            ["Dead letters", figureOf(found, "asideRecords")],
+            ["Oldest pending", oldestPendingText(found)],
+          ]}
+        />
+      </div>
       <div class="columns">
         <LagChart latest={latest} readHistory={readHistory} />
         <Members response={response} />
@@ -147,6 +172,9 @@ function Overview(props: {
 function Warnings({ found }: { readonly found: Group }) {
   return (
     <>
+      {isPaused(found) && (
+        <p class="warning">This group is paused, and delivers no jobs until it is resumed.</p>
+      )}
       {groupWarnings(found, Date.now()).map((warning) => (
         <p key={warning} class="warning">
           {warning}
@@ -165,7 +193,6 @@ function RetriesPart({
 }) {
   return (
     <>
-      <Warnings found={found} />
       <p class="soft note">
         {retriesText(found.effectiveSettings)} Records that were appended with a delay are among the
         topic's <a href={placeOf("topics", found.topic, "delayed")}>delayed records</a>.
@@ -192,8 +219,7 @@ function PartitionsPart({ found }: { readonly found: Group }) {
           </td>
           <td class="more">{`${status.position}`}</td>
           <td class="more">{ago(status.oldestOpenTimeUnixUs)}</td>
-          <td class="more">{count(status.inFlightRecords)}</td>
-          <td class="more">{count(status.waitingRecords)}</td>
+          <LagCells progress={{ status }} />
           <td class={status.asideRecords > 0 ? "behind" : ""}>{count(status.asideRecords)}</td>
         </>
       )}
@@ -206,7 +232,7 @@ function Members({ response: { members, group } }: { readonly response: GetGroup
     <section class="card members" aria-label="Members">
       <h2>Members</h2>
       {members.length > 0 ? (
-        <Table columns={["Worker", "Members", "In flight"]} isScrolled>
+        <Table columns={["Worker", "Members", "Running"]} isScrolled>
           {workersOf(members).map(({ name, memberCount, inFlightRecords }) => (
             <tr key={name}>
               <th scope="row">{name}</th>

@@ -15,7 +15,8 @@ const HELD_UP_MS = 60_000;
 const WARNINGS_MAX = 3;
 
 /** A group in a whole topic, or in one partition. */
-interface Progress {
+export interface Progress {
+  readonly partitions?: readonly GroupPartition[];
   readonly status?: GroupStatus | undefined;
   /** The status leaves out partitions. */
   readonly incomplete?: boolean;
@@ -26,7 +27,11 @@ export function isPartitioned({ partitions }: Group): boolean {
   return partitions.length > 0;
 }
 
-export function isStopped({ status }: Group): boolean {
+export function isPaused({ effectiveSettings }: Group): boolean {
+  return effectiveSettings?.paused === true;
+}
+
+function isStopped({ status }: Group): boolean {
   return status?.failed === true || status?.reachedLimit === ReachedLimit.ASIDE_RECORDS;
 }
 
@@ -38,15 +43,70 @@ export function isHeldBack({ status }: Group): boolean {
 /** Prints a number of the status, which is a lower bound if partitions are left out. */
 export function figureOf(
   { status, incomplete }: Group,
-  name:
-    | "inFlightRecords"
-    | "waitingRecords"
-    | "blockedRecords"
-    | "delayedRecords"
-    | "asideRecords"
-    | "activeMembers",
+  name: "delayedRecords" | "asideRecords" | "activeMembers",
 ): string {
   return sumText(status?.[name], incomplete);
+}
+
+type JobCount = "queued" | "running" | "retrying" | "blockedByDeadLetter" | "blockedByRetry";
+const BLOCKED = ["blockedByDeadLetter", "blockedByRetry"] as const;
+
+/** The sum of these counts over the partitions that have reported them. */
+export function jobCountOf({ status, partitions = [] }: Progress, ...names: JobCount[]): number {
+  const all = status?.jobCounts
+    ? [status.jobCounts]
+    : partitions.flatMap((one) => one.status?.jobCounts ?? []);
+  return all
+    .flatMap((counts) => names.map((name) => Number(counts[name])))
+    .reduce((sum, one) => sum + one, 0);
+}
+
+export function jobCountText(progress: Progress, ...names: JobCount[]): string {
+  const counts = progress.status?.jobCounts;
+  const isPartial = counts === undefined || progress.incomplete === true;
+  const text = sumText(jobCountOf(progress, ...names), isPartial);
+  return !isPartial && counts.estimated && !names.includes("retrying") ? `about ${text}` : text;
+}
+
+/** The disjoint parts of the lag. */
+export function lagParts(progress: Progress): (readonly [title: string, text: string])[] {
+  const { status, incomplete = false } = progress;
+  return [
+    ["Queued", jobCountText(progress, "queued")],
+    ["Running", sumText(status?.jobCounts?.running ?? status?.inFlightRecords, incomplete)],
+    ["Awaiting retry", jobCountText(progress, "retrying")],
+    ["Blocked", jobCountText(progress, ...BLOCKED)],
+  ];
+}
+
+/** The content of a badge. `accent` is green. */
+export interface Status {
+  readonly text: string;
+  readonly tone: "" | "accent" | "caution" | "bad";
+}
+
+/** A group is green only if it is known that most of its jobs can run, and that none waits for an operator. */
+export function healthOf(group: Group): Status | undefined {
+  const { status, incomplete, partitions } = group;
+  const isMost = (...names: JobCount[]) =>
+    2 * jobCountOf(group, ...names) > Number(status?.lagRecords);
+  if (isStopped(group)) return { text: "stopped", tone: "bad" };
+  if (partitions.some((one) => one.settingsDiffer))
+    return { text: "settings differ", tone: "caution" };
+  if (isPaused(group)) return { text: "paused", tone: "caution" };
+  if (status === undefined || incomplete) return { text: "incomplete", tone: "caution" };
+  if (status.moving) return { text: "moving", tone: "" };
+  if (isMost(...BLOCKED)) return { text: "blocked", tone: "bad" };
+  if (isMost("retrying", ...BLOCKED)) return { text: "retrying", tone: "caution" };
+  if (status.blockingAsideRecords) return { text: "keys blocked", tone: "caution" };
+  if (status.activeMembers > 0) {
+    const isFree =
+      status.jobCounts !== undefined && status.reachedLimit !== ReachedLimit.KEYS_BEHIND;
+    return { text: "working", tone: isFree ? "accent" : "" };
+  }
+  if (exactLagOf(group) !== 0) return undefined;
+  if (isHeldBack(group)) return { text: "waiting for a transaction", tone: "" };
+  return { text: "up to date", tone: status.asideRecords > 0 ? "" : "accent" };
 }
 
 export function oldestPendingText({ status, incomplete }: Group): string {
@@ -147,6 +207,10 @@ function warningsOf(
     warnings.push(
       `Retention removed ${what} that consumer group "${name}" had not processed${where}.`,
     );
+  }
+  if (status.discardedAsideRecords > 0) {
+    const what = countDeadLetters(Number(status.discardedAsideRecords));
+    warnings.push(`${subject} has discarded ${what}${where} for lack of memory.`);
   }
   return warnings;
 }

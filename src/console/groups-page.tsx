@@ -1,7 +1,8 @@
 import { useMemo, useRef, useState } from "preact/hooks";
 import { type GroupRow, type RowOrder, readGroupRows, selectRows } from "./all-groups.ts";
 import { askEach } from "./ask-each.ts";
-import { exactLagOf, figureOf, isStopped, lagText, oldestPendingText } from "./group-state.ts";
+import { GroupCell, LAG_COLUMNS, LagCells } from "./group-cells.tsx";
+import { exactLagOf, figureOf, lagText, oldestPendingText } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
 import { KafkaGroupLink, kafkaBehindText } from "./kafka-groups.tsx";
 import { usePage } from "./pager.tsx";
@@ -16,7 +17,7 @@ const PAUSE_MS_MIN = 3_000;
 const PAUSE_MS_PER_TOPIC = 30;
 const PROGRESS_MS = 500;
 
-const MORE_COLUMNS = ["Oldest pending", "In flight", "Awaiting redelivery"];
+const MORE_COLUMNS = ["Oldest pending", ...LAG_COLUMNS];
 const COLUMNS = ["Group", "Topic", "Lag", ...MORE_COLUMNS, "Dead letters"];
 const ORDERS = { dead: "Dead letters", lag: "Lag", name: "Topic" };
 
@@ -165,15 +166,11 @@ function Row({ row }: { readonly row: GroupRow }) {
   const { group } = row;
   return (
     <tr>
-      <th scope="row">
-        <a href={placeOf("topics", name, "groups", group.name)}>{group.name}</a>{" "}
-        {isStopped(group) && <span class="badge bad">stopped</span>}
-      </th>
+      <GroupCell group={group} />
       {topic}
       <td class={exactLagOf(group) === 0 ? "" : "wrapped behind"}>{lagText(group)}</td>
       <td class="more">{oldestPendingText(group)}</td>
-      <td class="more">{figureOf(group, "inFlightRecords")}</td>
-      <td class="more">{figureOf(group, "waitingRecords")}</td>
+      <LagCells progress={group} />
       <td class={group.status?.asideRecords ? "wrapped behind" : ""}>
         {figureOf(group, "asideRecords")}
       </td>

@@ -1,8 +1,9 @@
 import { useState } from "preact/hooks";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
+import { GroupCell, LAG_COLUMNS, LagCells } from "./group-cells.tsx";
 import { NewGroupDialog } from "./group-dialogs.tsx";
 import { behindText, figureOf, groupWarnings, oldestPendingText } from "./group-state.ts";
-import { placeOf, usePolled } from "./hooks.ts";
+import { usePolled } from "./hooks.ts";
 import { KafkaGroups } from "./kafka-groups.tsx";
 import { Failure, Table } from "./parts.tsx";
 import { groups } from "./session.ts";
@@ -12,8 +13,8 @@ const EVERY_MS = 2_000;
 
 const MORE_COLUMNS = [
   "Oldest pending",
-  "In flight",
-  "Awaiting redelivery",
+
+  ...LAG_COLUMNS,
   "Delayed",
   "Active members",
 ];
@@ -54,7 +55,7 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
       {found !== undefined && found.length > 0 && (
         <Table columns={COLUMNS} more={MORE_COLUMNS}>
           {found.map((group) => (
-            <Row key={group.name} topic={topic} group={group} />
+            <Row key={group.name} group={group} />
           ))}
         </Table>
       )}
@@ -72,21 +73,18 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
   );
 }
 
-function Row({ topic, group }: { readonly topic: string; readonly group: Group }) {
-  const { name, status } = group;
+function Row({ group }: { readonly group: Group }) {
+  const { status } = group;
   const behind = behindText(group);
   return (
     <tr>
-      <th scope="row">
-        <a href={placeOf("topics", topic, "groups", name)}>{name}</a>
-      </th>
+      <GroupCell group={group} />
       <td class={behind === undefined ? "" : "wrapped behind"}>
         {behind ?? "up to date"}
         {status?.moving && " (moving)"}
       </td>
       <td class="more">{oldestPendingText(group)}</td>
-      <td class="more">{figureOf(group, "inFlightRecords")}</td>
-      <td class="more">{figureOf(group, "waitingRecords")}</td>
+      <LagCells progress={group} />
       <td class="more">{figureOf(group, "delayedRecords")}</td>
       <td class="more">{figureOf(group, "activeMembers")}</td>
       <td class={status?.asideRecords ? "behind" : ""}>{figureOf(group, "asideRecords")}</td>

@@ -13,6 +13,7 @@ export function DeadLetters({ found, onChange }: OfGroup) {
   return (
     <JobList
       topic={found.topic}
+      group={group}
       partitions={found.partitions.filter((one) => one.status?.asideRecords)}
       isIncomplete={found.incomplete}
       onChange={onChange}
@@ -49,6 +50,7 @@ export function RetryingRecords({ found, onChange }: OfGroup) {
   return (
     <JobList
       topic={found.topic}
+      group={group}
       partitions={found.partitions.filter((one) => one.status?.waitingRecords)}
       isIncomplete={found.incomplete}
       onChange={onChange}
@@ -73,6 +75,66 @@ export function RetryingRecords({ found, onChange }: OfGroup) {
               "The group does not retry canceled records, and continues with the later records of their keys.",
             change: (topic, offsets) =>
               groups.skipAside({ topic, group, offsets, includeRetrying: true }),
+          },
+        ],
+      }}
+    />
+  );
+}
+
+export function RunningJobs({ found }: OfGroup) {
+  const group = found.name;
+  return (
+    <JobList
+      topic={found.topic}
+      group={group}
+      partitions={found.partitions.filter((one) => one.status?.inFlightRecords)}
+      isIncomplete={found.incomplete}
+      kind={{
+        title: "Running jobs",
+        item: "Running job",
+        none: "No jobs are running.",
+        note: "Workers hold these jobs, but may not have started all of them.",
+        hasReasons: false,
+        list: (request, options) => groups.listRunning({ ...request, group }, options),
+        actions: [],
+      }}
+    />
+  );
+}
+
+export function BlockedKeys({ found, onChange }: OfGroup) {
+  const group = found.name;
+  const both = { group, includeRetrying: true };
+  return (
+    <JobList
+      topic={found.topic}
+      group={group}
+      partitions={found.partitions.filter(
+        ({ status }) => status && status.jobCounts?.blockedKeys !== 0n,
+      )}
+      isIncomplete={found.incomplete}
+      onChange={onChange}
+      kind={{
+        title: "Blocked keys",
+        item: "Blocking job",
+        none: "None of the jobs that the group has scanned waits for a dead letter or a retry.",
+        note: "Each row is the job for which the later jobs of its key wait. Retry or skip it to let the key continue.",
+        late: "already delivered, skipped or removed",
+        hasReasons: false,
+        list: (request, options) => groups.listBlocking({ ...request, group }, options),
+        actions: [
+          {
+            verb: "Retry",
+            done: "Retried",
+            change: (topic, offsets) => groups.retryAside({ ...both, topic, offsets }),
+          },
+          {
+            verb: "Skip",
+            done: "Skipped",
+            warning:
+              "The group does not run skipped jobs, even if they have attempts left. It continues with the later jobs of their keys.",
+            change: (topic, offsets) => groups.skipAside({ ...both, topic, offsets }),
           },
         ],
       }}

@@ -36,7 +36,8 @@ interface JobKind {
   readonly item: string;
   readonly none: string;
   /** Why an action can come too late. */
-  readonly late: string;
+  readonly late?: string;
+  readonly note?: string;
   readonly hasReasons: boolean;
   readonly list: (
     request: { topic: string; pageSize: number; pageToken: string; includeRecords: true },
@@ -48,6 +49,7 @@ interface JobKind {
 interface Props {
   readonly kind: JobKind;
   readonly topic: string;
+  readonly group?: string;
   /** Those that can be read, and may have jobs. */
   readonly partitions: readonly { readonly partition: number }[];
   /** Some partitions cannot be read. */
@@ -100,6 +102,7 @@ export function JobList(props: Props) {
         {found.length > 0 && buttonsOf(found, scope, wanted && `Search: ${wanted}`)}
         {batches && wanted === "" && name !== undefined && wholeListButtons(name)}
       </div>
+      {kind.note && found.length > 0 && <p class="soft note">{kind.note}</p>}
       <Failure text={error} />
       {report}
       {batches}
@@ -107,6 +110,7 @@ export function JobList(props: Props) {
         <Rows
           key={`${name} ${wanted}`}
           topic={topic}
+          group={props.group}
           item={kind.item}
           jobs={found}
           buttonsOf={buttonsOf}

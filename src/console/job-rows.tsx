@@ -1,9 +1,14 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { JobState } from "../gen/proglog/v1/group_service_pb.ts";
 import { maxBigInt } from "./bigints.ts";
-import { byReason, hasFailed, type Job, workerOf } from "./jobs.ts";
+import { placeOf } from "./hooks.ts";
+import { printJobId } from "./job-input.ts";
+import { jobPlace } from "./job-link.ts";
+import { hasFailed, type Job, workerOf } from "./jobs.ts";
 import { usePage } from "./pager.tsx";
+import { byReason } from "./reasons.ts";
 import {
   DecodedPreview,
   DecodingFailure,
@@ -14,13 +19,25 @@ import {
   useShownValue,
   ValuePreview,
 } from "./record-view.tsx";
-import { age, ago, clockTime, count, countOf, orUnknown, UNKNOWN, visible } from "./text.ts";
+import { queryOf } from "./search.ts";
+import {
+  age,
+  ago,
+  clockTime,
+  count,
+  countOf,
+  orUnknown,
+  textOf,
+  UNKNOWN,
+  visible,
+} from "./text.ts";
 
 const PAGE = 10;
 const SHOWN_CHARACTERS = 5_000;
 
 interface Props {
   readonly topic: string;
+  readonly group: string | undefined;
   /** What one job is called. */
   readonly item: string;
   readonly jobs: readonly Job[];
@@ -34,8 +51,8 @@ export function Reasons(props: Props) {
   const { shown, pager } = usePage(all, PAGE, "", "Reasons");
   return (
     <>
-      {shown.map(([reason, jobs]) => (
-        <Reason key={reason} {...props} reason={reason} jobs={jobs} isOnly={all.length === 1} />
+      {shown.map(({ pattern, title, jobs }) => (
+        <Reason key={pattern} {...props} reason={title} jobs={jobs} isOnly={all.length === 1} />
       ))}
       {pager}
     </>
@@ -73,7 +90,7 @@ export function JobRows(props: Props) {
   );
 }
 
-function JobRow({ topic, item, job, buttonsOf }: Props & { readonly job: Job }) {
+function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: Job }) {
   const [isOpen, setOpen] = useState(false);
   const { offset, partition } = job;
   const record = job.record?.record;
@@ -83,9 +100,7 @@ function JobRow({ topic, item, job, buttonsOf }: Props & { readonly job: Job }) 
       <div class="line">
         <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
           <code>
-            <span class="soft">
-              {partition === undefined ? `${offset}` : `${partition}:${offset}`}
-            </span>{" "}
+            <span class="soft">{printJobId(job)}</span>{" "}
             {record !== undefined && (
               <>
                 <b>
@@ -96,12 +111,57 @@ function JobRow({ topic, item, job, buttonsOf }: Props & { readonly job: Job }) 
             )}
           </code>
         </button>
-        <span class="soft">{timeOf(job)}</span>
+        <span class="soft">{summaryOf(job)}</span>
         {buttonsOf([job], "", name)}
       </div>
-      {isOpen && <JobDetails topic={topic} name={name} job={job} />}
+      {isOpen && (
+        <JobDetails topic={topic} name={name} job={job}>
+          <dt>Job</dt>
+          <dd>
+            <a href={jobPlace(topic, group, job)}>State and actions</a>
+          </dd>
+          {(job.blocksKey || job.blockedRecords !== undefined) && (
+            <BlockedLink topic={topic} job={job} />
+          )}
+        </JobDetails>
+      )}
     </article>
   );
+}
+
+/** Leads to the later records of the job's key. Only a key that is text can be searched for. */
+function BlockedLink({ topic, job }: { readonly topic: string; readonly job: Job }) {
+  const key = textOf(job.record?.record?.key ?? EMPTY_BYTES);
+  if (!key) return null;
+  const search = {
+    key,
+    text: "",
+    partition: `${job.partition ?? ""}`,
+    place: { offset: job.offset + 1n },
+  };
+  return (
+    <div>
+      <dt>Blocks</dt>
+      <dd>
+        <a href={`${placeOf("topics", topic, "records")}?${queryOf(search)}`}>
+          Later records of this key
+        </a>
+      </dd>
+    </div>
+  );
+}
+
+function summaryOf(job: Job): string {
+  const { state, member = "", attempts = 0, blockedRecords, blocksKey } = job;
+  if (state === JobState.RUNNING) return `attempt ${attempts + 1} · ${visible(workerOf(member))}`;
+  return [
+    blockedRecords !== undefined && `blocks ${countOf(Number(blockedRecords), "job")}`,
+    blocksKey && "blocks its key",
+    state === JobState.DEAD_LETTER && "dead letter",
+    timeOf(job),
+  ]
+    .filter(Boolean)
+    .join(" · ");
 }
 
 function timeOf({ dueTimeUnixUs, failTimeUnixUs }: Job): string {
@@ -110,15 +170,22 @@ function timeOf({ dueTimeUnixUs, failTimeUnixUs }: Job): string {
   return leftMs > 0 ? `due in ${age(leftMs)}` : "due now";
 }
 
-function JobDetails(props: { readonly topic: string; readonly name: string; readonly job: Job }) {
+/** The children are further terms. */
+export function JobDetails(props: {
+  readonly topic: string;
+  readonly name: string;
+  readonly job: Job;
+  readonly children: ComponentChildren;
+}) {
   const { offset, partition, attempts, reason, member, record: found } = props.job;
-  const { failTimeUnixUs, dueTimeUnixUs } = props.job;
+  const { failTimeUnixUs, dueTimeUnixUs, leaseEndTimeUnixUs, state } = props.job;
   const record = found?.record;
   const { bytes, error, form } = useShownValue(record?.value ?? EMPTY_BYTES);
   return (
     <div class="job-details">
       {reason && <p class="code">{visible(reason, "\n\t")}</p>}
       <RecordFacts found={found}>
+        {props.children}
         <dt>Record</dt>
         <dd>
           <RecordLink
@@ -128,7 +195,17 @@ function JobDetails(props: { readonly topic: string; readonly name: string; read
             target={found && readableOffsetOf(found)}
           />
         </dd>
-        {hasFailed(props.job) && (
+        {state === JobState.RUNNING && (
+          <div>
+            <dt>Attempt</dt>
+            <dd>{(attempts ?? 0) + 1}</dd>
+            <dt>Worker</dt>
+            <dd>{visible(workerOf(member ?? UNKNOWN))}</dd>
+            <dt>Leased until</dt>
+            <dd>{orUnknown(leaseEndTimeUnixUs, clockTime)}</dd>
+          </div>
+        )}
+        {state !== JobState.RUNNING && hasFailed(props.job) && (
           <div>
             <dt>Failed</dt>
             <dd>{attempts ? countOf(attempts, "attempt") : "without a retry"}</dd>
@@ -138,9 +215,9 @@ function JobDetails(props: { readonly topic: string; readonly name: string; read
             <dd>{member ? workerOf(member) : UNKNOWN}</dd>
           </div>
         )}
-        {attempts !== undefined && dueTimeUnixUs !== undefined && (
+        {dueTimeUnixUs !== undefined && (
           <div>
-            <dt>Next attempt</dt>
+            <dt>{attempts ? "Next attempt" : "Due"}</dt>
             <dd>{clockTime(dueTimeUnixUs)}</dd>
           </div>
         )}

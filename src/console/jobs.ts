@@ -1,13 +1,19 @@
-/* Dead letters, records that await a retry, and delayed records are read, searched and changed in the same way, as jobs. */
+/* Dead letters and running, retrying and delayed records are read, searched and changed in the same way, as jobs. */
 import { processOfMember } from "../base/member-names.ts";
 import { partitionName } from "../base/partitions.ts";
-import type { AsideRecord } from "../gen/proglog/v1/group_service_pb.ts";
+import {
+  type AsideRecord,
+  type Job as JobMessage,
+  JobState,
+} from "../gen/proglog/v1/group_service_pb.ts";
 import { askEach } from "./ask-each.ts";
 import { bytesOf } from "./record-window.ts";
 import { contains, recordContains } from "./text.ts";
 
 /** A delayed record has no attempts, reason or member. */
-export type Job = Partial<Omit<AsideRecord, "$typeName">> & { readonly offset: bigint };
+export type Job = Partial<Omit<AsideRecord, "$typeName"> & Omit<JobMessage, "$typeName">> & {
+  readonly offset: bigint;
+};
 
 export interface JobPage {
   readonly records: readonly Job[];
@@ -51,16 +57,11 @@ export function searchJobs(jobs: readonly Job[], text: string): readonly Job[] {
 }
 
 /** A dead letter has no due time. It has no failed attempts either if its worker gave up at once. */
-export function hasFailed({ attempts = 0, dueTimeUnixUs }: Job): boolean {
-  return attempts > 0 || dueTimeUnixUs === undefined;
-}
-
-/** Groups jobs by the first line of their reason. The most frequent one comes first. */
-export function byReason(jobs: readonly Job[]): [reason: string, jobs: Job[]][] {
-  const titleOf = (job: Job) =>
-    job.reason?.trim().split(/\r?\n/, 1)[0] ||
-    (hasFailed(job) ? "Unknown reason" : "Postponed without a failure");
-  return [...Map.groupBy(jobs, titleOf)].sort(([, left], [, right]) => right.length - left.length);
+export function hasFailed({ attempts = 0, dueTimeUnixUs, state }: Job): boolean {
+  return (
+    attempts > 0 ||
+    (state === undefined ? dueTimeUnixUs === undefined : state === JobState.DEAD_LETTER)
+  );
 }
 
 /** The host and the process of a member, or its ID if that does not contain them. */

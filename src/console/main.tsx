@@ -10,6 +10,7 @@ import { GroupPage } from "./group-page.tsx";
 import { GroupsPage } from "./groups-page.tsx";
 import { placeOf, usePlace } from "./hooks.ts";
 import { Icon } from "./icons.tsx";
+import { JobPage } from "./job-page.tsx";
 import { KafkaGroupPage } from "./kafka-group-page.tsx";
 import { Failure, Form } from "./parts.tsx";
 import { enter, leave, may, messageOf, refusal, visitor } from "./session.ts";
@@ -81,6 +82,7 @@ function Page({ parts, query }: { readonly parts: readonly string[]; readonly qu
   if (part === "groups" && group !== undefined) {
     return <GroupPage key={`${name}/${group}`} topic={name} group={group} part={groupPart} />;
   }
+  if (part === "job") return <JobPage key={name} topic={name} query={query} />;
   if (part === "kafka-groups" && group !== undefined) {
     return <KafkaGroupPage key={`${name}/${group}`} topic={name} group={group} />;
   }

@@ -1,6 +1,11 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
+import type { Status } from "./group-state.ts";
 import { messageOf } from "./session.ts";
+
+export function Badge({ status }: { readonly status: Status | undefined }) {
+  return status === undefined ? null : <span class={`badge ${status.tone}`}>{status.text}</span>;
+}
 
 /** Why something could not be shown or done. */
 export function Failure({ text }: { readonly text: string | undefined }) {
@@ -292,9 +297,16 @@ export function PartitionField(props: {
 }
 
 /** Numbers of a moment, with their names. */
-export function Figures({ all }: { readonly all: readonly (readonly [string, string])[] }) {
+export function Figures({
+  all,
+  isSum,
+}: {
+  readonly all: readonly (readonly [string, string])[];
+  /** The first is the sum of the others. */
+  readonly isSum?: boolean;
+}) {
   return (
-    <dl class="figures">
+    <dl class={isSum ? "figures sum" : "figures"}>
       {all.map(([name, value]) => (
         <div key={name}>
           <dt>{name}</dt>

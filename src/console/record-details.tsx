@@ -1,4 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
+import { jobPlace } from "./job-link.ts";
 import { Choice, CopyButton } from "./parts.tsx";
 import {
   copyOf,
@@ -53,6 +54,7 @@ export function RecordDetails(props: {
         </button>
         {copy && <CopyButton key={`${name} ${shown}`} text={copy} />}
         {cursor && <CopyButton key={name} title="Copy cursor" text={cursor} />}
+        <a href={jobPlace(topic, undefined, found)}>Job state</a>
       </div>
     </aside>
   );

@@ -17,7 +17,7 @@ const NOT_BEFORE = "proglog-not-before";
 const RESERVED_HEADERS: ReadonlyMap<string, string> = new Map([
   ["proglog-writer", "Writer"],
   ["proglog-id", "ID"],
-  [NOT_BEFORE, "Due"],
+  [NOT_BEFORE, "Originally due"],
   [ORIGINAL_OFFSET, "Original offset"],
 ]);
 
@@ -155,7 +155,7 @@ export function DelayMark({ record }: { readonly record: LogRecord }) {
   const due = record.headers.find(({ name }) => name === NOT_BEFORE);
   return due === undefined ? null : (
     <>
-      <span class="mark delayed" title={`Due ${dueText(due.value)}`}>
+      <span class="mark delayed" title={`Originally due ${dueText(due.value)}`}>
         delayed
       </span>{" "}
     </>

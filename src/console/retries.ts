@@ -35,5 +35,7 @@ export function retriesText(settings: GroupSettings | undefined): string {
   if (maxAttempts === 1) return "A record that fails becomes a dead letter without a retry.";
   const ms = retriesLastMs(durationMs(retryDelay), maxAttempts);
   const time = ms === 0 ? "have no delay" : `last at least ${ms < 1_000 ? `${ms} ms` : age(ms)}`;
-  return `Retries ${time}. A record becomes a dead letter after ${count(maxAttempts)} failed attempts.`;
+  const sooner =
+    settings?.maxExpiries === undefined ? "" : ", or sooner if it keeps crashing its worker";
+  return `Retries ${time}. A record becomes a dead letter after ${count(maxAttempts)} failed attempts${sooner}.`;
 }

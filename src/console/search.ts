@@ -43,7 +43,17 @@ export function parsePlace(text: string, now = new Date()): Place {
   const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?([smhd])[a-z]*(?: ago)?$/.exec(given) ?? [];
   const unitMs = UNITS_MS[unit];
   if (unitMs !== undefined) return atMs(now.getTime() - Number(amount) * unitMs);
-  const [, day, time = "00:00", zone = ""] = DAY.exec(text.trim()) ?? [];
+  const ms = parseClockTime(text, now);
+  if (ms !== undefined) return atMs(ms);
+  throw new RangeError(
+    `Cannot go to "${text}": enter an offset, a time such as 14:30 or 2026-12-24 14:30, or 10m for ten minutes ago`,
+  );
+}
+
+/** Reads a date, or a time of today, as milliseconds since 1970. */
+export function parseClockTime(text: string, now: Date): number | undefined {
+  const given = text.trim();
+  const [, day, time = "00:00", zone = ""] = DAY.exec(given) ?? [];
   const today = [now.getFullYear(), now.getMonth() + 1, now.getDate()]
     .map((part) => `${part}`.padStart(2, "0"))
     .join("-");
@@ -51,10 +61,7 @@ export function parsePlace(text: string, now = new Date()): Place {
     ? `${today}T${twoDigits(given)}`
     : `${day}T${twoDigits(time)}${zone}`;
   const ms = Date.parse(whole.toUpperCase());
-  if (!Number.isNaN(ms)) return atMs(ms);
-  throw new RangeError(
-    `Cannot go to "${text}": enter an offset, a time such as 14:30 or 2026-12-24 14:30, or 10m for ten minutes ago`,
-  );
+  return Number.isNaN(ms) || (day === undefined && !TIME.test(given)) ? undefined : ms;
 }
 
 /** As {@link parsePlace} reads it; times are those of the visitor's clock. */

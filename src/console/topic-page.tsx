@@ -16,6 +16,7 @@ import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { PartitionsPart } from "./partitions-part.tsx";
 import { Deletion, Failure, Figures, Heading, Tabs } from "./parts.tsx";
 import { RecordsPart } from "./records-part.tsx";
+import { SchedulesPart } from "./schedules-part.tsx";
 import { may, topics } from "./session.ts";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
@@ -46,6 +47,7 @@ export function TopicPage(props: {
   const tabs = {
     records: "Records",
     delayed: "Delayed",
+    schedules: "Schedules",
     ...(partitions.length > 0 && { partitions: "Partitions" }),
     groups: "Consumer groups",
     transactions: "Transactions",
@@ -85,6 +87,8 @@ export function TopicPage(props: {
         <PartitionsPart topic={topic} partitions={partitions} />
       ) : part === "delayed" ? (
         value && <DelayedRecords key={found?.id} topic={topic} found={value} />
+      ) : part === "schedules" ? (
+        value && <SchedulesPart topic={topic} partitions={partitions} />
       ) : part === "transactions" ? (
         <TransactionsPart topic={topic} />
       ) : part === "load" ? (

@@ -1,7 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import { behindText, furthestBehind, groupWarnings } from "../../src/console/group-state.ts";
+import {
+  behindText,
+  furthestBehind,
+  groupWarnings,
+  healthOf,
+  lagParts,
+} from "../../src/console/group-state.ts";
 import {
   GroupSchema,
   type GroupStatusSchema,
@@ -45,6 +51,44 @@ test("a group names its partitions that are unknown or have stopped, and its lag
     'Consumer group "billing" does not exist in partition 2. Repeat its creation or deletion.',
     'Consumer group "billing" has stopped in partition 0: it has reached its limit of 5 dead letters. Retry or skip some of them. The blocking record is at offset 9.',
   ]);
+});
+
+test("a group is green only if most of its jobs are known to be able to run", () => {
+  const health = (more: object, group: object = {}) => {
+    const status = { lagRecords: 46n, activeMembers: 1, ...more };
+    return Object.values(healthOf(create(GroupSchema, { status, ...group })) ?? {}).join();
+  };
+  const healthy = { jobCounts: { running: 1n, retrying: 2n, queued: 43n } };
+  assert.equal(health(healthy), "working,accent");
+  assert.equal(health(healthy, { effectiveSettings: { paused: true } }), "paused,caution");
+  assert.equal(health(healthy, { incomplete: true }), "incomplete,caution");
+  assert.equal(health({ ...healthy, blockingAsideRecords: 1 }), "keys blocked,caution");
+  assert.equal(
+    health({ jobCounts: { blockedByRetry: 20n, blockedByDeadLetter: 17n } }),
+    "blocked,bad",
+  );
+  assert.equal(health({ jobCounts: { retrying: 45n } }), "retrying,caution");
+  assert.equal(health({}), "working,");
+});
+
+test("the parts of the lag are marked if they are estimates, lower bounds or unknown", () => {
+  const parts = (group: MessageInitShape<typeof GroupSchema>) =>
+    lagParts(create(GroupSchema, group))
+      .map(([, text]) => text)
+      .join();
+  const jobCounts = { queued: 5n, running: 1n, blockedByRetry: 2n, blockedByDeadLetter: 1n };
+  const status = { inFlightRecords: 1 };
+  assert.equal(parts({ status: { jobCounts } }), "5,1,0,3");
+  assert.equal(
+    parts({ status: { jobCounts: { ...jobCounts, estimated: true } } }),
+    "about 5,1,0,about 3",
+  );
+  assert.equal(parts({ status }), "unknown,1,unknown,unknown");
+  const partitions = [{ status: { jobCounts } }, { partition: 1 }];
+  assert.equal(
+    parts({ status, partitions, incomplete: true }),
+    "at least 5,at least 1,unknown,at least 3",
+  );
 });
 
 test("a group that works has no warnings, also when it is busy", () => {

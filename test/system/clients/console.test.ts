@@ -18,6 +18,7 @@ import {
   ReplicaRole,
 } from "../../../src/gen/proglog/v1/cluster_service_pb.ts";
 import {
+  GetGroupResponseSchema,
   ListGroupsResponseSchema,
   ListKafkaGroupsResponseSchema,
   Outcome,
@@ -29,6 +30,7 @@ import {
   GetSchemaResponseSchema,
   GetTopicResponseSchema,
   ListTopicsResponseSchema,
+  Partitioning,
 } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { ListTransactionsResponseSchema } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { connect } from "../../../src/sdk/node.ts";
@@ -287,7 +289,7 @@ describe("the console", () => {
 
   test("a group that is behind is seen, its records are retried, and it is moved", async () => {
     await visit("#/topics/orders/groups");
-    await page.getByRole("columnheader", { name: "In flight" }).waitFor();
+    await page.getByRole("columnheader", { name: "Running" }).waitFor();
     await page
       .getByText('"billing" has stopped: it has reached its limit of 2 dead letters')
       .waitFor();
@@ -383,7 +385,7 @@ describe("the console", () => {
     await option("job").first().click();
     assert.match(
       await renderedText(page.getByRole("complementary")),
-      /Writer\sann\sID\sevt-1\sDue\s2030-01-02 03:04:05.000\sHeader\sWriter: bob/,
+      /Writer\sann\sID\sevt-1\sOriginally due\s2030-01-02 03:04:05.000\sHeader\sWriter: bob/,
     );
     await button("Append a copy…").click();
     assert.equal(await page.getByRole("textbox", { name: /^Headers/ }).inputValue(), "Writer: bob");
@@ -476,7 +478,7 @@ describe("the console", () => {
     assert.deepEqual((await cells("orders").allTextContents()).slice(2), Array(5).fill("unknown"));
     await page.getByRole("link", { name: "Groups" }).click();
     await page.getByText("some groups of 2 topics could not be listed").waitFor();
-    assert.deepEqual((await cells("orders").allTextContents()).slice(1), Array(5).fill("unknown"));
+    assert.deepEqual((await cells("orders").allTextContents()).slice(1), Array(7).fill("unknown"));
     await visit("#/cluster");
     await cells(server.address).first().waitFor();
     const counts = (await cells(server.address).allTextContents()).slice(1, 3);
@@ -815,7 +817,7 @@ describe("the console", () => {
     await page.getByText("Found 3 groups in 4 topics").waitFor();
     assert.match(
       await renderedText(page.getByRole("row").nth(1)),
-      /^mailer\s+shop.mails\s+3\s.*\s6$/s,
+      /^mailer retrying\s+shop.mails\s+3\s.*\s6$/s,
     );
     await examine("groups");
   });
@@ -901,6 +903,149 @@ describe("the console", () => {
       records.map(({ partition }) => partition),
       [5],
     );
+  });
+
+  const QUEUE = { topic: "shop.invoices", group: "sender" };
+  const QUEUE_PAGE = "#/topics/shop.invoices/groups/sender";
+  const SENDER = { ...QUEUE, topic: "shop.invoices~1", member: "web-2.77.0123456789abcdef" };
+  const link = (name: string) => page.getByRole("link", { name, exact: true });
+  const badge = (text: string) => page.locator(".badge").getByText(text, { exact: true });
+
+  test("a queue's counts add up, and its running jobs and blocked keys are listed", async () => {
+    const { log, topics, groups } = server.clients();
+    await topics.createTopic({
+      topic: QUEUE.topic,
+      settings: { partitions: 2, partitioning: Partitioning.CLIENT },
+    });
+    await groups.createGroup({
+      ...QUEUE,
+      includePartitions: true,
+      settings: { lease: { seconds: 600n } },
+    });
+    const append = (...ids: number[]) =>
+      log.produce({ topic: SENDER.topic, records: ids.map(mail) });
+    await append(17, 18, 19);
+    const { deliveryId } = await groups.receive({ ...SENDER, wait: { seconds: 30n } });
+    const settlements = [
+      { deliveryId, offsets: [0n], outcome: Outcome.SET_ASIDE, reason: "Order 17 not found" },
+      { deliveryId, offsets: [1n], outcome: Outcome.SET_ASIDE, reason: "Order 18 not found" },
+      {
+        deliveryId,
+        offsets: [2n],
+        outcome: Outcome.FAILED,
+        reason: TIMEOUT,
+        delay: { seconds: 3_600n },
+      },
+    ];
+    await groups.settle({ ...SENDER, settlements });
+    await append(17, 17, 17, 18, 19, 20);
+    await groups.receive({ ...SENDER, wait: { seconds: 30n } });
+    await append(21, 22);
+    await visit(QUEUE_PAGE);
+    await page.getByText("Lag9Queued2Running1Awaiting retry1Blocked5").waitFor();
+    await badge("blocked").waitFor();
+    await page
+      .getByText("Dead letters block 4 jobs, including those of user-17, user-18.")
+      .waitFor();
+    await button("2 Order … not found").waitFor();
+    await examine("queue");
+    await link("Running").click();
+    await article("Running job 8 of partition 1")
+      .getByText("attempt 1 · web-2, process 77")
+      .waitFor();
+    await link("Blocked").click();
+    await article("Blocking job 0 of partition 1")
+      .getByText("blocks 3 jobs · dead letter")
+      .waitFor();
+    await button(/user-17/).click();
+    await examine("blocked");
+    await link("Later records of this key").click();
+    await option("user-17").last().click();
+    await link("Job state").click();
+    await badge("blocked").waitFor();
+    await examine("job");
+    await link("Job 1:0").click();
+    await badge("dead letter").waitFor();
+  });
+
+  test("a job is found, rescheduled and followed to its end, and is canceled only in time", async (t) => {
+    const { groups } = server.clients();
+    const log = connect(`http://${server.address}`);
+    t.after(() => log.close());
+    const member = { ...SENDER, topic: `${QUEUE.topic}~0` };
+    await log.topic(member.topic).append({ value: "remind", delay: "1d" });
+    const find = async (id: string) => {
+      await page.getByRole("textbox", { name: "Job" }).fill(id);
+      await button("Find").click();
+    };
+    await visit(QUEUE_PAGE);
+    await link("Find a job").click();
+    await find("0:0");
+    await badge("delayed").waitFor();
+    await button("Reschedule…").click();
+    await page.getByLabel("New time").fill("now");
+    await dialogButton("Reschedule").click();
+    await badge("queued").waitFor();
+    await button("Cancel…").click();
+    const { deliveryId, records } = await groups.receive({ ...member, wait: { seconds: 30n } });
+    await dialogButton("Cancel the job").click();
+    await page.getByText("The job was not canceled, because it is running.").waitFor();
+    await dialogButton("Close").click();
+    const offsets = records.flatMap(({ record }) => record?.offset ?? []);
+    await groups.settle({
+      ...member,
+      settlements: [{ deliveryId, offsets, outcome: Outcome.DONE }],
+    });
+    await badge("done").waitFor();
+    await find("1:9");
+    await button("Cancel…").click();
+    await dialogButton("Cancel the job").click();
+    await badge("canceled").waitFor();
+    await find("1:999");
+    await page.getByRole("alert").getByText(/999/).waitFor();
+  });
+
+  test("a queue is paused and resumed", async () => {
+    const isPaused = async () =>
+      (await server.clients().groups.getGroup(SENDER)).group?.effectiveSettings?.paused;
+    await visit(QUEUE_PAGE);
+    await button("Pause…").click();
+    await dialogButton("Pause").click();
+    await badge("paused").waitFor();
+    assert.ok(await isPaused());
+    await button("Resume…").click();
+    await dialogButton("Resume").click();
+    await badge("blocked").waitFor();
+    assert.ok(!(await isPaused()));
+  });
+
+  test("a queue's schedules are listed and deleted, also while a partition is unknown", async () => {
+    const { groups } = server.clients();
+    for (const [name, year] of [
+      ["nightly-report", 2200],
+      [HOSTILE, 2020],
+    ] as const) {
+      const nextTimesUnixUs = [BigInt(Date.UTC(year, 5, 15, 1)) * 1_000n];
+      const definition = { cron: "0 3 * * *", timeZone: "Europe/Berlin", startTimeUnixUs: 1n };
+      await groups.registerSchedule({ topic: QUEUE.topic, name, ...definition, nextTimesUnixUs });
+    }
+    await visit("#/topics/shop.invoices/schedules");
+    const nightly = page.getByRole("row", {
+      name: /nightly-report 0 3 \* \* \* Europe\/Berlin none 2200-06/,
+    });
+    await nightly.waitFor();
+    await examine("schedules");
+    const overdue = page.getByRole("row", { name: `${HOSTILE} overdue` });
+    await overdue.getByRole("button").click();
+    await dialogButton("Delete").click();
+    await overdue.waitFor({ state: "detached" });
+    const partitions = [{ status: {} }, { partition: 1 }];
+    await respond(GetGroupResponseSchema, {
+      group: { topic: QUEUE.topic, name: QUEUE.group, status: {}, incomplete: true, partitions },
+    });
+    await visit(`${QUEUE_PAGE}/schedules`);
+    await page.getByText("This list omits the schedules").waitFor();
+    await nightly.waitFor();
   });
 
   test("an open transaction is explained and aborted, and its ID stays text", async (t) => {
@@ -1020,6 +1165,11 @@ describe("the console", () => {
     await dialog.getByRole("textbox", { name: /^Value/ }).fill("no");
     await dialog.getByRole("button", { name: "Append", exact: true }).click();
     await dialog.getByRole("alert").filter({ hasText: "produce" }).waitFor();
+    await visit("#/topics/shop.invoices/job?group=sender&id=1:0");
+    await page
+      .getByRole("alert")
+      .filter({ hasText: /consume|work/ })
+      .waitFor();
   });
 
   test("the browser had nothing to complain about but refused calls", () => {

@@ -1,0 +1,44 @@
+/* Reads what a visitor enters about one job. */
+import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { parseDuration } from "../base/units.ts";
+import { parseClockTime } from "./search.ts";
+import { atMost, named } from "./settings.ts";
+
+export interface JobId {
+  readonly partition?: number | undefined;
+  readonly offset: bigint;
+  readonly appendTimeUnixUs?: bigint;
+}
+
+const POSITION = /^(?:(?<partition>\d{1,4})[: ])?(?<offset>\d{1,16})$/;
+const IDEMPOTENCY_KEY =
+  /^(?<name>[^~:]+)(?:~(?<partition>\d{1,4}))?:(?<offset>\d{1,16}):(?<time>\d{1,18})$/;
+
+export function printJobId({ partition, offset }: JobId): string {
+  return partition === undefined ? `${offset}` : `${partition}:${offset}`;
+}
+
+/** Reads the result of {@link printJobId}, or an idempotency key of this topic. */
+export function parseJobId(text: string, topic: string): JobId | undefined {
+  const found = POSITION.exec(text) ?? IDEMPOTENCY_KEY.exec(text);
+  const { name = topic, partition, offset, time = "0" } = found?.groups ?? {};
+  if (offset === undefined || name !== topic) return undefined;
+  return {
+    partition: partition === undefined ? undefined : Number(partition),
+    offset: BigInt(offset),
+    appendTimeUnixUs: BigInt(time),
+  };
+}
+
+/** The `due` of a request. A time in the past is refused, because a typing error would run the job at once. @throws {RangeError} */
+export function parseDue(text: string, now = new Date()) {
+  const ms = parseClockTime(text, now);
+  if (ms !== undefined) {
+    if (ms < now.getTime())
+      throw new RangeError("That time has passed. Enter a later one, or now.");
+    return { case: "notBeforeUnixUs", value: BigInt(ms) * 1_000n } as const;
+  }
+  const delay = text.trim().toLowerCase().replace(/^in /, "");
+  const delayMs = delay === "now" ? 0 : named("the time", () => atMost(parseDuration(delay)));
+  return { case: "delay", value: durationFromMs(delayMs) } as const;
+}

@@ -1,0 +1,8 @@
+import { placeOf } from "./hooks.ts";
+import { type JobId, printJobId } from "./job-input.ts";
+
+/** The address of a job's page. Without a group, it shows the topic's first one. @param job a text is as it was entered */
+export function jobPlace(topic: string, group = "", job: JobId | string = ""): string {
+  const id = typeof job === "string" ? job : printJobId(job);
+  return `${placeOf("topics", topic, "job")}?${new URLSearchParams({ group, id })}`;
+}

@@ -1,0 +1,228 @@
+import { useState } from "preact/hooks";
+import { type Job, JobState } from "../gen/proglog/v1/group_service_pb.ts";
+import { healthOf } from "./group-state.ts";
+import { placeOf, usePolled } from "./hooks.ts";
+import { type JobId, parseDue, parseJobId, printJobId } from "./job-input.ts";
+import { jobPlace } from "./job-link.ts";
+import { JobDetails } from "./job-rows.tsx";
+import { stateOf } from "./job-state.ts";
+import { nameOf } from "./jobs.ts";
+import { Badge, Confirmation, Failure, Heading } from "./parts.tsx";
+import { groups } from "./session.ts";
+import { PAGE_MAX, PARTITIONS_MS } from "./topic-state.ts";
+
+const EVERY_MS = 1_000;
+const SLOW_MS = 5_000;
+const RECORD_MS = 60_000;
+
+/** Looks up one job, and follows its state. */
+export function JobPage({ topic, query }: { readonly topic: string; readonly query: string }) {
+  const fields = new URLSearchParams(query);
+  const listing = usePolled(
+    (signal) =>
+      groups.listGroups(
+        { topic, pageSize: PAGE_MAX, includePartitions: true },
+        { signal, timeoutMs: PARTITIONS_MS },
+      ),
+    SLOW_MS,
+    topic,
+  );
+  const all = listing.value?.groups ?? [];
+  const group = fields.get("group") || all[0]?.name;
+  const found = all.find(({ name }) => name === group);
+  const health = found && listing.error === undefined ? healthOf(found) : undefined;
+  const text = fields.get("id")?.trim() ?? "";
+  const id = parseJobId(text, topic);
+  const send = (event: SubmitEvent) => {
+    event.preventDefault();
+    const entered = new FormData(event.currentTarget as HTMLFormElement);
+    location.hash = jobPlace(topic, group, `${entered.get("id")}`);
+  };
+  const heading = (
+    <Heading
+      title={id ? `Job ${printJobId(id)}` : "Find a job"}
+      above={[
+        ["Topics", placeOf()],
+        [topic, placeOf("topics", topic)],
+        ...(group ? [[group, placeOf("topics", topic, "groups", group)] as const] : []),
+      ]}
+    />
+  );
+  if (group === undefined) {
+    return (
+      <>
+        {heading}
+        <Failure text={listing.error} />
+        {listing.value && (
+          <p class="card empty">This topic has no consumer groups, so its records have no state.</p>
+        )}
+      </>
+    );
+  }
+  return (
+    <>
+      {heading}
+      <form class="bar" onSubmit={send}>
+        <select
+          aria-label="Consumer group"
+          value={group}
+          onInput={(event) => location.assign(jobPlace(topic, event.currentTarget.value, text))}
+        >
+          {[...new Set([...all.map(({ name }) => name), group])].map((name) => (
+            <option key={name}>{name}</option>
+          ))}
+        </select>
+        <input
+          key={text}
+          name="id"
+          aria-label="Job"
+          placeholder="17 or 3:17"
+          defaultValue={text}
+          required
+          autocomplete="off"
+        />
+        <button type="submit">Find</button>
+      </form>
+      {(health?.text === "paused" || health?.text === "stopped") && (
+        <p class="warning">The consumer group is {health.text}.</p>
+      )}
+      {id ? (
+        <JobCard key={`${group} ${text}`} topic={topic} group={group} id={id} />
+      ) : (
+        <p class={text === "" ? "soft" : "failure"}>
+          Enter the offset that the append returned, such as 17, or its partition and offset, such
+          as 3:17. The idempotency key of a job in this topic also works.
+        </p>
+      )}
+    </>
+  );
+}
+
+function JobCard(props: { readonly topic: string; readonly group: string; readonly id: JobId }) {
+  const { topic, group } = props;
+  const { partition, ...position } = props.id;
+  const request = { topic: nameOf(topic, partition), group, ...position };
+  const {
+    value: job,
+    error,
+    refresh,
+  } = usePolled<Job | undefined>(
+    async (signal) => (await groups.getJob(request, { signal, timeoutMs: PARTITIONS_MS })).job,
+    (last) => (last?.ended === false ? EVERY_MS : SLOW_MS),
+    "",
+  );
+  // The record can be large, and reading it needs a further permission.
+  const content = usePolled(
+    async (signal) =>
+      job && (await groups.getJob({ ...request, includeRecord: true }, { signal })).job?.record,
+    RECORD_MS,
+    `${job?.offset}`,
+  );
+  if (job === undefined)
+    return error === undefined ? <p class="soft">Loading…</p> : <Failure text={error} />;
+  const record = content.value;
+  const state = stateOf(error === undefined ? job : undefined);
+  const blocker = job.blockingOffset !== undefined && {
+    partition: job.partition,
+    offset: job.blockingOffset,
+  };
+  return (
+    <section class="card" aria-label="State of the job">
+      <div class="bar">
+        <p class="gap" role="status">
+          <Badge status={state} /> {state.meaning}
+        </p>
+        <JobActions
+          request={{
+            ...request,
+            ...(record && { appendTimeUnixUs: record.appendTimeUnixUs }),
+            allGroups: job.state === JobState.DELAYED,
+          }}
+          isWaiting={state.isWaiting === true}
+          onChange={refresh}
+        />
+      </div>
+      <Failure text={error ?? content.error} />
+      <JobDetails topic={topic} name="the job" job={{ ...job, ...(record && { record }) }}>
+        {blocker && (
+          <div>
+            <dt>Waits for</dt>
+            <dd>
+              <a href={jobPlace(topic, group, blocker)}>Job {printJobId(blocker)}</a> (
+              {stateOf({ state: job.blockingState }).text})
+            </dd>
+          </div>
+        )}
+      </JobDetails>
+    </section>
+  );
+}
+
+/** A dialog stays open when the job starts meanwhile, so that it can report that the change came too late. */
+function JobActions(props: {
+  readonly request: { topic: string; group: string; offset: bigint; allGroups: boolean };
+  readonly isWaiting: boolean;
+  readonly onChange: () => void;
+}) {
+  const { request, isWaiting, onChange } = props;
+  const [open, setOpen] = useState<"cancel" | "reschedule">();
+  const close = () => setOpen(undefined);
+  const cancel = async () => {
+    const { job } = await groups.cancelJob(request).finally(onChange);
+    if (job?.state === JobState.CANCELED) return;
+    throw new RangeError(`The job was not canceled, because it is ${stateOf(job).text}.`);
+  };
+  const reschedule = async (fields: FormData) => {
+    await groups
+      .rescheduleJob({ ...request, due: parseDue(`${fields.get("due")}`) })
+      .finally(onChange);
+  };
+  const shared =
+    request.allGroups &&
+    "The job is still delayed, so this applies to all consumer groups of the topic.";
+  return (
+    <div class="bar">
+      <button type="button" disabled={!isWaiting} onClick={() => setOpen("reschedule")}>
+        Reschedule…
+      </button>
+      <button type="button" class="danger" disabled={!isWaiting} onClick={() => setOpen("cancel")}>
+        Cancel…
+      </button>
+      {open === "cancel" && (
+        <Confirmation
+          title="Cancel this job?"
+          action="Cancel the job"
+          onConfirm={cancel}
+          onClose={close}
+        >
+          <p>
+            {shared || "The group does not run a canceled job."} Readers of the topic still see its
+            record.
+          </p>
+        </Confirmation>
+      )}
+      {open === "reschedule" && (
+        <Confirmation
+          title="Reschedule this job"
+          action="Reschedule"
+          onConfirm={reschedule}
+          onClose={close}
+        >
+          <p>
+            {shared ||
+              "The job keeps its place in the order of its key, so later jobs wait for it."}
+          </p>
+          <label>
+            New time
+            <input
+              name="due"
+              required
+              placeholder="now, in 10m, 14:30, 2030-12-24 14:30"
+              autocomplete="off"
+            />
+          </label>
+        </Confirmation>
+      )}
+    </div>
+  );
+}
