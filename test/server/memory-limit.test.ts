@@ -27,11 +27,11 @@ test("every budget grows with the limit, from its smallest size to its default",
     return { ...node, ...peer, ...rpc };
   };
   const [smallest, full] = [sizesAt(256 * MIB), sizesAt(2 * GIB)];
-  // Only the budgets for open calls and for the state of Kafka's clients grow further.
+  // Only the budgets for open calls, dead letters and the state of Kafka's clients grow further.
   for (const [name, bytes] of Object.entries(sizesAt(64 * GIB)))
     assert.equal(
       bytes / full[name as keyof typeof full],
-      /^kafka.*(Group|State)|^callBytesMax$/.test(name) ? 32 : 1,
+      /^kafka.*(Group|State)|^(call|deadLetter)BytesMax$/.test(name) ? 32 : 1,
       name,
     );
   assert.deepEqual(sizesAt(64 * MIB), smallest);

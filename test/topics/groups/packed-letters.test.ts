@@ -121,7 +121,7 @@ test("the oldest reasons are dropped first, the latest are shortened, and both s
 
 test("a restore refuses packed letters with any changed byte, or can use them", () => {
   const newState = () =>
-    new GroupState(effectiveGroupSettings({}), 10, {
+    GroupState.create(effectiveGroupSettings({}), 10, {
       nowMs: 0,
       lastDeliveryId: 0,
       lastFencingToken: 0,
