@@ -287,10 +287,13 @@ func TestSchedulersAppendEachOccurrenceOnceAfterAnOutage(t *testing.T) {
 	var last time.Time
 	count := 0
 	for record, err := range topic.Read(ctx, Follow()) {
-		if must(t, err); !record.NotBefore.After(last) {
-			t.Errorf("the occurrence at %v follows that at %v", record.NotBefore, last)
+		must(t, err)
+		// An occurrence that became due during the outage has no NotBefore.
+		at, err := time.Parse(time.RFC3339, string(record.Header(ScheduledTimeHeader)))
+		if must(t, err); !at.After(last) {
+			t.Errorf("the occurrence at %v follows that at %v", at, last)
 		}
-		if last, count = record.NotBefore, count+1; count == 5 {
+		if last, count = at, count+1; count == 5 {
 			break
 		}
 	}

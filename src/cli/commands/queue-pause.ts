@@ -5,7 +5,10 @@ export const QUEUE_PAUSE_COMMANDS: readonly Command[] = [
   pauseCommand(true, {
     words: ["queue", "pause"],
     summary: "Stop delivering the jobs of a queue.",
-    examples: { "proglog queue pause orders mailer": "Give the workers no further jobs." },
+    examples: {
+      "proglog queue pause orders mailer": "Give the workers no further jobs.",
+      "proglog queue pause orders archiver": "Pause another consumer group of the same topic.",
+    },
     details: [
       "Workers finish the jobs that they hold, and then wait. Appends, schedules, retention and other consumer groups continue. The command changes the group's setting `paused`, so it needs the action `manage`.",
     ],
@@ -13,7 +16,10 @@ export const QUEUE_PAUSE_COMMANDS: readonly Command[] = [
   pauseCommand(false, {
     words: ["queue", "resume"],
     summary: "Deliver the jobs of a paused queue again.",
-    examples: { "proglog queue resume orders mailer": "Let the workers continue." },
+    examples: {
+      "proglog queue resume orders mailer": "Let the workers continue.",
+      "proglog queue resume orders archiver": "Resume another consumer group of the same topic.",
+    },
   }),
 ];
 
