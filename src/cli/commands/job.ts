@@ -82,7 +82,10 @@ export const JOB_COMMANDS: readonly Command[] = [
   serverCommand({
     words: ["job", "cancel"],
     summary: "Cancel a job that is neither running nor finished.",
-    examples: { "proglog job cancel orders mailer 17": "Cancel the job, after confirmation." },
+    examples: {
+      "proglog job cancel orders mailer 17": "Cancel the job, after confirmation.",
+      "proglog job cancel orders mailer 17 --yes": "Cancel it without confirmation.",
+    },
     arguments: JOB_ARGUMENTS,
     flags: [ALL_GROUPS_FLAG, ...JOB_FLAGS, YES_FLAG],
     details: [
