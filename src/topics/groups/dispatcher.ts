@@ -528,7 +528,7 @@ export class Dispatcher implements WaitingReader {
       const own = delivered?.[at];
       deliveredCount += (own?.offsets.length ?? 0) + (own?.withheldCount ?? 0);
       if (own === undefined || own.offsets.length === 0) unserved.push(poll);
-      else void this.#respond(poll, this.responder.read(poll, own, stored), check);
+      else void this.#respond(poll, this.#read(poll, state, own, stored), check);
     }
     this.polls.putBack(unserved);
     // The picks were stale, or a lane was not free after all. The index has assumed otherwise.
@@ -556,6 +556,27 @@ export class Dispatcher implements WaitingReader {
       for (const poll of recipients) poll.reject(error);
       throw error;
     }
+  }
+
+  /** Builds the response to a delivery. See `Isolation.confirmationMs` for the wait. */
+  #read(
+    poll: Poll,
+    state: GroupState,
+    own: Delivered,
+    runs: readonly RecordRun[],
+  ): Promise<Received> {
+    const waitMs = this.#isolation.confirmationMs(state, own.deliveryId);
+    if (waitMs === 0) return this.responder.read(poll, own, runs);
+    const { term } = this.#groups.leaderClock;
+    return pause(this.#groups.clock, waitMs).then(() => {
+      const { isLed, leaderClock, nowMs } = this.#groups;
+      // Another leader may have sent the records to a retry of the call, so they must not be released.
+      return isLed &&
+        leaderClock.term === term &&
+        this.#isolation.hasConflict(state, poll.member, nowMs)
+        ? this.responder.release(poll, own)
+        : this.responder.read(poll, own, []);
+    });
   }
 
   /** Ends a poll with the records that are being read for it. It never rejects. */

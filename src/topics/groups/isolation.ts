@@ -20,6 +20,9 @@ const DECISIVE_LEASES = 20;
 /** A withheld suspect is considered again after this time, because no event reports what other partitions do. */
 const RECHECK_MS = 250;
 
+/** This server usually learns of another partition's delivery within this time. */
+const CONFIRM_MS = 200;
+
 /** A trial in one process. */
 interface Held extends Readonly<Trial> {
   readonly isOwnPartition: boolean;
@@ -80,6 +83,24 @@ export class Isolation {
     };
   }
 
+  /**
+   * Several partitions can pick suspects for one process at the same moment. The response with such a suspect therefore
+   * waits, and is not sent if {@link hasConflict}. The wait varies, so that the last partition keeps its delivery.
+   * @returns how long to wait, which is 0 if the delivery needs no check
+   */
+  confirmationMs(state: GroupState, deliveryId: number): number {
+    const trial = state.suspects.trials.get(deliveryId);
+    if (trial === undefined || !isExclusive(state, trial.suspicion)) return 0;
+    if (this.#otherPartitions().length === 0) return 0;
+    return Math.ceil(CONFIRM_MS * (1 + fractionOf(this.#partition, state.nowMs)));
+  }
+
+  /** Whether another partition has recently given a suspect to the member's process. */
+  hasConflict(state: GroupState, member: string, nowMs: number): boolean {
+    const held = this.#heldByProcess(state, nowMs).get(processOf(member)) ?? [];
+    return held.some((one) => !one.isOwnPartition && one.ageMs < state.settings.leaseMs);
+  }
+
   #heldByProcess(own: GroupState, nowMs: number): ReadonlyMap<string, readonly Held[]> {
     const all = [own, ...this.#otherPartitions()].flatMap((state) =>
       Array.from(state.suspects.trials, ([deliveryId, trial]) => {
@@ -109,12 +130,12 @@ class ProcessLoad {
     this.#state = state;
     this.#held = held;
     for (const one of held) {
-      const leases = this.#isDecisive(one.suspicion) ? DECISIVE_LEASES : 1;
+      const leases = isDecisive(this.#state, one.suspicion) ? DECISIVE_LEASES : 1;
       if (one.ageMs >= leases * state.settings.leaseMs) continue;
       if (one.isOwnPartition) this.#add(one.suspicion, one.count);
       else this.#foreign.push(one);
     }
-    this.hasYielded = this.#foreign.some(({ suspicion }) => this.#isExclusive(suspicion));
+    this.hasYielded = this.#foreign.some(({ suspicion }) => isExclusive(this.#state, suspicion));
     if (this.hasYielded) this.#limit = 0;
   }
 
@@ -148,8 +169,8 @@ class ProcessLoad {
       const suspicion = this.#state.suspects.of(record);
       if (run.length >= countMax || record.readyMs > nowMs) break;
       if (this.#count >= Math.min(this.#limit, suspicion.limit)) break;
-      const others = this.#isDecisive(suspicion) ? this.#held : this.#foreign;
-      if (this.#isExclusive(suspicion) && others.length > 0) {
+      const others = isDecisive(this.#state, suspicion) ? this.#held : this.#foreign;
+      if (isExclusive(this.#state, suspicion) && others.length > 0) {
         this.hasYielded ||= others.some(({ isOwnPartition }) => !isOwnPartition);
         break;
       }
@@ -163,16 +184,16 @@ class ProcessLoad {
     this.#count += count;
     this.#limit = Math.min(this.#limit, limit);
   }
+}
 
-  /** Whether one more expiry makes the suspect a dead letter. */
-  #isDecisive({ limit, strikes }: Suspicion): boolean {
-    return limit === 1 && strikes + 1 >= this.#state.settings.expiriesMax;
-  }
+/** Whether one more expiry makes the suspect a dead letter. */
+function isDecisive({ settings }: GroupState, { limit, strikes }: Suspicion): boolean {
+  return limit === 1 && strikes + 1 >= settings.expiriesMax;
+}
 
-  /** Whether the suspect is also kept apart from those of other partitions. */
-  #isExclusive(suspicion: Suspicion): boolean {
-    return suspicion.strikes > 0 || this.#isDecisive(suspicion);
-  }
+/** Whether the suspect is also kept apart from those of other partitions. */
+function isExclusive(state: GroupState, suspicion: Suspicion): boolean {
+  return suspicion.strikes > 0 || isDecisive(state, suspicion);
 }
 
 /** Yields the restricted suspects that wait neither for a time nor for their lanes. */

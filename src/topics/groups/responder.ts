@@ -77,6 +77,13 @@ export class Responder {
     );
   }
 
+  /** Releases all records of a delivery instead of sending them. */
+  async release(waiting: WaitingMember, delivered: Delivered): Promise<Received> {
+    const taken = new TakenRecords(delivered, waiting);
+    taken.releaseRest();
+    return await this.#settleOmitted(waiting.member, delivered, taken.finish());
+  }
+
   /** Notes that a delivery may have been applied without a response. */
   missedResponse(): void {
     this.#respondedFromId = Number.POSITIVE_INFINITY;

@@ -401,8 +401,11 @@ test("records that are released with a delay use no attempt, and do not stop the
   await clock.advance(59_000);
   assert.deepEqual(await drain(topic, "g"), ["now"]);
   await clock.advance(1_000);
-  const { attempts } = (await receive(topic, "g")).received.records;
-  assert.deepEqual(attempts, new Array(40).fill(1));
+  for (let round = 0; round < 8; round += 1) {
+    const result = await receive(topic, "g");
+    assert.deepEqual(result.received.records.attempts, [1, 1, 1, 1, 1]);
+    await settle(topic, "g", result);
+  }
   await stop(life);
 });
 
