@@ -19,6 +19,7 @@ import {
   jobCountOf,
   lagParts,
   lagText,
+  mayDiffer,
   oldestPendingText,
 } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
@@ -173,7 +174,11 @@ function Warnings({ found }: { readonly found: Group }) {
   return (
     <>
       {isPaused(found) && (
-        <p class="warning">This group is paused, and delivers no jobs until it is resumed.</p>
+        <p class="warning">
+          {mayDiffer(found)
+            ? "This group is paused in some partitions, but may deliver jobs in others."
+            : "This group is paused, and delivers no jobs until it is resumed."}
+        </p>
       )}
       {groupWarnings(found, Date.now()).map((warning) => (
         <p key={warning} class="warning">

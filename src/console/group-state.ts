@@ -27,6 +27,11 @@ export function isPartitioned({ partitions }: Group): boolean {
   return partitions.length > 0;
 }
 
+/** A change of the settings may have reached only some partitions. */
+export function mayDiffer({ incomplete, partitions }: Group): boolean {
+  return incomplete || partitions.some((one) => one.settingsDiffer);
+}
+
 export function isPaused({ effectiveSettings }: Group): boolean {
   return effectiveSettings?.paused === true;
 }
@@ -93,8 +98,8 @@ export function healthOf(group: Group): Status | undefined {
   if (isStopped(group)) return { text: "stopped", tone: "bad" };
   if (partitions.some((one) => one.settingsDiffer))
     return { text: "settings differ", tone: "caution" };
-  if (isPaused(group)) return { text: "paused", tone: "caution" };
   if (status === undefined || incomplete) return { text: "incomplete", tone: "caution" };
+  if (isPaused(group)) return { text: "paused", tone: "caution" };
   if (status.moving) return { text: "moving", tone: "" };
   if (isMost(...BLOCKED)) return { text: "blocked", tone: "bad" };
   if (isMost("retrying", ...BLOCKED)) return { text: "retrying", tone: "caution" };

@@ -40,7 +40,7 @@ interface JobKind {
   readonly note?: string;
   readonly hasReasons: boolean;
   readonly list: (
-    request: { topic: string; pageSize: number; pageToken: string; includeRecords: true },
+    request: { topic: string; pageSize: number; pageToken: string; includeRecords: boolean },
     options: { signal: AbortSignal },
   ) => Promise<JobPage>;
   readonly actions: readonly JobAction[];
@@ -134,17 +134,35 @@ export function JobList(props: Props) {
 
 /** Polls one batch of a list. `batches` has the controls for the others. @param topic undefined to read nothing */
 function useBatches({ list }: JobKind, topic: string | undefined) {
-  const [path, setPath] = useState({ topic, tokens: [] as readonly string[] });
+  const [path, setPath] = useState<{
+    topic: string | undefined;
+    tokens: readonly string[];
+    isSeeking?: true;
+  }>({ topic, tokens: [] });
   const tokens = path.topic === topic ? path.tokens : [];
   const first = tokens.at(-1) ?? "";
+  // A page token is opaque, so the last batch is found by reading all others, without their records.
+  const isSeeking = path.topic === topic && path.isSeeking === true;
   const { value, error, refresh } = usePolled<JobBatch>(
     async (signal) => {
       if (topic === undefined) return { records: [], nextPageToken: "", bytes: 0 };
-      const request = { topic, pageSize: PAGE_MAX, includeRecords: true } as const;
-      return await readBatch((pageToken) => list({ ...request, pageToken }, { signal }), first);
+      const request = { topic, pageSize: PAGE_MAX, includeRecords: !isSeeking };
+      const batch = await readBatch(
+        (pageToken) => list({ ...request, pageToken }, { signal }),
+        first,
+      );
+      if (isSeeking && !signal.aborted) {
+        const { nextPageToken } = batch;
+        setPath(
+          nextPageToken === ""
+            ? { topic, tokens }
+            : { topic, tokens: [...tokens, nextPageToken], isSeeking },
+        );
+      }
+      return batch;
     },
     (last) => Math.max(PAUSE_MS_MIN, (last?.bytes ?? 0) / BYTES_PER_MS),
-    `${topic} ${first}`,
+    `${topic} ${first} ${isSeeking}`,
   );
   const next = value?.nextPageToken ?? "";
   const batches = (first !== "" || next !== "") && (
@@ -166,6 +184,13 @@ function useBatches({ list }: JobKind, topic: string | undefined) {
         onClick={() => setPath({ topic, tokens: [...tokens, next] })}
       >
         Next part
+      </button>
+      <button
+        type="button"
+        disabled={next === ""}
+        onClick={() => setPath({ topic, tokens: [...tokens, next], isSeeking: true })}
+      >
+        Last part
       </button>
     </div>
   );

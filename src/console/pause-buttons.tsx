@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
-import { isPartitioned, isPaused } from "./group-state.ts";
+import { isPartitioned, isPaused, mayDiffer } from "./group-state.ts";
 import { Confirmation } from "./parts.tsx";
 import { groups } from "./session.ts";
 
@@ -15,8 +15,9 @@ export function PauseButtons(props: { readonly found: Group; readonly onChange: 
   const { found, onChange } = props;
   const [asked, setAsked] = useState<Verb>();
   // A change that has reached only some partitions must be repeatable.
-  const mayDiffer = found.incomplete || found.partitions.some((one) => one.settingsDiffer);
-  const verbs: Verb[] = mayDiffer ? ["Pause", "Resume"] : [isPaused(found) ? "Resume" : "Pause"];
+  const verbs: Verb[] = mayDiffer(found)
+    ? ["Pause", "Resume"]
+    : [isPaused(found) ? "Resume" : "Pause"];
   const send = async () => {
     await groups
       .updateGroup({

@@ -68,6 +68,8 @@ test("a group is green only if most of its jobs are known to be able to run", ()
     "blocked,bad",
   );
   assert.equal(health({ jobCounts: { retrying: 45n } }), "retrying,caution");
+  const partly = { incomplete: true, effectiveSettings: { paused: true } };
+  assert.equal(health(healthy, partly), "incomplete,caution");
   assert.equal(health({}), "working,");
 });
 

@@ -1005,6 +1005,36 @@ describe("the console", () => {
     await page.getByRole("alert").getByText(/999/).waitFor();
   });
 
+  test("the newest of many dead letters are reached with one click", async () => {
+    const { log, topics, groups } = server.clients();
+    const group = { topic: "outage", group: "g" };
+    const member = { ...group, member: "worker-1" };
+    await topics.createTopic({ topic: group.topic });
+    await groups.createGroup(group);
+    for (let count = 0; count < 21_000; ) {
+      await log.produce({
+        topic: group.topic,
+        records: Array(1_000).fill({ value: Buffer.from("late") }),
+      });
+      const { deliveryId, records } = await groups.receive({
+        ...member,
+        maxRecords: 1_000,
+        wait: { seconds: 30n },
+      });
+      const offsets = records.flatMap(({ record }) => record?.offset ?? []);
+      await groups.settle({
+        ...member,
+        settlements: [{ deliveryId, offsets, outcome: Outcome.SET_ASIDE }],
+      });
+      count += offsets.length;
+    }
+    await visit("#/topics/outage/groups/g");
+    await button("Last part").click();
+    await article("Dead letter 20000").getByText("late").waitFor();
+    await button("Previous part").click();
+    await article("Dead letter 10000").waitFor();
+  });
+
   test("a queue is paused and resumed", async () => {
     const isPaused = async () =>
       (await server.clients().groups.getGroup(SENDER)).group?.effectiveSettings?.paused;
