@@ -12,6 +12,7 @@
  *   --product     runs the model of the whole product (test/system/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
  *   --growth      runs only the part of that model that adds partitions
+ *   --queues      runs only the part of that model in which jobs fail, crash their workers or cannot be decoded
  *   --settings    runs only the part of that model that draws all settings, and checks retention and compaction
  *   --transactions  runs only the part of that model that tests transactions, with faults at their steps
  *   --archive     runs only the part of that model that attacks the archive
@@ -43,6 +44,7 @@ const { values: options } = parseArgs({
   options: {
     product: { type: "boolean" },
     settings: { type: "boolean" },
+    queues: { type: "boolean" },
     growth: { type: "boolean" },
     transactions: { type: "boolean" },
     kafka: { type: "boolean" },
@@ -63,6 +65,7 @@ const { values: options } = parseArgs({
 
 const isKafkaOnly = options.kafka === true;
 const isGrowthOnly = options.growth === true;
+const isQueuesOnly = options.queues === true;
 const isSettingsOnly = options.settings === true;
 const isTransactionsOnly = options.transactions === true;
 const attacks = options.attack ?? (options.archive === true ? Object.keys(ATTACKS) : undefined);
@@ -84,6 +87,7 @@ const isProduct =
   options.product === true ||
   isKafkaOnly ||
   isGrowthOnly ||
+  isQueuesOnly ||
   isSettingsOnly ||
   isTransactionsOnly ||
   attacks !== undefined;
@@ -140,6 +144,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     ...run,
     isKafkaOnly,
     isGrowthOnly,
+    isQueuesOnly,
     isSettingsOnly,
     isTransactionsOnly,
     attacks,
@@ -155,7 +160,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka, --growth, --settings, --transactions, --minority or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth, --queues, --settings, --transactions, --minority or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }

@@ -2,7 +2,7 @@ import { type ConnectOptions, connect, type Log } from "proglog";
 import { AccessControl } from "../../../../src/access/access-control.ts";
 import { newSecret } from "../../../../src/access/access-state.ts";
 import { TicketSigner } from "../../../../src/access/tickets.ts";
-import type { Logger } from "../../../../src/base/environment.ts";
+import type { Clock, Logger } from "../../../../src/base/environment.ts";
 import { ProglogError } from "../../../../src/base/errors.ts";
 import { SERVER_ID_HEADER } from "../../../../src/base/routing-headers.ts";
 import { type ServerConnection, serverConnection } from "../../../../src/cli/server-connection.ts";
@@ -14,7 +14,7 @@ import type { PeerTrust } from "../../../../src/service/access/guard.ts";
 import { openSimulatedServer } from "../../../../src/testing/open-server.ts";
 import { PassingCore } from "../../../../src/testing/passing-core.ts";
 import { integerFrom, makeRandom, SeededRandom } from "../../../../src/testing/random.ts";
-import { SimClock } from "../../../../src/testing/sim-clock.ts";
+import { SimClock, SimLifeClock } from "../../../../src/testing/sim-clock.ts";
 import { SimHttp, simFetch } from "../../../../src/testing/sim-http.ts";
 import { Machine, type ServerParts } from "../../../../src/testing/sim-machine.ts";
 import { SimNetwork } from "../../../../src/testing/sim-network.ts";
@@ -146,13 +146,30 @@ export class Cluster {
   }
 
   /** Adds a machine for clients. They try the servers in turn, starting at the index `first`. */
-  addHost(name: string, first = integerFrom(this.#random, 0, this.machines.length - 1)): Host {
-    const port = new SimPort(this.network, { name, address: name, clock: this.clock });
+  addHost(
+    name: string,
+    first = integerFrom(this.#random, 0, this.machines.length - 1),
+    clock: Clock = this.clock,
+  ): Host {
+    const port = new SimPort(this.network, { name, address: name, clock });
     const urls = this.machines.map(({ address }) => `http://${address}`);
     urls.push(...urls.splice(0, first));
     const host = new Host(port, urls);
     this.hosts.push(host);
     return host;
+  }
+
+  /** Adds a host with one process. Once that is killed, its connections break and its timers no longer fire. */
+  addProcess(name: string): { host: Host; kill: () => void } {
+    const clock = new SimLifeClock(this.clock, { offsetUs: 0 });
+    const host = this.addHost(name, undefined, clock);
+    const kill = () => {
+      if (host.port.isOver) return;
+      clock.end();
+      this.network.disconnect(host.port);
+      this.hosts.splice(this.hosts.indexOf(host), 1);
+    };
+    return { host, kill };
   }
 
   /** Opens a connection for Kafka's protocol. @returns undefined if no server listens */

@@ -20,6 +20,7 @@ import { OPERATOR } from "./actors/operator.ts";
 import { KAFKA_PIPELINE, NATIVE_PIPELINE } from "./actors/pipelines.ts";
 import { PRODUCE_COMMAND } from "./actors/produce-command.ts";
 import { PRODUCERS } from "./actors/producers.ts";
+import { QUEUES } from "./actors/queues.ts";
 import { READERS } from "./actors/readers.ts";
 import { restores } from "./actors/restores.ts";
 import { ROUTES } from "./actors/routes.ts";
@@ -78,6 +79,9 @@ export const TRANSACTION_FEATURES: readonly Feature[] = [
   ...[groups({ hasShareMember: true }), READERS, TAILS, KAFKA_CONSUMERS],
   ...[BACKUPS, restores({ replacesTopics: false })],
 ];
+
+/** The features of a run with bad jobs. Its checks need a topic that is never replaced. */
+export const QUEUE_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, QUEUES];
 
 /** The features of a run in which topics grow. The checks of the others rely on a fixed number of partitions. */
 export const GROWTH_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, GROWTH];

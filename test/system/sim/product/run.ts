@@ -15,10 +15,11 @@ import {
   FEATURES,
   GROWTH_FEATURES,
   KAFKA_FEATURES,
+  QUEUE_FEATURES,
   TRANSACTION_FEATURES,
 } from "./features.ts";
 import { type MinorityOptions, minorityFeatures } from "./minority/features.ts";
-import { simulateProcess } from "./process.ts";
+import { replace, simulateProcess } from "./process.ts";
 import { observeSteps } from "./transactions/steps.ts";
 
 /** The simulated time for which the actors work under faults. */
@@ -30,6 +31,7 @@ const RUN_MS_MAX = 1_800_000;
 const LAZY_MODULES = [
   ...[
     ...["extras", "bulk", "layouts"].map((name) => `append/${name}`),
+    "create-queue",
     "create-topic",
     "read/follow",
     "read/partitioned-read",
@@ -48,6 +50,8 @@ export interface ProductOptions {
   readonly isKafkaOnly?: boolean;
   /** Runs only {@link GROWTH_FEATURES}. */
   readonly isGrowthOnly?: boolean;
+  /** Runs only {@link QUEUE_FEATURES}. */
+  readonly isQueuesOnly?: boolean;
   /** Runs only {@link TRANSACTION_FEATURES}. */
   readonly isTransactionsOnly?: boolean;
   /** Runs only {@link SETTINGS}, on three servers. */
@@ -111,6 +115,8 @@ export async function runProduct(
   if (options.isTransactionsOnly) world.kafkaSlowness = 2;
   const undo = simulateProcess(clock, new SeededRandom(seed), cluster.archives);
   const endObserving = observeSteps(cluster);
+  // These workers store the stacks of their failures, whose paths would make the run depend on its checkout.
+  const restoreStacks = replace(Error, options.isQueuesOnly ? { stackTraceLimit: 0 } : {});
   try {
     let isDone = false;
     world.spawn(
@@ -135,6 +141,7 @@ export async function runProduct(
     for (const machine of cluster.machines) machine.kill();
     await settle();
     endObserving();
+    restoreStacks();
     undo();
   }
   for (const { entries } of world.witness.topics) lines.add(JSON.stringify(entries));
@@ -146,6 +153,7 @@ function featuresOf(world: ActorContext, options: ProductOptions): readonly Feat
   if (options.script !== undefined) return [options.script];
   if (options.attacks !== undefined) return archiveFeatures(options.attacks);
   if (options.isSettingsOnly) return [SETTINGS];
+  if (options.isQueuesOnly) return QUEUE_FEATURES;
   if (options.isKafkaOnly) return KAFKA_FEATURES;
   if (options.isTransactionsOnly) return TRANSACTION_FEATURES;
   return options.isGrowthOnly ? GROWTH_FEATURES : FEATURES;

@@ -68,6 +68,7 @@ const GROUP_CHOICES: Choices<GroupSettingName> = {
   keysBehindMax: [1, 10_000],
   continuesPastAside: [0, 1],
   holdsRetention: [0, 1],
+  // These runs wait for the group to finish. Those of `actors/queues.ts` pause it.
   paused: [0, 0],
   expiriesMax: [1, 100],
   decodeGraceMs: [0, 1_000],
