@@ -11,6 +11,9 @@ import { fieldError } from "./request-errors.ts";
 /** A page ends before its records and reasons exceed this size, unless it has only one item. */
 export const RECORD_PAGE_BYTES = 256 * KIB;
 
+/** A page also ends this long after its request has arrived. On a busy server, 1,000 reads outlast the timeouts of clients. */
+const RECORD_PAGE_MS = 3_000;
+
 interface ListRequest extends TopicRequest, PageRequest {
   readonly includesRecords: boolean;
 }
@@ -65,7 +68,9 @@ function listing<Request extends ListRequest, Listed extends Item>(
       for (const [at, item] of found.slice(0, limit - 1).entries()) {
         const record = includesRecords ? await topic[source].readRecord(item.offset) : undefined;
         bytesLeft -= (record?.bytes.length ?? 0) + (item.reason?.length ?? 0);
-        if (bytesLeft < 0 && at > 0)
+        const isLate =
+          includesRecords && context.server.clock.monotonicMs() > context.startMs + RECORD_PAGE_MS;
+        if ((bytesLeft < 0 || isLate) && at > 0)
           return { found: found.slice(0, at + 1), limit: at + 1, partition };
         found[at] = { ...item, record };
       }
