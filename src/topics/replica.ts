@@ -40,6 +40,7 @@ import { restoredMarksBefore } from "./restore.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.ts";
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import { SizeMeter } from "./size-meter.ts";
+import { decodeTopicData } from "./topic-data.ts";
 import { type TopicOutcome, TopicState } from "./topic-state.ts";
 import type { CompactionProgress, DeletionMarks, TopicStatus } from "./topics.ts";
 import { AbortedEraser } from "./transactions/eraser.ts";
@@ -128,6 +129,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     | undefined;
   /** What the last durable checkpoint says of compaction. */
   #savedCompacted: Log["compacted"];
+  /** The states that {@link prepare} has decoded. A second copy of a large one could exceed the memory limit. */
+  readonly #prepared = new WeakMap<Captured, TopicState>();
   #isPreparing = false;
   /** Set while {@link prepare} copies records that begin after those of the log. */
   #gap: LogGap | undefined;
@@ -484,7 +487,9 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
 
   async lostIn(bytes: Uint8Array, { copy }: Pick<CopySource, "copy">): Promise<string | undefined> {
     if (this.#log.nextOffset === 0) return undefined;
-    const { startOffset: firstOffset, nextOffset } = TopicState.decode(bytes);
+    const { startOffset: firstOffset, nextOffset } = decodeTopicData(bytes, {
+      skipsLargeSections: true,
+    });
     if (nextOffset < this.state.nextOffset) return `the records from offset ${nextOffset} on`;
     try {
       const other = { firstOffset, nextOffset, frames: copy };
@@ -501,7 +506,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   async prepare(bytes: Uint8Array, source: CopySource): Promise<Captured> {
     this.#isPreparing = true;
     try {
-      const { startOffset, nextOffset, settings, usesTransactions } = TopicState.decode(bytes);
+      const state = TopicState.decode(bytes);
+      const { startOffset, nextOffset, settings, usesTransactions } = state;
       const log = this.#log;
       // Should the copy be given up, the last checkpoint must find its files.
       if (log.replaced.length > 0) throw compactionUnsaved(this.#options.name);
@@ -515,15 +521,17 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
       this.#configure(settings);
       await copyRecords(log, { startOffset, nextOffset }, source);
       const extent = extentFrom(log.extent(), toOffset(startOffset));
-      return { startOffset, nextOffset, extent, state: bytes, usesTransactions };
+      const captured = { startOffset, nextOffset, extent, state: bytes, usesTransactions };
+      this.#prepared.set(captured, state);
+      return captured;
     } finally {
       this.#isPreparing = false;
     }
   }
 
-  adopt({ state }: Captured): void {
+  adopt(captured: Captured): void {
     this.#gap = undefined;
-    this.state.become(TopicState.decode(state));
+    this.state.become(this.#prepared.get(captured) ?? TopicState.decode(captured.state));
     this.effectiveSettings = this.#configure();
     this.#times.clear();
     this.sizes.reset();
