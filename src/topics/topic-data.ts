@@ -250,7 +250,7 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   schedules: {
     tag: 20,
     codec: codecOf(ScheduleTable),
-    isUsed: ({ count }) => count > 0,
+    isUsed: ({ isUsed }) => isUsed,
     isLarge: true,
   },
 };

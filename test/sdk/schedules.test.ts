@@ -101,6 +101,20 @@ test("a stopped schedule is overdue, and catches up once although its records ar
     }
   }));
 
+test("a schedule that was deleted starts from now, although its records remain", () =>
+  simulate({ servers: 1 }, async (sim) => {
+    const { admin, start, until, appended } = await begin(sim);
+    let stop = start([2]);
+    await until(1.5);
+    await stop();
+    await admin.deleteSchedule("jobs", "bill");
+    await until(3.5);
+    stop = start([2, 3, 5]);
+    await until(4.5);
+    await stop();
+    assert.deepEqual(await appended(), [2, 5]);
+  }));
+
 test("coalesced occurrences do not pile up in a paused queue, and an idle group holds none back", () =>
   simulate({ servers: 1 }, async (sim) => {
     const { admin, topic, start, until, appended, listed } = await begin(sim);

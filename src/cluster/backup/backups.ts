@@ -328,7 +328,7 @@ export class ClusterBackups implements TopicBackups {
     if (archived.erasure.id > 0) {
       needLevel(this.#node.hasLevel, ERASURE_LEVEL, "restore a topic with erased delayed records");
     }
-    if (archived.schedules.count > 0) {
+    if (archived.schedules.isUsed) {
       needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore a topic with schedules");
     }
     if (archived.usesKafka) {

@@ -11,6 +11,7 @@ export const SCHEDULE_LIMITS = {
   /** Two occurrences can be waiting if a scheduler's clock is ahead, and the one before them is the last run. */
   occurrences: 3,
   replaced: 8,
+  deleted: 100,
 } as const;
 
 export function byName(left: { readonly name: string }, right: { readonly name: string }): number {

@@ -44,7 +44,10 @@ const SCHEDULE = struct({
   replaced: listOf(INTEGER),
 });
 export type StoredSchedule = Decoded<typeof SCHEDULE>;
-const SCHEDULES = listOf(SCHEDULE);
+const TABLE = struct({ schedules: listOf(SCHEDULE), deleted: listOf(INTEGER) });
+
+/** Stands in `replaced` for a deleted definition, which may be registered again at once. */
+const DELETED_DEFINITION = 0;
 
 /** `schedule` is the result of a registration, or what a deletion has removed. */
 export interface ScheduleOutcome {
@@ -55,7 +58,13 @@ export interface ScheduleOutcome {
 /** The schedules of one partition (ADR 89): a part of `TopicState`, and deterministic like it. */
 export class ScheduleTable {
   readonly #byName = new Map<string, StoredSchedule>();
+  /** The hashes of the latest deleted names. Their records would otherwise pass for those of a schedule that has missed runs. */
+  #deleted: readonly number[] = [];
   #memoryBytes = 0;
+
+  get isUsed(): boolean {
+    return this.count > 0 || this.#deleted.length > 0;
+  }
 
   get count(): number {
     return this.#byName.size;
@@ -77,7 +86,9 @@ export class ScheduleTable {
   register(registration: Registration): ScheduleOutcome | Refusal {
     const known = this.get(registration.name);
     if (known === undefined && this.count >= SCHEDULE_LIMITS.count) return TOO_MANY_SCHEDULES;
-    const schedule = afterRegistration(known, registration);
+    let schedule = afterRegistration(known, registration);
+    if (known === undefined && this.#deleted.includes(hashOfText(registration.name)))
+      schedule = { ...schedule, replaced: [DELETED_DEFINITION] };
     this.#set(schedule);
     return { kind: "schedule", schedule };
   }
@@ -85,7 +96,8 @@ export class ScheduleTable {
   delete(name: string): ScheduleOutcome {
     const schedule = this.get(name);
     this.#memoryBytes -= memoryBytesOf(schedule);
-    this.#byName.delete(name);
+    if (this.#byName.delete(name))
+      this.#deleted = [...this.#deleted, hashOfText(name)].slice(-SCHEDULE_LIMITS.deleted);
     return { kind: "schedule", schedule };
   }
 
@@ -116,12 +128,14 @@ export class ScheduleTable {
   }
 
   encode(writer: ByteWriter): void {
-    SCHEDULES.write(writer, this.all());
+    TABLE.write(writer, { schedules: this.all(), deleted: this.#deleted });
   }
 
   static decode(reader: ByteReader): ScheduleTable {
     const table = new ScheduleTable();
-    for (const schedule of SCHEDULES.read(reader)) table.#set(schedule);
+    const { schedules, deleted } = TABLE.read(reader);
+    for (const schedule of schedules) table.#set(schedule);
+    table.#deleted = deleted.slice(-SCHEDULE_LIMITS.deleted);
     return table;
   }
 }
@@ -170,5 +184,9 @@ function withOccurrence(schedule: StoredSchedule, added: Occurrence | undefined)
 }
 
 function hashOf({ cron, timeZone }: Definition): number {
-  return toNumber(hashOfKey(encodeText(`${timeZone} ${cron}`)));
+  return hashOfText(`${timeZone} ${cron}`);
+}
+
+function hashOfText(text: string): number {
+  return toNumber(hashOfKey(encodeText(text)));
 }
