@@ -29,9 +29,9 @@ import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, InterruptedError } from "../errors.ts";
 import { columns, plural, printSizeRoughly } from "../results.ts";
 import { readTls, SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
-import { examineDeadLetters } from "../status/dead-letter-checks.ts";
 import { type Diagnosis, fine, problem, warning } from "../status/diagnosis.ts";
 import { measureSyncs, percentile, printMs, readDisk } from "../status/disk.ts";
+import { examineGroups } from "../status/group-checks.ts";
 import { examinePartitions } from "../status/partition-checks.ts";
 import { printRoughly, printTime } from "../time.ts";
 
@@ -369,7 +369,7 @@ async function* examineServers(
   if (status.missingTopics.length > 0) yield describeMissingTopics(status.missingTopics);
   if (status.partitions > status.topics) yield* examinePartitions(connection);
   // Calls would wait for topics without a leader, which have been reported.
-  if (status.topicsLeaderless === 0) yield* await examineDeadLetters(connection);
+  if (status.topicsLeaderless === 0) yield* await examineGroups(connection);
   yield examineVersions(servers, status.featureLevel);
   const signs = new Map<string, Sign>();
   const waiting = servers.values();

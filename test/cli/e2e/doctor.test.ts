@@ -106,3 +106,17 @@ test("doctor names a key that a dead letter blocks, and a command that frees it"
   await run(/^Run proglog (.*?),/.exec(blocked?.fix ?? "")?.[1] ?? "");
   assert.deepEqual(await examine(), []);
 });
+
+test("doctor names a paused queue, and the command that resumes it", async () => {
+  const run = (command: string) => server.run(command.split(" "));
+  const examine = async () => {
+    const { stdout } = await run(`doctor ${server.address} -o json`);
+    return diagnosesOf(stdout).find(({ check }) => check === "pauses");
+  };
+  await run("queue create held g --partitions 2");
+  await run("queue pause held g");
+  const paused = await examine();
+  assert.equal(paused?.what, "consumer group g of topic held is paused");
+  await run(/run proglog (.*)\.$/.exec(paused.fix ?? "")?.[1] ?? "");
+  assert.equal(await examine(), undefined);
+});

@@ -14,8 +14,8 @@ const ASKED_AT_ONCE = 16;
 /** An example is chosen among this many dead letters. */
 const PAGE_SIZE = 100;
 
-/** For `doctor`: finds the dead letters that need an operator. It reads keys with the caller's own permissions. */
-export async function examineDeadLetters(server: ServerConnection): Promise<Diagnosis[]> {
+/** For `doctor`: finds the pauses and dead letters that need an operator. It reads keys with the caller's own permissions. */
+export async function examineGroups(server: ServerConnection): Promise<Diagnosis[]> {
   const found: Diagnosis[] = [];
   const topics = await listVisibleTopics(server);
   const examine = async (topic: (typeof topics)[number]) => {
@@ -49,6 +49,10 @@ async function examineGroup(
   const list = `proglog group dead-letters ${topic} ${name}`;
   const resolve = `List the dead letters with ${list}, and retry or skip them.`;
   const found: Diagnosis[] = [];
+  if (effectiveSettings?.paused) {
+    const resume = `To deliver its records again, run proglog queue resume ${topic} ${name}.`;
+    found.push(warning("pauses", `${subject} is paused`, resume));
+  }
   const { asideRecords, blockingAsideRecords, discardedAsideRecords, blockedRecords } = status;
   if (blockingAsideRecords) {
     const partition = group.partitions.find((one) => one.status?.blockingAsideRecords)?.partition;
