@@ -32,7 +32,10 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
   const found = all.find(({ name }) => name === group);
   const health = found && listing.error === undefined ? healthOf(found) : undefined;
   const text = fields.get("id")?.trim() ?? "";
-  const id = parseJobId(text, topic);
+  const parsed = parseJobId(text, topic);
+  // The libraries' IDs have partition 0 also if the topic is not partitioned.
+  const isWhole = parsed?.partition === 0 && found?.partitions.length === 0;
+  const id = isWhole ? { ...parsed, partition: undefined } : parsed;
   const send = (event: SubmitEvent) => {
     event.preventDefault();
     const entered = new FormData(event.currentTarget as HTMLFormElement);
@@ -87,11 +90,11 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
         <p class="warning">The consumer group is {health.text}.</p>
       )}
       {id ? (
-        <JobCard key={`${group} ${text}`} topic={topic} group={group} id={id} />
+        <JobCard key={`${group} ${text} ${isWhole}`} topic={topic} group={group} id={id} />
       ) : (
         <p class={text === "" ? "soft" : "failure"}>
           Enter the offset that the append returned, such as 17, or its partition and offset, such
-          as 3:17. The idempotency key of a job in this topic also works.
+          as 3:17. A job ID from a client library and an idempotency key also work.
         </p>
       )}
     </>

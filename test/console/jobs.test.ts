@@ -64,6 +64,11 @@ test("a job is named by its position or by an idempotency key of the same topic"
   assert.deepEqual(read, [",17,0", "3,17,0", "3,17,99", ",17,99", "", "", ""]);
 });
 
+test("a job is also named by the ID that the libraries give it", () => {
+  const read = ["0-17", "3-17-99"].map((text) => Object.values(parseJobId(text, "a") ?? {}).join());
+  assert.deepEqual(read, ["0,17,0", "3,17,99"]);
+});
+
 test("a job's new time is a delay or lies in the future", () => {
   const now = new Date(2030, 0, 1, 12);
   assert.equal(parseDue("13:00", now).value, BigInt(now.getTime() + 3_600_000) * 1_000n);
