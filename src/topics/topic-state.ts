@@ -414,7 +414,7 @@ export class TopicState {
       case "change-delayed": {
         const outcome = this.#release({ ...command, kind: "release", lost: [] });
         if (outcome.copies.length === command.copies.length) this.#jobChanged(command.effects);
-        // Backups then have the ledgers, so that older versions refuse them instead of misreading a new time.
+        // The change applies to every group, so backups keep all ledgers.
         for (const { state } of data.groups.all()) state.jobs.wasChanged ||= state.jobs.isStarted;
         return outcome;
       }

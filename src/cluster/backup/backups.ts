@@ -325,6 +325,9 @@ export class ClusterBackups implements TopicBackups {
     if (!archived.delays.isUnused) {
       needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
     }
+    if (archived.delays.hasNewTimes) {
+      needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore rescheduled jobs");
+    }
     if (archived.erasure.id > 0) {
       needLevel(this.#node.hasLevel, ERASURE_LEVEL, "restore a topic with erased delayed records");
     }

@@ -30,6 +30,8 @@ export class DelayTable {
   readonly copies: OffsetRanges;
   /** The number of records that were removed while they waited. */
   removedCount = 0;
+  /** The topic has had a new time. Older versions would deliver it as a record, and this makes them refuse a backup. */
+  hasNewTimes = false;
 
   constructor(
     waiting = new Schedule(),
@@ -43,7 +45,7 @@ export class DelayTable {
 
   /** An unused table is not stored. */
   get isUnused(): boolean {
-    return this.originals.end === 0 && this.copies.end === 0;
+    return this.originals.end === 0 && this.copies.end === 0 && !this.hasNewTimes;
   }
 
   /** Notes an original. Its offset is above those of all earlier ones. */
@@ -57,6 +59,7 @@ export class DelayTable {
     if (findCopy(bytes, start, end, found)) {
       if (found.dueMs === undefined) this.waiting.remove(found.originalOffset);
       else this.waiting.reschedule(found.originalOffset, found.dueMs);
+      this.hasNewTimes ||= found.dueMs !== undefined;
       this.copies.add(offset);
       if (found.start === end) this.originals.add(offset);
       return;
@@ -98,12 +101,13 @@ export class DelayTable {
     this.waiting = kept;
   }
 
-  /** Bytes: `[removed count varint][waiting: see Schedule][originals: see OffsetRanges][copies: likewise]`. */
+  /** Bytes: `[removed count varint][waiting: see Schedule][originals: see OffsetRanges][copies: likewise][1 if it has new times]?`. */
   encode(writer: ByteWriter): void {
     writer.varint(this.removedCount);
     this.waiting.encode(writer);
     this.originals.encode(writer);
     this.copies.encode(writer);
+    if (this.hasNewTimes) writer.u8(1);
   }
 
   static decode(reader: ByteReader): DelayTable {
@@ -111,6 +115,8 @@ export class DelayTable {
     const waiting = Schedule.decode(reader);
     const table = new DelayTable(waiting, OffsetRanges.decode(reader), OffsetRanges.decode(reader));
     table.removedCount = removedCount;
+    table.hasNewTimes = reader.remaining > 0;
+    if (table.hasNewTimes) reader.u8();
     return table;
   }
 }

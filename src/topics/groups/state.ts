@@ -22,6 +22,7 @@ import { endLeases } from "./state/returns.ts";
 import { restore, save } from "./state/saving.ts";
 import { type Settled, settle } from "./state/settlements.ts";
 import { leaveBehind, strandedRuns } from "./state/stranded.ts";
+import { truncated } from "./state/truncation.ts";
 import type { SavedState } from "./state-format.ts";
 import type { Suspects } from "./suspects.ts";
 
@@ -384,6 +385,11 @@ export class GroupState {
   /** Notes that retention has removed the records below `before`. */
   trim(before: number): void {
     trim(this.#data, before);
+  }
+
+  /** Returns a copy without the records from `end` on, which must be below the position. */
+  truncated(end: number): GroupState {
+    return new GroupState(truncated(this.#data, end));
   }
 
   /** Returns everything that later commands depend on, in an order that is the same on every replica. */

@@ -309,7 +309,8 @@ export class GroupTable {
    * above all that the lost topic may have issued. Running leases continue, and expire by the new leader's clock.
    *
    * @param topicsBefore see `CreateGroupCommand`
-   * @param nextOffset the topic's end. A consumer group beyond it restarts there, or at an earlier unfinished record.
+   * @param nextOffset the topic's end. A consumer group beyond it continues there. In a state of version 1, which has no
+   * canceled jobs, it restarts at its oldest unfinished record instead.
    * @param idBase see `id-base.ts`; undefined below feature level 8
    */
   restored(topicsBefore: number, nextOffset: number, idBase?: number): void {
@@ -324,15 +325,12 @@ export class GroupTable {
     for (const [name, group] of this.#groups) {
       const { settings, position } = group.state;
       if (position <= nextOffset) continue;
-      const state = GroupState.create(
-        settings,
-        Math.min(oldestOpenOf(group.state), nextOffset),
-        counters,
-      );
-      state.jobs.load(group.state.jobs.save());
+      const state = counters.hasQueueRules
+        ? group.state.truncated(nextOffset)
+        : GroupState.create(settings, Math.min(oldestOpenOf(group.state), nextOffset), counters);
       this.#groups.set(name, { ...group, state });
     }
-    for (const { state } of this.#groups.values()) state.jobs.restored(state.position, nextOffset);
+    for (const { state } of this.#groups.values()) state.jobs.restored(nextOffset);
     this.#reset();
   }
 

@@ -99,9 +99,9 @@ export class JobLedger {
     this.dropDeferred((offset) => offset < before);
   }
 
-  /** Forgets what lies beyond a restored group's position and its topic's end, where other jobs will be. */
-  restored(position: number, nextOffset: number): void {
-    this.#endings?.set(position, this.#endings.end, undefined);
+  /** Forgets what lies beyond a restored topic's end, where other jobs will be. */
+  restored(nextOffset: number): void {
+    this.#endings?.set(nextOffset, this.#endings.end, undefined);
     this.dropDeferred((offset) => offset >= nextOffset);
   }
 

@@ -243,6 +243,36 @@ test("after a restore to an earlier offset, a cancellation does not hit another 
   await queue.stop();
 });
 
+test("after a restore to an earlier offset, the earlier jobs keep their states", async () => {
+  // The low limit makes the group pack its dead letters.
+  for (const keysBehindMax of [100, 2]) {
+    const queue = await Queue.start({ keysBehindMax });
+    for (const key of "abcdaee") await queue.append(key, key);
+    await settle(queue.topic, "g", await queue.receive(1), DEAD);
+    await queue.cancel(1);
+    await queue.reschedule(2, { delayMs: DAY_MS });
+    await queue.cancel(6);
+    for (let round = 0; round < 3; round += 1) await queue.drain();
+    await queue.restore(await queue.capture(), 5);
+    await queue.restart(false);
+    const expected = ["dead-letter", "canceled", "retrying", "done", "blocked"];
+    assert.deepEqual(await queue.states(0, 1, 2, 3, 4), expected);
+    for (const key of "ee") await queue.append(key, "new");
+    assert.deepEqual(await queue.drain(), ["new", "new"]);
+    await queue.stop();
+  }
+});
+
+test("a backup with a new time needs feature level 18, also without consumer groups", async (t) => {
+  const queue = await Queue.start();
+  await queue.reschedule(await queue.append("k", "", { delayMs: 1_000 }), { delayMs: 9_000 });
+  await queue.topic.groups.delete("g");
+  const state = await queue.capture();
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => QUEUES_LEVEL - 1);
+  await assert.rejects(queue.restore(state, 0), { reason: "FEATURE_LEVEL_LOW" });
+  await queue.stop();
+});
+
 test("after an upgrade, only the jobs that had finished are not recorded", async (t) => {
   const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => QUEUES_LEVEL - 1);
   const queue = await Queue.start();

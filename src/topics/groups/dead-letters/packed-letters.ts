@@ -171,6 +171,18 @@ export class PackedLetters {
     });
   }
 
+  /** Notes that the records from `end` on are gone. */
+  truncate(end: number): void {
+    const kept = (offset: number) => (offset < end ? offset : -1);
+    this.#discardedEnd = Math.min(this.#discardedEnd, end);
+    this.letters.keep(0, end);
+    this.lanes.updateAll(({ lane, offset, next }) => ({
+      lane,
+      offset: kept(offset),
+      next: kept(next),
+    }));
+  }
+
   /**
    * Notes that the records below `before` are gone.
    * @returns the numbers of letters that were removed, and of lanes that may have lost passed records
