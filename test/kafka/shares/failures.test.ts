@@ -51,6 +51,27 @@ test("failures in share groups", async (t) => {
     },
   );
 
+  await t.test("a pause and the changes of single jobs apply to share consumers", async () => {
+    await fill("changed", ["a", "a", "a", "a", "a"]);
+    const { member } = await start("changed");
+    const group = { topic: "changed", group: "changed" };
+    const setPaused = (paused: boolean) =>
+      call("GroupService/UpdateGroup", { ...group, settings: { paused }, updateMask: "paused" });
+    assert.deepEqual(await member.fetch(), ["0#1"]);
+    await setPaused(true);
+    await member.acknowledge({ 0: "accept" });
+    assert.deepEqual(await member.fetch(), []);
+    for (const offset of [1, 2]) await call("GroupService/CancelJob", { ...group, offset });
+    await call("GroupService/RescheduleJob", { ...group, offset: 4, delay: "3600s" });
+    const fetched = member.fetch({}, LONG_WAIT);
+    await setPaused(false);
+    assert.deepEqual(await fetched, ["3#1"]);
+    await member.acknowledge({ 3: "accept" });
+    assert.deepEqual(await member.fetch(), []);
+    await call("GroupService/RescheduleJob", { ...group, offset: 4, delay: "0s" });
+    assert.deepEqual(await member.fetch({}, LONG_WAIT), ["4#1"]);
+  });
+
   await t.test("a group of an earlier version blocks, until it is told to continue", async () => {
     await fill("old", ["a", "a"]);
     await server.run(["group", "create", "old", "old", "--max-dead-letters", "10000"]);
