@@ -217,3 +217,10 @@ simulated("createTopic returns a handle with the given schema", async (sim) => {
   for await (const { data } of topic.read()) numbers.push(data);
   assert.deepEqual(numbers, [2]);
 });
+
+simulated("what does not apply to a job is undefined in its status", async (sim) => {
+  const topic = await sim.connect().createQueue("jobs", "workers");
+  const job = topic.group("workers").job(await topic.append("new"));
+  const fields = Object.entries(await job.status()).filter(([, value]) => value !== undefined);
+  assert.deepEqual(Object.fromEntries(fields), { state: "queued", isEnded: false, attempts: 0 });
+});

@@ -106,15 +106,16 @@ function decodeStatus(job: Json): JobStatus {
   const wordOf = (field: string, prefix: string) =>
     (job[field] as string | undefined)?.slice(prefix.length).toLowerCase().replaceAll("_", "-");
   const blocking = { partition: countOf(job["partition"]), offset: countOf(job["blockingOffset"]) };
+  const state = wordOf("state", "JOB_STATE_") as JobState;
   return {
-    state: wordOf("state", "JOB_STATE_") as JobState,
+    state,
     isEnded: job["ended"] === true,
     attempts: countOf(job["attempts"]),
-    reason: job["reason"] as string | undefined,
+    reason: (job["reason"] as string) || undefined,
     failTime: timeOfUs(job["failTimeUnixUs"]),
-    member: job["member"] as string | undefined,
+    member: (job["member"] as string) || undefined,
     dueTime: timeOfUs(job["dueTimeUnixUs"]),
     blockedBy: "blockingOffset" in job ? jobId(blocking) : undefined,
-    unknownCause: wordOf("unknownCause", "UNKNOWN_CAUSE_"),
+    unknownCause: state === "unknown" ? wordOf("unknownCause", "UNKNOWN_CAUSE_") : undefined,
   };
 }

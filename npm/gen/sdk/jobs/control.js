@@ -77,15 +77,16 @@ async function send({ log, sender, signal }, method, job, fields) {
 function decodeStatus(job) {
     const wordOf = (field, prefix) => job[field]?.slice(prefix.length).toLowerCase().replaceAll("_", "-");
     const blocking = { partition: countOf(job["partition"]), offset: countOf(job["blockingOffset"]) };
+    const state = wordOf("state", "JOB_STATE_");
     return {
-        state: wordOf("state", "JOB_STATE_"),
+        state,
         isEnded: job["ended"] === true,
         attempts: countOf(job["attempts"]),
-        reason: job["reason"],
+        reason: job["reason"] || undefined,
         failTime: timeOfUs(job["failTimeUnixUs"]),
-        member: job["member"],
+        member: job["member"] || undefined,
         dueTime: timeOfUs(job["dueTimeUnixUs"]),
         blockedBy: "blockingOffset" in job ? jobId(blocking) : undefined,
-        unknownCause: wordOf("unknownCause", "UNKNOWN_CAUSE_"),
+        unknownCause: state === "unknown" ? wordOf("unknownCause", "UNKNOWN_CAUSE_") : undefined,
     };
 }
