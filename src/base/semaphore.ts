@@ -7,10 +7,26 @@ export class Semaphore {
     this.#free = capacity;
   }
 
-  /** @returns the function that gives the share back */
-  async take(share: number): Promise<() => void> {
-    await new Promise<void>((admit) => {
-      this.#waiting.add({ share, admit });
+  get hasWaiting(): boolean {
+    return this.#waiting.size > 0;
+  }
+
+  /** @returns the function that gives the share back @throws the reason of `signal` */
+  async take(share: number, signal?: AbortSignal): Promise<() => void> {
+    signal?.throwIfAborted();
+    await new Promise<void>((resolve, reject) => {
+      const leave = () => {
+        this.#waiting.delete(request);
+        this.#admit();
+        reject(signal?.reason);
+      };
+      const admit = () => {
+        signal?.removeEventListener("abort", leave);
+        resolve();
+      };
+      const request = { share, admit };
+      signal?.addEventListener("abort", leave, { once: true });
+      this.#waiting.add(request);
       this.#admit();
     });
     return () => {

@@ -101,7 +101,7 @@ export interface RequestIntake {
 export interface RequestBudgets {
   /** Counts what {@link RequestContext.retain} keeps. */
   readonly account: CallAccount | undefined;
-  /** The request is a stream of responses, which may not use all of that account's budget. */
+  /** The request is a stream of responses or a wait for a job, which may not use all of that account's budget. */
   readonly isLasting: boolean;
   /** Counts the bytes of the body. */
   readonly body: BodyBudget | undefined;

@@ -12,6 +12,7 @@ import { schedule } from "proglog/cron";
 import { type Simulation, simulate } from "proglog/testing";
 import { z } from "zod";
 import { CronTimes } from "../../src/sdk/schedules/cron-times.ts";
+import type { Session } from "../../src/sdk/session.ts";
 
 const simulated = (name: string, work: (simulation: Simulation) => Promise<void>) =>
   test(name, () => simulate({ servers: 1 }, work));
@@ -223,4 +224,29 @@ simulated("what does not apply to a job is undefined in its status", async (sim)
   const job = topic.group("workers").job(await topic.append("new"));
   const fields = Object.entries(await job.status()).filter(([, value]) => value !== undefined);
   assert.deepEqual(Object.fromEntries(fields), { state: "queued", isEnded: false, attempts: 0 });
+});
+
+simulated("many waits share a limited number of requests, and each ends by itself", async (sim) => {
+  const log = sim.connect();
+  const topic = await log.createQueue("jobs", "workers");
+  const jobs = Array.from({ length: 300 }, (_, offset) => topic.group("workers").job({ offset }));
+  await topic.appendAll(jobs.map(() => "new"));
+  const { calls } = log as unknown as Session;
+  const callOnce = calls.callOnce.bind(calls);
+  let [openCount, openCountMax] = [0, 0];
+  calls.callOnce = (...call) => {
+    openCount += 1;
+    openCountMax = Math.max(openCountMax, openCount);
+    return callOnce(...call).finally(() => {
+      openCount -= 1;
+    });
+  };
+  const stop = new AbortController();
+  const waits = jobs.map((job) => job.wait({ signal: stop.signal }));
+  await sim.sleep(2_000);
+  assert.equal(openCountMax, 256);
+  await jobs.at(-1)?.cancel();
+  assert.equal((await waits.pop())?.state, "canceled");
+  stop.abort();
+  await Promise.all(waits.map((one) => assert.rejects(one, { name: "AbortError" })));
 });

@@ -73,6 +73,24 @@ test("tails that fill the budget for open calls leave room for appends", async (
   await log.produce({ topic, records: recordsOf(1, 1) });
 });
 
+test("waits for jobs that fill the budget for open calls leave room for workers", async (t) => {
+  const { calls, groups, log } = await start(t, { callBytesMax: 512 * KIB });
+  await groups.createGroup({ topic, group: "g" });
+  await log.produce({ topic, records: recordsOf(1, 1) });
+  const stop = new AbortController();
+  try {
+    while (calls.at(-1)?.outcome === undefined) {
+      const { length } = calls;
+      const request = { topic, group: "g", offset: 0n, wait: { seconds: 60n } };
+      groups.getJob(request, { signal: stop.signal }).catch(() => {});
+      await eventually("the call to arrive", () => calls.length > length);
+    }
+    assert.equal((await groups.receive({ topic, group: "g", member: "m" })).records.length, 1);
+  } finally {
+    stop.abort();
+  }
+});
+
 test("members that wait for records reserve no memory for responses", async (t) => {
   const { calls, groups, log } = await start(t, SMALLEST);
   await log.produce({ topic, records: recordsOf(1, 100 * KIB) });

@@ -1,13 +1,14 @@
 /** The methods of a job's handle, and those that pause and resume its queue. They are loaded on first use. */
 import { partitionName } from "../../base/partitions.ts";
 import { pause as sleep } from "../../base/pause.ts";
+import { Semaphore } from "../../base/semaphore.ts";
 import { randomId } from "../../client-core/random.ts";
 import { AdminCalls } from "../admin/calls.ts";
 import { countOf, encodeDuration, type Json, timeOfUs } from "../admin/json.ts";
 import { toNotBeforeUs } from "../append/record-options.ts";
 import { checkKnown, toFlag } from "../input.ts";
 import type { LogError } from "../log-error.ts";
-import type { TopicCall } from "../session.ts";
+import type { Session, TopicCall } from "../session.ts";
 import { jobId, placeOf } from "./job-id.ts";
 import type {
   JobChangeOptions,
@@ -21,6 +22,11 @@ import type {
 /** It is below the time in which a server must answer an ordinary call. */
 const POLL_MS = 5_000;
 const OUTAGE_PAUSE_MS = 500;
+
+/** Each poll takes a connection, which workers need too. Further waits of a client take turns, with shorter polls. */
+const POLLS_MAX = 256;
+const CROWDED_POLL_MS = 1_000;
+const pollsOfClient = new WeakMap<Session, Semaphore>();
 
 export function pause(call: TopicCall<JobOptions>, group: string): Promise<void> {
   return setPaused(call, group, true);
@@ -46,13 +52,27 @@ export function status(call: TopicCall<JobOptions>, group: string, job: JobRef) 
 }
 
 export async function wait(call: TopicCall<JobOptions>, group: string, job: JobRef) {
-  const { log, signal } = call;
-  const fields = { group, wait: encodeDuration(Math.min(POLL_MS, log.timeoutMs / 2), "wait") };
+  const { log, options, signal } = call;
+  const polls = pollsOfClient.get(log) ?? new Semaphore(POLLS_MAX);
+  pollsOfClient.set(log, polls);
+  const inTurn = async (ask: () => Promise<JobStatus>) => {
+    // Closing the client ends every poll, so only the caller's own signal needs a listener.
+    const release = await polls.take(1, options.signal && signal);
+    try {
+      return await ask();
+    } finally {
+      release();
+    }
+  };
+  const poll = () => {
+    const waitMs = Math.min(polls.hasWaiting ? CROWDED_POLL_MS : POLL_MS, log.timeoutMs / 2);
+    return send(call, "GetJob", job, { group, wait: encodeDuration(waitMs, "wait") });
+  };
   // The first call fails if no server responds, so that a wrong address is noticed.
-  let latest = await status(call, group, job);
+  let latest = await inTurn(() => status(call, group, job));
   while (!latest.isEnded) {
     try {
-      latest = await send(call, "GetJob", job, fields);
+      latest = await inTurn(poll);
     } catch (error) {
       if (!(error as LogError)?.isRetryable) throw error;
       await sleep(log.calls.clock, OUTAGE_PAUSE_MS, signal);

@@ -32,6 +32,9 @@ const MARGIN: Margin = { msMax: 50, part: 0.1 };
 /** After this many decompressed bytes of all requests together, other work runs and garbage can be collected. */
 const TURN_DECOMPRESSED_BYTES = 2 * MIB;
 
+/** Its calls wait for workers, so like tails they must leave room for the calls of those workers. */
+const GET_JOB = "proglog.v1.GroupService/GetJob";
+
 /**
  * Admits or refuses every request, whatever its protocol: access, limits, deadline, drain and memory budgets.
  *
@@ -185,7 +188,9 @@ export class Admission {
     const { endUser } = context.access;
     const user = endUser === undefined ? undefined : this.#endUsers.enter(context, endUser);
     const account = pool.calls.of(user ?? context.origin.connection, user !== undefined);
-    const isLasting = isStreaming && !isAppend(ACCESS_RULES[context.method]);
+    const isLasting = isStreaming
+      ? !isAppend(ACCESS_RULES[context.method])
+      : context.method === GET_JOB;
     // A call that its account refuses must not get the other budgets.
     context.budgets = { ...context.budgets, account, isLasting };
     const refusal = context.retain(context.ownBytes + (context.channel.headerBytes ?? 0));

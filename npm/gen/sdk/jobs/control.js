@@ -2,6 +2,7 @@
 /** The methods of a job's handle, and those that pause and resume its queue. They are loaded on first use. */
 import { partitionName } from "../../base/partitions.js";
 import { pause as sleep } from "../../base/pause.js";
+import { Semaphore } from "../../base/semaphore.js";
 import { randomId } from "../../client-core/random.js";
 import { AdminCalls } from "../admin/calls.js";
 import { countOf, encodeDuration, timeOfUs } from "../admin/json.js";
@@ -11,6 +12,10 @@ import { jobId, placeOf } from "./job-id.js";
 /** It is below the time in which a server must answer an ordinary call. */
 const POLL_MS = 5_000;
 const OUTAGE_PAUSE_MS = 500;
+/** Each poll takes a connection, which workers need too. Further waits of a client take turns, with shorter polls. */
+const POLLS_MAX = 256;
+const CROWDED_POLL_MS = 1_000;
+const pollsOfClient = new WeakMap();
 export function pause(call, group) {
     return setPaused(call, group, true);
 }
@@ -27,13 +32,28 @@ export function status(call, group, job) {
     return send(call, "GetJob", job, { group });
 }
 export async function wait(call, group, job) {
-    const { log, signal } = call;
-    const fields = { group, wait: encodeDuration(Math.min(POLL_MS, log.timeoutMs / 2), "wait") };
+    const { log, options, signal } = call;
+    const polls = pollsOfClient.get(log) ?? new Semaphore(POLLS_MAX);
+    pollsOfClient.set(log, polls);
+    const inTurn = async (ask) => {
+        // Closing the client ends every poll, so only the caller's own signal needs a listener.
+        const release = await polls.take(1, options.signal && signal);
+        try {
+            return await ask();
+        }
+        finally {
+            release();
+        }
+    };
+    const poll = () => {
+        const waitMs = Math.min(polls.hasWaiting ? CROWDED_POLL_MS : POLL_MS, log.timeoutMs / 2);
+        return send(call, "GetJob", job, { group, wait: encodeDuration(waitMs, "wait") });
+    };
     // The first call fails if no server responds, so that a wrong address is noticed.
-    let latest = await status(call, group, job);
+    let latest = await inTurn(() => status(call, group, job));
     while (!latest.isEnded) {
         try {
-            latest = await send(call, "GetJob", job, fields);
+            latest = await inTurn(poll);
         }
         catch (error) {
             if (!error?.isRetryable)
