@@ -16,6 +16,8 @@ export interface DeploymentOptions {
   readonly isSynced: boolean;
   /** The size of the records that test whether the servers are ready. The default is 100. */
   readonly recordBytes?: number;
+  /** Tests whether the first server is ready, instead of an append by the generator. It throws if not. */
+  readonly probe?: (address: string) => Promise<void>;
 }
 
 /** The servers of one system, on loopback and with a directory each. */
@@ -36,7 +38,7 @@ export class Deployment {
   static async start(
     bench: Bench,
     system: InstalledSystem,
-    { serverCount, isSynced, recordBytes = 100 }: DeploymentOptions,
+    { serverCount, isSynced, recordBytes = 100, probe }: DeploymentOptions,
   ): Promise<Deployment> {
     const deployment = new Deployment(bench, system);
     const all = deployment.addresses;
@@ -47,7 +49,8 @@ export class Deployment {
           system.configure({ dir, index, own, all, isSynced }, system.program),
         );
       }
-      await deployment.#retry(() => deployment.load({ mode: "fill", size: recordBytes }, 0));
+      if (probe !== undefined) await deployment.#retry(() => probe(deployment.clientAddress(0)));
+      else await deployment.#retry(() => deployment.load({ mode: "fill", size: recordBytes }, 0));
       await deployment.leader();
     } catch (error) {
       await deployment.discard();

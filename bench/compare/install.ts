@@ -9,6 +9,8 @@ const LIBRDKAFKA_VERSION = "2.16.2";
 const ETCD_VERSION = "3.7.3";
 const UMADB_VERSION = "0.7.8";
 const S2_VERSION = "0.43.4";
+export const BULLMQ_VERSION = "6.9.0";
+const IOREDIS_VERSION = "6.2.0";
 const COMMAND_MS_MAX = 60 * 60_000;
 
 /** An installed server. */
@@ -97,6 +99,15 @@ export function installLibrdkafka(root: string): Program {
     runTool(["python3", "-m", "pip", "install", "--quiet", "--target", dir, requirement]);
   });
   return { command: ["python3"], env: { PYTHONPATH: dir }, version: LIBRDKAFKA_VERSION };
+}
+
+/** @returns a directory from which BullMQ can be imported */
+export function installBullMq(root: string): string {
+  return installOnce(root, `bullmq-${BULLMQ_VERSION}`, (cwd) => {
+    const dependencies = { bullmq: BULLMQ_VERSION, ioredis: IOREDIS_VERSION };
+    writeFileSync(join(cwd, "package.json"), JSON.stringify({ private: true, dependencies }));
+    runTool(["npm", "install", "--prefix", cwd, "--ignore-scripts", "--no-audit", "--no-fund"]);
+  });
 }
 
 /** Uses the Redis on the PATH, or else Debian's package, or else that of conda-forge. */

@@ -233,7 +233,7 @@ export function installAll(systems: readonly System[], root: string): InstalledS
   });
 }
 
-function portOf(address: string): number {
+export function portOf(address: string): number {
   return Number(address.split(":")[1]);
 }
 
