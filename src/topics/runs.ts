@@ -52,7 +52,8 @@ export function narrowed(run: RecordRun, wanted: ArrayLike<number>): RecordRun {
   const places: number[] = [];
   let byteCount = 0;
   let next = firstNotBefore(0, wanted.length, (at) => wanted[at]! < offsets[0]!);
-  for (let at = 0; at < run.count && next < wanted.length; at += 1) {
+  const first = firstNotBefore(0, run.count, (at) => offsets[at]! < wanted[next]!);
+  for (let at = first; at < run.count && next < wanted.length; at += 1) {
     while (next < wanted.length && wanted[next]! < offsets[at]!) next += 1;
     if (wanted[next] !== offsets[at]) continue;
     places.push(at);
@@ -60,15 +61,21 @@ export function narrowed(run: RecordRun, wanted: ArrayLike<number>): RecordRun {
   }
   if (run.giveBack === undefined && 2 * byteCount >= run.bytes.length) return run;
   const count = places.length;
-  const copy = { ...newRunArrays(count), bytes: new Uint8Array(byteCount), count, resumeOffset };
+  const from = starts[places[0] ?? 0] ?? 0;
+  const to = count === 0 ? from : ends[places[count - 1]!]!;
+  // Mostly the records follow each other, and one copy takes all of them.
+  const isDense = to - from <= 2 * byteCount;
+  const bytes = isDense ? new Uint8Array(run.bytes.subarray(from, to)) : new Uint8Array(byteCount);
+  const copy = newRunArrays(count);
   for (let at = 0, end = 0; at < count; at += 1) {
     const place = places[at]!;
-    copyBytes(run.bytes, starts[place]!, ends[place]!, copy.bytes, end);
-    copy.starts[at] = end;
-    end += ends[place]! - starts[place]!;
+    const start = isDense ? starts[place]! - from : end;
+    if (!isDense) copyBytes(run.bytes, starts[place]!, ends[place]!, bytes, start);
+    end = start + ends[place]! - starts[place]!;
+    copy.starts[at] = start;
     copy.ends[at] = end;
     copy.offsets[at] = offsets[place]!;
     copy.appendTimesUs[at] = appendTimesUs[place]!;
   }
-  return copy;
+  return { ...copy, bytes, count, resumeOffset };
 }

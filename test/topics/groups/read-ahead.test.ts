@@ -13,6 +13,7 @@ import { valueOfRecord } from "../../../src/topics/record.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import type { ReceiveCall } from "../../../src/topics/topics.ts";
 import { stop } from "../../cluster/refusals.ts";
+import { keyed } from "../../support/keyed-records.ts";
 import { startNode, textOf } from "../../support/simulated/node.ts";
 import { skewedKeys } from "../../support/skewed-keys.ts";
 import { keptBatch } from "../../support/stored-batches.ts";
@@ -73,7 +74,7 @@ async function start(t: TestContext, keys: readonly string[], readAheadBytesMax 
     await groups.settle({ ...member, settlements });
     return { offsets, attempts: records.attempts };
   };
-  return { groups, work };
+  return { groups, life, work };
 }
 
 test("skewed keys arrive in order, and reading ahead saves most decompression", async (t) => {
@@ -108,6 +109,19 @@ for (const isNew of [true, false])
     assert.deepEqual(await within(groups.neededBytes("g")), { offsets: [0], attempts: [1] });
     assert.deepEqual(await within(MIB), { offsets: [1, 2], attempts: [1, 1] });
   });
+
+test("records that compaction has removed are not delivered from the cache", async (t) => {
+  const { life, work } = await start(t, Array(BATCH_RECORDS).fill("a"));
+  assert.deepEqual((await work({ takesOnePerLane: true })).offsets, [0]);
+  const settings = { compaction: 1, compactionMaxLagMs: 1_000, conflictWindowRecords: 1 };
+  await life.node.topics.update("t", settings, []);
+  await life.node.topics.topic("t").produce({ records: [keyed("b", `${BATCH_RECORDS}`)] });
+  await life.clock.advance(60_000);
+  assert.deepEqual((await work({ recordsMax: BATCH_RECORDS })).offsets, [
+    BATCH_RECORDS - 1,
+    BATCH_RECORDS,
+  ]);
+});
 
 test("caches share their budget equally, and an idle one loses its share", async () => {
   const clock = new SimClock();
