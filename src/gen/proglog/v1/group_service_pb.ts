@@ -256,8 +256,8 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * With `holds_retention`, how long after its last failure a dead letter that blocks no key
-   * still holds retention. The default is 0, which means until it is retried or skipped.
-   * Requires feature level 18.
+   * still holds retention: 0 to 100,000 days. The default is 0, which means until it is
+   * retried or skipped. Requires feature level 18.
    *
    * @generated from field: google.protobuf.Duration dead_letter_hold = 13;
    */
