@@ -123,7 +123,7 @@ func (g *Group) Job(job JobRef) *JobHandle {
 }
 
 // ForAllGroups returns a handle that may change a delayed job of a topic with several consumer groups. Such a change
-// applies to all of them.
+// applies to all of them. Once the job is due, the change fails with JOB_NOT_DELAYED.
 func (j *JobHandle) ForAllGroups() *JobHandle {
 	all := *j
 	all.allGroups = true

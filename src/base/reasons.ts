@@ -204,6 +204,12 @@ const TABLE = {
     fix: "To run the job again, append a new one.",
     metadata: ["topic", "group", "offset", "state"],
   },
+  JOB_NOT_DELAYED: {
+    code: "failed_precondition",
+    when: "The request sets `all_groups`, but the job is already due, and the topic has several consumer groups. Nothing was changed.",
+    fix: "Cancel or reschedule the job in each group, without `all_groups`.",
+    metadata: ["topic", "group", "offset"],
+  },
   JOB_SHARED: {
     code: "failed_precondition",
     when: "A delayed job can only be canceled or rescheduled for all consumer groups, and the topic has several. Nothing was changed.",

@@ -39,7 +39,7 @@ const JOB_FLAGS = [
 ];
 const ALL_GROUPS_FLAG = flag(
   "--all-groups",
-  "Change a job that is still delayed although the topic has other consumer groups, which this affects too.",
+  "Change a delayed job for all consumer groups. If the topic has several, this fails once the job is due.",
 );
 
 /** `PARTITION-OFFSET`, optionally followed by the append time. */

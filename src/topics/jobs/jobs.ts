@@ -35,7 +35,7 @@ const UNCHANGEABLE: readonly JobState[] = ["running", "done", "canceled", "unkno
 interface FoundJob {
   readonly job: Job;
   readonly place: JobPlace;
-  /** The consumer group by whose order the place has its lane. */
+  /** The consumer group whose `order` setting determined the lane in `place`. */
   readonly state: GroupState;
 }
 
@@ -92,8 +92,11 @@ export class JobsHandle implements TopicJobs {
       const found = await this.#find(call, caller);
       const { offset, originalOffset, state } = found.job;
       const effects = { forgetsIdAt: originalOffset ?? offset, requestHash: undefined };
-      // SkipAside and CancelDelayed leave the ID in use.
-      if (state === "canceled") await this.#delays.forgetId(effects.forgetsIdAt);
+      if (state === "canceled") {
+        this.#checkScope(call, found.place);
+        // SkipAside and CancelDelayed leave the ID in use.
+        await this.#delays.forgetId(effects.forgetsIdAt);
+      }
       if (UNCHANGEABLE.includes(state)) return found.job;
       const isChanged = await this.#change(call, found, undefined, effects);
       if (isChanged) return { offset, originalOffset, state: "canceled" };
@@ -122,20 +125,28 @@ export class JobsHandle implements TopicJobs {
 
   /** @returns false if the job must be located again */
   async #change(
-    { group, isForAllGroups }: CancelCall,
-    { place: { kind, offset, lane = 0 }, state }: FoundJob,
+    call: CancelCall,
+    { place, state }: FoundJob,
     dueMs: number | undefined,
     effects: JobEffects,
   ): Promise<boolean> {
     const led = this.#led;
+    const { group } = call;
+    const { kind, offset, lane = 0 } = place;
     // A group that replaces this one may have another order, and therefore other lanes.
     if (!led.isCurrent(group, state)) throw led.refusal("GROUP_NOT_FOUND", { group });
-    if (kind !== "delayed")
-      return await this.#groups.changeJob(group, { offset, lane, dueMs, effects });
-    if (!isForAllGroups && [...led.table.all()].length > 1) {
-      throw led.refusal("JOB_SHARED", { group, offset: `${offset}` });
-    }
-    return await this.#delays.change(offset, dueMs, effects);
+    this.#checkScope(call, place);
+    if (kind === "delayed") return await this.#delays.change(offset, dueMs, effects);
+    return await this.#groups.changeJob(group, { offset, lane, dueMs, effects });
+  }
+
+  /** A delayed job changes for all consumer groups, and a due job for one. The caller must have asked for exactly that. */
+  #checkScope({ group, offset, isForAllGroups }: CancelCall, { kind }: JobPlace): void {
+    const led = this.#led;
+    if (kind === "canceled" || [...led.table.all()].length === 1) return;
+    const metadata = { group, offset: `${offset}` };
+    if (kind === "delayed" && !isForAllGroups) throw led.refusal("JOB_SHARED", metadata);
+    if (kind !== "delayed" && isForAllGroups) throw led.refusal("JOB_NOT_DELAYED", metadata);
   }
 
   /** A job must not wait until retention removes it, nor hold back retention for longer than its producer could. */

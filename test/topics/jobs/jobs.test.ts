@@ -176,9 +176,37 @@ test("other groups lose a job only if it is delayed and the caller allows that",
   await queue.append("k", "delayed", { delayMs: 1_000 });
   await assert.rejects(queue.cancel(1), { reason: "JOB_SHARED" });
   await assert.rejects(queue.reschedule(1), { reason: "JOB_SHARED" });
-  for (const offset of [0, 1]) await queue.cancel(offset, true);
+  await queue.cancel(0);
+  assert.deepEqual(
+    [await queue.cancel(1, true), await queue.cancel(1, true)],
+    ["canceled", "canceled"],
+  );
   await queue.clock.advance(2_000);
   assert.deepEqual([await queue.drain(), await queue.drain("other")], [[], ["queued"]]);
+  await queue.stop();
+});
+
+test("a change for all groups is refused once the job is due, unless it is a retry", async () => {
+  const queue = await Queue.start();
+  await queue.topic.groups.create("other", 0, {});
+  await queue.append("k", "due", { delayMs: 60_000 });
+  const change = { isForAllGroups: true, delayMs: 1_000 };
+  await queue.reschedule(0, { ...change, requestId: "first" });
+  await queue.clock.advance(2_000);
+  assert.equal((await queue.reschedule(0, { ...change, requestId: "first" })).state, "queued");
+  const refusal = { reason: "JOB_NOT_DELAYED" };
+  await assert.rejects(queue.reschedule(0, change), refusal);
+  await assert.rejects(queue.cancel(0, true), refusal);
+  assert.deepEqual(await queue.states(0), ["queued"]);
+  assert.equal(await queue.cancel(0), "canceled");
+  await assert.rejects(queue.cancel(0, true), refusal);
+  assert.deepEqual(await queue.drain("other"), ["due"]);
+  await queue.stop();
+});
+
+test("a change for all groups applies to a due job if the topic has one group", async () => {
+  const queue = await Queue.start();
+  assert.equal(await queue.cancel(await queue.append("k"), true), "canceled");
   await queue.stop();
 });
 

@@ -194,6 +194,7 @@ class Job(_JobCalls):
         """Return True if the job is canceled, and False if it is running, done or unknown.
 
         A delayed job can only be changed for all groups, so with several it needs `all_groups`.
+        Once the job is due, that option fails with JOB_NOT_DELAYED.
         """
         return self._client.call(self._cancel(all_groups)).result()
 
