@@ -2,20 +2,20 @@
  * Decides on the leader which process may get a restricted suspect (`suspects.ts`). It never withholds other records.
  *
  * A member's name identifies its process (`member-names.ts`). All members with other names count as one process. A process
- * also works for other partitions, so a suspect with a strike is kept apart from their suspects too, as far as this server
- * has replicas of them.
+ * also works for other partitions, so a suspect whose lease has expired in isolation is kept apart from their suspects
+ * too, as far as this server has replicas of them.
  */
 import { processOfMember } from "../../base/member-names.ts";
 import type { OpenRecord } from "./open-record.ts";
 import { fractionOf } from "./retry-rules.ts";
 import type { GroupState } from "./state.ts";
-import type { Suspicion, Trial } from "./suspects.ts";
+import type { SuspectDelivery, Suspicion } from "./suspects.ts";
 
 /**
- * A suspect that runs for long keeps others out of its process for one lease, or for this many if its next strike is the
- * last. Only a suspect whose own next strike is the last waits without a limit.
+ * A running suspect keeps other suspects out of its process for at most one lease. If one more expiry would make it a dead
+ * letter, it does so for this many leases, and it starts only in a process that holds no restricted suspect.
  */
-const DECISIVE_LEASES = 20;
+const LAST_EXPIRY_LEASES = 20;
 
 /** A withheld suspect is considered again after this time, because no event reports what other partitions do. */
 const RECHECK_MS = 250;
@@ -23,8 +23,8 @@ const RECHECK_MS = 250;
 /** This server usually learns of another partition's delivery within this time. */
 const CONFIRM_MS = 200;
 
-/** A trial in one process. */
-interface Held extends Readonly<Trial> {
+/** A delivery of suspects that a process holds. */
+interface Held extends Readonly<SuspectDelivery> {
   readonly isOwnPartition: boolean;
   readonly ageMs: number;
 }
@@ -40,8 +40,8 @@ export class Isolation {
   #recheckMs = Number.NEGATIVE_INFINITY;
   readonly #partition: number;
   readonly #otherPartitions: () => readonly GroupState[];
-  /** When this leader first saw each trial. */
-  readonly #seenMs = new WeakMap<Trial, number>();
+  /** When this leader first saw each delivery of suspects. */
+  readonly #seenMs = new WeakMap<SuspectDelivery, number>();
   /** Until when each process gets no suspects. The time varies, so that partitions do not take a free process at once. */
   readonly #yieldsUntilMs = new Map<string, number>();
 
@@ -89,8 +89,8 @@ export class Isolation {
    * @returns how long to wait, which is 0 if the delivery needs no check
    */
   confirmationMs(state: GroupState, deliveryId: number): number {
-    const trial = state.suspects.trials.get(deliveryId);
-    if (trial === undefined || !isExclusive(state, trial.suspicion)) return 0;
+    const delivery = state.suspects.deliveries.get(deliveryId);
+    if (delivery === undefined || !isExclusive(state, delivery.suspicion)) return 0;
     if (this.#otherPartitions().length === 0) return 0;
     return Math.ceil(CONFIRM_MS * (1 + fractionOf(this.#partition, state.nowMs)));
   }
@@ -103,11 +103,11 @@ export class Isolation {
 
   #heldByProcess(own: GroupState, nowMs: number): ReadonlyMap<string, readonly Held[]> {
     const all = [own, ...this.#otherPartitions()].flatMap((state) =>
-      Array.from(state.suspects.trials, ([deliveryId, trial]) => {
-        const seenMs = this.#seenMs.get(trial) ?? nowMs;
-        this.#seenMs.set(trial, seenMs);
+      Array.from(state.suspects.deliveries, ([deliveryId, delivery]) => {
+        const seenMs = this.#seenMs.get(delivery) ?? nowMs;
+        this.#seenMs.set(delivery, seenMs);
         const member = state.leaseOf(deliveryId)?.member ?? "";
-        return { ...trial, member, isOwnPartition: state === own, ageMs: nowMs - seenMs };
+        return { ...delivery, member, isOwnPartition: state === own, ageMs: nowMs - seenMs };
       }),
     );
     return Map.groupBy(all, ({ member }) => processOf(member));
@@ -123,14 +123,14 @@ class ProcessLoad {
   /** The number of this partition's suspects that keep others out, and the lowest of their limits. */
   #count = 0;
   #limit = Number.POSITIVE_INFINITY;
-  /** The trials of other partitions that keep others out. */
+  /** The deliveries of other partitions that keep others out. */
   readonly #foreign: Held[] = [];
 
   constructor(state: GroupState, held: readonly Held[]) {
     this.#state = state;
     this.#held = held;
     for (const one of held) {
-      const leases = isDecisive(this.#state, one.suspicion) ? DECISIVE_LEASES : 1;
+      const leases = hasOneExpiryLeft(this.#state, one.suspicion) ? LAST_EXPIRY_LEASES : 1;
       if (one.ageMs >= leases * state.settings.leaseMs) continue;
       if (one.isOwnPartition) this.#add(one.suspicion, one.count);
       else this.#foreign.push(one);
@@ -169,7 +169,7 @@ class ProcessLoad {
       const suspicion = this.#state.suspects.of(record);
       if (run.length >= countMax || record.readyMs > nowMs) break;
       if (this.#count >= Math.min(this.#limit, suspicion.limit)) break;
-      const others = isDecisive(this.#state, suspicion) ? this.#held : this.#foreign;
+      const others = hasOneExpiryLeft(this.#state, suspicion) ? this.#held : this.#foreign;
       if (isExclusive(this.#state, suspicion) && others.length > 0) {
         this.hasYielded ||= others.some(({ isOwnPartition }) => !isOwnPartition);
         break;
@@ -187,13 +187,16 @@ class ProcessLoad {
 }
 
 /** Whether one more expiry makes the suspect a dead letter. */
-function isDecisive({ settings }: GroupState, { limit, strikes }: Suspicion): boolean {
-  return limit === 1 && strikes + 1 >= settings.expiriesMax;
+function hasOneExpiryLeft(
+  { settings }: GroupState,
+  { limit, isolatedExpiries }: Suspicion,
+): boolean {
+  return limit === 1 && isolatedExpiries + 1 >= settings.expiriesMax;
 }
 
 /** Whether the suspect is also kept apart from those of other partitions. */
 function isExclusive(state: GroupState, suspicion: Suspicion): boolean {
-  return suspicion.strikes > 0 || isDecisive(state, suspicion);
+  return suspicion.isolatedExpiries > 0 || hasOneExpiryLeft(state, suspicion);
 }
 
 /** Yields the restricted suspects that wait neither for a time nor for their lanes. */

@@ -1,4 +1,4 @@
-/* What becomes of a record that comes back unfinished. Every replica applies these rules, so released ones never change. */
+/* What becomes of a record that comes back unfinished. Every replica applies these rules, so they must not change after a release. */
 import { retryDelayMs } from "../../base/retries.ts";
 import type { EffectiveGroupSettings } from "../settings.ts";
 import type { OpenRecord } from "./open-record.ts";
@@ -7,8 +7,8 @@ import type { Suspicion } from "./suspects.ts";
 /** A delay of at least this length postpones a record: see `GroupState.openCount`. */
 export const POSTPONED_MS_MIN = 1_000;
 
-/** Jitter lengthens a delay by less than this part. It never shortens one, so retries last as long as promised. */
-export const JITTER_PART = 1 / 4;
+/** Jitter lengthens a delay by less than this fraction. It never shortens one, so retries last as long as promised. */
+const JITTER_FRACTION = 1 / 4;
 
 /** The delay after a suspect's second expiry. It doubles with each further one. */
 const SUSPECT_DELAY_MS = 1_000;
@@ -23,7 +23,7 @@ export interface Return {
 
 export const LEASE_EXPIRY: Return = { cause: "expired", delayMs: 0, reason: "The lease ended" };
 
-export interface Verdict extends Pick<OpenRecord, "attempts" | "isPostponed" | "isOverdue"> {
+export interface RetryDecision extends Pick<OpenRecord, "attempts" | "isPostponed" | "isOverdue"> {
   readonly isDeadLetter: boolean;
   readonly delayMs: number;
   /** It is undefined if no failure is stored. */
@@ -38,11 +38,11 @@ interface Rules {
 }
 
 /** The rule for everything but the expiry of a suspect. A failure and an expiry count as failed attempts. */
-export function judgeReturn(
+export function decideRetry(
   { settings, hasQueueRules, nowMs }: Rules,
   record: Readonly<OpenRecord>,
   { cause, delayMs: askedMs, reason }: Return,
-): Verdict {
+): RetryDecision {
   const counts = cause === "failed" || cause === "expired";
   const attempts = record.attempts + Number(counts);
   const usualMs = counts ? retryDelayMs(settings.retryDelayMs, attempts) : 0;
@@ -58,14 +58,15 @@ export function judgeReturn(
 }
 
 /** The rule for the expiry of a suspect. @param suspicion includes this expiry */
-export function judgeSuspect(
+export function decideSuspectRetry(
   { settings: { attemptsMax, expiriesMax }, nowMs }: Rules,
   { attempts, deliveryId }: Readonly<OpenRecord>,
-  { expiries, strikes }: Suspicion,
-): Verdict {
-  const isDeadLetter = strikes >= expiriesMax;
+  { expiries, isolatedExpiries }: Suspicion,
+): RetryDecision {
+  const isDeadLetter = isolatedExpiries >= expiriesMax;
   // Handlers recognize a redelivery by its attempt, so an expiry counts, but it leaves the last attempts to the record.
-  const counts = isDeadLetter || attempts < Math.max(1, attemptsMax - (strikes > 0 ? 1 : 2));
+  const counts =
+    isDeadLetter || attempts < Math.max(1, attemptsMax - (isolatedExpiries > 0 ? 1 : 2));
   const usualMs = expiries > 1 ? retryDelayMs(SUSPECT_DELAY_MS, expiries - 1) : 0;
   return {
     attempts: attempts + Number(counts),
@@ -81,7 +82,7 @@ export function judgeSuspect(
 }
 
 function jittered(delayMs: number, seed: number, nowMs: number): number {
-  return delayMs + Math.floor(delayMs * JITTER_PART * fractionOf(seed, nowMs));
+  return delayMs + Math.floor(delayMs * JITTER_FRACTION * fractionOf(seed, nowMs));
 }
 
 /** Hashes two integers to a number in [0, 1), with the finalizer of MurmurHash3. */

@@ -81,7 +81,7 @@ export class GroupState {
     return this.#data.jobs;
   }
 
-  get suspects(): Pick<Suspects, "of" | "has" | "isRestricted" | "waiting" | "trials"> {
+  get suspects(): Pick<Suspects, "of" | "has" | "isRestricted" | "waiting" | "deliveries"> {
     return this.#data.suspects;
   }
 

@@ -1,4 +1,4 @@
-/* The fields of the replicated commands that change one job, and the state that recognizes retries. Of feature level 18. */
+/* The fields of the replicated commands that change one job, and the state that recognizes retries (feature level 18). */
 import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
 import { type Decoded, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
 

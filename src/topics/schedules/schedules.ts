@@ -1,3 +1,13 @@
+/*
+ * The registration of a schedule (ADR 89). The server stores definitions, and the libraries' schedulers append the jobs.
+ *
+ * | step | file | what happens |
+ * | --- | --- | --- |
+ * | 1 | `service/schedules.ts` | A scheduler's periodic call reaches the leader of the schedule's partition. |
+ * | 2 | this file | The leader proposes the definition if it would change the stored schedule. |
+ * | 3 | `table.ts` | Every replica applies it. |
+ * | 4 | `status.ts` | The response describes the stored schedule, which tells a scheduler whether it is superseded. |
+ */
 import type { Clock } from "../../base/environment.ts";
 import { assert } from "../../base/errors.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
@@ -12,7 +22,7 @@ import {
   type ScheduleTable,
 } from "./table.ts";
 
-/** Schedulers register every 20 seconds. Those of a definition count as stopped after this time. */
+/** Schedulers register every 20 seconds. A definition that nobody has registered for this long is no longer in use. */
 const SILENCE_MS = 60_000;
 
 type ScheduleCommand =
@@ -73,7 +83,7 @@ export class Schedules {
     };
     let schedule = table().get(name);
     const expected = afterRegistration(schedule, registration);
-    // This precedes the proposal, so that a concurrent call cannot take the new definition for a silent one.
+    // This precedes the proposal, so that a concurrent call cannot take the new definition for an unused one.
     if (this.#heardMs.has(name) && isSameDefinition(expected, definition))
       this.#heardMs.set(name, nowMs);
     if (expected !== schedule) {

@@ -267,7 +267,7 @@ export class GroupWorld {
     if (behind > keysBehindMax + this.#postponedMax) this.#fail("too many keys behind");
     if (Math.min(inFlight, waiting, aside, behind) < 0) this.#fail("negative counts");
     if (inFlight > openMax + this.#postponedMax) this.#fail("too many records in flight");
-    if (this.#state.suspects.trials.size > 0) count("suspects");
+    if (this.#state.suspects.deliveries.size > 0) count("suspects");
     if (this.#state.limitedBehind < behind) count("exempt keys");
   }
 
@@ -657,7 +657,7 @@ function indexesOf(table: GroupTable) {
   return [
     [state.limitedBehind, lanes.stalledCount, lanes.hasFree, state.soonestReadyMs(state.nowMs)],
     lanes.ready,
-    new Map(Array.from(suspects.trials, ([id, trial]) => [id, trial.count])),
+    new Map(Array.from(suspects.deliveries, ([id, delivery]) => [id, delivery.count])),
     sets.map((records) => new Set(Array.from(records, ({ offset }) => offset))),
   ];
 }

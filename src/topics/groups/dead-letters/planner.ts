@@ -7,7 +7,7 @@ import type { PackedBytes } from "./packed-letters.ts";
 import { isPackable } from "./packing.ts";
 
 /** A consumer group packs its dead letters when it has this many, or the second number if its topic is oversubscribed. */
-export const PACKED_FROM = 128;
+const PACKED_FROM = 128;
 const PACKED_EARLY_FROM = 32;
 
 /** What the consumer groups of a partition may use together, so that its snapshot can be sent. */

@@ -225,7 +225,7 @@ export class GroupData {
   }
 
   count(record: OpenRecord, change: 1 | -1): void {
-    this.suspects.count(record, change);
+    this.suspects.updateIndexes(record, change);
     if (change < 0) this.timers.delete(record);
     else if (record.status === WAITING && record.readyMs > this.nowMs) this.timers.add(record);
     if (record.isPostponed) this.postponed += change;

@@ -1,7 +1,12 @@
 /* Takes unfinished records back from their members. `retry-rules.ts` decides what becomes of them. */
 
 import { ASIDE, IN_FLIGHT, type OpenRecord, WAITING } from "../open-record.ts";
-import { judgeReturn, judgeSuspect, LEASE_EXPIRY, type Verdict } from "../retry-rules.ts";
+import {
+  decideRetry,
+  decideSuspectRetry,
+  LEASE_EXPIRY,
+  type RetryDecision,
+} from "../retry-rules.ts";
 import type { GroupData } from "./data.ts";
 import { moveIfIdle } from "./positions.ts";
 
@@ -20,26 +25,26 @@ export function endLeases(data: GroupData): void {
     for (const record of records) {
       // It may have come back already, together with an earlier record of its lane.
       if (record.status !== IN_FLIGHT) continue;
-      const verdict = areSuspects
-        ? judgeSuspect(data, record, data.suspects.of(record))
-        : judgeReturn(data, record, LEASE_EXPIRY);
-      takeBack(data, record, verdict);
+      const decision = areSuspects
+        ? decideSuspectRetry(data, record, data.suspects.of(record))
+        : decideRetry(data, record, LEASE_EXPIRY);
+      takeBack(data, record, decision);
     }
   });
   moveIfIdle(data);
 }
 
 /** Takes an unfinished record back from its member, together with the later records of its lane. */
-export function takeBack(data: GroupData, record: OpenRecord, verdict: Verdict): void {
-  record.attempts = verdict.attempts;
-  record.isOverdue = verdict.isOverdue;
-  if (verdict.isDeadLetter) {
-    setAside(data, record, verdict.reason ?? "");
+export function takeBack(data: GroupData, record: OpenRecord, decision: RetryDecision): void {
+  record.attempts = decision.attempts;
+  record.isOverdue = decision.isOverdue;
+  if (decision.isDeadLetter) {
+    setAside(data, record, decision.reason ?? "");
     return;
   }
-  if (verdict.reason !== undefined) storeReason(data, record, verdict.reason, false);
-  record.readyMs = data.counters.nowMs + verdict.delayMs;
-  data.setStatus(record, WAITING, verdict.isPostponed);
+  if (decision.reason !== undefined) storeReason(data, record, decision.reason, false);
+  record.readyMs = data.counters.nowMs + decision.delayMs;
+  data.setStatus(record, WAITING, decision.isPostponed);
   takeBackBehind(data, record);
 }
 

@@ -12,7 +12,7 @@ import {
 import { ownLane } from "../lanes.ts";
 import { NOTHING_SETTLED, type SettledCall } from "../members.ts";
 import { ASIDE, DONE, IN_FLIGHT } from "../open-record.ts";
-import { judgeReturn } from "../retry-rules.ts";
+import { decideRetry } from "../retry-rules.ts";
 import { type GroupData, NO_SINGLES } from "./data.ts";
 import { setAside, takeBack } from "./returns.ts";
 
@@ -129,7 +129,7 @@ function settleOne(data: GroupData, offset: number, settlement: Settlement): boo
     const otherCause = outcome === OUTCOME_POSTPONED ? "postponed" : "released";
     if (hasFailed) data.suspects.clear(record);
     const cause = hasFailed ? "failed" : otherCause;
-    takeBack(data, record, judgeReturn(data, record, { cause, delayMs, reason }));
+    takeBack(data, record, decideRetry(data, record, { cause, delayMs, reason }));
   }
   return true;
 }
