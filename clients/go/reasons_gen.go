@@ -89,6 +89,9 @@ const ReasonDelayedRecordsFull Reason = "DELAYED_RECORDS_FULL"
 // ReasonJobNotWaiting: A job cannot be rescheduled, because it is running, done, canceled or unknown. Nothing was changed.
 const ReasonJobNotWaiting Reason = "JOB_NOT_WAITING"
 
+// ReasonJobNotDelayed: The request sets `all_groups`, but the job is already due, and the topic has several consumer groups. Nothing was changed.
+const ReasonJobNotDelayed Reason = "JOB_NOT_DELAYED"
+
 // ReasonJobShared: A delayed job can only be canceled or rescheduled for all consumer groups, and the topic has several. Nothing was changed.
 const ReasonJobShared Reason = "JOB_SHARED"
 
@@ -385,6 +388,7 @@ func (r Reason) code() string {
 		ReasonArchiveIncomplete,
 		ReasonArchiveInexact,
 		ReasonJobNotWaiting,
+		ReasonJobNotDelayed,
 		ReasonJobShared,
 		ReasonGroupAsideFull,
 		ReasonGroupInUse,
@@ -517,6 +521,7 @@ func (r Reason) retry() string {
 		ReasonDelayTooLong,
 		ReasonDelayedRecordsFull,
 		ReasonJobNotWaiting,
+		ReasonJobNotDelayed,
 		ReasonJobShared,
 		ReasonJobChangesFull,
 		ReasonScheduleLimit,

@@ -16,10 +16,10 @@ const IDEMPOTENCY_KEY =
   /^(?<name>[^~:]+)(?:~(?<partition>\d{1,4}))?:(?<offset>\d{1,16}):(?<time>\d{1,18})$/;
 
 export function printJobId({ partition, offset }: JobId): string {
-  return partition === undefined ? `${offset}` : `${partition}:${offset}`;
+  return partition === undefined ? `${offset}` : `${partition}-${offset}`;
 }
 
-/** Reads the result of {@link printJobId}, a job ID of the libraries, or an idempotency key of this topic. */
+/** Reads the position of a record, a job ID, or an idempotency key of this topic. */
 export function parseJobId(text: string, topic: string): JobId | undefined {
   const found = POSITION.exec(text) ?? LIBRARY_ID.exec(text) ?? IDEMPOTENCY_KEY.exec(text);
   const { name = topic, partition, offset, time = "0" } = found?.groups ?? {};

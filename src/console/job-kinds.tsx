@@ -1,5 +1,6 @@
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
+import { cancellation } from "./cancel-job.ts";
 import { JobList } from "./job-list.tsx";
 import { groups } from "./session.ts";
 
@@ -37,7 +38,9 @@ export function DeadLetters({ found, onChange }: OfGroup) {
             done: "Skipped",
             warning:
               "The group does not process skipped records, and continues with the later records of their keys.",
-            change: (topic, offsets) => groups.skipAside({ topic, group, offsets }),
+            ...cancellation(groups, group, (topic, offsets) =>
+              groups.skipAside({ topic, group, offsets }),
+            ),
           },
         ],
       }}
@@ -73,8 +76,9 @@ export function RetryingRecords({ found, onChange }: OfGroup) {
             done: "Canceled",
             warning:
               "The group does not retry canceled records, and continues with the later records of their keys.",
-            change: (topic, offsets) =>
+            ...cancellation(groups, group, (topic, offsets) =>
               groups.skipAside({ topic, group, offsets, includeRetrying: true }),
+            ),
           },
         ],
       }}
@@ -134,7 +138,9 @@ export function BlockedKeys({ found, onChange }: OfGroup) {
             done: "Skipped",
             warning:
               "The group does not run skipped jobs, even if they have attempts left. It continues with the later jobs of their keys.",
-            change: (topic, offsets) => groups.skipAside({ ...both, topic, offsets }),
+            ...cancellation(groups, group, (topic, offsets) =>
+              groups.skipAside({ ...both, topic, offsets }),
+            ),
           },
         ],
       }}
@@ -165,7 +171,9 @@ export function DelayedRecords(props: {
             done: "Canceled",
             warning:
               "No consumer group ever receives a canceled record. Readers of the topic still see it.",
-            change: (topic, offsets) => groups.cancelDelayed({ topic, offsets }),
+            ...cancellation(groups, undefined, (topic, offsets) =>
+              groups.cancelDelayed({ topic, offsets }),
+            ),
           },
         ],
       }}

@@ -29,6 +29,8 @@ interface JobAction {
   /** Without offsets, `change` applies to the whole list, including the batches that were not read. */
   readonly takesAll?: boolean;
   readonly change: Change;
+  /** Replaces `change` if the action applies to a single job. */
+  readonly changeOne?: Change;
 }
 
 interface JobKind {
@@ -210,9 +212,10 @@ function useActions({ kind, topic, onChange }: Props, refresh: () => void) {
     refresh();
     onChange?.();
   };
-  const run = async ({ change, done }: JobAction, jobs: readonly Job[]) => {
+  const run = async ({ change, changeOne = change, done }: JobAction, jobs: readonly Job[]) => {
+    const apply = jobs.length === 1 ? changeOne : change;
     setBusy(true);
-    const { doneCount, lateCount, unknownCount, error } = await changeJobs(topic, jobs, change);
+    const { doneCount, lateCount, unknownCount, error } = await changeJobs(topic, jobs, apply);
     const sentences = [
       doneCount > 0 && `${done} ${amount(doneCount)}.`,
       lateCount > 0 && `It was too late for ${amount(lateCount)} (${kind.late}).`,

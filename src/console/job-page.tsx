@@ -79,7 +79,7 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
           key={text}
           name="id"
           aria-label="Job"
-          placeholder="17 or 3:17"
+          placeholder="17 or 3-17"
           defaultValue={text}
           required
           autocomplete="off"
@@ -94,7 +94,7 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
       ) : (
         <p class={text === "" ? "soft" : "failure"}>
           Enter the offset that the append returned, such as 17, or its partition and offset, such
-          as 3:17. A job ID from a client library and an idempotency key also work.
+          as 3-17. A job ID from a client library and an idempotency key also work.
         </p>
       )}
     </>

@@ -905,6 +905,25 @@ describe("the console", () => {
     );
   });
 
+  test("a job that is canceled in a list can be replaced by one with the same ID", async (t) => {
+    const log = connect(`http://${server.address}`);
+    t.after(() => log.close());
+    const { topics, groups } = server.clients();
+    const topic = "shop.reminders";
+    await log.createTopic(topic, { partitions: 2 });
+    t.after(() => page.goto("about:blank").then(() => topics.deleteTopic({ topic })));
+    for (const group of ["mailer", "audit"])
+      await groups.createGroup({ topic, group, includePartitions: true });
+    const append = () => log.topic(topic).append({ key: "k", value: "v", id: "once", delay: "1d" });
+    await append();
+    await visit(`#/topics/${topic}/delayed`);
+    await page.getByRole("article").getByRole("button", { name: "Cancel" }).click();
+    await dialogButton("Cancel 1 delayed record").click();
+    await page.getByText("Canceled 1 delayed record.").waitFor();
+    await append();
+    assert.equal((await groups.listDelayed({ topic })).records.length, 1);
+  });
+
   const QUEUE = { topic: "shop.invoices", group: "sender" };
   const QUEUE_PAGE = "#/topics/shop.invoices/groups/sender";
   const SENDER = { ...QUEUE, topic: "shop.invoices~1", member: "web-2.77.0123456789abcdef" };
@@ -964,7 +983,7 @@ describe("the console", () => {
     await link("Job state").click();
     await badge("blocked").waitFor();
     await examine("job");
-    await link("Job 1:0").click();
+    await link("Job 1-0").click();
     await badge("dead letter").waitFor();
   });
 
@@ -1082,7 +1101,7 @@ describe("the console", () => {
     const topic = "payments";
     const { topics } = server.clients();
     await topics.createTopic({ topic });
-    t.after(() => topics.deleteTopic({ topic }));
+    t.after(() => page.goto("about:blank").then(() => topics.deleteTopic({ topic })));
     const client = await WireClient.connect(server.address);
     t.after(() => client.close());
     await (await startProducer(client, HOSTILE + "x".repeat(200))).produce(topic, ["a", "b"]);

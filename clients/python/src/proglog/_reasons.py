@@ -33,6 +33,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "DELAY_TOO_LONG": ("invalid_argument", "no"),
     "DELAYED_RECORDS_FULL": ("resource_exhausted", "no"),
     "JOB_NOT_WAITING": ("failed_precondition", "no"),
+    "JOB_NOT_DELAYED": ("failed_precondition", "no"),
     "JOB_SHARED": ("failed_precondition", "no"),
     "JOB_CHANGES_FULL": ("resource_exhausted", "no"),
     "SCHEDULE_LIMIT": ("resource_exhausted", "no"),

@@ -34,7 +34,7 @@ export interface JobOptions {
     readonly signal?: AbortSignal;
 }
 export interface JobChangeOptions extends JobOptions {
-    /** A delayed job can only be changed for all consumer groups. If the topic has several, this must be true. */
+    /** If the topic has several consumer groups, this must be true for a delayed job, and false for one that is due. */
     readonly allGroups?: boolean;
 }
 /** It needs either `delay` or `notBefore`. */

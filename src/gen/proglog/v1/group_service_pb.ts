@@ -3304,9 +3304,9 @@ export type CancelJobRequest = Message<"proglog.v1.CancelJobRequest"> & {
   topicId: bigint;
 
   /**
-   * A job in the state DELAYED can only be changed for all consumer groups. If the topic has
-   * other groups, the request fails unless this is true. In any other state, the request
-   * changes only `group`, whatever this field says.
+   * A job in the state DELAYED can only be changed for all consumer groups, and a job that is
+   * due only for `group`. If the topic has other groups, this must therefore be true for a
+   * delayed job (JOB_SHARED), and false for a job that is due (JOB_NOT_DELAYED).
    *
    * @generated from field: bool all_groups = 7;
    */
@@ -4323,7 +4323,7 @@ export const GroupService: GenService<{
    * still see the record, and moving the group back can deliver it again.
    *
    * Errors, in addition to those of GetJob:
-   * - FAILED_PRECONDITION (JOB_SHARED): see `all_groups`.
+   * - FAILED_PRECONDITION (JOB_SHARED, JOB_NOT_DELAYED): see `all_groups`.
    * - RESOURCE_EXHAUSTED (JOB_CHANGES_FULL): too many jobs have been changed that their
    *   groups have not reached yet.
    *

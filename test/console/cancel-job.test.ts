@@ -1,0 +1,27 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Code, ConnectError, createClient, createRouterTransport } from "@connectrpc/connect";
+import { cancellation } from "../../src/console/cancel-job.ts";
+import { ErrorInfoSchema } from "../../src/gen/google/rpc/error_details_pb.ts";
+import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
+
+/** Cancels a delayed job on a server whose CancelJob fails, and whose older method succeeds. */
+async function countAfter(code: Code, reason: string): Promise<number> {
+  const details = [{ desc: ErrorInfoSchema, value: { reason } }];
+  const transport = createRouterTransport(({ service }) =>
+    service(GroupService, {
+      listGroups: () => ({ groups: [{ name: "mailer" }] }),
+      cancelJob: () => Promise.reject(new ConnectError(reason, code, undefined, details)),
+    }),
+  );
+  const older = () => Promise.resolve({ count: 1 });
+  const { changeOne } = cancellation(createClient(GroupService, transport), undefined, older);
+  return (await changeOne("mails", [7n])).count;
+}
+
+test("one job is canceled with the older method only if the server lacks CancelJob", async () => {
+  assert.equal(await countAfter(Code.Unimplemented, ""), 1);
+  assert.equal(await countAfter(Code.FailedPrecondition, "FEATURE_LEVEL_LOW"), 1);
+  assert.equal(await countAfter(Code.FailedPrecondition, "JOB_NOT_DELAYED"), 0);
+  await assert.rejects(countAfter(Code.PermissionDenied, "ACCESS_DENIED"), /ACCESS_DENIED/);
+});
