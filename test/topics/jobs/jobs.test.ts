@@ -221,6 +221,16 @@ test("a retried request does not run a job again, also after a restart", async (
   await queue.stop();
 });
 
+test("canceling frees the ID of a delayed job that has become due", async () => {
+  const queue = await Queue.start();
+  await queue.append("k", "old", { id: "x", delayMs: 1_000 });
+  await queue.clock.advance(2_000);
+  await queue.cancel(0);
+  await queue.append("k", "new", { id: "x" });
+  assert.deepEqual(await queue.drain(), ["new"]);
+  await queue.stop();
+});
+
 test("canceling frees the ID of a job that an older method has canceled", async () => {
   const queue = await Queue.start();
   await queue.append("k", "", { id: "x", delayMs: 1_000 });
