@@ -7,6 +7,10 @@ export class Semaphore {
     this.#free = capacity;
   }
 
+  get isExhausted(): boolean {
+    return this.#free <= 0;
+  }
+
   get hasWaiting(): boolean {
     return this.#waiting.size > 0;
   }

@@ -36,6 +36,11 @@ export class BacklogMemory {
     this.#reads = new Semaphore(Math.max(READS_MIN, Math.floor(bytesMax / BYTES_PER_READ)));
   }
 
+  /** Whether a read would have to wait for its turn. */
+  get isBusy(): boolean {
+    return this.#reads.isExhausted;
+  }
+
   /** Runs `read` when few others are running. Before it waits for anything else, the caller must drop what it does not deliver. */
   async inTurn<T>(read: () => Promise<T>): Promise<T> {
     let giveBack: (() => void) | undefined = await this.#reads.take(1);

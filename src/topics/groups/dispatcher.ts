@@ -366,8 +366,11 @@ export class Dispatcher implements WaitingReader {
 
     const picker = this.#newPicker(state, this.#roundMs);
     const runs: RecordRun[] = [];
+    const laneAt = laneReader(state.settings.order);
+    const hasWork = state.inFlight > 0 || state.lanes.hasFree;
+    const mayDefer = hasWork && picker.waiting.every(({ triesOnce }) => triesOnce);
     // Records in memory are scanned without a wait, so that the delivery can still share the entry of an append.
-    const reading = this.#scanner.scan({ picker, laneAt: laneReader(state.settings.order), runs });
+    const reading = this.#scanner.scan({ picker, laneAt, runs, mayDefer });
     if (reading !== undefined) {
       await reading;
       if (this.#isStale(picker, state)) {
@@ -399,7 +402,7 @@ export class Dispatcher implements WaitingReader {
     }
     // If the dispatcher is dirty, a lane may have become free while the scan passed its records.
     if (!this.#isDirty && picker.lacking.size === 0)
-      this.readiness.foundNothing(state, this.#scanner.seenOffset, this.#roundMs);
+      this.readiness.foundNothing(state, this.#scanner, this.#roundMs);
     const isAtEnd = picker.to >= this.#scanner.seenOffset && !this.#isHeldBack(picker.to);
     this.polls.expire(state.isQuiet && !this.#isDirty && isAtEnd);
     return false;

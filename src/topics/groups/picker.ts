@@ -209,12 +209,12 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   /** Whether it is useful to {@link scan} more records. */
   get wantsMore(): boolean {
     if (this.#room <= 0 || this.#keysRoom <= 0 || this.#isFull) return false;
-    if (this.#bytes >= BYTES_MAX || this.#hasPassedEnough) return false;
+    if (this.#bytes >= BYTES_MAX || this.hasPassedEnough) return false;
     return this.#count > 0 || this.to - this.#state.position < PASSED_MAX;
   }
 
   /** Ends the scan, so that other members do not wait while the whole backlog is read for one that gets nothing. */
-  get #hasPassedEnough(): boolean {
+  get hasPassedEnough(): boolean {
     return this.#passedCount >= PASSED_MAX || this.#passedBytes >= PASSED_BYTES_MAX;
   }
 
@@ -537,7 +537,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   finish(group: string): PickedDelivery<M> | undefined {
     const { position } = this.#state;
     const hasPassed =
-      this.#hasPassedEnough || this.to - position >= (this.#keysRoom <= 0 ? 1 : PASSED_MAX);
+      this.hasPassedEnough || this.to - position >= (this.#keysRoom <= 0 ? 1 : PASSED_MAX);
     const isOptional = this.#count === 0 && !this.#isTidying && !hasPassed;
     if (isOptional && !(this.#state.isQuiet && this.to > position)) return undefined;
     const used = this.#portions.filter(

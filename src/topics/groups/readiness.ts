@@ -3,6 +3,7 @@ import type { WaitingReader } from "../topics.ts";
 import { planPacking } from "./dead-letters/planner.ts";
 import type { Isolation } from "./isolation.ts";
 import type { LedGroups } from "./led-groups.ts";
+import type { Scanner } from "./scanner.ts";
 import type { GroupState } from "./state.ts";
 
 /** The longest time for which a timer is set. */
@@ -12,6 +13,8 @@ const TIMER_MS_MAX = 60_000;
 interface EmptyRound extends Pick<GroupState, "inFlight" | "halt"> {
   /** The topic's stable offset at that time. */
   readonly seenOffset: number;
+  /** See `Scanner.rescanMs`. */
+  readonly rescanMs: number;
   /** When it began, by the groups' clock. */
   readonly atMs: number;
 }
@@ -51,6 +54,7 @@ export class Readiness implements WaitingReader {
     if (!this.#groups.isCurrent(this.#name, state)) return false;
     if (planPacking(this.#groups, group) !== undefined) return true;
     const round = this.#emptyRound;
+    if (round !== undefined && round.rescanMs <= this.#groups.nowMs) return true;
     const seenOffset = Math.max(state.position, round?.seenOffset ?? 0);
     if (halt === undefined && this.#groups.replica.state.stableOffset > seenOffset) return true;
     if (!state.lanes.hasFree && state.unordered.size === 0) return false;
@@ -73,8 +77,12 @@ export class Readiness implements WaitingReader {
   }
 
   /** Reports an {@link EmptyRound}. */
-  foundNothing({ inFlight, halt }: GroupState, seenOffset: number, atMs: number): void {
-    this.#emptyRound = { inFlight, halt, seenOffset, atMs };
+  foundNothing(
+    { inFlight, halt }: GroupState,
+    { rescanMs, seenOffset }: Scanner,
+    atMs: number,
+  ): void {
+    this.#emptyRound = { inFlight, halt, seenOffset, rescanMs, atMs };
     // The timer depends on the round.
     this.wake();
   }
@@ -119,7 +127,8 @@ export class Readiness implements WaitingReader {
       return;
     }
     this.#cancel();
-    const retryInMs = this.nextRoundMs(state, this.#emptyRound?.atMs ?? nowMs) - nowMs;
+    const { atMs = nowMs, rescanMs = Number.POSITIVE_INFINITY } = this.#emptyRound ?? {};
+    const retryInMs = Math.min(this.nextRoundMs(state, atMs), rescanMs) - nowMs;
     const delayMs = retryInMs > 0 ? Math.min(Math.ceil(retryInMs), TIMER_MS_MAX) : TIMER_MS_MAX;
     const cancelTimer = clock.schedule(delayMs, () => this.#check());
     const unsubscribe = replica.reader.waiting.whenAppended(replica.state.stableOffset, this);

@@ -18,18 +18,28 @@ const SEARCH_RECORDS_MAX = 10_000;
 const AHEAD_RECORDS = 1_000;
 const AHEAD_BYTES_MAX = 256_000;
 
+/** A scan that found mostly blocked keys may defer the next one for this multiple of its duration, within the limits. */
+const DEFERRAL_FACTOR = 8;
+const DEFERRAL_MS_MIN = 1_000;
+const DEFERRAL_MS_MAX = 10_000;
+
 /** The input and output of the scan for one delivery. */
 export interface Scan {
   readonly picker: Picker;
   readonly laneAt: LaneReader;
   /** Collects the records that were offered to the picker, by rising offset. */
   readonly runs: RecordRun[];
+  /** The members ask several partitions in one request, whose response waits for the slowest of them. */
+  readonly mayDefer: boolean;
 }
 
 /** Reads the records from a group's position on, from memory or from files, and offers them to a picker. */
 export class Scanner {
   /** The topic's stable offset when the last scan ended. */
   seenOffset = 0;
+  /** When the last scan must be repeated, by the groups' clock. It is infinite unless that scan was deferred. */
+  rescanMs = Number.POSITIVE_INFINITY;
+  #deferralEndMs = 0;
   readonly #groups: LedGroups;
   readonly #ahead: ReadAhead;
   /** The last read, if the picker did not use all of it. The garbage collector may reclaim it at any time. */
@@ -42,10 +52,28 @@ export class Scanner {
     this.#ahead = ahead;
   }
 
-  /** Offers new records until the picker has enough. @returns undefined if no file had to be read */
+  /**
+   * Offers new records until the picker has enough. With few keys it never has enough, and each delivery would queue for
+   * a read that finds nothing. Such reads are therefore deferred while the node is busy with others.
+   * @returns undefined if no file was read
+   */
   scan(scan: Scan): Promise<void> | undefined {
+    this.rescanMs = Number.POSITIVE_INFINITY;
     if (this.#scanMemory(scan) === undefined) return undefined;
-    return this.#groups.replica.backlogMemory.inTurn(() => this.#scanFiles(scan));
+    const { nowMs: startMs, replica } = this.#groups;
+    if (scan.mayDefer && startMs < this.#deferralEndMs && replica.backlogMemory.isBusy) {
+      this.seenOffset = replica.state.stableOffset;
+      this.rescanMs = Math.min(this.#deferralEndMs, startMs + DEFERRAL_MS_MIN);
+      return undefined;
+    }
+    return replica.backlogMemory.inTurn(async () => {
+      await this.#scanFiles(scan);
+      const { nowMs } = this.#groups;
+      const delayMs = Math.max(DEFERRAL_MS_MIN, DEFERRAL_FACTOR * (nowMs - startMs));
+      this.#deferralEndMs = scan.picker.hasPassedEnough
+        ? nowMs + Math.min(delayMs, DEFERRAL_MS_MAX)
+        : 0;
+    });
   }
 
   /** Searches the log for passed records that the index lacks, because another leader passed them or they are old. */

@@ -123,6 +123,33 @@ test("records that compaction has removed are not delivered from the cache", asy
   ]);
 });
 
+test("a busy node delivers passed records without searching for free keys, and searches later", async (t) => {
+  const { groups, life, work } = await start(t, [
+    ...Array(2_500).fill("a"),
+    ...Array(BATCH_RECORDS).fill("b"),
+  ]);
+  const kafka = { takesOnePerLane: true, triesOnce: true };
+  const turns = t.mock.method(BacklogMemory.prototype, "inTurn");
+  assert.deepEqual((await work(kafka)).offsets, [0]);
+  const memory = turns.mock.calls[0]?.this as BacklogMemory;
+  for (const _ of [1, 2]) void memory.inTurn(() => new Promise(() => {}));
+  turns.mock.resetCalls();
+  for (const offset of [1, 2, 3]) assert.deepEqual((await work(kafka)).offsets, [offset]);
+  assert.equal(turns.mock.callCount(), 0);
+
+  // While another member holds the first key, only the end of the deferral can wake this one.
+  const fields = { group: "g", sequence: 0, settlements: [], waitMs: 0 };
+  const call = { ...fields, ...kafka, recordsMax: 1, bytesMax: MIB };
+  for (const member of ["slow", "m"])
+    await groups.receive({ ...call, member }, new AbortSource(), new AbortController().signal);
+  assert.equal(groups.isReady("g"), false);
+  const onReady = t.mock.fn();
+  groups.whenReady("g", onReady);
+  await life.clock.advance(1_500);
+  assert.equal(onReady.mock.callCount(), 1);
+  assert.deepEqual((await work(kafka)).offsets, [2_500]);
+});
+
 test("caches share their budget equally, and an idle one loses its share", async () => {
   const clock = new SimClock();
   const memory = new BacklogMemory(100, clock);
