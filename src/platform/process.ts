@@ -5,6 +5,7 @@ import { hostname } from "node:os";
 import type { Clock } from "../base/environment.ts";
 import { platformCode } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
+import { watchAllocations } from "./allocations.ts";
 import { libcPath } from "./libc.ts";
 import { BUN, IS_BUN } from "./runtime.ts";
 
@@ -129,6 +130,12 @@ const TIGHT_PART = 0.7;
 const TIGHT_GROWTH_BYTES_MAX = 4 * MIB;
 const TIGHT_INTERVAL_MS = 20;
 
+/** Above this part of its memory limit, a process is also checked while it allocates. */
+const URGENT_PART = 0.8;
+
+/** A process is not expected to grow by more than this between two timed checks. */
+const BURST_BYTES_MAX = 256 * MIB;
+
 /** What is used of the runtime; replaced in tests. */
 interface MemorySource {
   rssBytes(): number;
@@ -182,7 +189,15 @@ export function relieveMemory(
     });
   };
   repeat(INTERVAL_MS);
-  return () => cancel();
+  const endWatch = watchAllocations(() => {
+    // The first comparison saves a system call while the limit is far away.
+    if (askedBytes + BURST_BYTES_MAX > limitBytes && source.rssBytes() > URGENT_PART * limitBytes)
+      look();
+  });
+  return () => {
+    cancel();
+    endWatch();
+  };
 }
 
 function runtimeMemory(): MemorySource {

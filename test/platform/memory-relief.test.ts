@@ -2,8 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MIB } from "../../src/base/units.ts";
+import { spansOf } from "../../src/base/bytes.ts";
+import { MIB, toOffset } from "../../src/base/units.ts";
 import { relieveMemory } from "../../src/platform/process.ts";
+import { runOfBatches } from "../../src/storage/batches/batch-reads.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 
 /** A process whose memory the test sets; a collection leaves `needed`. */
@@ -98,4 +100,23 @@ test("near its memory limit a process is collected after little growth, and sync
   await clock.advance(1_000);
   assert.deepEqual([memory.collections, memory.waited], [1, 1]);
   end();
+});
+
+test("garbage of reads that leave no time for timers is collected before it reaches the limit", (t) => {
+  const { memory, source } = fakeProcess();
+  [memory.rss, memory.needed] = [170 * MIB, 170 * MIB];
+  t.after(relieveMemory(new SimClock(), source, 256 * MIB));
+  const batch = {
+    ...spansOf([new Uint8Array(MIB)]),
+    offsets: new Float64Array(1),
+    appendTimesUs: new Float64Array(1),
+    firstOffset: 0,
+    endOffset: 1,
+  };
+  for (let reads = 0; reads < 100; reads += 1) {
+    const { bytes } = runOfBatches(batch, toOffset(0), { recordsMax: 1, bytesMax: MIB });
+    memory.rss += bytes.length;
+    assert.ok(memory.rss < 256 * MIB);
+  }
+  assert.equal(memory.waited, 2);
 });

@@ -3,6 +3,7 @@
 
 import type { Offset } from "../../base/units.ts";
 import { toOffset } from "../../base/units.ts";
+import { countAllocation } from "../../platform/allocations.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import type { FrameBatch } from "../frame.ts";
 import { hasBatch } from "../frame.ts";
@@ -27,7 +28,9 @@ import { decodedBytesOf } from "./stored-batch.ts";
 /** The ordinary frames of `batch` from `from` on, as far as `limits` allow; at least one. */
 export function framesOfBatch(batch: DecodedBatch, from: Offset, limits: FrameLimits): FrameRange {
   const { resumeOffset } = partOfBatch(batch, from, limits);
-  return framesFrom(expandBatch(batch, from, resumeOffset), from, limits);
+  const expanded = expandBatch(batch, from, resumeOffset);
+  countAllocation(expanded.bytes.length);
+  return framesFrom(expanded, from, limits);
 }
 
 /** One batch frame, or the ordinary frames between two of them. */
@@ -104,6 +107,7 @@ export function runOfBatches(
 
   const { recordBytes, recordCount: count } = total;
   const buffer = limits.givesBack === true ? takeReadBuffer(recordBytes) : undefined;
+  if (buffer === undefined) countAllocation(recordBytes);
   const bytes = buffer?.bytes.subarray(0, recordBytes) ?? new Uint8Array(recordBytes);
   const arrays =
     buffer !== undefined && count <= buffer.arrays.starts.length
