@@ -48,7 +48,8 @@ type QueueOptions struct {
 	// Creating such a queue needs the permission "manage". By default, all jobs are kept.
 	Retention time.Duration
 	// DecodeGrace is the age up to which a job that a worker cannot decode is left for a newer one, as by [UnknownJob].
-	// The default is 15 minutes. It needs feature level 18.
+	// The default is 15 minutes if AfterDeadLetter is set, and otherwise 0, which allows five attempts.
+	// It needs feature level 18.
 	DecodeGrace *time.Duration
 }
 
@@ -130,7 +131,9 @@ func (g *Group) createQueue(ctx context.Context, options QueueOptions, lacksTopi
 		}
 	}
 	settings := options.groupSettings()
-	settings.DecodeGrace = cmp.Or(settings.DecodeGrace, new(queueDecodeGrace))
+	if settings.ContinuePastDeadLetters != nil {
+		settings.DecodeGrace = cmp.Or(settings.DecodeGrace, new(queueDecodeGrace))
+	}
 	err := g.Ensure(ctx, FromStart(), settings)
 	if errors.Is(err, ReasonFeatureLevelLow) || errors.Is(err, ReasonFieldUnknown) {
 		settings.DecodeGrace, settings.DeadLetterHold = nil, nil

@@ -16,12 +16,17 @@ const (
 	postponeTimeMax    = 20 * time.Second
 	unknownLogInterval = time.Minute
 	loggedKeyBytesMax  = 200
+	// Without a grace, an unknown job gets this many attempts, because released programs wait for its dead letter.
+	unknownAttemptsMax = 5
 )
 
 // reportFailure logs a failure, unless its record is behind another one, and returns its settlement.
 func (m *member) reportFailure(l *lease, received *pb.ReceivedRecord, result outcome, isBehind bool) outcome {
 	w := m.worker
 	age := max(0, time.Since(time.UnixMicro(received.Record.GetAppendTimeUnixUs())))
+	if result.isUnknown && !isBehind && l.decodeGrace == 0 && received.Attempt >= unknownAttemptsMax {
+		result.kind = pb.Outcome_OUTCOME_SET_ASIDE
+	}
 	switch {
 	case result.isUnknown && age < l.decodeGrace:
 		if w.mayLogUnknown() {

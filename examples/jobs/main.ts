@@ -17,8 +17,7 @@ const server = await startServer({ dataDir });
 const adminLog = connect(server.address, { token: server.adminToken });
 const admin = createAdmin(adminLog);
 
-await adminLog.createQueue("jobs", "mailer", { afterDeadLetter: "continue" });
-await admin.updateTopic("jobs", { retentionAge: "7d", deduplicationWindow: "3d" });
+await adminLog.createQueue("jobs", "mailer", { afterDeadLetter: "continue", retention: "7d" });
 const appToken = await admin.createToken("app", {
   grants: [{ actions: ["append"], topic: "jobs" }],
 });
@@ -73,31 +72,22 @@ await sendWebhook("payment-1", "ben", { to: "ben@example.com", template: "receip
 await sendWebhook("payment-1", "ben", { to: "ben@example.com", template: "receipt" });
 await until(isIdle);
 
-// Two poison records become dead letters: one fails in the handler, and one does not match the schema. Each blocks only
-// its own key.
+// A job that fails permanently becomes a dead letter, and its key continues.
 
-await jobs.append({ key: "cy", value: { to: "cy@example.com", template: "invoice" } });
-await jobs.append({ key: "cy", value: { to: "cy@example.com", template: "receipt" } });
-await sendWebhook("payment-2", "dee", { to: "no address", template: "receipt" });
-await jobs.append({ key: "eve", value: { to: "eve@example.com", template: "welcome" } });
-await until((group) => group.deadLetters === 2 && group.blockedRecords === 1 && group.lag === 1);
-
-// Repair the queue: add the missing template and retry that job, and skip the job that can never succeed.
-
-const letters = await admin.listDeadLetters("jobs", "mailer");
-for (const { offset, reason } of letters) {
-  console.log(`Dead letter ${offset}: ${reason.split("\n")[0]}`);
-}
-templates.add("invoice");
-const fixed = letters.filter(({ reason }) => reason.includes("no template"));
-const retried = await admin.retryDeadLetters(
-  "jobs",
-  "mailer",
-  fixed.map(({ offset }) => offset),
+const queue = adminLog.topic("jobs").group("mailer");
+const invoice = queue.job(
+  await jobs.append({ key: "cy", value: { to: "cy@example.com", template: "invoice" } }),
 );
-const skipped = await admin.skipDeadLetters("jobs", "mailer", "all");
-await until((group) => isIdle(group) && group.deadLetters === 0);
-console.log(`Retried ${retried}, skipped ${skipped}. The queue is empty.`);
+await jobs.append({ key: "cy", value: { to: "cy@example.com", template: "receipt" } });
+await until(isIdle);
+const { state, reason } = await invoice.status();
+console.log(`The invoice is in the state ${state}: ${reason?.split("\n")[0]}`);
+
+// Repair the queue: add the missing template, and run the job again.
+
+templates.add("invoice");
+await invoice.reschedule({ delay: 0 });
+console.log(`The invoice is ${(await invoice.wait()).state}.`);
 
 await Promise.all([appLog.close(), workerLog.close(), adminLog.close(), working]);
 await server.close();

@@ -6,6 +6,7 @@ import type { CallFailure } from "./servers.ts";
 export const QUEUE_RETRY_DELAY_MS = 1_000;
 /** Jobs that await a retry count as open, and at the limit the group delivers no new ones. */
 export const QUEUE_OPEN_RECORDS_MAX = 10_000;
+/** It applies only if the call chooses what follows a dead letter, which released programs do not. */
 export const QUEUE_DECODE_GRACE_MS = 15 * 60_000;
 export const AFTER_DEAD_LETTER = ["continue", "block"] as const;
 

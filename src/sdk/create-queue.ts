@@ -52,9 +52,10 @@ export async function createQueue(
         ...ofLevel18,
       }),
     });
+  const defaultGraceMs = wanted.continues === undefined ? undefined : QUEUE_DECODE_GRACE_MS;
   const createGroup = () =>
     create({
-      decodeGrace: wanted.decodeGraceMs ?? QUEUE_DECODE_GRACE_MS,
+      decodeGrace: wanted.decodeGraceMs ?? defaultGraceMs,
       deadLetterHold: wanted.deadLetterHoldMs,
     }).catch((error: LogError) => {
       if (!mayLackSetting(error)) throw error;

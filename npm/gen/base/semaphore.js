@@ -6,6 +6,9 @@ export class Semaphore {
     constructor(capacity) {
         this.#free = capacity;
     }
+    get isExhausted() {
+        return this.#free <= 0;
+    }
     get hasWaiting() {
         return this.#waiting.size > 0;
     }

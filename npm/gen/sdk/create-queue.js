@@ -34,8 +34,9 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
             ...ofLevel18,
         }),
     });
+    const defaultGraceMs = wanted.continues === undefined ? undefined : QUEUE_DECODE_GRACE_MS;
     const createGroup = () => create({
-        decodeGrace: wanted.decodeGraceMs ?? QUEUE_DECODE_GRACE_MS,
+        decodeGrace: wanted.decodeGraceMs ?? defaultGraceMs,
         deadLetterHold: wanted.deadLetterHoldMs,
     }).catch((error) => {
         if (!mayLackSetting(error))

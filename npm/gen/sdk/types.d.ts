@@ -557,7 +557,7 @@ export interface QueueOptions {
     readonly retention?: Duration;
     /**
      * Up to this age, a job that a worker cannot decode is left for a newer worker, and uses no attempt. Defaults to 15
-     * minutes. It needs feature level 18.
+     * minutes if `afterDeadLetter` is given, and otherwise to 0, which allows five attempts. It needs feature level 18.
      */
     readonly decodeGrace?: Duration;
     /** How long a job that keeps failing is retried before it becomes a dead letter. Defaults to one day. */

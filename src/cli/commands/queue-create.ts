@@ -58,7 +58,10 @@ export const QUEUE_CREATE: Command = serverCommand({
     ...GROUP_SETTINGS.flags.filter(({ name }) => name === "lease"),
     ...GROUP_SETTINGS.flags
       .filter(({ name }) => name === "decode-grace")
-      .map((one) => ({ ...one, fallback: printDuration(QUEUE_DECODE_GRACE_MS) })),
+      .map((one) => ({
+        ...one,
+        fallback: `${printDuration(QUEUE_DECODE_GRACE_MS)} with --after-dead-letter, otherwise 0`,
+      })),
     flag(
       "--retention DURATION",
       "Remove finished jobs that are older than this. An unfinished job is kept, and with it the later jobs of its partition. So is a dead letter: for this long after its failure, or while it blocks its key. By default, all jobs are kept.",
@@ -91,11 +94,11 @@ export const QUEUE_CREATE: Command = serverCommand({
           settings: found?.settings ?? own,
           includePartitions: true,
         });
-      const {
-        decodeGrace = durationFromMs(QUEUE_DECODE_GRACE_MS),
-        deadLetterHold: _,
-        ...older
-      } = settings;
+      const defaultGrace =
+        settings.continuePastAside === undefined
+          ? undefined
+          : durationFromMs(QUEUE_DECODE_GRACE_MS);
+      const { decodeGrace = defaultGrace, deadLetterHold: _, ...older } = settings;
       const creation = createGroup({ ...settings, decodeGrace }).catch((thrown) => {
         if (!mayLackSetting(failureOf(thrown))) throw thrown;
         return createGroup(older);

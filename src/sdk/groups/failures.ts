@@ -10,6 +10,8 @@ import { laneOf, type Result } from "./results.ts";
 /** An unknown job is postponed for a tenth of its age within these limits, and for up to half of that again. */
 const POSTPONE_MS_MIN = 1_000;
 const POSTPONE_MS_MAX = 20_000;
+/** Without a grace, an unknown job gets this many attempts, because released programs wait for its dead letter. */
+const UNKNOWN_ATTEMPTS_MAX = 5;
 const UNKNOWN_LOG_INTERVAL_MS = 60_000;
 const KEY_BYTES_MAX = 200;
 
@@ -24,14 +26,17 @@ export class Failures {
   }
 
   /** Logs a failure, unless its record is behind another one. @returns its settlement */
-  report(one: GroupRecord, { outcome, error, isUnknown }: Result, isBehind: boolean): Result {
-    const { attemptsMax } = one.rules;
+  report(one: GroupRecord, result: Result, isBehind: boolean): Result {
+    const { error, isUnknown } = result;
+    const { attemptsMax, decodeGraceMs } = one.rules;
     const isOldServer = attemptsMax === 0;
     const reason = failureReason(error, isOldServer);
     const summary = firstLine(reason);
     const postponed = isUnknown && this.#postpone(one, summary, error);
     if (postponed) return postponed;
-    if (isBehind) return { outcome, reason: summary };
+    if (isBehind) return { outcome: result.outcome, reason: summary };
+    const isExhausted = isUnknown && decodeGraceMs === 0 && one.attempt >= UNKNOWN_ATTEMPTS_MAX;
+    const outcome = isExhausted ? OUTCOME.setAside : result.outcome;
     if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= attemptsMax)) {
       const what = `failed, and the record becomes a dead letter: ${summary}${this.#blockage(one)}`;
       this.log("error", one, what + reason.slice(summary.length), error);

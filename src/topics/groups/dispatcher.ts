@@ -576,7 +576,7 @@ export class Dispatcher implements WaitingReader {
       // Another leader may have sent the records to a retry of the call, so they must not be released.
       return isLed &&
         leaderClock.term === term &&
-        this.#isolation.hasConflict(state, poll.member, nowMs)
+        this.#isolation.detectConflict(state, poll.member, nowMs)
         ? this.responder.release(poll, own)
         : this.responder.read(poll, own, []);
     });

@@ -85,7 +85,8 @@ export class Isolation {
 
   /**
    * Several partitions can pick suspects for one process at the same moment. The response with such a suspect therefore
-   * waits, and is not sent if {@link hasConflict}. The wait varies, so that the last partition keeps its delivery.
+   * waits, and is not sent if {@link detectConflict} returns true. The wait varies, so that the last
+   * partition keeps its delivery.
    * @returns how long to wait, which is 0 if the delivery needs no check
    */
   confirmationMs(state: GroupState, deliveryId: number): number {
@@ -96,7 +97,7 @@ export class Isolation {
   }
 
   /** Whether another partition has recently given a suspect to the member's process. */
-  hasConflict(state: GroupState, member: string, nowMs: number): boolean {
+  detectConflict(state: GroupState, member: string, nowMs: number): boolean {
     const held = this.#heldByProcess(state, nowMs).get(processOf(member)) ?? [];
     return held.some((one) => !one.isOwnPartition && one.ageMs < state.settings.leaseMs);
   }

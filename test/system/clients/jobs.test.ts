@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
-// Goal: a job queue with a delayed job, a duplicate webhook and poison records is set up, run and repaired from TypeScript
+// Goal: a job queue with a delayed job, a duplicate webhook and a dead letter is set up, run and repaired from TypeScript
 // alone. Method: examples/jobs runs without a PATH, so it cannot call the CLI, and prints what its README shows.
 
 const WAITED = /after (\d+) ms/;

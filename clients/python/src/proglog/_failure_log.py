@@ -21,6 +21,9 @@ _POSTPONE_SECONDS_MIN = 1
 _POSTPONE_SECONDS_MAX = 20
 _UNKNOWN_LOG_SECONDS = 60
 _KEY_BYTES_MAX = 200
+# Without a grace, an unknown job gets this many attempts, because released programs wait for its
+# dead letter.
+_UNKNOWN_ATTEMPTS_MAX = 5
 
 
 class FailureLog:
@@ -35,6 +38,8 @@ class FailureLog:
             age = max(0, time() - record.time.timestamp())
             if age < lease.decode_grace:
                 return self._postpone(record, outcome, age)
+            if not is_behind and not lease.decode_grace and record.attempt >= _UNKNOWN_ATTEMPTS_MAX:
+                outcome = Outcome(pb.OUTCOME_SET_ASIDE, outcome.reason, error=outcome.error)
         if is_behind or outcome.kind not in (pb.OUTCOME_FAILED, pb.OUTCOME_SET_ASIDE):
             return outcome
         is_last = outcome.kind == pb.OUTCOME_SET_ASIDE or 0 < lease.max_attempts <= record.attempt

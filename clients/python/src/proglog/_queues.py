@@ -69,6 +69,7 @@ class QueuePlan:
             raise ValueError(
                 f'after_dead_letter must be "continue" or "block", not {after_dead_letter!r}'
             )
+        self._default_grace = None if after_dead_letter is None else _DECODE_GRACE_SECONDS
         if after_dead_letter is not None:
             self._chosen["continue_past_dead_letters"] = after_dead_letter == "continue"
         for name, duration in (("lease", lease), ("decode_grace", decode_grace)):
@@ -114,7 +115,7 @@ class QueuePlan:
             "retry_delay": _FIRST_DELAY_SECONDS,
             "max_attempts": self._attempts,
             "max_open_records": _OPEN_RECORDS,
-            "decode_grace": _DECODE_GRACE_SECONDS,
+            "decode_grace": self._default_grace,
             **self._chosen,
         }
         try:

@@ -134,7 +134,8 @@ class Log(Handle):
                 long after its failure, or while it blocks its key. Creating such a
                 queue needs the permission `manage`. By default, all jobs are kept.
             decode_grace: Up to this age, a job that a worker cannot decode is left for a newer one,
-                and uses no attempt. The default is 15 minutes. It needs feature level 18.
+                and uses no attempt. The default is 15 minutes if `after_dead_letter` is given, and
+                otherwise 0, which allows five attempts. It needs feature level 18.
         """
         queue: Topic[B] = Topic(self._root, topic, value_type)
         plan = QueuePlan(after_dead_letter, retry_for, lease, retention, decode_grace, partitions)

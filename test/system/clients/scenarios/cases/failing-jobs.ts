@@ -112,7 +112,13 @@ export const FAILING_JOBS: readonly Scenario[] = [
       { op: "createQueue", client: "app", ...OPTIONS },
       { op: "createQueue", ...OPTIONS },
       { op: "createQueue" },
-      { op: "createQueue", group: "plain" },
+      { op: "createQueue", group: "released" },
+      {
+        admin: "getGroup",
+        args: ["$topic", "released"],
+        until: { settings: { continuePastDeadLetters: false, decodeGrace: 0 } },
+      },
+      { op: "createQueue", group: "plain", afterDeadLetter: "block" },
       logged(),
       { op: "createQueue", group: "plain", ...OPTIONS, retentionMs: 40_000 },
       logged(
@@ -194,6 +200,16 @@ export const FAILING_JOBS: readonly Scenario[] = [
         { attempts: 1, reason: { contains: "unknown kind" } },
         { attempts: 1, reason: { matches: "^(?!.*offset).*decode" } },
       ),
+    ],
+  },
+  {
+    name: "failing jobs: without a grace, a job that cannot be decoded does not use all of its attempts",
+    group: { lease: "1h", retryDelay: 0, maxAttempts: 154 },
+    steps: [
+      { given: plain('{"id":"new"}') },
+      { op: "work", isTyped: true, start: "worker" },
+      // The attempt that sets a record aside is not counted.
+      deadLetters({ offset: 0, attempts: 4 }),
     ],
   },
   {
