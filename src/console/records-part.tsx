@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { maxBigInt } from "./bigints.ts";
 import { placeOf } from "./hooks.ts";
 import { Dialog, download, Failure } from "./parts.tsx";
@@ -56,7 +56,8 @@ export function RecordsPart(props: {
     setFollows(search.place === "end");
     setChosen(undefined);
   }, [search]);
-  useEffect(() => form.current?.reset(), [query]);
+  // An ordinary effect runs after the form is shown, and could erase what has been typed by then.
+  useLayoutEffect(() => form.current?.reset(), [query]);
 
   const find = (wanted: Search) => {
     const next = queryOf(wanted);
