@@ -8,7 +8,6 @@ export interface Freshness {
 /** A freshness that its owner sets. It is fresh at first. */
 export class FreshnessState implements Freshness {
   #isStale = false;
-  /** Most replicas never have a listener. */
   #listeners: Set<() => void> | undefined;
 
   get isStale(): boolean {

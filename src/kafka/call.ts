@@ -13,7 +13,8 @@ import { type Forward, neverForward, type Service, type Span } from "../service/
 import type { CallStats } from "../service/stats.ts";
 import { BorrowedBuffers } from "./borrowed-buffers.ts";
 import { type ErrorCodes, type ErrorFields, errorFields } from "./errors.ts";
-import type { FetchOrder } from "./fetch-order.ts";
+import type { FetchOrder } from "./fetch/order.ts";
+import type { FetchSession } from "./fetch/session.ts";
 import type { Codecs } from "./records/stored-batches.ts";
 import type { ShareSession } from "./shares/share-session.ts";
 import type { KafkaSocket } from "./socket.ts";
@@ -39,6 +40,7 @@ export interface Session {
   /** The SASL exchange that a handshake has begun. Version 0 continues with a frame that has no header. */
   sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
   readonly fetchOrder: FetchOrder;
+  readonly fetches: FetchSession;
   shares: ShareSession | undefined;
   /** Counts the memory of this state again, and closes the connection if there is no room for it. */
   countMemory(): void;

@@ -14,7 +14,8 @@ import { authenticate } from "./apis/sasl.ts";
 import { UNSUPPORTED_VERSION_RESPONSE } from "./apis/versions.ts";
 import { KafkaCall, type KafkaContext, type Session } from "./call.ts";
 import { isDenial, isUnauthenticated } from "./errors.ts";
-import { FetchOrder } from "./fetch-order.ts";
+import { FetchOrder } from "./fetch/order.ts";
+import { FetchSession } from "./fetch/session.ts";
 import { KafkaOrigin } from "./origin.ts";
 import { RequestBody } from "./request-body.ts";
 import { type KafkaSocket, SocketInput, writeParts } from "./socket.ts";
@@ -60,6 +61,7 @@ export class KafkaConnection implements Session {
   authenticated: string | undefined;
   sasl: Session["sasl"];
   readonly fetchOrder = new FetchOrder();
+  readonly fetches: FetchSession;
   shares: Session["shares"];
   codecs: Session["codecs"];
   fetchesInTurn = false;
@@ -95,6 +97,7 @@ export class KafkaConnection implements Session {
 
   constructor(socket: KafkaSocket, host: ConnectionHost, number: number) {
     this.number = number;
+    this.fetches = new FetchSession(number);
     this.socket = socket;
     this.origin = new KafkaOrigin(socket);
     this.#host = host;
@@ -118,6 +121,7 @@ export class KafkaConnection implements Session {
     }
     this.#input.end(true);
     await this.#answered;
+    this.fetches.close();
     this.shares?.abandon(server);
     this.#hold.close();
     this.#cancelTimer();

@@ -17,6 +17,7 @@ import { endOfFrames } from "../storage/peer-frames.ts";
 import { framesOfBlock, type RecordBlock } from "../storage/record-block.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
 import type { AppendCommand } from "./batches.ts";
+import { TopicChanges } from "./changes.ts";
 import {
   canShare,
   encodeEntry,
@@ -108,6 +109,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   readonly reader: TopicReader;
   /** Also reads the records of open and aborted transactions. `test/architecture.test.ts` lists its users. */
   readonly uncommitted: TopicReader;
+  readonly changes = new TopicChanges();
   /** Finds records by their keys. */
   readonly keys: KeyIndex;
   readonly conflicts: ConflictWindow;
@@ -250,6 +252,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
 
   /** The log must have all records of the state. */
   #wakeReaders(): void {
+    this.changes.note();
     this.reader.waiting.advance(this.reader.endOffset);
     this.uncommitted.waiting.advance(this.uncommitted.endOffset);
   }

@@ -12,6 +12,7 @@ import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
 import type { UnchangedHashes } from "./batches.ts";
+import type { TopicChanges } from "./changes.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
 import { checkRoomForCopies, DueTimes } from "./delays/due-times.ts";
 import type { ErasureRange } from "./delays/erasure.ts";
@@ -116,6 +117,7 @@ export class TopicHandle implements Topic {
   readonly usage: TopicUsage;
   readonly groups: GroupsHandle;
   readonly jobs: JobsHandle;
+  readonly changes: TopicChanges;
   /** See `id-base.ts`. */
   readonly idBase: number;
   partition: Partition | undefined;
@@ -155,6 +157,8 @@ export class TopicHandle implements Topic {
     });
     this.#dueTimes = new DueTimes(entry.name);
     replica.onDelayed = () => this.delays.update();
+    this.changes = replica.changes;
+    raft.freshness.subscribe(() => this.changes.note());
     this.#levels = levels;
     this.#clock = clock;
     this.#logger = options.logger;
@@ -587,6 +591,7 @@ export class TopicHandle implements Topic {
 
   /** Reports that this server may have gained or lost the topic's leadership, or that a restore has ended. */
   leaderChanged(): void {
+    this.changes.note();
     this.groups.leaderChanged();
     this.jobs.endPolls();
     this.delays.update();
@@ -595,6 +600,7 @@ export class TopicHandle implements Topic {
   /** The topic was deleted, or the server stops: all calls that wait, and later ones, fail with `reason`. */
   end(reason: ProglogError): void {
     this.#gone ??= reason;
+    this.changes.note();
     this.groups.end(this.#gone);
     this.jobs.endPolls();
     this.delays.close();

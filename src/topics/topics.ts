@@ -8,6 +8,7 @@ import type { BatchLimits } from "../storage/read-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
+import type { TopicChanges } from "./changes.ts";
 import type { Waiting as DelayedRecord } from "./delays/schedule.ts";
 import type { Settlement } from "./groups/commands.ts";
 import type { DeadLetter } from "./groups/dead-letters/listing.ts";
@@ -484,6 +485,7 @@ export interface TopicFilter {
 export interface Topic extends TopicView {
   /** Whether the replica on this server may be missing committed records. */
   readonly freshness: Freshness;
+  readonly changes: TopicChanges;
   /**
    * The topic itself shows only committed records below the stable offset. This view also has the records of open and
    * aborted transactions, and ends where the log does. `test/architecture.test.ts` lists its users.

@@ -5,6 +5,7 @@ import { bytesEqual, concat } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { FreshnessState } from "../../src/base/freshness.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
+import { TopicChanges } from "../../src/topics/changes.ts";
 import { checkProducerId } from "../../src/topics/names.ts";
 import {
   DEFAULT_TOPIC_SETTINGS,
@@ -44,6 +45,7 @@ export function notFound(topic: string): ProglogError {
 /** A topic in memory: see fake-topics.ts. */
 export class FakeTopic implements Topic {
   readonly freshness = new FreshnessState();
+  readonly changes = new TopicChanges();
   readonly deduplication = undefined;
   info: TopicInfo;
   readonly usage = new TopicUsage();

@@ -1,22 +1,20 @@
 import { onAbort } from "../../base/abortable.ts";
-import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
-import { KAFKA_CODES } from "../../base/kafka-errors.ts";
-import { Wakeup } from "../../base/wakeup.ts";
 import { FETCH_PARTITION, type Fetched } from "../../service/kafka/fetch.ts";
 import { CONSUME_WAIT_MS_MAX } from "../../service/limits.ts";
-import type { WaitingReader } from "../../topics/topics.ts";
-import { resolvePartition, type TopicReference } from "../addressing.ts";
+import { resolvePartition } from "../addressing.ts";
 import { type Api, api } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { READ_CODES } from "../errors.ts";
-import { FETCH, type FetchRequest, type FetchResponse } from "../gen/messages.ts";
+import type { Source } from "../fetch/source.ts";
+import type { SourceSet } from "../fetch/source-set.ts";
+import { FETCH, type FetchRequest } from "../gen/messages.ts";
 import { encodeFetched, encodeGap, measureBatch } from "../records/encode-batch.ts";
 import { type Consumer, codecsOfLibrary, sizeOfStored } from "../records/stored-batches.ts";
-import type { Init } from "../wire/schema.ts";
 
-type WantedPartition = FetchRequest["topics"][0]["partitions"][0];
+/** A Fetch that waits checks this often whether its caller's grants have changed. */
+const ACCESS_CHECK_MS = 500;
 
 /** A Fetch that has records and waits for more checks this often whether other calls need its memory. */
 const HOLD_CHECK_MS = 100;
@@ -31,72 +29,35 @@ const RESPONSE_BYTES_PART = 1 / 8;
 const POLL_MS = 500;
 
 export function fetchApis(): Api[] {
-  return [api(FETCH, async (request, call) => await new Fetch(request, call).serve())];
-}
-
-/** One partition of a request, and what has been read from it. Thousands of them wait at once, so it is kept small. */
-class Source implements WaitingReader {
-  readonly topic: TopicReference;
-  readonly index: number;
-  /** The next offset to read. */
-  offset: number;
-  /** What the partition's own limit still allows. */
-  bytesLeft: number;
-  batches: Uint8Array[] | undefined;
-  /** These six are from the last read. The partition is undefined until one has succeeded. */
-  partition: Fetched["partition"] | undefined;
-  firstOffset = -1;
-  endOffset = -1;
-  stableOffset = -1;
-  highWatermark = -1;
-  recordBytesMax = 0;
-  errorCode: number = KAFKA_CODES.NONE;
-  /** Records have been appended since the last read. */
-  isWoken = false;
-  stopWaiting: (() => void) | undefined;
-  readonly #wakeup: Wakeup;
-
-  constructor(topic: TopicReference, wanted: WantedPartition, wakeup: Wakeup) {
-    this.topic = topic;
-    this.index = wanted.partition;
-    this.offset = wanted.fetchOffset;
-    this.bytesLeft = Math.max(0, wanted.partitionMaxBytes);
-    this.#wakeup = wakeup;
-  }
-
-  get hasRecords(): boolean {
-    if (this.errorCode !== KAFKA_CODES.NONE || this.partition === undefined) return false;
-    return this.isWoken || this.offset < this.endOffset;
-  }
-
-  wake(): void {
-    this.isWoken = true;
-    this.#wakeup.wake();
-  }
-
-  /** The next read reports the error. */
-  fail(): void {
-    this.wake();
-  }
+  return [
+    api(FETCH, (request, call) =>
+      call.session.fetches.serve(request, call, (sources) =>
+        new Fetch(request, call, sources).serve(),
+      ),
+    ),
+  ];
 }
 
 /**
- * Serves one Fetch. It reads the partitions that have records, and waits for more until it has `minBytes`, an error, or
- * no time left. Every read is authorized again. There are no fetch sessions: the session ID 0 tells that to clients.
+ * Serves one Fetch. It checks the partitions that have changed, reads those that have records, and waits for more until it
+ * has `minBytes`, an error, or no time left. Every check and every read is authorized and routed again.
  */
 class Fetch {
   readonly #request: FetchRequest;
   readonly #call: KafkaCall;
   readonly #consumer: Consumer;
   readonly #bytesMax: number;
-  readonly #wakeup = new Wakeup();
+  readonly #sources: SourceSet;
+  /** The first partition that has returned records. */
+  #first: Source | undefined;
   #byteCount = 0;
   /** The response is sent without waiting for more records. */
   #isDue = false;
   /** The response has no room for more records, so no other partition is read. */
   #isFull = false;
 
-  constructor(request: FetchRequest, call: KafkaCall) {
+  constructor(request: FetchRequest, call: KafkaCall, sources: SourceSet) {
+    this.#sources = sources;
     this.#request = request;
     this.#call = call;
     // Older versions of franz-go send ApiVersions on another connection. Their default client ID is their name.
@@ -107,47 +68,22 @@ class Fetch {
     this.#bytesMax = call.responseBytesMax(Math.min(request.maxBytes, shareBytes));
   }
 
-  async serve(): Promise<Init<FetchResponse>> {
-    const { sessionEpoch, sessionId, topics } = this.#request;
-    // Such a request lists only the partitions that have changed.
-    if (sessionId !== 0 && sessionEpoch > 0)
-      return { errorCode: KAFKA_CODES.FETCH_SESSION_ID_NOT_FOUND };
-    const byTopic = this.#distinctSources();
-    const { fetchOrder } = this.#call.session;
-    const sources = fetchOrder.sorted(byTopic.flat());
-    await this.#gather(sources);
-    const first = sources.find(({ batches }) => batches !== undefined);
-    if (first !== undefined) fetchOrder.endTurn(first, sources.length);
-    const responses = topics.map(({ topic, topicId }, at) => ({
-      topic,
-      topicId,
-      partitions: byTopic[at]?.map(partitionFields),
-    }));
-    return { responses };
+  async serve(): Promise<void> {
+    // A request that only closes a session must not wait.
+    if (this.#sources.size === 0) return;
+    await this.#gather();
+    if (this.#first !== undefined)
+      this.#call.session.fetchOrder.endTurn(this.#first, this.#sources.size);
   }
 
-  /** The partitions of each topic of the request. As in Kafka, one that is repeated is answered once. */
-  #distinctSources(): Source[][] {
-    const seen = new Map<string, Set<number>>();
-    return this.#request.topics.map(({ partitions, topic: name, topicId }) => {
-      const topic = { name, topicId };
-      const indexes = seen.get(name || topicId) ?? new Set();
-      seen.set(name || topicId, indexes);
-      return partitions
-        .filter(({ partition }) => !indexes.has(partition) && indexes.add(partition))
-        .map((wanted) => new Source(topic, wanted, this.#wakeup));
-    });
-  }
-
-  async #gather(sources: readonly Source[]): Promise<void> {
+  async #gather(): Promise<void> {
     const { maxWaitMs, minBytes } = this.#request;
     const call = this.#call;
     const waitMs = Math.min(Math.max(maxWaitMs, 0), CONSUME_WAIT_MS_MAX);
     // Only a confirmation of leadership or the budget for responses can take longer than the wait.
     call.limitTime(waitMs + CONSUME_WAIT_MS_MAX / 2);
     const dueMs = call.server.clock.monotonicMs() + waitMs;
-    await forEachOf(sources, CHECKS_MAX, async (source) => void (await this.#read(source, 0)));
-    await this.#readAvailable(sources);
+    await this.#readActive();
     const isComplete = () => this.#isDue || this.#isFull || this.#byteCount >= minBytes;
     if (isComplete() || waitMs === 0) return;
     const refusal = call.items.beginWaiting();
@@ -156,9 +92,10 @@ class Fetch {
       if (this.#byteCount === 0) call.responseDelayMs = Math.min(waitMs, POLL_MS);
       return;
     }
+    const { wakeup } = this.#sources;
     const end = () => {
       this.#isDue = true;
-      this.#wakeup.wake();
+      wakeup.wake();
     };
     const { clock, draining } = call.server;
     const cancels = [
@@ -167,20 +104,22 @@ class Fetch {
       onAbort(draining, end),
     ];
     while (!isComplete()) {
-      for (const source of sources)
-        source.stopWaiting ??= source.partition?.whenAppended(source.offset, source);
-      const cancel =
-        this.#byteCount > 0 ? clock.schedule(HOLD_CHECK_MS, this.#wakeup.wake) : undefined;
-      await this.#wakeup.wait();
-      cancel?.();
-      if (!this.#isDue) await this.#readAvailable(sources);
+      const checkMs = this.#byteCount > 0 ? HOLD_CHECK_MS : ACCESS_CHECK_MS;
+      const cancel = clock.schedule(checkMs, wakeup.wake);
+      await wakeup.wait();
+      cancel();
+      if (this.#isDue) break;
+      this.#sources.expireChecks(this.#request, call);
+      await this.#readActive();
     }
     for (const cancel of cancels) cancel();
-    for (const source of sources) source.stopWaiting?.();
   }
 
-  async #readAvailable(sources: readonly Source[]): Promise<void> {
-    const available = sources.filter(({ hasRecords }) => hasRecords);
+  async #readActive(): Promise<void> {
+    const changed = this.#sources.active(({ needsCheck }) => needsCheck);
+    if (changed.length > 0) await forEachOf(changed, CHECKS_MAX, (source) => this.#read(source, 0));
+    const { fetchOrder } = this.#call.session;
+    const available = fetchOrder.sorted(this.#sources.active(({ hasRecords }) => hasRecords));
     if (available.length === 0 && this.#byteCount === 0) return;
     const { share } = this.#call;
     const wanted = available.reduce((sum, { bytesLeft }) => sum + bytesLeft, this.#byteCount);
@@ -245,9 +184,6 @@ class Fetch {
     const maySplit =
       this.#byteCount === 0 || (source.batches === undefined && bytesMax === source.bytesLeft);
     await call.pace();
-    source.stopWaiting?.();
-    source.stopWaiting = undefined;
-    source.isWoken = false;
     try {
       const { topic, topicId } = resolvePartition(call, source.topic, source.index);
       const fetched = await call.run(FETCH_PARTITION, {
@@ -261,12 +197,7 @@ class Fetch {
         measure: measureBatch,
         sizeOfBatch: (batch, isZstdTopic) => sizeOfStored(batch, this.#consumer, isZstdTopic),
       });
-      source.partition = fetched.partition;
-      source.firstOffset = fetched.status.firstOffset;
-      source.endOffset = fetched.endOffset;
-      source.stableOffset = fetched.status.nextOffset;
-      source.highWatermark = fetched.status.logEndOffset;
-      source.recordBytesMax = fetched.recordBytesMax;
+      source.note(fetched);
       return fetched;
     } catch (thrown) {
       this.#fail(source, thrown);
@@ -276,6 +207,7 @@ class Fetch {
 
   #fail(source: Source, thrown: unknown): void {
     this.#isDue = true;
+    source.onChanged();
     // The records that were read are returned. The next request gets the error.
     if (source.batches === undefined)
       source.errorCode = this.#call.report(thrown, READ_CODES).errorCode;
@@ -291,6 +223,7 @@ class Fetch {
         fetched.recordCount > 0
           ? encodeFetched(fetched, this.#consumer, responseBuffers?.allocate)
           : encodeGap({ ...gap, version, bytesMax, isFirst: source.batches === undefined });
+      this.#first ??= source;
       source.batches ??= [];
       source.batches.push(batches);
       source.offset = fetched.resumeOffset;
@@ -301,17 +234,4 @@ class Fetch {
     // A limit has cut the read short, so waiting would add nothing.
     if (source.offset < fetched.endOffset) this.#isDue = true;
   }
-}
-
-/** The server has omitted aborted records, so the list of aborted transactions stays empty. */
-function partitionFields(source: Source) {
-  const { batches = [], errorCode, firstOffset, highWatermark, index: partitionIndex } = source;
-  if (errorCode !== KAFKA_CODES.NONE) return { partitionIndex, errorCode, highWatermark: -1 };
-  return {
-    partitionIndex,
-    highWatermark,
-    lastStableOffset: source.stableOffset,
-    logStartOffset: firstOffset,
-    records: batches.length > 1 ? Buffer.concat(batches) : (batches[0] ?? EMPTY_BYTES),
-  };
 }

@@ -9,9 +9,9 @@ import {
   type ShareAcknowledgeRequest,
   type ShareFetchRequest,
 } from "../gen/messages.ts";
+import { CLOSING_EPOCH, OPENING_EPOCH } from "../session-epochs.ts";
 import { Acquisition } from "../shares/acquisition.ts";
 import { ShareRequest } from "../shares/share-request.ts";
-import { CLOSING_EPOCH, OPENING_EPOCH } from "../shares/share-session.ts";
 import type { Warn } from "./produce.ts";
 
 /** For errors of a whole request. */

@@ -10,12 +10,8 @@ import { type ErrorCodes, type ErrorFields, MESSAGES_MAX, OF_PARTITIONS } from "
 import type { ShareAcknowledgeRequest } from "../gen/messages.ts";
 import { clientOf } from "../group-fields.ts";
 import type { encodeAcquired } from "../records/encode-acquired.ts";
-import {
-  CLOSING_EPOCH,
-  OPENING_EPOCH,
-  type SessionPartition,
-  ShareSession,
-} from "./share-session.ts";
+import { CLOSING_EPOCH, OPENING_EPOCH } from "../session-epochs.ts";
+import { type SessionPartition, ShareSession } from "./share-session.ts";
 
 /** The partitions of one request that are acknowledged at the same time. */
 const ACKNOWLEDGED_AT_ONCE = 256;

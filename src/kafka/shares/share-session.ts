@@ -6,10 +6,7 @@ import { checkShareMemberId } from "../../service/kafka/groups/share-group.ts";
 import { checkShareGroupId } from "../../service/kafka/shares/coordination.ts";
 import type { ShareLease } from "../../service/kafka/shares/share-lease.ts";
 import { PRODUCER_ID } from "../../topics/names.ts";
-
-export const OPENING_EPOCH = 0;
-export const CLOSING_EPOCH = -1;
-const EPOCH_MAX = 2 ** 31 - 1;
+import { nextEpoch } from "../session-epochs.ts";
 
 /** The partitions of one session, and the memory of each. */
 export const SESSION_PARTITIONS_MAX = 10_000;
@@ -76,7 +73,7 @@ export class ShareSession {
       const message = `The share session expects the epoch ${this.#nextEpoch}, not ${epoch}`;
       throw new KafkaError("INVALID_SHARE_SESSION_EPOCH", "FENCED", message);
     }
-    this.#nextEpoch = (epoch % EPOCH_MAX) + 1;
+    this.#nextEpoch = nextEpoch(epoch);
   }
 
   /** Returns the partition, which need not be in the session. */

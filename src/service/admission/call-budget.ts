@@ -14,6 +14,9 @@ const LITTLE_BYTES = 128 * KIB;
 /** One end user may hold this part, over all of its connections. */
 const END_USER_PART = 0.25;
 
+/** State that only saves work may fill this part of the budget, and that of end users half as much. */
+const OPTIONAL_PART = 0.25;
+
 /**
  * The memory that calls keep while they are open: their objects, their headers, what they have decoded, and their
  * subscriptions. A call may stay open for days, so nothing waits for this budget.
@@ -71,6 +74,13 @@ export class CallAccount {
     this.#bytes = bytes;
     all.bytes += byteCount;
     return undefined;
+  }
+
+  /** Counts state that its holder can do without, such as a fetch session. @returns false if there is no room to spare */
+  addOptional(byteCount: number): boolean {
+    const { bytes, bytesMax } = this.#all;
+    const part = this.#isEndUser ? OPTIONAL_PART / 2 : OPTIONAL_PART;
+    return bytes + byteCount <= part * bytesMax && this.add(byteCount, true) === undefined;
   }
 
   release(byteCount: number): void {

@@ -8,6 +8,7 @@
  */
 import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
+import type { TopicChanges } from "../../topics/changes.ts";
 import { outOfRange } from "../../topics/errors.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
 import type { RecordRun, Topic, TopicStatus, TopicView } from "../../topics/topics.ts";
@@ -48,6 +49,9 @@ class PartitionRead {
   readonly isZstdTopic: boolean;
   readonly showsAppendTime: boolean;
   readonly recordBytesMax: number;
+  /** The result is up to date while the changes of the partition are at this revision. */
+  readonly revision: number;
+  readonly changes: TopicChanges;
   /** Where the partition ends at the isolation level of the request. */
   endOffset: number;
   /** The status of the partition after the read. */
@@ -62,7 +66,9 @@ class PartitionRead {
   readonly #measure: SliceLimits["measure"] = (run, bytesMax) =>
     this.#request.measure(run, bytesMax, this.showsAppendTime);
 
-  constructor(topic: Topic, status: TopicStatus, request: FetchRequest) {
+  constructor(topic: Topic, status: TopicStatus, request: FetchRequest, revision: number) {
+    this.revision = revision;
+    this.changes = topic.changes;
     this.#topic = isolatedView(topic, request);
     this.status = status;
     this.#request = request;
@@ -72,10 +78,6 @@ class PartitionRead {
     this.showsAppendTime = showsAppendTime(effectiveSettings);
     this.endOffset = this.#topic === topic ? status.nextOffset : status.logEndOffset;
     this.resumeOffset = request.offset;
-  }
-
-  get partition(): Pick<Topic, "whenAppended"> {
-    return this.#topic;
   }
 
   /** Lets others use the memory of the parts. */
@@ -207,10 +209,11 @@ export const FETCH_PARTITION: Operation<FetchRequest, Fetched> = {
   async serve(node, request, context) {
     const { bytesMax, offset } = request;
     const topic = node.topicOf(request);
+    const { revision } = topic.changes;
     let status = topic.status();
     if (!isInRange(offset, status)) status = await confirmedStatus(topic, context);
     if (!isInRange(offset, status)) throw outOfRange(request.topic, offset, status);
-    const fetched = new PartitionRead(topic, status, request);
+    const fetched = new PartitionRead(topic, status, request, revision);
     // Some clients send heartbeats only between Fetches, so one Fetch must not use up minutes of a quota.
     const { meter } = context;
     if (bytesMax > 0 && meter?.exceeds("records") !== true) {

@@ -103,6 +103,15 @@ function fetch({ name: topic, topicId }: Subject) {
   return { topics: [{ topic, topicId, partitions }] };
 }
 
+/** Adds the partition to a session, so that only an incremental request names it. */
+async function fetchInSession(client: WireClient, subject: Subject) {
+  const other = { topic: "unrelated", partitions: [0] };
+  const opening = { sessionEpoch: 0, topics: [{ ...other, partitions: [{}] }] };
+  const { sessionId } = await client.call(APIS.FETCH, opening, 12);
+  const session = { sessionId, sessionEpoch: 1, forgottenTopicsData: [other] };
+  return await client.call(APIS.FETCH, { ...fetch(subject), ...session }, 12);
+}
+
 function configs({ name }: Subject) {
   const config = { name: "retention.ms", value: "86400000" };
   return { resources: [{ resourceType: TOPIC_RESOURCE, resourceName: name, configs: [config] }] };
@@ -401,6 +410,12 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   }),
   of(APIS.FETCH, "consume", fetch, { ...READ, version: 12 }),
   of(APIS.FETCH, "consume", fetch, { ...READ, isById: true }),
+  of(APIS.FETCH, "consume", fetch, {
+    ...READ,
+    version: 12,
+    variant: "in a session",
+    send: fetchInSession,
+  }),
   of(
     APIS.LIST_OFFSETS,
     "consume",

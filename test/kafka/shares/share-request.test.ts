@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MESSAGES_MAX } from "../../../src/kafka/errors.ts";
-import { CLOSING_EPOCH, SESSION_PARTITIONS_MAX } from "../../../src/kafka/shares/share-session.ts";
+import { CLOSING_EPOCH } from "../../../src/kafka/session-epochs.ts";
+import { SESSION_PARTITIONS_MAX } from "../../../src/kafka/shares/share-session.ts";
 import { invalid } from "../../../src/service/kafka/groups/errors.ts";
 import { FakeConnection, TOPIC_ID } from "./fake-connection.ts";
 

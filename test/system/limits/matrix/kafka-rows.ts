@@ -231,6 +231,24 @@ const RECORD_ROWS: readonly Row[] = [
       return () => request;
     },
   ),
+  prepared(
+    APIS.FETCH,
+    { version: 12, variant: "that opens a session", count: 64 },
+    async (scene) => {
+      const request = { ...fetchOf(WIDE, await wide(scene)), sessionEpoch: 0 };
+      return () => request;
+    },
+  ),
+  row(
+    APIS.FETCH,
+    { ...NO_TOPIC, version: 12, variant: "that keeps long names", count: 8 },
+    ({ bytes }) => ({
+      sessionEpoch: 0,
+      topics: names(Math.floor(bytes / 30_100)).flatMap(
+        (name) => fetchOf(name + SMALL.text, 1).topics,
+      ),
+    }),
+  ),
   row(APIS.FETCH, { ...NO_TOPIC, version: 4, variant: "of missing partitions" }, ({ items }) =>
     fetchOf(WIDE, items),
   ),

@@ -1,5 +1,6 @@
 import { FETCH, type FetchResponse, LIST_OFFSETS } from "../../../../../src/kafka/gen/messages.ts";
 import { readBatches, type TestRecord } from "../../../../kafka/support/batches.ts";
+import { SessionFetcher } from "../../../../kafka/support/session-fetcher.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { findUncommitted } from "../compare.ts";
 import { describe, type Entry, fromWire, type TopicHistory } from "../history.ts";
@@ -24,6 +25,8 @@ export class Reader {
   readonly #world: ActorContext;
   readonly #resetTo: keyof typeof TIMESTAMPS;
   readonly #isCommitted: boolean;
+  /** By the address of the server. */
+  readonly #fetchers = new Map<string, SessionFetcher>();
 
   /** @param resetTo as `auto.offset.reset` */
   constructor(
@@ -113,13 +116,17 @@ export class Reader {
     const isolationLevel = Number(this.#isCommitted);
     const request = { isolationLevel, maxWaitMs, minBytes: world.pick([1, 400]), maxBytes, topics };
     const reportedEnds = cursors.map(({ place }) => historyOf(world, place)?.reportedEnd ?? 0);
-    const response = await this.#client.call(leader, FETCH, request);
-    if (response === undefined) return;
+    const fetcher =
+      this.#fetchers.get(leader) ??
+      new SessionFetcher((sent) => this.#client.call(leader, FETCH, sent));
+    this.#fetchers.set(leader, fetcher);
+    const responses = await fetcher.fetch(request);
+    if (responses === undefined) return;
     // Fetch does not confirm leadership, so a leader that has lost its peers may not know the end, as in Kafka.
     const mayBeStale = world.cluster.wasIsolated(leader, sinceUs);
     for (const [at, cursor] of cursors.entries()) {
       const { name, topicId, index } = cursor.place;
-      const fetched = response.responses
+      const fetched = responses
         .find((topic) => topic.topicId === topicId)
         ?.partitions.find(({ partitionIndex }) => partitionIndex === index);
       const what = `A Fetch of ${name} ${index} from offset ${cursor.offset} at ${leader}`;
