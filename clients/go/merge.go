@@ -13,8 +13,8 @@ import (
 )
 
 const (
+	// pageRecordsMax applies to a page of the first size, and grows with it.
 	pageRecordsMax = 10_000
-	pageBytesMax   = 1 << 20
 	// One page of every partition has about this size. A read holds two pages of each.
 	pagesBytes = 16 << 20
 	pagesHeld  = 2
@@ -27,6 +27,8 @@ const (
 type feed struct {
 	// slot is the index of its position in the cursor.
 	partition, slot int
+	// shareBytes is its part of pagesBytes.
+	shareBytes int
 
 	// These belong to the feed's goroutine.
 	retrier *retrier
@@ -54,9 +56,13 @@ type page struct {
 	err                       *Error
 }
 
+func (f *feed) call(response *pb.ConsumeResponse) *call {
+	return &call{method: "LogService/Consume", request: f.request, response: response, wait: f.request.Wait.AsDuration()}
+}
+
 func (f *feed) consume(ctx context.Context) (*pb.ConsumeResponse, *Error) {
 	response := &pb.ConsumeResponse{}
-	c := &call{method: "LogService/Consume", request: f.request, response: response, wait: f.request.Wait.AsDuration()}
+	c := f.call(response)
 	if fallback := f.fallback; fallback != nil {
 		f.fallback = nil
 		began := time.Now()
@@ -69,10 +75,35 @@ func (f *feed) consume(ctx context.Context) (*pb.ConsumeResponse, *Error) {
 	if err := f.retrier.do(ctx, c); err != nil {
 		return nil, err
 	}
+	return response, f.checkFiltered(response)
+}
+
+func (f *feed) checkFiltered(response *pb.ConsumeResponse) *Error {
 	if len(f.request.Key) > 0 && !response.Filtered {
-		return nil, &Error{Code: "unimplemented", Message: "the server is too old to read by key; upgrade it"}
+		return &Error{Code: "unimplemented", Message: "the server is too old to read by key; upgrade it"}
 	}
-	return response, nil
+	return nil
+}
+
+func (f *feed) limitPage(size int) {
+	f.request.MaxBytes = int32(min(size, f.shareBytes))
+	f.request.MaxRecords = int32(min(size/(windowBytesMin/pageRecordsMax), f.shareBytes/entryOverheadBytes))
+}
+
+// nextPage fetches a page, and adapts the size of the following one to the link.
+func (f *feed) nextPage(ctx context.Context) (_ *pb.ConsumeResponse, err *Error) {
+	began, response := time.Now(), &pb.ConsumeResponse{}
+	// A grown page gets one attempt, because the link may have become too slow for it.
+	if f.request.MaxBytes <= windowBytesMin || f.retrier.client.transport.once(ctx, f.call(response)) != nil {
+		f.limitPage(windowBytesMin)
+		if response, err = f.consume(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if size := int(f.request.MaxBytes); response.ResumeOffset < response.HighWatermark {
+		f.limitPage(nextWindow(size, size, time.Since(began)))
+	}
+	return response, f.checkFiltered(response)
 }
 
 // run never blocks on pages, which has room for all that the feeds may hold.
@@ -86,7 +117,7 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 		response := f.first
 		if f.first = nil; response == nil {
 			var err *Error
-			if response, err = f.consume(ctx); err != nil {
+			if response, err = f.nextPage(ctx); err != nil {
 				pages <- page{feed: f, err: err}
 				return
 			}

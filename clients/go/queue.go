@@ -11,9 +11,8 @@ import (
 
 const (
 	batchRecordsMax = 10_000
-	batchBytesMax   = 1 << 20
-	// roundBatchesMax batches are in flight at once. A server remembers the responses to the last 32.
-	roundBatchesMax = 16
+	// A round has at most 16 batches, which are in flight at once. A server remembers the responses to the last 32.
+	roundBytesMax = 16 * windowBytesMin
 	// The deadlines within a round differ by at most the timeout divided by this.
 	deadlineSpread = 10
 )
@@ -24,8 +23,9 @@ type partitionQueue struct {
 	appender  *appender
 	layout    *layout
 	partition int
-	// producer and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
-	producer *producer
+	// producer, batchBytes and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
+	producer   *producer
+	batchBytes int
 	// bulkDeadline is one timeout after the last success. The entries of an AppendAll do not expire before it.
 	bulkDeadline time.Time
 	waiting      []*entry
@@ -45,7 +45,7 @@ func newPartitionQueue(a *appender, partition int) *partitionQueue {
 		name = partitionName(name, partition)
 	}
 	return &partitionQueue{
-		appender: a, layout: a.layout, partition: partition, recordsMax: batchRecordsMax,
+		appender: a, layout: a.layout, partition: partition, recordsMax: batchRecordsMax, batchBytes: windowBytesMin,
 		producer: newProducer(a.client, name, a.layout.topicID),
 	}
 }
@@ -68,6 +68,7 @@ func (q *partitionQueue) run() {
 		if len(round) == 0 {
 			return
 		}
+		began, count, used := time.Now(), len(round), round[0].size
 		if len(round) > 1 {
 			round = q.producer.stream(round, q.acknowledge)
 		}
@@ -78,10 +79,12 @@ func (q *partitionQueue) run() {
 			response, err := q.producer.deliver(b, func(err *Error) bool { return q.mayGiveUp(round[at:], err) })
 			if err != nil {
 				q.refuse(b, round[at+1:], err)
+				q.batchBytes, used = windowBytesMin, 0
 				break
 			}
 			q.acknowledge(b, response)
 		}
+		q.batchBytes = nextWindow(q.batchBytes, used, time.Since(began)/time.Duration(count))
 	}
 }
 
@@ -114,8 +117,8 @@ func (q *partitionQueue) take() (round []*batch) {
 				break
 			}
 		}
-		if last == nil || len(last.entries) >= q.recordsMax || last.size+len(e.bytes) > batchBytesMax {
-			if len(round) == roundBatchesMax {
+		if last == nil || len(last.entries) >= q.recordsMax || last.size+len(e.bytes) > q.batchBytes {
+			if len(round) == roundBytesMax/q.batchBytes {
 				break
 			}
 			last = &batch{}

@@ -158,7 +158,7 @@ func (r *reading) run(ctx context.Context, yield func(*StoredRecord) bool) *Erro
 }
 
 func (r *reading) newRequest(name string, from Position) *pb.ConsumeRequest {
-	request := &pb.ConsumeRequest{Topic: name, Key: r.key, MaxRecords: pageRecordsMax, MaxBytes: pageBytesMax}
+	request := &pb.ConsumeRequest{Topic: name, Key: r.key, MaxRecords: pageRecordsMax, MaxBytes: windowBytesMin}
 	switch {
 	case from.offset != nil:
 		request.Start = &pb.ConsumeRequest_Offset{Offset: *from.offset}
@@ -192,7 +192,7 @@ func (r *reading) start(ctx context.Context) *Error {
 	if c != nil && len(c.positions) > 1 {
 		return r.startAtCursor(ctx, c)
 	}
-	f := &feed{retrier: r.client.retrier(r.follows)}
+	f := &feed{retrier: r.client.retrier(r.follows), shareBytes: pagesBytes}
 	err := r.inChosenPartition(func(name string) (err *Error) {
 		if f.request = r.newRequest(name, r.from); c != nil {
 			f.request = r.resume(name, c, 0)
@@ -281,8 +281,8 @@ func (r *reading) addFeeds(c *cursor, only int) {
 		}
 	}
 	for _, f := range r.feeds {
-		f.request.MaxBytes = int32(min(pageBytesMax, pagesBytes/len(r.feeds)))
-		f.request.MaxRecords = int32(min(pageRecordsMax, pagesBytes/len(r.feeds)/entryOverheadBytes))
+		f.shareBytes = pagesBytes / len(r.feeds)
+		f.limitPage(windowBytesMin)
 	}
 }
 

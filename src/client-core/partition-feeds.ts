@@ -21,6 +21,7 @@ import {
 } from "../gen/fields.ts";
 import { ConsumedRecord } from "./consumed-record.ts";
 import type { CursorTracker } from "./cursor.ts";
+import { nextWindow, PAGE_BYTES_MIN } from "./link-window.ts";
 import {
   encodeRequest,
   type Position,
@@ -63,8 +64,6 @@ const CALLS_MAX = 3;
 
 /** One page of every partition has about this size. */
 const PAGES_BYTES = 16 * 2 ** 20;
-/** Limits a page, so that it arrives in time on a slow connection. */
-const PAGE_BYTES_MAX = 500_000;
 /** The memory of a record that waits, besides its bytes. */
 const RECORD_OVERHEAD_BYTES = 128;
 /** Nothing is fetched while this much waits. Below the smaller amount, a partition's next page is fetched in advance. */
@@ -104,6 +103,7 @@ export class Feed {
   readonly stop = new AbortController();
   /** Set while it waits for its turn to fetch a page. */
   grant: (() => void) | undefined;
+  windowBytes = PAGE_BYTES_MIN;
   isBehind = true;
   isDone = false;
   /** True from a failure until the next response. */
@@ -129,7 +129,8 @@ export class PartitionFeeds {
   readonly #options: FeedOptions;
   readonly #tracker: CursorTracker;
   readonly #onChange: () => void;
-  readonly #pageLimits: Uint8Array;
+  readonly #pageBytesMax: number;
+  readonly #pageRecordsMax: number;
   /** The feeds that wait for their turn, with no page and with one. */
   readonly #empty = new Set<Feed>();
   readonly #low = new Set<Feed>();
@@ -149,13 +150,11 @@ export class PartitionFeeds {
     this.#options = options;
     this.#tracker = tracker;
     this.#onChange = onChange;
-    const bytes = Math.min(PAGE_BYTES_MAX, Math.ceil(PAGES_BYTES / starts.length));
-    const records = Math.min(
+    this.#pageBytesMax = Math.ceil(PAGES_BYTES / starts.length);
+    this.#pageRecordsMax = Math.min(
       recordsMax,
-      Math.ceil(PAGES_BYTES / starts.length / RECORD_OVERHEAD_BYTES),
+      Math.ceil(this.#pageBytesMax / RECORD_OVERHEAD_BYTES),
     );
-    const limits = new ByteWriter().u8(CONSUME_REQUEST_MAX_BYTES_TAG).varint(bytes);
-    this.#pageLimits = limits.u8(CONSUME_REQUEST_MAX_RECORDS_TAG).varint(records).finish();
     this.all = starts.map((start) => new Feed(start));
     this.openCount = starts.length;
     for (const feed of this.all) {
@@ -296,14 +295,22 @@ export class PartitionFeeds {
   }
 
   async #page(feed: Feed): Promise<ReadMessage> {
-    const { calls, follows } = this.#options;
+    const { calls, clock, follows } = this.#options;
     const options = { ...this.#readOptions(feed), calls: { watchesSilence: true } };
     // The fields of a ConsumeStreamRequest without an end offset and heartbeats are those of a ConsumeRequest.
     const head = encodeRequest(options, { ...feed.position, end: follows ? undefined : "end" });
-    const request = new ByteWriter().raw(head).raw(this.#pageLimits).finish();
+    const request = new ByteWriter().raw(head).u8(CONSUME_REQUEST_MAX_BYTES_TAG);
+    request.varint(Math.min(feed.windowBytes, this.#pageBytesMax));
+    request.u8(CONSUME_REQUEST_MAX_RECORDS_TAG).varint(this.#pageRecordsMax);
+    const startMs = clock.monotonicMs();
     try {
-      return new ReadMessage(await calls.consume(request, feed.stop.signal));
+      const fields = await calls.consume(request.finish(), feed.stop.signal);
+      const bytes = fields.reduce((sum, { data }) => sum + data.length, 0);
+      const elapsedMs = clock.monotonicMs() - startMs;
+      feed.windowBytes = nextWindow(feed.windowBytes, bytes, elapsedMs, PAGE_BYTES_MIN);
+      return new ReadMessage(fields);
     } catch (thrown) {
+      feed.windowBytes = PAGE_BYTES_MIN;
       if (isUnavailable(calls.failureOf(thrown))) this.#failureCount += 1;
       throw thrown;
     }

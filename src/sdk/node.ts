@@ -1,8 +1,9 @@
 /**
  * The client as Node.js, Bun and Deno load it. It adds what browsers cannot use, and so should not download: calls that go
- * straight to a leader, and large requests without copies.
+ * straight to a leader, batches that grow with the link, and large requests without copies.
  */
 
+import { batchSizing } from "./append/batch-size.ts";
 import { Connected } from "./connected.ts";
 import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
@@ -34,6 +35,7 @@ export function connect(
     direct === false
       ? new FetchCalls(urls, token, ...platform)
       : new LeaderCalls(urls, options, fetch === undefined ? isReachable : undefined, ...platform);
+  calls.sizeBatch = batchSizing(calls.clock);
   const log = new Connected(watchHealth(calls), timeoutMs, options);
   // A simulation must not depend on its machine.
   if (clock === undefined) log.host.process = thisProcess;

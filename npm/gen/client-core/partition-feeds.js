@@ -16,14 +16,13 @@ import { ByteWriter, readVarint } from "../base/bytes.js";
 import { partitionName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
 import { ConsumedRecord } from "./consumed-record.js";
+import { nextWindow, PAGE_BYTES_MIN } from "./link-window.js";
 import { encodeRequest, ReadMessage, readOnce, } from "./reader.js";
 import { isUnavailable } from "./servers.js";
 /** Browsers have six connections to a server, and 1,024 partitions need two of them for their streams. */
 const CALLS_MAX = 3;
 /** One page of every partition has about this size. */
 const PAGES_BYTES = 16 * 2 ** 20;
-/** Limits a page, so that it arrives in time on a slow connection. */
-const PAGE_BYTES_MAX = 500_000;
 /** The memory of a record that waits, besides its bytes. */
 const RECORD_OVERHEAD_BYTES = 128;
 /** Nothing is fetched while this much waits. Below the smaller amount, a partition's next page is fetched in advance. */
@@ -52,6 +51,7 @@ export class Feed {
     stop = new AbortController();
     /** Set while it waits for its turn to fetch a page. */
     grant;
+    windowBytes = PAGE_BYTES_MIN;
     isBehind = true;
     isDone = false;
     /** True from a failure until the next response. */
@@ -74,7 +74,8 @@ export class PartitionFeeds {
     #options;
     #tracker;
     #onChange;
-    #pageLimits;
+    #pageBytesMax;
+    #pageRecordsMax;
     /** The feeds that wait for their turn, with no page and with one. */
     #empty = new Set();
     #low = new Set();
@@ -87,10 +88,8 @@ export class PartitionFeeds {
         this.#options = options;
         this.#tracker = tracker;
         this.#onChange = onChange;
-        const bytes = Math.min(PAGE_BYTES_MAX, Math.ceil(PAGES_BYTES / starts.length));
-        const records = Math.min(recordsMax, Math.ceil(PAGES_BYTES / starts.length / RECORD_OVERHEAD_BYTES));
-        const limits = new ByteWriter().u8(/* CONSUME_REQUEST_MAX_BYTES_TAG */ 0x40).varint(bytes);
-        this.#pageLimits = limits.u8(/* CONSUME_REQUEST_MAX_RECORDS_TAG */ 0x38).varint(records).finish();
+        this.#pageBytesMax = Math.ceil(PAGES_BYTES / starts.length);
+        this.#pageRecordsMax = Math.min(recordsMax, Math.ceil(this.#pageBytesMax / RECORD_OVERHEAD_BYTES));
         this.all = starts.map((start) => new Feed(start));
         this.openCount = starts.length;
         for (const feed of this.all) {
@@ -235,15 +234,23 @@ export class PartitionFeeds {
         }
     }
     async #page(feed) {
-        const { calls, follows } = this.#options;
+        const { calls, clock, follows } = this.#options;
         const options = { ...this.#readOptions(feed), calls: { watchesSilence: true } };
         // The fields of a ConsumeStreamRequest without an end offset and heartbeats are those of a ConsumeRequest.
         const head = encodeRequest(options, { ...feed.position, end: follows ? undefined : "end" });
-        const request = new ByteWriter().raw(head).raw(this.#pageLimits).finish();
+        const request = new ByteWriter().raw(head).u8(/* CONSUME_REQUEST_MAX_BYTES_TAG */ 0x40);
+        request.varint(Math.min(feed.windowBytes, this.#pageBytesMax));
+        request.u8(/* CONSUME_REQUEST_MAX_RECORDS_TAG */ 0x38).varint(this.#pageRecordsMax);
+        const startMs = clock.monotonicMs();
         try {
-            return new ReadMessage(await calls.consume(request, feed.stop.signal));
+            const fields = await calls.consume(request.finish(), feed.stop.signal);
+            const bytes = fields.reduce((sum, { data }) => sum + data.length, 0);
+            const elapsedMs = clock.monotonicMs() - startMs;
+            feed.windowBytes = nextWindow(feed.windowBytes, bytes, elapsedMs, PAGE_BYTES_MIN);
+            return new ReadMessage(fields);
         }
         catch (thrown) {
+            feed.windowBytes = PAGE_BYTES_MIN;
             if (isUnavailable(calls.failureOf(thrown)))
                 this.#failureCount += 1;
             throw thrown;

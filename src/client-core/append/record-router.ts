@@ -64,12 +64,14 @@ export interface Layout<R, S> extends PartitionLayout {
 }
 
 export class PartitionQueue<R, S> {
-  readonly layout: Layout<R, S>;
-  readonly partition: number;
-  readonly sender: S;
+  declare readonly layout: Layout<R, S>;
+  declare readonly partition: number;
+  declare readonly sender: S;
   readonly waiting: R[] = [];
   inFlight: readonly R[] = [];
   recordsMax = BATCH_RECORDS_MAX;
+  /** The driver may raise it for a distant server. */
+  bytesMax = BATCH_BYTES_MAX;
   /** When the call in flight began. */
   calledMs: number | undefined;
   /** When the last call found the partition unavailable, if it did. */
@@ -96,7 +98,7 @@ export class PartitionQueue<R, S> {
 
 export class RecordRouter<R extends RoutedRecord, S extends SenderState> {
   /** The only queue of the layout that is assumed at first. */
-  readonly assumed: PartitionQueue<R, S>;
+  declare readonly assumed: PartitionQueue<R, S>;
   /** Undefined while it has to be found. */
   layout: Layout<R, S> | undefined;
   readonly queues = new Map<number, PartitionQueue<R, S>>();
@@ -169,14 +171,14 @@ export class RecordRouter<R extends RoutedRecord, S extends SenderState> {
   }
 
   /** Removes the records of a queue's next batch, for {@link start}. A record with a condition is alone. */
-  take({ waiting, recordsMax }: PartitionQueue<R, S>): R[] {
+  take({ waiting, recordsMax, bytesMax }: PartitionQueue<R, S>): R[] {
     let [count, byteCount] = [0, 0];
     const firstEndMs = waiting[0]?.endMs ?? 0;
     for (const { nextOffset, bytes, endMs } of waiting) {
       byteCount += bytes.length;
       // A record that another partition has given back is older than those before it.
       const isApart = Math.abs(endMs - firstEndMs) > this.#timeoutMs * DEADLINE_SPREAD;
-      if (count > 0 && (nextOffset !== undefined || isApart || byteCount > BATCH_BYTES_MAX)) break;
+      if (count > 0 && (nextOffset !== undefined || isApart || byteCount > bytesMax)) break;
       count += 1;
       if (nextOffset !== undefined || count === recordsMax) break;
     }

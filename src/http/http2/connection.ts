@@ -19,8 +19,8 @@ import { HeaderReader, type RequestHead, toRequestHead } from "./header-reader.t
 import { encodeDate } from "./hpack.ts";
 import { Http2Stream, type StreamOwner } from "./stream.ts";
 
-/** The window of a request's body is widened to this size at most. */
-const WIDE_WINDOW_BYTES = MIB;
+/** The window of a request's body is widened to this size at most, for a message whose memory is reserved. */
+const WIDE_WINDOW_BYTES = 4 * MIB;
 const CONNECTION_WINDOW_BYTES = 4 * MIB;
 /** Bytes of a request that a client may still send after the response. Then the stream is reset. */
 const LATE_BYTES_MAX = MIB;

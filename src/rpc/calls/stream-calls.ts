@@ -1,4 +1,5 @@
 import type { ProglogError } from "../../base/errors.ts";
+import { MIB } from "../../base/units.ts";
 import type { BodyReader } from "../../http/stream.ts";
 import { MESSAGE_COST_BYTES, withSlack } from "../../service/limits.ts";
 import { silentError } from "../../service/request-errors.ts";
@@ -248,7 +249,7 @@ export class DuplexCall extends DirectCall<DuplexMethod> implements BodyReader {
     if (!this.#isReading) return;
     this.#reader.isTrusted = this.#receiver?.isTrusted === true;
     // There are few such streams, and replication must not wait for their windows.
-    if (this.#reader.isTrusted) this.stream.widen?.(Number.POSITIVE_INFINITY);
+    if (this.#reader.isTrusted) this.stream.widen?.(MIB);
     const messages: Uint8Array[] = [];
     const error = this.#reader.read(bytes, messages);
     try {

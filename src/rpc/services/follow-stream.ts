@@ -32,7 +32,7 @@ const HEARTBEAT = encodedOf(EMPTY_BYTES);
  * | 2 | this file | Each subscription is a request of its own, which the service authorizes and serves as a tail. |
  * | 3 | this file | The stream sends the message that has waited longest, and its subscription then reads the next one. |
  * | 4 | `sdk/shared-worker/shared-stream.ts` | The client passes each message to its subscriber, which may be in another tab. |
- * | 5 | `sdk/read/follow.ts` | The client reads older records, and a backlog that has grown too large, with Consume. |
+ * | 5 | `sdk/read/backlog.ts` | The client reads older records, and a backlog that has grown too large, with calls of its own. |
  */
 
 /** Opens the tail of a subscription, on this server or on another one. */

@@ -26,8 +26,8 @@ const SIGNAL_OVERHEAD_BYTES = 800;
 /** Drives the {@link RecordRouter} of one topic. The records that arrive while a batch is in flight form the next one. */
 export class Appender {
   /** That of the topic's own name. */
-  readonly sender: BatchSender;
-  readonly router: RecordRouter<Waiting, BatchSender>;
+  declare readonly sender: BatchSender;
+  declare readonly router: RecordRouter<Waiting, BatchSender>;
   /** The refusal of the topic's own name, which has the first layout. */
   required: LogError | undefined;
   readonly #draining = new Map<Queue, Promise<void>>();
@@ -167,7 +167,9 @@ export class Appender {
       if (this.#extras) parts.push(this.#extras.optionFields(records));
       // The ID keeps the batch out of a later topic of this name, whose partitions may have other keys.
       const conditions = { topicId, nextOffset: records[0]?.nextOffset };
+      const onAppended = this.sender.calls.sizeBatch?.(queue);
       const batch = await queue.sender.send(concat(parts), conditions, endMs);
+      onAppended?.();
       const partition = partitionCount > 1 ? queue.partition : undefined;
       const results = this.#extras?.resultsOf(batch, records.length, partition);
       this.router.finish(queue);

@@ -1,16 +1,7 @@
 import { onAbort } from "../../base/abortable.ts";
-import { ByteWriter, concat } from "../../base/bytes.ts";
-import { type ReadCalls, ReadMessage } from "../../client-core/reader.ts";
+import type { ReadCalls } from "../../client-core/reader.ts";
 import { isStale } from "../../client-core/servers.ts";
-import type { EncodedField } from "../../client-core/wire.ts";
 import { splitFields } from "../../client-core/wire.ts";
-import {
-  CONSUME_REQUEST_CLEAN_OFFSET_TAG,
-  CONSUME_REQUEST_MAX_BYTES_TAG,
-  CONSUME_REQUEST_MAX_RECORDS_TAG,
-  CONSUME_REQUEST_OFFSET_TAG,
-  CONSUME_REQUEST_TOPIC_ID_TAG,
-} from "../../gen/fields.ts";
 import { canceled, LogError, withMore } from "../log-error.ts";
 import { report } from "../logging.ts";
 import type { Session } from "../session.ts";
@@ -19,14 +10,7 @@ import { SharedStream } from "../shared-worker/shared-stream.ts";
 import type { Worker } from "../shared-worker/worker-link.ts";
 import { linkTo } from "../shared-worker/worker-link.ts";
 import { warnOfLimit } from "../transport/retry.ts";
-
-/** Limits a page, so that it arrives in time on a slow connection. */
-const PAGE = new ByteWriter()
-  .u8(CONSUME_REQUEST_MAX_RECORDS_TAG)
-  .varint(100_000)
-  .u8(CONSUME_REQUEST_MAX_BYTES_TAG)
-  .varint(500_000)
-  .finish();
+import { Backlog } from "./backlog.ts";
 
 /** A subscription without records says once a minute that it is there. */
 const SILENCE_MS = 150_000;
@@ -41,8 +25,8 @@ export interface FollowCalls extends ReadCalls {
 }
 
 /**
- * Reads that follow topics, on one stream together. What is there already comes page by page, each when the reader
- * wants it: so one that has much to read, or is slow, does not hold up the others.
+ * Reads that follow topics, on one stream together. Each reads its {@link Backlog} with calls of its own, so one that
+ * has much to read, or is slow, does not delay the others.
  *
  * @param worker has the stream for all tabs; undefined: it is here
  */
@@ -103,37 +87,11 @@ export function followCalls(log: Session, worker: Worker | undefined): FollowCal
     error: calls.error,
     async *consumeStream(request, signal) {
       if (!isShared) return yield* calls.consumeStream(request, signal);
-      /** Asks for what comes next. */
-      let next = request;
-      let isAtEnd = false;
-      let topicId = 0;
-      let cleanOffset = 0;
-      /** Goes on behind a message. @returns its fields */
-      const pass = (bytes: Uint8Array): EncodedField[] => {
-        const fields = splitFields(bytes);
-        const message = new ReadMessage(fields);
-        topicId ||= message.topicId;
-        cleanOffset = message.cleanOffset || cleanOffset;
-        isAtEnd = message.resumeOffset >= message.highWatermark;
-        // These fields have the same tags in ConsumeRequest and ConsumeStreamRequest. The last value of a field counts.
-        const writer = new ByteWriter()
-          .raw(request)
-          .u8(CONSUME_REQUEST_OFFSET_TAG)
-          .varint(message.resumeOffset);
-        next = writer
-          .u8(CONSUME_REQUEST_TOPIC_ID_TAG)
-          .varint(topicId)
-          .u8(CONSUME_REQUEST_CLEAN_OFFSET_TAG)
-          .varint(cleanOffset)
-          .finish();
-        return fields;
-      };
+      const backlog = new Backlog(calls, request, signal);
       for (;;) {
-        while (!isAtEnd) {
-          yield pass(await calls.call("LogService/Consume", concat([next, PAGE]), signal));
-        }
-        for await (const message of follow(next, signal)) yield pass(message);
-        isAtEnd = false;
+        yield* backlog.catchUp();
+        for await (const message of follow(backlog.request().finish(), signal))
+          yield backlog.pass(splitFields(message));
       }
     },
   };

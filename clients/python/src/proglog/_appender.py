@@ -22,6 +22,7 @@ from time import monotonic
 from ._arguments import from_micros
 from ._errors import LogError, closed, in_partition, timed_out, with_outcome
 from ._keys import Keys
+from ._link_window import LinkWindow
 from ._partitions import Layout
 from ._pending import OUTCOMES, OVERHEAD_BYTES, Append
 from ._producer import Producer, Unavailable
@@ -32,7 +33,7 @@ from ._transport import Transport
 
 PENDING_BYTES_MAX = 64 * 2**20
 _BATCH_RECORDS_MAX = 10_000
-_BATCH_BYTES_MAX = 2**20
+_BATCH_BYTES_MIN = 2**20
 # The deadlines in a batch differ by at most this part of the timeout.
 _DEADLINE_SPREAD = 0.1
 # A partition gets no records without a key while its call takes this long, or after it has failed.
@@ -320,6 +321,7 @@ class _PartitionQueue:
         self._partition = partition
         self._waiting: deque[Append] = deque()
         self._records_max = _BATCH_RECORDS_MAX
+        self._window = LinkWindow(_BATCH_BYTES_MIN)
         self._sent_at = 0.0
         self._progress_at = 0.0
 
@@ -386,7 +388,7 @@ class _PartitionQueue:
             is_apart = not -spread <= deadline - first <= spread
             if not batch:
                 first = deadline
-            elif size > _BATCH_BYTES_MAX or is_conditional or is_apart:
+            elif size > self._window.size or is_conditional or is_apart:
                 break
             batch.append(waiting.popleft())
             if is_conditional:
@@ -410,6 +412,8 @@ class _PartitionQueue:
         self._sent_at = monotonic()
         response = await self.producer.send(request, deadline, may_move)
         self._progress_at, self.is_down = monotonic(), False
+        size = sum(map(attrgetter("size"), batch)) - OVERHEAD_BYTES * len(batch)
+        self._window.transferred(size, self._progress_at - self._sent_at)
         self._records_max = min(self._records_max * 9 // 8 + 1, _BATCH_RECORDS_MAX)
         offsets, duplicates = offsets_of(response, len(batch))
         time_us = response.append_time_unix_us
@@ -418,6 +422,7 @@ class _PartitionQueue:
     def _refuse(self, batch: list[Append], error: LogError) -> None:
         """Fail the records that an error is about. The others are sent again."""
         self.is_down |= error.is_retryable
+        self._window.reset()
         number = error.metadata.get("recordNumber", "")
         if error.may_be_done:
             self.fail(batch, error)

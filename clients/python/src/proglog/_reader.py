@@ -25,6 +25,7 @@ from ._gen.record_pb2 import (
     READ_DIRECTION_NEWEST_FIRST,
     ConsumedRecord,
 )
+from ._link_window import LinkWindow
 from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._records import Record
 from ._tasks import Tasks, gather
@@ -38,7 +39,7 @@ _IDLE_POLLS_PER_SECOND = 32
 _PATIENCE_SECONDS = 1.0
 # One page of every partition has about this size.
 _PAGES_BYTES = 16 * 2**20
-_PAGE_BYTES_MAX = 500_000
+_PAGE_BYTES_MIN = 500_000
 _RECORD_OVERHEAD_BYTES = 128
 
 
@@ -57,6 +58,7 @@ class _Feed:
     is_done: bool = False
     is_fetching: bool = False
     outage: Outage | None = None
+    window: LinkWindow = field(default_factory=lambda: LinkWindow(_PAGE_BYTES_MIN))
 
 
 class Read:
@@ -282,7 +284,7 @@ class Read:
         return await (self._transport.begin(what, call) if self.follows else call())
 
     def _request(self, feed: _Feed) -> ConsumeRequest:
-        share = min(_PAGE_BYTES_MAX, _PAGES_BYTES // len(self._positions))
+        share = min(feed.window.size, _PAGES_BYTES // len(self._positions))
         request = ConsumeRequest(
             topic=feed.name,
             topic_id=feed.topic_id,
@@ -310,10 +312,12 @@ class Read:
         try:
             if feed.outage is not None:
                 await self._transport.pause(feed.outage)
-            request = self._request(feed)
+            request, began = self._request(feed), monotonic()
             response = await self._transport.attempt(
                 _CONSUME, request, ConsumeResponse, wait=request.wait.seconds
             )
+            is_full = response.resume_offset < response.high_watermark
+            feed.window.transferred(request.max_bytes if is_full else 0, monotonic() - began)
             if "last_records" in feed.start and feed not in self._awaited:
                 # The read has stopped waiting for this response, so the end may have moved.
                 feed.start, _ = self._start_of(feed.partition)
@@ -322,6 +326,7 @@ class Read:
         except LogError as error:
             feed.outage = feed.outage or Outage(f'read "{feed.name}"', error)
             feed.outage.error = error
+            feed.window.reset()
             is_late = not self.follows and feed.outage.seconds > self._transport.timeout
             if is_late or not error.is_retryable:
                 is_merged = len(self._positions) > 1

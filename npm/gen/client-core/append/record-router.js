@@ -18,12 +18,11 @@ export const REPLACED = [
 ];
 export const ONE_PARTITION = { topicId: 0, partitionCount: 1, isByKey: true };
 export class PartitionQueue {
-    layout;
-    partition;
-    sender;
     waiting = [];
     inFlight = [];
     recordsMax = BATCH_RECORDS_MAX;
+    /** The driver may raise it for a distant server. */
+    bytesMax = BATCH_BYTES_MAX;
     /** When the call in flight began. */
     calledMs;
     /** When the last call found the partition unavailable, if it did. */
@@ -44,8 +43,6 @@ export class PartitionQueue {
     isMovable = (record) => this.layout.partitionOf(record) === undefined;
 }
 export class RecordRouter {
-    /** The only queue of the layout that is assumed at first. */
-    assumed;
     /** Undefined while it has to be found. */
     layout;
     queues = new Map();
@@ -110,14 +107,14 @@ export class RecordRouter {
         return true;
     }
     /** Removes the records of a queue's next batch, for {@link start}. A record with a condition is alone. */
-    take({ waiting, recordsMax }) {
+    take({ waiting, recordsMax, bytesMax }) {
         let [count, byteCount] = [0, 0];
         const firstEndMs = waiting[0]?.endMs ?? 0;
         for (const { nextOffset, bytes, endMs } of waiting) {
             byteCount += bytes.length;
             // A record that another partition has given back is older than those before it.
             const isApart = Math.abs(endMs - firstEndMs) > this.#timeoutMs * DEADLINE_SPREAD;
-            if (count > 0 && (nextOffset !== undefined || isApart || byteCount > BATCH_BYTES_MAX))
+            if (count > 0 && (nextOffset !== undefined || isApart || byteCount > bytesMax))
                 break;
             count += 1;
             if (nextOffset !== undefined || count === recordsMax)

@@ -18,9 +18,6 @@ const APPEND_OVERHEAD_BYTES = 640;
 const SIGNAL_OVERHEAD_BYTES = 800;
 /** Drives the {@link RecordRouter} of one topic. The records that arrive while a batch is in flight form the next one. */
 export class Appender {
-    /** That of the topic's own name. */
-    sender;
-    router;
     /** The refusal of the topic's own name, which has the first layout. */
     required;
     #draining = new Map();
@@ -165,7 +162,9 @@ export class Appender {
                 parts.push(this.#extras.optionFields(records));
             // The ID keeps the batch out of a later topic of this name, whose partitions may have other keys.
             const conditions = { topicId, nextOffset: records[0]?.nextOffset };
+            const onAppended = this.sender.calls.sizeBatch?.(queue);
             const batch = await queue.sender.send(concat(parts), conditions, endMs);
+            onAppended?.();
             const partition = partitionCount > 1 ? queue.partition : undefined;
             const results = this.#extras?.resultsOf(batch, records.length, partition);
             this.router.finish(queue);

@@ -1,7 +1,5 @@
 // Generated from src/sdk/read/follow.ts by "npm run generate". Do not edit.
 import { onAbort } from "../../base/abortable.js";
-import { ByteWriter, concat } from "../../base/bytes.js";
-import { ReadMessage } from "../../client-core/reader.js";
 import { isStale } from "../../client-core/servers.js";
 import { splitFields } from "../../client-core/wire.js";
 import { canceled, LogError, withMore } from "../log-error.js";
@@ -9,21 +7,15 @@ import { report } from "../logging.js";
 import { SharedStream } from "../shared-worker/shared-stream.js";
 import { linkTo } from "../shared-worker/worker-link.js";
 import { warnOfLimit } from "../transport/retry.js";
-/** Limits a page, so that it arrives in time on a slow connection. */
-const PAGE = new ByteWriter()
-    .u8(/* CONSUME_REQUEST_MAX_RECORDS_TAG */ 0x38)
-    .varint(100_000)
-    .u8(/* CONSUME_REQUEST_MAX_BYTES_TAG */ 0x40)
-    .varint(500_000)
-    .finish();
+import { Backlog } from "./backlog.js";
 /** A subscription without records says once a minute that it is there. */
 const SILENCE_MS = 150_000;
 /** A read warns after so many failures in a row, which one failover does not cause. A client warns once a minute. */
 const STALE_FAILURES = 3;
 const WARNING_MS = 60_000;
 /**
- * Reads that follow topics, on one stream together. What is there already comes page by page, each when the reader
- * wants it: so one that has much to read, or is slow, does not hold up the others.
+ * Reads that follow topics, on one stream together. Each reads its {@link Backlog} with calls of its own, so one that
+ * has much to read, or is slow, does not delay the others.
  *
  * @param worker has the stream for all tabs; undefined: it is here
  */
@@ -89,38 +81,11 @@ export function followCalls(log, worker) {
         async *consumeStream(request, signal) {
             if (!isShared)
                 return yield* calls.consumeStream(request, signal);
-            /** Asks for what comes next. */
-            let next = request;
-            let isAtEnd = false;
-            let topicId = 0;
-            let cleanOffset = 0;
-            /** Goes on behind a message. @returns its fields */
-            const pass = (bytes) => {
-                const fields = splitFields(bytes);
-                const message = new ReadMessage(fields);
-                topicId ||= message.topicId;
-                cleanOffset = message.cleanOffset || cleanOffset;
-                isAtEnd = message.resumeOffset >= message.highWatermark;
-                // These fields have the same tags in ConsumeRequest and ConsumeStreamRequest. The last value of a field counts.
-                const writer = new ByteWriter()
-                    .raw(request)
-                    .u8(/* CONSUME_REQUEST_OFFSET_TAG */ 0x10)
-                    .varint(message.resumeOffset);
-                next = writer
-                    .u8(/* CONSUME_REQUEST_TOPIC_ID_TAG */ 0x30)
-                    .varint(topicId)
-                    .u8(/* CONSUME_REQUEST_CLEAN_OFFSET_TAG */ 0x68)
-                    .varint(cleanOffset)
-                    .finish();
-                return fields;
-            };
+            const backlog = new Backlog(calls, request, signal);
             for (;;) {
-                while (!isAtEnd) {
-                    yield pass(await calls.call("LogService/Consume", concat([next, PAGE]), signal));
-                }
-                for await (const message of follow(next, signal))
-                    yield pass(message);
-                isAtEnd = false;
+                yield* backlog.catchUp();
+                for await (const message of follow(backlog.request().finish(), signal))
+                    yield backlog.pass(splitFields(message));
             }
         },
     };
