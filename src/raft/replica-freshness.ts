@@ -80,6 +80,11 @@ export class ReplicaFreshness extends FreshnessState {
     if (age >= STALE_TICKS || hasLostMajority) this.setStale(true);
   }
 
+  /** It was confirmed so recently that it is far from becoming stale. */
+  get isRecent(): boolean {
+    return this.#confirmedTick !== undefined && this.#tick - this.#confirmedTick < ISOLATED_TICKS;
+  }
+
   get isLeaderSilent(): boolean {
     return this.#tick - this.#reportedTick >= SILENT_TICKS;
   }

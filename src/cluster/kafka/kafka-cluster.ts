@@ -92,6 +92,7 @@ export interface KafkaCluster {
   readonly self: KafkaBroker;
   readonly offsets: CommittedOffsets;
   readonly missingTopics: MissingTopics;
+  readonly readReplicas: ReadReplicas;
   /** The broker that leads the catalogue; undefined if none that is up is known to. */
   readonly controllerId: number | undefined;
   readonly topicSettings: {
@@ -166,4 +167,12 @@ export interface CoordinatorTerm {
   /** Resolves if a majority has confirmed, after the call, that the term lasts. @throws NOT_LEADER, NO_QUORUM */
   confirm(): Promise<void>;
   end(): void;
+}
+
+/** Which replica serves a consumer in a zone. The zone must not be empty. */
+export interface ReadReplicas {
+  /** On a follower: whether it serves the consumer. */
+  servesHere(partitionId: number, zone: string): boolean;
+  /** On the leader: the broker to which it sends the consumer, if any. */
+  choose(partitionId: number, zone: string): Promise<number | undefined>;
 }

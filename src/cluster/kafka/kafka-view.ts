@@ -27,6 +27,7 @@ import { MissingTopics } from "./missing-topics.ts";
 import { PartitionLeaders } from "./partition-leaders.ts";
 import { PartitionOffsets } from "./partition-offsets.ts";
 import { callServer } from "./peer-calls.ts";
+import { ZoneReplicas } from "./read-replicas.ts";
 
 /**
  * How long after a change of the groups' coordinator the servers that are down remain brokers, if transactions are in use.
@@ -42,6 +43,7 @@ const ELECTION_POLL_MS = 50;
 export class KafkaView implements KafkaCluster {
   readonly offsets: PartitionOffsets;
   readonly missingTopics: MissingTopics;
+  readonly readReplicas: ZoneReplicas;
   readonly #node: LocalNode;
   readonly #leaders: PartitionLeaders;
   /** The time of the latest {@link controllerChanged}. */
@@ -51,6 +53,7 @@ export class KafkaView implements KafkaCluster {
     this.#node = node;
     this.#leaders = new PartitionLeaders(node);
     this.offsets = new PartitionOffsets(node, this.#leaders);
+    this.readReplicas = new ZoneReplicas(node);
     const exists = (name: string) => this.topic(name) !== undefined;
     this.missingTopics = new MissingTopics(node.clock, node.logger, exists);
   }

@@ -4,6 +4,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import { KAFKA_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { offeredPartitions } from "./follower-reads.ts";
 import { storeGroupConfigs } from "./group-configs.ts";
 import {
   formatOf,
@@ -109,6 +110,8 @@ const HANDLERS: Handlers = {
   scanPending: (node, request) => scan(node, request, pendingIn),
 
   configure: storeGroupConfigs,
+
+  readable: async (node) => offeredPartitions(node),
 
   async leaders(node) {
     return node.replicas.topics().map(({ partition: { partitionId, raft } }) => ({

@@ -192,12 +192,17 @@ class Fetch {
         offset: source.offset,
         bytesMax,
         maySplit,
+        rack: this.#request.rackId,
         isolationLevel: this.#request.isolationLevel,
         decompresses: this.#consumer.codecs.size === 0,
         measure: measureBatch,
         sizeOfBatch: (batch, isZstdTopic) => sizeOfStored(batch, this.#consumer, isZstdTopic),
       });
       source.note(fetched);
+      if (fetched.readReplica !== undefined) {
+        source.redirect(fetched.readReplica);
+        this.#isDue = true;
+      }
       return fetched;
     } catch (thrown) {
       this.#fail(source, thrown);

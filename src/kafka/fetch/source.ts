@@ -4,6 +4,8 @@ import type { Fetched } from "../../service/kafka/fetch.ts";
 import type { ChangeWatcher, TopicChanges } from "../../topics/changes.ts";
 import type { FetchRequest } from "../gen/messages.ts";
 
+const NO_REPLICA = -1;
+
 /** A topic as a request has named it. It need not exist. */
 export interface SourceTopic {
   /** The name or the ID, whichever the request's version has. */
@@ -42,6 +44,7 @@ export class Source implements ChangeWatcher {
   /** These two are from the last request that listed the partition. */
   #fetchOffset = -1;
   #bytesMax = 0;
+  #readReplica = NO_REPLICA;
   #changes: TopicChanges | undefined;
   readonly #owner: SourceOwner;
 
@@ -56,7 +59,7 @@ export class Source implements ChangeWatcher {
   }
 
   get hasRecords(): boolean {
-    return !this.hasFailed && this.offset < this.#endOffset;
+    return !this.hasFailed && this.#readReplica === NO_REPLICA && this.offset < this.#endOffset;
   }
 
   /** Whether an incremental response must include it. */
@@ -89,6 +92,13 @@ export class Source implements ChangeWatcher {
     changes.watch(revision, this);
   }
 
+  /** Sends the consumer to another broker. Clients expect no records with that, so after some it is left to the next request. */
+  redirect(brokerId: number): void {
+    if (this.batches === undefined) this.#readReplica = brokerId;
+    this.hasNews = true;
+    this.onChanged();
+  }
+
   onChanged(): void {
     this.needsCheck = true;
     this.#owner.activate(this);
@@ -107,6 +117,7 @@ export class Source implements ChangeWatcher {
       highWatermark: this.#highWatermark,
       lastStableOffset: this.#stableOffset,
       logStartOffset: this.#firstOffset,
+      preferredReadReplica: this.#readReplica,
       records:
         batches !== undefined && batches.length > 1
           ? Buffer.concat(batches)
@@ -119,6 +130,7 @@ export class Source implements ChangeWatcher {
     this.hasNews = this.hasFailed;
     this.errorCode = KAFKA_CODES.NONE;
     this.batches = undefined;
+    this.#readReplica = NO_REPLICA;
     this.offset = this.#fetchOffset;
     this.bytesLeft = this.#bytesMax;
   }

@@ -9,7 +9,6 @@
 import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
 import type { TopicChanges } from "../../topics/changes.ts";
-import { outOfRange } from "../../topics/errors.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
 import type { RecordRun, Topic, TopicStatus, TopicView } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
@@ -17,12 +16,12 @@ import type { RequestContext } from "../context.ts";
 import { CONSUME_RECORDS_MAX } from "../limits.ts";
 import { longPoll } from "../log/long-poll.ts";
 import { type Measure, type RecordSlice, type SliceLimits, sliceOf } from "../log/slices.ts";
-import { AT_LEADER_ONLY, type Operation, withUse } from "../operation.ts";
+import { type Operation, withUse } from "../operation.ts";
 import { LINKS_MAX, traceDelivery } from "../tracing.ts";
-import { confirmedStatus, type IsolatedRequest, isolatedView } from "./read.ts";
+import { AT_LEADER_OR_IN_ZONE, isInRange, type PlacedRequest, placeFetch } from "./fetch-place.ts";
+import { type IsolatedRequest, isolatedView } from "./read.ts";
 
-interface FetchRequest extends IsolatedRequest {
-  readonly offset: number;
+interface FetchRequest extends IsolatedRequest, PlacedRequest {
   /** 0 reads no records. Otherwise one record is returned whatever its size, if the caller's quota allows it. */
   readonly bytesMax: number;
   /** See {@link SliceLimits.measure}. */
@@ -56,6 +55,8 @@ class PartitionRead {
   endOffset: number;
   /** The status of the partition after the read. */
   status: TopicStatus;
+  /** The broker that the consumer should read from. If it is set, nothing has been read. */
+  readReplica: number | undefined;
   recordCount = 0;
   byteLength = 0;
   /** Without records, this is the end of the partition or the offset of the request. */
@@ -204,16 +205,21 @@ class PartitionRead {
  * no such error, and its clients would skip records after any other.
  */
 export const FETCH_PARTITION: Operation<FetchRequest, Fetched> = {
-  ...withUse(AT_LEADER_ONLY, () => WHOLE_TOPIC),
+  ...withUse(AT_LEADER_OR_IN_ZONE, () => WHOLE_TOPIC),
 
   async serve(node, request, context) {
     const { bytesMax, offset } = request;
     const topic = node.topicOf(request);
     const { revision } = topic.changes;
     let status = topic.status();
-    if (!isInRange(offset, status)) status = await confirmedStatus(topic, context);
-    if (!isInRange(offset, status)) throw outOfRange(request.topic, offset, status);
+    let readReplica: number | undefined;
+    if (request.rack || !isInRange(offset, status)) {
+      readReplica = await placeFetch(node, topic, request, context);
+      status = topic.status();
+    }
     const fetched = new PartitionRead(topic, status, request, revision);
+    fetched.readReplica = readReplica;
+    if (readReplica !== undefined) return fetched;
     // Some clients send heartbeats only between Fetches, so one Fetch must not use up minutes of a quota.
     const { meter } = context;
     if (bytesMax > 0 && meter?.exceeds("records") !== true) {
@@ -231,7 +237,3 @@ export const FETCH_PARTITION: Operation<FetchRequest, Fetched> = {
     return result;
   },
 };
-
-function isInRange(offset: number, { firstOffset, logEndOffset }: TopicStatus): boolean {
-  return offset >= firstOffset && offset <= logEndOffset;
-}

@@ -140,12 +140,13 @@ export async function fetchFrom(
     minBytes = 1,
     partitionMaxBytes = 1 << 20,
     isolationLevel = 0,
+    rackId = "",
   } = {},
 ) {
   const topics = [{ topic, partitions: [{ partition, fetchOffset, partitionMaxBytes }] }];
   const { responses } = await client.call(
     FETCH,
-    { isolationLevel, maxWaitMs, minBytes, topics },
+    { isolationLevel, maxWaitMs, minBytes, rackId, topics },
     12,
   );
   const found = responses[0]?.partitions[0] ?? assert.fail("The response has no partition");

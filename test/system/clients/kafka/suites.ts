@@ -34,6 +34,12 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
     load: async () => (await import("./client-suites.ts")).SECURITY_SUITE,
   },
   {
+    name: "zones",
+    tiers: ["ci"],
+    needs: ["java", "python"],
+    load: async () => (await import("./zones-suite.ts")).ZONES_SUITE,
+  },
+  {
     name: "shares",
     tiers: ["release"],
     needs: ["go", "java", "python"],

@@ -47,6 +47,7 @@ public final class Driver {
       long offset,
       int count,
       boolean committed,
+      String rack,
       List<String> endings,
       String group,
       String protocol,
@@ -193,6 +194,9 @@ public final class Driver {
   }
 
   private static Map<String, ?> readPartition(Map<String, Object> config, Request request) {
+    if (request.rack() != null) {
+      config.put("client.rack", request.rack());
+    }
     if (request.committed()) {
       config.put("isolation.level", "read_committed");
     }

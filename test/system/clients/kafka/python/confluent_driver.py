@@ -91,6 +91,8 @@ def new_consumer(request):
     }
     if request.get("protocol") == "consumer":
         config["group.protocol"] = "consumer"
+    if "rack" in request:
+        config["client.rack"] = request["rack"]
     return closing(Consumer(config))
 
 
