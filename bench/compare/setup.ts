@@ -9,6 +9,7 @@ const FREE_BYTES_MIN = 20e9;
 export function settingsOf(
   { quick, rounds, seconds }: { quick: boolean; rounds?: string; seconds?: string },
   defaults: Omit<Settings, "scale">,
+  secondsMax = 30,
 ): Settings {
   const settings = {
     rounds: Number(rounds ?? (quick ? 1 : defaults.rounds)),
@@ -18,8 +19,8 @@ export function settingsOf(
   if (!Number.isInteger(settings.rounds) || settings.rounds < 1) {
     throw new Error("--rounds must be a positive integer");
   }
-  if (!(settings.seconds > 0 && settings.seconds <= 30)) {
-    throw new Error("--seconds must be above 0 and at most 30");
+  if (!(settings.seconds > 0 && settings.seconds <= secondsMax)) {
+    throw new Error(`--seconds must be above 0 and at most ${secondsMax}`);
   }
   return settings;
 }

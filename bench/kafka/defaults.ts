@@ -12,24 +12,30 @@ import type { Stage } from "./stage.ts";
 export const CLIENT = "kafka/client";
 export const CODECS = ["none", "gzip", "snappy", "lz4", "zstd"] as const;
 export const SERVER_COUNTS = [1, 3] as const;
-const DELETION_MS_MAX = 60_000;
+const DELETION_MS_MAX = 240_000;
 
-export const KAFKA_DEFAULTS: System = {
-  ...KAFKA,
-  configuration: "Defaults, and `min.insync.replicas=2` on three servers",
-  configure: (setup, program) =>
-    configureKafka(setup, program, [
-      `min.insync.replicas=${Math.floor(setup.all.length / 2) + 1}`,
-      // These are the defaults on three servers. One server cannot meet them.
-      `transaction.state.log.replication.factor=${setup.all.length}`,
-      `transaction.state.log.min.isr=${Math.min(setup.all.length, 2)}`,
-      // Otherwise Kafka removes a deleted topic's files a minute later, during another turn.
-      "log.segment.delete.delay.ms=100",
-      "log.initial.task.delay.ms=100",
-    ]),
-  // The clients find the leaders themselves.
-  findLeader: async () => 0,
-};
+export const KAFKA_DEFAULTS = kafkaDefaultsWith([]);
+
+export function kafkaDefaultsWith(settings: readonly string[]): System {
+  const listed = settings.map((setting) => `\`${setting}\`, `).join("");
+  return {
+    ...KAFKA,
+    configuration: `Defaults, ${listed}and \`min.insync.replicas=2\` on three servers`,
+    configure: (setup, program) =>
+      configureKafka(setup, program, [
+        `min.insync.replicas=${Math.floor(setup.all.length / 2) + 1}`,
+        // These are the defaults on three servers. One server cannot meet them.
+        `transaction.state.log.replication.factor=${setup.all.length}`,
+        `transaction.state.log.min.isr=${Math.min(setup.all.length, 2)}`,
+        // Otherwise Kafka removes a deleted topic's files a minute later, during another turn.
+        "log.segment.delete.delay.ms=100",
+        "log.initial.task.delay.ms=100",
+        ...settings,
+      ]),
+    // The clients find the leaders themselves.
+    findLeader: async () => 0,
+  };
+}
 
 export interface DefaultsOptions {
   readonly codecs: readonly string[];
@@ -83,7 +89,7 @@ export function defaultsStage(
 }
 
 /** A cluster accepts appends before its last server has started and created the directories of its partitions. */
-async function awaitAllServers(deployment: Deployment): Promise<void> {
+export async function awaitAllServers(deployment: Deployment): Promise<void> {
   await deployment.run(CLIENT, { topic: "ready", mode: "create", partitions: 1 });
   await deployment.run(CLIENT, { topic: "ready", mode: "steady", rate: 1 });
 }
@@ -113,28 +119,34 @@ function takeTurn(
   { rate, reads, compressionType }: DefaultsOptions,
 ): Promise<Sample> {
   const { seconds } = comparison.settings;
-  return withTopic(deployment, compressionType, async ({ run, storedBytes }) => {
-    const steady =
-      rate === 0 ? [] : [await run({ mode: "steady", codec, rate, dur: duration(seconds / 2) })];
-    const bytesBefore = storedBytes();
-    const produced = await run({ mode: "produce", codec, dur: duration(seconds) });
-    const sent = (figure: string) =>
-      [...steady, produced].reduce((sum, sample) => sum + (sample[figure] ?? 0), 0);
-    comparison.flushDisk();
-    const consumed: Sample[] = [];
-    while (consumed.length < reads) {
-      consumed.push(await run({ mode: "consume", records: sent("records"), bytes: sent("bytes") }));
-    }
-    return {
-      ...mediansOf("steady", steady),
-      ...mediansOf("produce", [produced]),
-      ...mediansOf("consume", consumed),
-      // The small batches of the fixed rate compress less, and would weigh more on the slower system.
-      storedPerByte: (storedBytes() - bytesBefore) / (produced["bytes"] ?? NaN),
-      journalMb: journalMbOf(deployment),
-      peakMb: peakMbOf(deployment),
-    };
-  });
+  return withTopic(
+    deployment,
+    { "compression-type": compressionType },
+    async ({ run, storedBytes }) => {
+      const steady =
+        rate === 0 ? [] : [await run({ mode: "steady", codec, rate, dur: duration(seconds / 2) })];
+      const bytesBefore = storedBytes();
+      const produced = await run({ mode: "produce", codec, dur: duration(seconds) });
+      const sent = (figure: string) =>
+        [...steady, produced].reduce((sum, sample) => sum + (sample[figure] ?? 0), 0);
+      comparison.flushDisk();
+      const consumed: Sample[] = [];
+      while (consumed.length < reads) {
+        consumed.push(
+          await run({ mode: "consume", records: sent("records"), bytes: sent("bytes") }),
+        );
+      }
+      return {
+        ...mediansOf("steady", steady),
+        ...mediansOf("produce", [produced]),
+        ...mediansOf("consume", consumed),
+        // The small batches of the fixed rate compress less, and would weigh more on the slower system.
+        storedPerByte: (storedBytes() - bytesBefore) / (produced["bytes"] ?? NaN),
+        journalMb: journalMbOf(deployment),
+        peakMb: peakMbOf(deployment),
+      };
+    },
+  );
 }
 
 /** Names each figure `ACTION.FIGURE`. */
@@ -159,14 +171,14 @@ let topicCount = 0;
 /** Resolves when the topic's files are gone, so that neither their compression nor their removal slows the next turn. */
 export async function withTopic(
   deployment: Deployment,
-  compressionType: string,
+  topicFlags: Flags,
   body: (topic: Topic) => Promise<Sample>,
 ): Promise<Sample> {
   topicCount += 1;
   const topic = `orders-${topicCount}`;
-  const run = (flags: Flags) => deployment.run(CLIENT, { topic, ...flags });
+  const run = (flags: Flags) => deployment.run(CLIENT, { topic, ...topicFlags, ...flags });
   const ownDirs = watchNewPartitions(deployment);
-  await run({ mode: "create", "compression-type": compressionType });
+  await run({ mode: "create" });
   const sample = await body({
     run,
     storedBytes: () => bytesIn(ownDirs()) / deployment.servers.length,
@@ -175,7 +187,7 @@ export async function withTopic(
   const deadlineMs = performance.now() + DELETION_MS_MAX;
   while (ownDirs().length > 0) {
     if (performance.now() > deadlineMs) throw new Error(`${ownDirs()[0]} was not deleted`);
-    await sleep(25);
+    await sleep(100);
   }
   return sample;
 }

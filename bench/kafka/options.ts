@@ -1,12 +1,13 @@
 import { parseArgs } from "node:util";
 import { select } from "../compare/setup.ts";
 import { CODECS, type DefaultsOptions } from "./defaults.ts";
+import { PARTITION_COUNTS, PRODUCER_COUNTS, type SteadyOptions, steadyLoads } from "./steady.ts";
 import { TRANSACTION_CODECS } from "./transactions.ts";
 
 export const USAGE = `Usage: npm run bench:kafka -- [OPTIONS]
 
 Measures Kafka's clients against proglog and against Apache Kafka, and prints the tables. The systems
-take turns, and proglog always syncs before it responds. There are three parts:
+take turns, and proglog always syncs before it responds. There are four parts:
 
   defaults   Kafka has its defaults and does not sync. franz-go sends keyed JSON to 12 partitions
              with each codec, on one server and on three. It takes about 11 minutes.
@@ -15,10 +16,13 @@ take turns, and proglog always syncs before it responds. There are three parts:
   transactions
              Like defaults, but franz-go also commits a transaction every 100 ms. It takes about
              8 minutes. It runs only with --parts transactions, and is published on its own.
+  steady     Like defaults, but at a fixed rate, with up to 2,000 partitions, following consumers and
+             retention. It takes about 45 minutes. It runs only with --parts steady, and is
+             published on its own.
 
 A run of all workloads on an executable also rewrites docs/reference/benchmarks.md, the README's
-figures, the chart and the results in bench/kafka, unless it has --quick, --rate, --reads or
---compression-type.
+figures, the chart and the results in bench/kafka, unless it has --quick, --rate, --reads,
+--expiring or --compression-type.
 
   --parts LIST        default: the first two, or the one that --servers, --codecs or --run implies
   --systems LIST      default proglog,kafka
@@ -45,6 +49,14 @@ Options of the part defaults:
 
 The part transactions has --servers, --codecs (default ${TRANSACTION_CODECS}), --warm-up and --compression-type.
 
+Options of the part steady, which also has --servers and --warm-up (default 45):
+  --partitions LIST   default ${PARTITION_COUNTS}
+  --producers LIST    default ${PRODUCER_COUNTS}
+  --rate N            records per second (default 1000 on one server, and 250 on three)
+  --expiring N        partitions whose records expire during a turn (default 12)
+  --seconds N         measured time of a turn, at most 150 (default 60). Less than 60 is not published
+  --rounds N          default 1
+
 Options of the part synced:
   --run PATTERN       only the workloads that match this regular expression. Their names are
                       CLIENT-ACTION-BYTES, from java or go, produce or consume, and 100 or 1024
@@ -54,7 +66,10 @@ const TEXT = { type: "string" } as const;
 
 /** The parts that run by default, and are published together. */
 const MAIN_PARTS = ["defaults", "synced"] as const;
-const PARTS = [...MAIN_PARTS, "transactions"] as const;
+const SEPARATE_PARTS = ["transactions", "steady"] as const;
+const PARTS = [...MAIN_PARTS, ...SEPARATE_PARTS] as const;
+export const STEADY_SECONDS = 60;
+export type SeparatePartName = (typeof SEPARATE_PARTS)[number];
 export type MainPartName = (typeof MAIN_PARTS)[number];
 export type PartName = (typeof PARTS)[number];
 
@@ -75,6 +90,9 @@ export function parseOptions() {
       continue: { type: "boolean", default: false },
       servers: TEXT,
       codecs: TEXT,
+      partitions: TEXT,
+      producers: TEXT,
+      expiring: TEXT,
       "warm-up": TEXT,
       rate: TEXT,
       reads: TEXT,
@@ -100,29 +118,51 @@ export function choose<Item>(kind: string, list: string | undefined, all: readon
 export function partsOf(options: Options): PartName[] {
   const own = { defaults: ["servers", "codecs"], synced: ["run"] };
   if (options.parts !== undefined) return choose("part", options.parts, PARTS);
+  if (["partitions", "producers", "expiring"].some((name) => name in options)) return ["steady"];
   const implied = MAIN_PARTS.filter((part) => own[part].some((name) => name in options));
   return implied.length > 0 ? implied : [...MAIN_PARTS];
 }
 
+/** The part that is published on its own, if the run has only that one. */
+export function separatePartOf({ parts }: Options): SeparatePartName | undefined {
+  return SEPARATE_PARTS.find((part) => part === parts);
+}
+
 /** Whether the run measures what the published pages describe. */
 export function isPublished(options: Options): boolean {
-  if (options.parts !== undefined && options.parts !== "transactions") return false;
-  const selections = ["systems", "servers", "codecs", "run"];
-  const variations = ["sources", "profile", "rate", "reads", "compression-type"];
+  if (options.parts !== undefined && separatePartOf(options) === undefined) return false;
+  if (options.parts === "steady" && Number(options.seconds) < STEADY_SECONDS) return false;
+  const selections = ["systems", "servers", "codecs", "run", "partitions", "producers"];
+  const variations = ["sources", "profile", "rate", "reads", "expiring", "compression-type"];
   return !options.quick && ![...selections, ...variations].some((name) => name in options);
 }
 
-export function defaultsOptionsOf(options: Options): DefaultsOptions {
-  const count = (name: "warm-up" | "rate" | "reads", fallback: number) => {
-    const value = Number(options[name] ?? fallback);
-    if (Number.isInteger(value) && value >= 0) return value;
-    throw new Error(`--${name} must be an integer of at least 0, but is "${options[name]}"`);
+type CountName = "warm-up" | "rate" | "reads" | "expiring";
+
+function countOf(options: Options, name: CountName, fallback: number, min = 0): number {
+  const value = Number(options[name] ?? fallback);
+  if (Number.isInteger(value) && value >= min) return value;
+  throw new Error(`--${name} must be an integer of at least ${min}, but is "${options[name]}"`);
+}
+
+export function steadyOptionsOf(options: Options): SteadyOptions {
+  return {
+    loads: steadyLoads(
+      choose("number of partitions", options.partitions, PARTITION_COUNTS),
+      choose("number of producers", options.producers, PRODUCER_COUNTS),
+    ),
+    rateOn: (serverCount) => countOf(options, "rate", serverCount === 1 ? 1_000 : 250, 1),
+    expiring: countOf(options, "expiring", 12, 1),
+    warmUpSeconds: countOf(options, "warm-up", options.quick ? 0 : 45),
   };
+}
+
+export function defaultsOptionsOf(options: Options): DefaultsOptions {
   return {
     codecs: choose("codec", options.codecs, CODECS),
-    warmUpSeconds: count("warm-up", options.quick ? 0 : 25),
-    rate: count("rate", 5_000),
-    reads: count("reads", 1),
+    warmUpSeconds: countOf(options, "warm-up", options.quick ? 0 : 25),
+    rate: countOf(options, "rate", 5_000),
+    reads: countOf(options, "reads", 1),
     compressionType: options["compression-type"] ?? "",
   };
 }

@@ -10,12 +10,14 @@ import {
   withoutBaseline,
 } from "../compare/results.ts";
 import { chartOf } from "./chart.ts";
-import type { MainPartName, PartName } from "./options.ts";
+import type { MainPartName, PartName, SeparatePartName } from "./options.ts";
 import {
   DEFAULTS_ROWS,
   defaultsSections,
   type Row,
+  STEADY_ROWS,
   SYNCED_ROWS,
+  steadySections,
   summaryOf,
   syncedSections,
   TRANSACTION_ROWS,
@@ -65,14 +67,20 @@ export function publishedFiles(all: Record<MainPartName, Results>): Map<string, 
   ]);
 }
 
-/** As {@link publishedFiles}, for the part `transactions`. */
-export function transactionFiles(measured: Results): Map<string, string> {
+const SEPARATE_TABLES = {
+  transactions: { rows: TRANSACTION_ROWS, sectionsOf: transactionSections },
+  steady: { rows: STEADY_ROWS, sectionsOf: steadySections },
+};
+
+/** As {@link publishedFiles}, for a part that is published on its own. */
+export function separateFiles(part: SeparatePartName, measured: Results): Map<string, string> {
+  const { rows, sectionsOf } = SEPARATE_TABLES[part];
   const results = withoutBaseline(measured);
-  assertComplete(results, TRANSACTION_ROWS);
+  assertComplete(results, rows);
   const page = readFileSync(PAGE_PATH, "utf8");
   return new Map([
-    [resultsPath(RESULTS_DIR, "transactions"), encodeResults(results)],
-    [PAGE_PATH, fillSections(page, transactionSections(results), "transactions-bench")],
+    [resultsPath(RESULTS_DIR, part), encodeResults(results)],
+    [PAGE_PATH, fillSections(page, sectionsOf(results), `${part}-bench`)],
   ]);
 }
 

@@ -20,13 +20,23 @@ import {
   type PartName,
   parseOptions,
   partsOf,
+  STEADY_SECONDS,
+  separatePartOf,
+  steadyOptionsOf,
   USAGE,
 } from "./options.ts";
-import { publishedFiles, readPart, readResults, resultsPath, transactionFiles } from "./publish.ts";
+import { publishedFiles, readPart, readResults, resultsPath, separateFiles } from "./publish.ts";
 import { completedMeasurements, runStage, type Stage } from "./stage.ts";
+import { KAFKA_STEADY, LEAD_IN_PART, steadyStage } from "./steady.ts";
 import { syncedStage } from "./synced.ts";
 import { allWorkloads } from "./synced-workloads.ts";
-import { defaultsSections, syncedSections, transactionSections } from "./tables.ts";
+import {
+  defaultsSections,
+  serversLabel,
+  steadySections,
+  syncedSections,
+  transactionSections,
+} from "./tables.ts";
 import { ToolRunner } from "./tool-runner.ts";
 import { LIGHT_RATE, TRANSACTION_CODECS, TRANSACTION_TURNS } from "./transactions.ts";
 
@@ -53,13 +63,17 @@ function besideDefaults(
     settings,
     notes: [
       ...notesOf(settings.seconds),
-      `Warm-up of each system: at least ${own.warmUpSeconds} s on one server, and twice that on three`,
+      warmUpNote(own.warmUpSeconds),
       ...(own.compressionType === ""
         ? []
         : [`Topics: \`compression.type=${own.compressionType}\``]),
     ],
     stages: serverCounts.map((count) => defaultsStage(count, own, turns)),
   };
+}
+
+function warmUpNote(seconds: number): string {
+  return `Warm-up of each system: at least ${seconds} s on one server, and twice that on three`;
 }
 
 function rateNote(rate: number, seconds: number): string {
@@ -86,6 +100,27 @@ function transactionsPart(options: Options): Part {
     name: "transactions",
     ...besideDefaults(options, own, notesOf, TRANSACTION_TURNS),
     sectionsOf: transactionSections,
+  };
+}
+
+function steadyPart(options: Options): Part {
+  const own = steadyOptionsOf(options);
+  const settings = settingsOf(options, { rounds: 1, seconds: STEADY_SECONDS }, 150);
+  const serverCounts = choose("number of servers", options.servers, SERVER_COUNTS);
+  return {
+    name: "steady",
+    kafka: KAFKA_STEADY,
+    settings,
+    notes: [
+      ...SERVER_COUNTS.map(
+        (count) => `${serversLabel(count)}: ${formatNumber(own.rateOn(count))} records/s`,
+      ),
+      `Partitions whose records expire: ${own.expiring}`,
+      `Load before each measurement: ${LEAD_IN_PART * settings.seconds} s`,
+      warmUpNote(own.warmUpSeconds),
+    ],
+    stages: serverCounts.map((count) => steadyStage(count, own)),
+    sectionsOf: steadySections,
   };
 }
 
@@ -123,7 +158,12 @@ function ownSystem(name: string, program: Program): System {
 }
 
 async function measure(options: Options, bench: Bench): Promise<void> {
-  const builders = { defaults: defaultsPart, synced: syncedPart, transactions: transactionsPart };
+  const builders = {
+    defaults: defaultsPart,
+    synced: syncedPart,
+    transactions: transactionsPart,
+    steady: steadyPart,
+  };
   const parts = partsOf(options).map((name) => builders[name](options, bench));
   const names = choose("system", options.systems, ["proglog", "kafka"]);
   const machine = checkMachine();
@@ -165,8 +205,9 @@ async function measure(options: Options, bench: Bench): Promise<void> {
   if (isPublished(options)) publish(options, options["results-dir"]);
 }
 
-function publish({ parts }: Options, dir: string): void {
-  if (parts === "transactions") writeFiles(transactionFiles(readPart(dir, parts)));
+function publish(options: Options, dir: string): void {
+  const part = separatePartOf(options);
+  if (part !== undefined) writeFiles(separateFiles(part, readPart(dir, part)));
   else writeFiles(publishedFiles(readResults(dir)));
 }
 

@@ -3,6 +3,7 @@ import { formatNumber, type Results, roundsOf } from "../compare/results.ts";
 import { markdownTable, NOT_MEASURED } from "../compare/tables.ts";
 import { median } from "../rpc/rounds.ts";
 import { CODECS, SERVER_COUNTS, workloadOf } from "./defaults.ts";
+import { steadyLoads, steadyRemarks, steadyWorkloadOf } from "./steady.ts";
 import { TRANSACTION_CODECS } from "./transactions.ts";
 
 export interface Row {
@@ -25,6 +26,13 @@ function rowsOf(codecs: readonly string[]): readonly Row[] {
 
 export const DEFAULTS_ROWS = rowsOf(CODECS);
 export const TRANSACTION_ROWS = rowsOf(TRANSACTION_CODECS);
+
+export const STEADY_ROWS: readonly Row[] = SERVER_COUNTS.flatMap((count) =>
+  steadyLoads().map((load) => ({
+    workload: steadyWorkloadOf(count, load),
+    label: [count, load.partitions, load.producers].map(formatNumber).join(" / "),
+  })),
+);
 
 export const SYNCED_ROWS: readonly Row[] = [
   ["java-produce", "`kafka-producer-perf-test`"],
@@ -143,6 +151,34 @@ export function transactionSections(results: Results): Record<string, string> {
   };
 }
 
+export function steadySections(results: Results): Record<string, string> {
+  const remarks: Column = {
+    heading: "Remarks",
+    cell: (workload) =>
+      results.run.systems
+        .flatMap(({ name, title }) => {
+          const found = steadyRemarks((figure) => roundsOf(results, workload, name, figure));
+          return found.length === 0 ? [] : `${title}: ${found.join(", ")}`;
+        })
+        .join("; ") || NOT_MEASURED,
+  };
+  const table = (...columns: Column[][]) =>
+    tableOf("Servers / partitions / producers", STEADY_ROWS, [...columns.flat(), remarks]);
+  return {
+    method: methodOf(results, "the load is measured"),
+    latency: table(
+      figures(results, "p50Ms", "p50 ms"),
+      figures(results, "p99Ms", "p99 ms"),
+      ratios(results, "p99Ms"),
+      figures(results, "p999Ms", "p99.9 ms"),
+    ),
+    cpu: table(
+      figures(results, "serverCpuUs", "CPU µs/record", "clientCpuUs"),
+      ratios(results, "serverCpuUs"),
+    ),
+  };
+}
+
 /** Omits the rows that were not measured. */
 function tableOf(heading: string, rows: readonly Row[], columns: readonly Column[]): string {
   const lines = rows.map(({ workload, label }) => [
@@ -224,7 +260,7 @@ function peaksOf(
   );
 }
 
-function methodOf({ run }: Results): string {
+function methodOf({ run }: Results, activity = "a producer sends at full speed"): string {
   const systems = run.systems.map(({ title, version = "", configuration }) => [
     title,
     version,
@@ -233,7 +269,7 @@ function methodOf({ run }: Results): string {
   return [
     `- Machine: ${run.machine}`,
     `- Date: ${run.date}`,
-    `- Rounds: ${run.rounds}, in which a producer sends at full speed for ${run.seconds} s`,
+    `- Rounds: ${run.rounds}, in which ${activity} for ${run.seconds} s`,
     ...(run.notes ?? []).map((note) => `- ${note}`),
     "",
     markdownTable(["System", "Version", "Configuration"], systems),

@@ -20,7 +20,7 @@ function turnWith(commitEvery: string): Turn {
     // The first transaction creates the coordinator's topic, whose files must not be taken for those of a turn.
     if (!orders.has(deployment))
       await deployment.run(CLIENT, { topic: "ready", mode: "transact-steady" });
-    return await withTopic(deployment, compressionType, async ({ run }) => {
+    return await withTopic(deployment, { "compression-type": compressionType }, async ({ run }) => {
       // The two producers at full speed alternate in going first.
       const order = orders.get(deployment)?.toReversed() ?? ["produce", "transact"];
       orders.set(deployment, order);

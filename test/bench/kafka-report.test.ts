@@ -1,7 +1,7 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -12,12 +12,14 @@ import {
   readPart,
   readResults,
   resultsPath,
-  transactionFiles,
+  separateFiles,
 } from "../../bench/kafka/publish.ts";
 import { completedMeasurements } from "../../bench/kafka/stage.ts";
+import { steadyRemarks } from "../../bench/kafka/steady.ts";
 import {
   DEFAULTS_ROWS,
   type Row,
+  STEADY_ROWS,
   SYNCED_ROWS,
   TRANSACTION_ROWS,
 } from "../../bench/kafka/tables.ts";
@@ -53,8 +55,11 @@ test("the pages and the chart match the recorded comparison with Kafka", () => {
     const hint = `${path} is stale: run npm run bench:kafka -- --from ${RESULTS_DIR}`;
     assert.equal(readFileSync(path, "utf8"), content, hint);
   }
-  for (const [path, content] of transactionFiles(readPart(RESULTS_DIR, "transactions")))
-    assert.equal(readFileSync(path, "utf8"), content, `${path} has stale figures of transactions`);
+  for (const part of ["transactions", "steady"] as const) {
+    if (!existsSync(resultsPath(RESULTS_DIR, part))) continue;
+    for (const [path, content] of separateFiles(part, readPart(RESULTS_DIR, part)))
+      assert.equal(readFileSync(path, "utf8"), content, `${path} has stale figures of ${part}`);
+  }
 });
 
 test("the README has the ratios to both configurations of Kafka, and the chart has no baseline", () => {
@@ -82,10 +87,13 @@ test("transactions are published beside the idempotent rate, and only if they ar
     "light.commitP50Ms": 1,
     peakMb: 30,
   });
-  const page = transactionFiles(results).get("docs/reference/benchmarks.md") ?? "";
+  const page = separateFiles("transactions", results).get("docs/reference/benchmarks.md") ?? "";
   assert.match(page, /\| Three servers, lz4 \| 45 \(50\) \| 100 \(100\) \|/);
   const measurements = results.measurements.slice(0, -1);
-  assert.throws(() => transactionFiles({ ...results, measurements }), /kafka has no result/);
+  assert.throws(
+    () => separateFiles("transactions", { ...results, measurements }),
+    /kafka has no result/,
+  );
 });
 
 test("a continued run keeps only the workloads that all systems completed with the same options", (t) => {
@@ -96,4 +104,19 @@ test("a continued run keeps only the workloads that all systems completed with t
   const run = { ...defaults.run, date: "2026-01-02" };
   assert.deepEqual(completedMeasurements(path, run), defaults.measurements.slice(0, -3));
   assert.throws(() => completedMeasurements(path, { ...run, seconds: 2 }), /Cannot continue/);
+});
+
+test("a row of the steady load says if any round saturated, lost records or had no retention", () => {
+  const sound = { cpuShare: 0.5, lastFifthP50Ms: 9, missing: 0, removed: 5 };
+  const remarks = (faults: Record<string, number>) => {
+    const { figures } = measurementOf("", "", [sound, { ...sound, ...faults }, sound]);
+    return steadyRemarks((figure) => figures[figure] ?? []);
+  };
+  assert.deepEqual(remarks({}), []);
+  assert.deepEqual(remarks({ cpuShare: 0.95 }), ["saturated"]);
+  assert.deepEqual(remarks({ lastFifthP50Ms: 2_000, missing: 1 }), ["saturated", "1 missing"]);
+  assert.deepEqual(remarks({ removed: 0 }), ["no records expired"]);
+  const results = invent(STEADY_ROWS, { ...sound, p99Ms: 50, serverCpuUs: 70, peakMb: 30 });
+  const page = separateFiles("steady", results).get("docs/reference/benchmarks.md") ?? "";
+  assert.match(page, /\| 3 \/ 2,000 \/ 50 \|.* 0\.70 .*\| kafka: saturated, 100 missing \|/);
 });
