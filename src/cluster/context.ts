@@ -6,6 +6,7 @@ import type { FileSystem } from "../platform/file-system.ts";
 import type { RaftNode, ReplicaListener } from "../raft/raft-node.ts";
 import type { BatchCache } from "../storage/batches/batch-cache.ts";
 import type { OpenSegments } from "../storage/open-segments.ts";
+import type { WriteBuffer } from "../storage/write-buffer.ts";
 import type { BacklogMemory } from "../topics/groups/backlog-memory.ts";
 import type { KeyMemory } from "../topics/keys/memory.ts";
 import type { RecentRecordsMemory } from "../topics/recent-records.ts";
@@ -40,6 +41,7 @@ export interface NodeContext {
   readonly pins: LeaderPins;
   readonly raft: RaftNode;
   readonly openSegments: OpenSegments;
+  readonly writeBuffer: WriteBuffer;
   readonly buffers: BufferPool;
   /** The memory for the recent records of all topics. */
   readonly recentMemory: RecentRecordsMemory;

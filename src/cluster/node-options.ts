@@ -86,8 +86,9 @@ export interface NodeSettings {
   readonly unappliedBytesMax: number;
   /** Segments of all topics whose files are open at a time. */
   readonly openSegmentsMax: number;
-  /** How long what was applied may wait before it is written to its topic's files. */
+  /** The interval at which topics take turns to write small batches to their files, and the memory in which these wait. */
   readonly writeDelayMs: number;
+  readonly writeBufferBytesMax: number;
   /** Bytes of the last records of all topics, and of one, that are kept in memory for readers at the end. */
   readonly recentBytesMax: number;
   readonly topicRecentBytesMax: number;
@@ -123,6 +124,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   unappliedBytesMax: DEFAULT_RAFT_LIMITS.cachesBytesMax,
   openSegmentsMax: 2_048,
   writeDelayMs: 20,
+  writeBufferBytesMax: 16 * MIB,
   recentBytesMax: 32 * MIB,
   topicRecentBytesMax: 4 * MIB,
   decodedBytesMax: 32 * MIB,

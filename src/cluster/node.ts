@@ -29,6 +29,7 @@ import type { FolderLock } from "../storage/folder-lock.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
 import type { NodeIdentity } from "../storage/node-file.ts";
 import { OpenSegments } from "../storage/open-segments.ts";
+import { WriteBuffer } from "../storage/write-buffer.ts";
 import { BacklogMemory } from "../topics/groups/backlog-memory.ts";
 import { KeyMemory } from "../topics/keys/memory.ts";
 import { RecentRecordsMemory } from "../topics/recent-records.ts";
@@ -224,6 +225,11 @@ export class Node implements NodeListener {
       clockWatch,
       random: options.random,
       openSegments: new OpenSegments(settings.openSegmentsMax),
+      writeBuffer: new WriteBuffer(
+        options.clock,
+        settings.writeDelayMs,
+        settings.writeBufferBytesMax,
+      ),
       batchCache: new BatchCache(settings.decodedBytesMax, buffers),
       backlogMemory: new BacklogMemory(settings.readAheadBytesMax, options.clock),
       recentMemory: new RecentRecordsMemory(settings.recentBytesMax),

@@ -104,7 +104,7 @@ interface ProposedEntry<O, C> {
  */
 export class ProposalQueue<O, C> {
   readonly #budget: PartitionBudget;
-  readonly #machine: Pick<StateMachine<O, C>, "written" | "canShare">;
+  readonly #machine: Pick<StateMachine<O, C>, "written" | "buffered" | "canShare">;
   readonly #timing: EntryTiming;
   readonly #owner: ProposalOwner<O, C>;
   readonly #pacing: EntryPacing;
@@ -129,7 +129,7 @@ export class ProposalQueue<O, C> {
 
   constructor(
     budget: PartitionBudget,
-    machine: Pick<StateMachine<O, C>, "written" | "canShare">,
+    machine: Pick<StateMachine<O, C>, "written" | "buffered" | "canShare">,
     timing: EntryTiming,
     clock: Clock,
     owner: ProposalOwner<O, C>,
@@ -361,7 +361,7 @@ export class ProposalQueue<O, C> {
     const bytes = this.#unwrittenBytes;
     this.#unwrittenBytes = 0;
     this.#isWriteWatched = true;
-    let written: Promise<unknown> = this.#machine.written();
+    let written: Promise<unknown> = this.#machine.buffered?.() ?? this.#machine.written();
     // An entry that adds no records leaves nothing for the files, but stays in memory until the journal has it.
     if (this.#owner.isAheadOfJournal)
       written = Promise.all([written, this.#owner.whenJournalled()]);

@@ -115,6 +115,9 @@ export interface StateMachine<O, C> {
   whenReadyFor(payload: Uint8Array): Promise<void>;
   /** Resolves when everything that was applied so far is written to the machine's files. It is not synced then. */
   written(): Promise<void>;
+
+  /** As {@link written}, except for what waits in a buffer that has a memory limit of its own. */
+  buffered?(): Promise<void>;
   /**
    * Called before a leader applies a committed entry that its journal lacks. Nothing of it may reach the machine's files
    * until {@link releaseWrites}. Absent: entries are applied only when the journal has them.

@@ -15,6 +15,7 @@ import type { PendingQueue } from "./pending-queue.ts";
 import type { BatchLimits, FrameLimits, FrameRange, OffsetRange } from "./read-types.ts";
 import { HEADER_BYTES } from "./scan.ts";
 import { leased, type Segment } from "./segment.ts";
+import { ENTRY_BYTES } from "./segment-index.ts";
 import type { SegmentList } from "./segment-list.ts";
 import { type BatchFrames, NO_BATCH_FRAMES } from "./sparse-reader.ts";
 import { framesFrom, runsOf } from "./stored-runs.ts";
@@ -128,6 +129,8 @@ export class LogReader {
         passedBytes += elementAt(parts, at).bytes;
       const segment = parts[at]?.segment;
       if (segment === undefined || offset <= segment.base) return passedBytes;
+      if (!this.#isWritten(toOffset(offset)))
+        return passedBytes + segment.diskBytes - this.#pendingBytesFrom(segment, toOffset(offset));
       const bytes = await segment.diskBytesBefore(offset);
       if (segment.isOpen) this.#files.touch(segment);
       return passedBytes + bytes;
@@ -141,6 +144,18 @@ export class LogReader {
       }
       return sizes;
     });
+  }
+
+  /** The bytes of store and index that a segment has from a pending offset on. Within a batch, it is an estimate. */
+  #pendingBytesFrom(segment: Segment, offset: Offset): number {
+    let total = 0;
+    for (const pending of this.#pending.from(offset)) {
+      if (pending.segment !== segment) break;
+      const { bytes, count, ends, firstOffset } = pending.batch;
+      const part = Math.min(1, (firstOffset + count - offset) / count);
+      total += Math.round(part * (bytes.length + ends.length * ENTRY_BYTES));
+    }
+    return total;
   }
 
   #isWritten(offset: Offset): boolean {

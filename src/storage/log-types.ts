@@ -5,6 +5,7 @@ import type { FileSystem } from "../platform/file-system.ts";
 import type { BatchCache } from "./batches/batch-cache.ts";
 import type { OpenSegments } from "./open-segments.ts";
 import type { FrameCheck, ScanStop } from "./scan.ts";
+import type { WriteBuffer } from "./write-buffer.ts";
 
 /** When a segment is closed and a new one begun. */
 export interface SegmentLimits {
@@ -23,11 +24,8 @@ export interface LogOptions extends SegmentLimits {
   readonly clock: Clock;
   /** Appended bytes that may wait for their write; default 16 MiB. Above it `hasRoom()` is false. */
   readonly pendingBytesMax?: number | undefined;
-  /**
-   * How long appended batches may wait for others to be written with, in milliseconds; default 0:
-   * until the end of the turn. It costs no durability, since a write gives none.
-   */
-  readonly writeDelayMs?: number | undefined;
+  /** Shared by the logs of a server. Without it, batches are written at the end of the turn in which they are appended. */
+  readonly writeBuffer?: WriteBuffer | undefined;
   /**
    * The owner's check of a frame's data, in recovery scans, `read` and `scan` (not in
    * `readFrames`). Absent: any data will do, so frames of another implementation are fine,

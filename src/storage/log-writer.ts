@@ -1,14 +1,18 @@
 import { Backoff, NO_JITTER } from "../base/backoff.ts";
 import { isFatal, isNoSpace, ProglogError } from "../base/errors.ts";
-import { KIB, MIB, type Offset } from "../base/units.ts";
+import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
 import { diskFailed, diskFull } from "./errors.ts";
 import type { LogOptions } from "./log-types.ts";
 import { type PendingBatch, PendingQueue } from "./pending-queue.ts";
 import type { Segment } from "./segment.ts";
+import type { WriteBuffer } from "./write-buffer.ts";
 import { WriteHolds } from "./write-holds.ts";
 
 /** With so many bytes pending, the writer does not wait for more: the bytes are then the main cost of the write. */
 const EAGER_BYTES = 256 * KIB;
+
+/** The memory of a pending batch beside its frames. */
+const BATCH_OVERHEAD_BYTES = 512;
 
 /** Pauses between attempts while the disk is full: doubled from the first to the last. */
 const RETRY_DELAY_MS_MIN = 100;
@@ -20,7 +24,7 @@ const PENDING_BYTES_MAX_DEFAULT = 16 * MIB;
 
 type LogWriterOptions = Pick<
   LogOptions,
-  "clock" | "logger" | "onFailure" | "pendingBytesMax" | "writeDelayMs"
+  "clock" | "logger" | "onFailure" | "pendingBytesMax" | "writeBuffer"
 >;
 
 /** Writes batches of a segment that follow each other to its files. */
@@ -35,7 +39,7 @@ interface Waiter {
 
 /**
  * Writes appended batches to their segments, in order, one write at a time. Batches that are appended during a write,
- * or within the delay, are written together.
+ * or before the log's turn in the {@link WriteBuffer}, are written together.
  *
  * A write that finds no space is repeated at the same position until there is some. After any other error, and after a
  * failed sync, nothing is written any more.
@@ -46,15 +50,19 @@ export class LogWriter {
   readonly #options: LogWriterOptions;
   readonly #write: Write;
   readonly #pendingBytesMax: number;
-  readonly #delayMs: number;
+  readonly #buffer: WriteBuffer | undefined;
   /** The first permanent failure of a write or sync. */
   #failure: ProglogError | undefined;
   #waiters: Waiter[] = [];
   #running: Promise<void> | undefined;
   /** Nothing is written any more, after a failure or since the log was closed. `#running` stays set. */
   #hasStopped = false;
-  /** Ends the delay before the next write. */
-  #cancelDelay: (() => void) | undefined;
+  /** Batches below this offset are written as soon as possible. Invariant: if there are others, the log has a turn in the buffer. */
+  #dueEnd = 0;
+  /** The size of the batches that are not due. */
+  #deferredBytes = 0;
+  /** What the buffer counts for this log. */
+  #bufferedBytes = 0;
   /** Offset after the last pushed batch. */
   #pushedEnd = 0;
   #retrying = 0;
@@ -69,7 +77,7 @@ export class LogWriter {
     this.#options = options;
     this.#write = write;
     this.#pendingBytesMax = options.pendingBytesMax ?? PENDING_BYTES_MAX_DEFAULT;
-    this.#delayMs = options.writeDelayMs ?? 0;
+    this.#buffer = options.writeBuffer;
   }
 
   /** @throws DISK_FAILED after a failure */
@@ -99,6 +107,21 @@ export class LogWriter {
   push(pending: PendingBatch): void {
     this.pending.push(pending);
     this.#pushedEnd = pending.batch.firstOffset + pending.batch.count;
+    const { length } = pending.batch.bytes;
+    const memoryBytes = length + BATCH_OVERHEAD_BYTES;
+    this.#deferredBytes += length;
+    if (this.#deferredBytes < EAGER_BYTES && this.#buffer?.tryAdd(this, memoryBytes)) {
+      this.#bufferedBytes += memoryBytes;
+      // A split pushes offsets again that may be due already.
+      this.#schedule();
+    } else this.flush();
+  }
+
+  /** Makes all pending batches due. */
+  flush(): void {
+    this.#dueEnd = this.#pushedEnd;
+    this.#deferredBytes = 0;
+    this.#buffer?.withdraw(this);
     this.#schedule();
   }
 
@@ -114,12 +137,19 @@ export class LogWriter {
 
   /** Resolves when `hasRoom()`. @throws DISK_FAILED, or DISK_FULL when closed before */
   whenRoom(): Promise<void> {
+    if (!this.hasRoom()) this.flush();
     return this.#wait(undefined);
   }
 
   /** Resolves when everything below `end` is in the files. @throws as {@link whenRoom} */
   writtenUpTo(end: Offset): Promise<void> {
+    if (!this.#isReached(end)) this.flush();
     return this.#wait(end);
+  }
+
+  /** Resolves when every batch pushed so far is in the files, or is counted by the buffer. @throws as {@link whenRoom} */
+  buffered(): Promise<void> {
+    return this.#wait(toOffset(this.#dueEnd));
   }
 
   /** Drops the unwritten batches from `offset` on. Resolves when none of them is being written. */
@@ -127,6 +157,7 @@ export class LogWriter {
     return this.between(() => {
       this.pending.dropFrom(offset);
       this.#pushedEnd = Math.min(this.#pushedEnd, offset);
+      this.#dueEnd = Math.min(this.#dueEnd, offset);
     });
   }
 
@@ -185,43 +216,43 @@ export class LogWriter {
    */
   async close(discard: boolean): Promise<void> {
     this.#isClosing = true;
-    this.#schedule();
+    this.flush();
     if (discard) this.#discard();
     for (const wake of this.#sleepers) wake();
     await this.#running;
     if (this.#holds.isHeld(this.pending.first)) this.#discard();
     const leftBytes = this.pending.bytes;
+    if (this.#failure !== undefined) this.#end(this.#failure);
     if (leftBytes === 0 || discard || this.#failure !== undefined) return;
     const error = diskFull(`write the last ${leftBytes} bytes before closing`);
     this.#end(error);
     throw error;
   }
 
-  /** Starts to write pending batches, now or after the delay. */
   #schedule(): void {
-    if (this.#running !== undefined || this.pending.firstOffset === undefined) return;
-    if (this.#holds.isHeld(this.pending.first)) return;
-    if (this.#isDue()) this.#start();
-    else this.#cancelDelay ??= this.#options.clock.schedule(this.#delayMs, () => this.#start());
+    if (this.#running !== undefined || !this.#isDue()) return;
+    if (!this.#holds.isHeld(this.pending.first)) this.#running = this.#run();
   }
 
   #isDue(): boolean {
-    const { bytes } = this.pending;
-    return bytes > 0 && (this.#delayMs === 0 || bytes >= EAGER_BYTES || this.#isClosing);
+    return (this.pending.firstOffset ?? this.#dueEnd) < this.#dueEnd;
   }
 
-  #start(): void {
-    this.#cancelDelay?.();
-    this.#cancelDelay = undefined;
-    this.#running ??= this.#run();
+  /** Returns the memory of batches that are no longer pending to the buffer. */
+  #releaseMemory(): void {
+    const { bytes, count } = this.pending;
+    const keptBytes = Math.min(this.#bufferedBytes, bytes + count * BATCH_OVERHEAD_BYTES);
+    this.#buffer?.release(this.#bufferedBytes - keptBytes);
+    this.#bufferedBytes = keptBytes;
+    this.#deferredBytes = Math.min(this.#deferredBytes, bytes);
+    if (count === 0) this.#buffer?.withdraw(this);
   }
 
   async #run(): Promise<void> {
     // Includes batches that are appended in the same turn.
     await undefined;
     try {
-      const end = this.#pushedEnd;
-      while ((this.pending.firstOffset ?? end) < end || this.#isDue()) {
+      while (this.#isDue()) {
         const batches = this.pending.nextWrite().filter((batch) => !this.#holds.isHeld(batch));
         const segment = batches[0]?.segment;
         if (segment === undefined) break;
@@ -250,6 +281,7 @@ export class LogWriter {
 
   #change(): void {
     for (const change of this.#changes.splice(0)) change();
+    this.#releaseMemory();
     this.#resolveSome();
   }
 
@@ -282,6 +314,7 @@ export class LogWriter {
   #end(error: ProglogError): void {
     this.#ended = error;
     this.pending.clear();
+    this.#releaseMemory();
     this.#rejectAll(error);
   }
 

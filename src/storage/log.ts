@@ -48,7 +48,7 @@ import { batchOfRuns, framePerOffset, framesBetween, runsOf } from "./stored-run
  *
  * Records may also be stored many to a frame, compressed (`batches/`). Reads return the same for both forms.
  *
- * Appends are put in order and readable at once, and written a little later; only
+ * Appends are put in order and readable at once, and written later; only
  * {@link Log.sync} makes them durable. Any number of callers may call anything at any time.
  */
 export class Log {
@@ -345,6 +345,11 @@ export class Log {
   /** Resolves when all that was appended before the call is in the files. @throws as {@link whenRoom} */
   written(): Promise<void> {
     return this.#writer.writtenUpTo(this.nextOffset);
+  }
+
+  /** As {@link written}, but it neither hastens nor waits for batches that wait in the write buffer. */
+  buffered(): Promise<void> {
+    return this.#writer.buffered();
   }
 
   /** Data of one record, checked by the owner. @throws OFFSET_OUT_OF_RANGE, STORE_CORRUPT, DRAINING */

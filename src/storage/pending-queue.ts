@@ -32,6 +32,10 @@ export class PendingQueue {
     return this.#batches[this.#head]?.batch.firstOffset;
   }
 
+  get count(): number {
+    return this.#batches.length - this.#head;
+  }
+
   get first(): PendingBatch | undefined {
     return this.#batches[this.#head];
   }

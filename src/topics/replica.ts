@@ -380,6 +380,10 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.#log.releaseWrites(index);
   }
 
+  buffered(): Promise<void> {
+    return this.#log.buffered();
+  }
+
   written(): Promise<void> {
     return this.#log.written();
   }

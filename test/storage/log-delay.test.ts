@@ -2,9 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { toOffset } from "../../src/base/units.ts";
+import { MIB, toOffset } from "../../src/base/units.ts";
 import { Log } from "../../src/storage/log.ts";
 import type { LogOptions } from "../../src/storage/log-types.ts";
+import { WriteBuffer } from "../../src/storage/write-buffer.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../support/prng.ts";
@@ -14,7 +15,9 @@ import { DIR, logOptions, STORE_0, text, utf8 } from "./fixture.ts";
 async function opened(changes: Partial<LogOptions> = {}) {
   const fs = new SimFileSystem(makeRandom(1));
   const clock = new SimClock();
-  const log = await newLog(logOptions(fs, { clock, writeDelayMs: 5, ...changes }));
+  const log = await newLog(
+    logOptions(fs, { clock, writeBuffer: new WriteBuffer(clock, 5, MIB), ...changes }),
+  );
   const writes: string[] = [];
   fs.onStep((_step, op, path) => {
     if (op === "write" && path.endsWith(".log")) writes.push(path);
@@ -56,17 +59,11 @@ test("much is written without the delay, and what comes meanwhile waits again", 
   await log.close();
 });
 
-test("a sync waits for the delay and covers what was appended before it, of all segments", async () => {
+test("a sync does not wait for the delay, and covers what was appended before it, of all segments", async () => {
   const { fs, clock, log } = await opened({ segmentRecordsMax: 1 });
   for (const record of ["a", "b", "c"]) appendRaw(log, [utf8(record)]);
-  let isSynced = false;
-  const synced = log.sync().then(() => {
-    isSynced = true;
-  });
-  await clock.advance(4);
-  assert.equal(isSynced, false);
-  await clock.advance(1);
-  await synced;
+  await log.sync();
+  assert.equal(clock.timerCount, 0);
   fs.crash(0);
   const again = await Log.openReadOnly({ fs: fs.reopen(), dir: DIR });
   assert.equal(again.nextOffset, 3);
@@ -80,4 +77,60 @@ test("closing writes at once; discarding does not; neither leaves a timer", asyn
     assert.equal(fs.dump().get(STORE_0)?.length ?? 0, discardPending ? 0 : 9);
     assert.equal(clock.timerCount, 0);
   }
+});
+
+async function sharing(count: number, bytesMax: number) {
+  const clock = new SimClock();
+  const writeBuffer = new WriteBuffer(clock, 5, bytesMax);
+  const all = await Promise.all(
+    Array.from({ length: count }, () => opened({ clock, writeBuffer })),
+  );
+  return { all, clock, writeCounts: () => all.map(({ writes }) => writes.length) };
+}
+
+test("logs take turns, so more logs cause no more writes", async () => {
+  const { all, clock, writeCounts } = await sharing(10, MIB);
+  for (let round = 0; round < 20; round += 1) {
+    for (const { log } of all) appendRaw(log, [utf8("a")]);
+    await Promise.all(all.map(({ log }) => log.buffered()));
+    await clock.advance(5);
+  }
+  assert.deepEqual(writeCounts(), Array(10).fill(2));
+  await clock.advance(50);
+  for (const { fs } of all) assert.equal(fs.dump().get(STORE_0)?.length, 20 * 9);
+  assert.equal(clock.timerCount, 0);
+});
+
+test("when the buffer fills, the log that has waited longest writes", async () => {
+  const { all, writeCounts } = await sharing(5, 100_000);
+  for (const { log } of all) {
+    appendRaw(log, [new Uint8Array(20_000)]);
+    await settle();
+  }
+  assert.deepEqual(writeCounts(), [1, 1, 0, 0, 0]);
+});
+
+test("a batch that does not fit into the buffer holds back its writer, and a closed log frees its share", async () => {
+  const { all, writeCounts } = await sharing(2, 100_000);
+  const [first, second] = all;
+  assert.ok(first && second);
+  const letGo = second.fs.hold({ op: "write", path: /\.log$/ });
+  for (const { log } of all) appendRaw(log, [new Uint8Array(60_000)]);
+  const buffered = second.log.buffered().then(() => "buffered");
+  assert.equal(await Promise.race([buffered, settle()]), undefined);
+  letGo();
+  await buffered;
+  await first.log.close({ discardPending: true });
+  appendRaw(second.log, [new Uint8Array(60_000)]);
+  await settle();
+  assert.deepEqual(writeCounts(), [0, 1]);
+});
+
+test("retention measures the same sizes before and after batches are written", async () => {
+  const { log } = await opened({ segmentBytesMax: MIB, segmentRecordsMax: 100 });
+  for (const size of [9_000, 10, 500]) appendRaw(log, [new Uint8Array(size)]);
+  const ranges = [0, 1, 2].map((first) => ({ first, end: first + 1 }));
+  const before = await log.diskBytesOf(ranges);
+  await log.written();
+  assert.deepEqual(before, await log.diskBytesOf(ranges));
 });

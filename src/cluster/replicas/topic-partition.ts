@@ -257,7 +257,7 @@ async function openFound(
     segmentBytesMax: effective.maxSegmentBytes,
     segmentRecordsMax: effective.maxSegmentRecords,
     pendingBytesMax: settings.topicInFlightBytesMax,
-    writeDelayMs: settings.writeDelayMs,
+    writeBuffer: context.writeBuffer,
     onFailure: (error: unknown) => listener.failed(error, entry.id),
     check: checkFrame,
   };

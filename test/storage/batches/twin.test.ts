@@ -18,6 +18,7 @@ import {
 import { Log } from "../../../src/storage/log.ts";
 import type { LogOptions } from "../../../src/storage/log-types.ts";
 import { expandFrames, toPeerFrames } from "../../../src/storage/peer-frames.ts";
+import { WriteBuffer } from "../../../src/storage/write-buffer.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { encodeRecords } from "../../../src/topics/record.ts";
@@ -251,13 +252,14 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 12 : 4)) {
 }
 
 test("the records after a trim inside a batch move to a new segment, whether they are written or not", async () => {
+  const clock = new SimClock();
   const options = checkedOptions(new SimFileSystem(makeRandom(1)), {
-    writeDelayMs: 1_000,
-    clock: new SimClock(),
+    writeBuffer: new WriteBuffer(clock, 1_000, 100_000),
+    clock,
   });
   const log = await Log.openAt(options, { segments: [] });
   const bodies = ["a", "b", "c", "d"].map(utf8);
-  const write = () => (options.clock as SimClock).advance(1_000);
+  const write = () => clock.advance(1_000);
   appendBodies(log, bodies, 2, BATCHES);
   await write();
   for (const format of [BATCHES, ORDINARY]) appendBodies(log, bodies, 3, format);
