@@ -79,6 +79,8 @@ export interface Clock {
   wallUs(): number;
   /** Calls `callback` once, `delayMs` from now. @returns a function that cancels it. */
   schedule(delayMs: number, callback: () => void): () => void;
+  /** Resolves when the promises that are ready have run, however long their chains, and before any new I/O. Simulated clocks lack it. */
+  endOfTurn?(): Promise<void>;
 }
 
 /** Randomness as the node sees it. Seeded in tests, from the system otherwise. */

@@ -186,8 +186,9 @@ export class JournalWriter {
   }
 
   async #run(): Promise<void> {
-    // Everything that is appended in the same turn of the event loop goes into the same flush.
-    await undefined;
+    // Everything that is appended in the same turn of the event loop goes into the same flush. The partitions of a
+    // Kafka Produce arrive many promises apart.
+    await this.#options.clock.endOfTurn?.();
     try {
       while (this.failure === undefined) {
         this.#fill();

@@ -107,6 +107,10 @@ export class SystemClock implements Clock {
     return nowUs;
   }
 
+  endOfTurn(): Promise<void> {
+    return new Promise(atEndOfTurn);
+  }
+
   schedule(delayMs: number, callback: () => void): () => void {
     if (delayMs === 0) {
       // A timer would wait for a millisecond.
