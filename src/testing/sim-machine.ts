@@ -211,7 +211,7 @@ export class Machine {
   }
 
   /** The power goes at one of the next operations of the disk. */
-  crashWithin(steps: number): void {
+  crashWithin(steps: number, beforeCrash?: () => void): void {
     const life = this.life;
     if (life === undefined) return;
     let left = steps;
@@ -219,7 +219,9 @@ export class Machine {
       left -= 1;
       if (left > 0) return;
       queueMicrotask(() => {
-        if (this.life === life) this.crash();
+        if (this.life !== life) return;
+        beforeCrash?.();
+        this.crash();
       });
       throw new SimCrash();
     });

@@ -12,7 +12,8 @@ export const SERVER_FAULTS: Readonly<Record<string, Fault>> = {
   },
   "fault: power cut"(world) {
     const machine = world.pick(world.cluster.machines);
-    machine.crashWithin(world.integer(1, 40));
+    // The server may have applied and acknowledged a record in the turn in which it crashes.
+    machine.crashWithin(world.integer(1, 40), () => world.witness.look());
     return () => {
       machine.crash();
       machine.start();
