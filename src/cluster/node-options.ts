@@ -75,9 +75,9 @@ export interface NodeSettings {
   /** Between two looks for records to remove. */
   readonly retentionIntervalMs: number;
   readonly journalFileBytes: number;
-  /** Bytes of journal after which everything is checkpointed. */
+  /** Bytes of journal between two rounds of checkpoints. */
   readonly checkpointBytes: number;
-  /** Bytes of journal above which entries are copied forward that keep its oldest files. */
+  /** Bytes of journal above which appends are slowed. At twice as many they stop. */
   readonly journalBytesMax: number;
   /** Bytes of batches in flight: proposed and not yet in their topic's files. */
   readonly inFlightBytesMax: number;

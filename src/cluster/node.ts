@@ -19,6 +19,7 @@ import { poisoningPool } from "../base/buffer-pool.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
+import { parsePartitionName } from "../base/partitions.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../metadata/catalogue-state.ts";
 import { ACCESS_LEVEL } from "../metadata/feature-levels.ts";
 import { CONTRADICTED, LogContradictedError } from "../raft/errors.ts";
@@ -257,7 +258,17 @@ export class Node implements NodeListener {
     const kafkaLag = new KafkaLagSamples(() => replicas.topics());
     const local: LocalNode = { ...context, catalogue, replicas, kafkaMemory, kafkaLag };
     this.#bootstrap = new Bootstrap(context, catalogue, (what) => options.onWaiting?.(what));
-    this.#throttle = new Throttle(journal, proposalBudget, clock, settings.journalBytesMax);
+    this.#throttle = new Throttle({
+      journal,
+      proposalBudget,
+      clock,
+      logger,
+      journalBytesMax: settings.journalBytesMax,
+      topicOf: (partitionId) => {
+        const name = state.byId(partitionId)?.name ?? "";
+        return parsePartitionName(name)?.topic ?? name;
+      },
+    });
     this.#scrubber = new Scrubber(local);
     const health = new ReplicaHealth(local);
     this.#health = health;

@@ -156,13 +156,11 @@ export class EntryTable implements EntryFacts {
     return true;
   }
 
-  /** Indexes of the entries in that file, ascending. */
-  indexesIn(file: number): number[] {
-    const found: number[] = [];
-    for (let slot = this.#start; slot < this.#end; slot += 1) {
-      if (this.#columns.files[slot] === file) found.push(this.#first + slot - this.#start);
-    }
-    return found;
+  /** Calls `visit` for each entry from `fromIndex` on, in the order of the indexes. */
+  forEachFrom(fromIndex: number, visit: (file: number, payloadBytes: number) => void): void {
+    const { files, sizes } = this.#columns;
+    const from = this.#start + Math.max(0, fromIndex - this.#first);
+    for (let slot = from; slot < this.#end; slot += 1) visit(files[slot] ?? HOLE, sizes[slot] ?? 0);
   }
 
   hasEntryIn(file: number): boolean {

@@ -3,10 +3,10 @@ import { MIB } from "../base/units.ts";
 import { diskFailed, diskFull } from "../storage/errors.ts";
 import { JOURNAL_DIR, parentOf } from "../storage/layout.ts";
 import type { FileSet } from "./file-set.ts";
-import type { Copy, PendingWrite } from "./flush.ts";
-import { BLOCK_BYTES, FrameType } from "./format.ts";
+import type { PendingWrite } from "./flush.ts";
+import { BLOCK_BYTES, ENTRY_HEAD_BYTES, FrameType } from "./format.ts";
 import { JournalFile, synced } from "./journal-file.ts";
-import { readEntries, scanEntries } from "./reader.ts";
+import { readEntries, readScattered, scanEntries } from "./reader.ts";
 import { Recovery } from "./recovery.ts";
 import type { Replica, ReplicaSet } from "./replica-set.ts";
 import type {
@@ -16,6 +16,7 @@ import type {
   JournalOptions,
   JournalRecovery,
   JournalSettings,
+  JournalUsage,
   RaftWrite,
   ReplicaEntry,
   ReplicaRecord,
@@ -29,6 +30,9 @@ const CLOSED_BYTES_MAX = MIB;
 const FILE_BYTES = 64 * MIB;
 const FILE_BYTES_MIN = 4 * BLOCK_BYTES;
 const FLUSH_BYTES_MAX = 8 * MIB;
+
+/** Copies in one flush. More would noticeably delay the appends that share it. */
+const COPIED_COUNT_MAX = 1_024;
 
 /**
  * The node's write-ahead log: entries and hard states of all replicas in one
@@ -269,19 +273,78 @@ export class Journal {
       .map(({ record }) => record.replicaId);
   }
 
-  /**
-   * Copies the replica's entries out of the oldest file to the end of the journal, so that the
-   * file can be freed.
-   *
-   * @throws {ProglogError} DISK_FULL: nothing was copied; DISK_FAILED; JOURNAL_CORRUPT
-   */
-  async copyForward(replicaId: number): Promise<void> {
-    const { oldest, current } = this.#files;
-    if (oldest === current) return;
-    const replica = this.#known(replicaId);
-    for await (const copies of readCopies(this.#files, replica, oldest.sequence)) {
-      await this.#journalled({ copies, isUrgent: false, isSynced: false });
+  /** Bytes of the replica's entries after its checkpoint; 0 if there is no such replica. */
+  liveBytes(replicaId: number): number {
+    let total = 0;
+    this.#forEachLive(replicaId, (_, payloadBytes) => {
+      total += ENTRY_HEAD_BYTES + payloadBytes;
+    });
+    return total;
+  }
+
+  /** Describes the files that copying could free: those before the current one, and before any entry that is not movable. */
+  usage(isMovable: (replicaId: number) => boolean): JournalUsage {
+    const replicaIds = [...this.#replicas.values()].map(({ record }) => record.replicaId);
+    const first = this.#files.oldest.sequence;
+    let end = this.#files.current.sequence;
+    for (const replicaId of replicaIds.filter((id) => !isMovable(id))) {
+      this.#forEachLive(replicaId, (sequence) => {
+        end = Math.min(end, sequence);
+      });
     }
+    const files = this.#files
+      .kept()
+      .slice(0, end - first)
+      .map(({ sequence, endPosition }) => ({ sequence, bytes: endPosition, liveBytes: 0 }));
+    const replicas = replicaIds.map((replicaId) => ({ replicaId, liveBytes: 0 }));
+    for (const replica of replicas) {
+      this.#forEachLive(replica.replicaId, (sequence, payloadBytes) => {
+        const file = files[sequence - first];
+        if (file === undefined) return;
+        file.liveBytes += ENTRY_HEAD_BYTES + payloadBytes;
+        replica.liveBytes += ENTRY_HEAD_BYTES + payloadBytes;
+      });
+    }
+    return { files, replicas: replicas.filter(({ liveBytes }) => liveBytes > 0) };
+  }
+
+  #forEachLive(replicaId: number, visit: (file: number, payloadBytes: number) => void): void {
+    this.#replicas.get(replicaId)?.entries.forEachFrom(this.firstIndex(replicaId), visit);
+  }
+
+  /**
+   * Copies the replicas' entries out of old files to the end of the journal, so that the files can be freed. The replicas
+   * share the reads and the flushes.
+   *
+   * @param throughFile sequence of the last such file; by default the oldest one
+   * @throws {ProglogError} DISK_FULL, DISK_FAILED, JOURNAL_CORRUPT: only some entries may have been copied
+   */
+  async copyForward(
+    replicaIds: readonly number[],
+    throughFile = this.#files.oldest.sequence,
+  ): Promise<void> {
+    const lastFile = Math.min(throughFile, this.#files.current.sequence - 1);
+    const wanted = replicaIds.flatMap((replicaId) => {
+      const replica = this.#replicas.get(replicaId);
+      return replica === undefined ? [] : [{ replica, from: this.firstIndex(replicaId) }];
+    });
+    for await (const found of readScattered(this.#files, wanted, lastFile)) {
+      for (let at = 0; at < found.length; at += COPIED_COUNT_MAX) {
+        const copies = found.slice(at, at + COPIED_COUNT_MAX).map(({ entry, place }) => ({
+          entry: { ...entry, payload: [entry.payload] },
+          file: place.file,
+          position: place.position,
+        }));
+        await this.#journalled({ copies, isUrgent: false, isSynced: false });
+      }
+    }
+  }
+
+  /** Writes the marks of {@link setCheckpoint} now, and waits until the files without needed entries are freed. */
+  async freeFiles(): Promise<void> {
+    if (this.#writer.hasMarks) await this.#synced({});
+    this.#files.lookAhead();
+    await this.#files.settled();
   }
 
   /** True while entries are refused for want of space. */
@@ -371,41 +434,4 @@ export class Journal {
     assertShared(replica !== undefined, "There is no replica %s", replicaId);
     return replica;
   }
-}
-
-/** Payload bytes that are in memory at a time. */
-const COPIED_BYTES_MAX = 4 * MIB;
-
-/**
- * Reads the replica's entries in the file of that sequence, a few at a time. Each list must be
- * journalled before the next is asked for.
- */
-async function* readCopies(
-  files: FileSet,
-  replica: Replica,
-  sequence: number,
-): AsyncGenerator<readonly Copy[]> {
-  const { record, entries } = replica;
-  const indexes = entries.indexesIn(sequence);
-  const [firstIndex] = indexes;
-  const lastIndex = indexes.at(-1);
-  if (firstIndex === undefined || lastIndex === undefined) return;
-  let copies: Copy[] = [];
-  let bytes = 0;
-  for await (const { payload, ...entry } of readEntries(files, replica, firstIndex)) {
-    const place = entries.at(entry.index);
-    if (place?.file === sequence) {
-      const { file, position } = place;
-      const input = { replicaId: record.replicaId, ...entry, payload: [payload] };
-      copies.push({ entry: input, file, position });
-      bytes += payload.length;
-    }
-    if (bytes >= COPIED_BYTES_MAX) {
-      yield copies;
-      copies = [];
-      bytes = 0;
-    }
-    if (entry.index >= lastIndex) break;
-  }
-  if (copies.length > 0) yield copies;
 }

@@ -66,15 +66,115 @@ function run(entries: EntryTable, index: number, lastIndex: number): EntryPlace[
     const place = entries.at(next);
     if (place === undefined) break;
     first ??= place;
-    if (place !== first) {
-      const gap = place.position - end;
-      const isNear = place.file === first.file && gap >= 0 && gap <= SKIPPED_BYTES_MAX;
-      if (!isNear || place.position + frameBytes(place) - first.position > READ_BYTES_MAX) break;
-    }
+    if (place !== first && !continuesRun(first, end, place)) break;
     places.push(place);
     end = place.position + frameBytes(place);
   }
   return places;
+}
+
+/** True if one read can get `place` together with the entries from `first` up to the position `end`. */
+function continuesRun(first: EntryPlace, end: number, place: EntryPlace): boolean {
+  const gap = place.position - end;
+  const isNear = place.file === first.file && gap >= 0 && gap <= SKIPPED_BYTES_MAX;
+  return isNear && place.position + frameBytes(place) - first.position <= READ_BYTES_MAX;
+}
+
+/** The entries of a replica from an index on. */
+interface WantedEntries {
+  readonly replica: Replica;
+  readonly from: number;
+}
+
+interface Located {
+  readonly replica: Replica;
+  readonly place: EntryPlace;
+  /** Undefined until it is read. */
+  entry: ReplicaEntry | undefined;
+}
+
+type Found = Located & { readonly entry: ReplicaEntry };
+
+/** The memory of one list of {@link readScattered}, and an estimate for the objects of each entry in it. */
+const SCATTERED_BYTES_MAX = 4 * 1024 * 1024;
+const ENTRY_OBJECT_BYTES = 256;
+
+/**
+ * Reads the entries of many replicas in the files up to `lastFile`, with one read for neighbours of any replica. They
+ * come replica by replica, in the order of their indexes. Entries that are dropped or moved meanwhile are left out.
+ */
+export async function* readScattered(
+  files: Pick<FileSet, "file">,
+  wanted: readonly WantedEntries[],
+  lastFile = Number.POSITIVE_INFINITY,
+): AsyncGenerator<readonly Found[]> {
+  let list: Located[] = [];
+  let bytes = 0;
+  for (const { replica, from } of wanted) {
+    const { entries, record } = replica;
+    const lastIndex = entries.isEmpty ? 0 : entries.lastIndex;
+    for (let index = Math.max(from, record.snapshotIndex + 1); index <= lastIndex; index += 1) {
+      const place = entries.at(index);
+      if (place === undefined || place.file > lastFile) continue;
+      list.push({ replica, place, entry: undefined });
+      bytes += place.payloadBytes + ENTRY_OBJECT_BYTES;
+      if (bytes < SCATTERED_BYTES_MAX) continue;
+      yield await readLocated(files, list);
+      list = [];
+      bytes = 0;
+    }
+  }
+  if (list.length > 0) yield await readLocated(files, list);
+}
+
+async function readLocated(
+  files: Pick<FileSet, "file">,
+  list: readonly Located[],
+): Promise<Found[]> {
+  const frames = new Uint8Array(list.reduce((sum, { place }) => sum + frameBytes(place), 0));
+  let framesEnd = 0;
+  let buffer = new Uint8Array(0);
+  for (const { first, end, members } of runsOf(list)) {
+    const file = files.file(first.file);
+    // A file without live entries may be closed at any moment.
+    if (file === undefined || !members.some(isInPlace)) continue;
+    const size = end - first.position;
+    if (buffer.length < size) buffer = new Uint8Array(Math.max(size, 2 * buffer.length));
+    await readAt(file, buffer.subarray(0, size), first.position);
+    for (const member of members.filter(isInPlace)) {
+      const { replica, place } = member;
+      const start = place.position - first.position;
+      const frame = frames.subarray(framesEnd, framesEnd + frameBytes(place));
+      frame.set(buffer.subarray(start, start + frame.length));
+      framesEnd += frame.length;
+      const { replicaId } = replica.record;
+      member.entry = { replicaId, ...checkEntry(frame, { file, place, replica }) };
+    }
+  }
+  return list.filter((one): one is Found => one.entry !== undefined);
+}
+
+function isInPlace({ replica, place }: Located): boolean {
+  const now = replica.entries.at(place.index);
+  return now?.file === place.file && now.position === place.position;
+}
+
+/** Groups the entries by the reads that get them. */
+function runsOf(list: readonly Located[]) {
+  const runs: { first: EntryPlace; end: number; members: Located[] }[] = [];
+  const inFileOrder = list.toSorted(
+    ({ place: a }, { place: b }) => a.file - b.file || a.position - b.position,
+  );
+  for (const member of inFileOrder) {
+    const { place } = member;
+    const end = place.position + frameBytes(place);
+    const last = runs.at(-1);
+    if (last !== undefined && continuesRun(last.first, last.end, place)) {
+      last.end = end;
+      last.members.push(member);
+    } else runs.push({ first: place, end, members: [member] });
+  }
+  return runs;
 }
 
 async function readRun(file: JournalFile, places: readonly EntryPlace[]): Promise<Uint8Array> {
@@ -134,26 +234,22 @@ export async function* scanEntries(
   replicas: ReplicaSet,
   fromIndex: (replicaId: number) => number,
 ): AsyncGenerator<readonly ReplicaEntry[]> {
-  const wanted = new Map<number, { replica: Replica; from: number }>();
-  const outOfOrder: Replica[] = [];
+  const wanted = new Map<number, WantedEntries>();
+  const outOfOrder: WantedEntries[] = [];
   for (const replica of replicas.all()) {
     const { replicaId } = replica.record;
+    const one = { replica, from: fromIndex(replicaId) };
     // Entries that were copied forward stand behind younger ones.
-    if (!replica.entries.isInFileOrder()) outOfOrder.push(replica);
-    else wanted.set(replicaId, { replica, from: fromIndex(replicaId) });
+    if (replica.entries.isInFileOrder()) wanted.set(replicaId, one);
+    else outOfOrder.push(one);
   }
   for (const file of files.kept()) yield* scanFile(file, wanted);
-  for (const replica of outOfOrder) {
-    const { replicaId } = replica.record;
-    for await (const entry of readEntries(files, replica, fromIndex(replicaId))) {
-      yield [{ replicaId, ...entry }];
-    }
-  }
+  for await (const found of readScattered(files, outOfOrder)) yield found.map(({ entry }) => entry);
 }
 
 async function* scanFile(
   file: JournalFile,
-  wanted: ReadonlyMap<number, { readonly replica: Replica; readonly from: number }>,
+  wanted: ReadonlyMap<number, WantedEntries>,
 ): AsyncGenerator<readonly ReplicaEntry[]> {
   const end = file.endPosition;
   const window = new ReadWindow(end, file);

@@ -81,6 +81,14 @@ export interface EntryFacts {
   payloadBytesAt(index: number): number | undefined;
 }
 
+/** What is still needed of the journal's oldest files. */
+export interface JournalUsage {
+  /** The oldest first. */
+  readonly files: readonly { sequence: number; bytes: number; liveBytes: number }[];
+  /** The replicas that have entries in these files. */
+  readonly replicas: readonly { replicaId: number; liveBytes: number }[];
+}
+
 /** The part of the journal that a replica uses: `Journal`, or a fake in tests. */
 export interface ReplicaJournal {
   /**

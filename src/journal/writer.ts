@@ -131,6 +131,10 @@ export class JournalWriter {
     this.#start();
   }
 
+  get hasMarks(): boolean {
+    return this.#marks.size > 0;
+  }
+
   pendingMark(replicaId: number): PendingMark | undefined {
     return this.#marks.get(replicaId);
   }

@@ -18,6 +18,14 @@ export interface BudgetWaiter {
   start(): void;
 }
 
+/** Limits the rate at which partitions add to the journal. A method that returns true has counted the bytes. */
+export interface RateLimit {
+  /** For a leader's proposal, which otherwise waits. */
+  tryPropose(partitionId: number, bytes: number): boolean;
+  /** For the entries that a follower receives, which it otherwise drops. */
+  tryReplicate(partitionId: number, bytes: number): boolean;
+}
+
 /**
  * Limits the memory that proposals hold until they are written.
  *
@@ -36,6 +44,10 @@ export class ProposalBudget {
   #isHeld = false;
   /** Partitions with waiting proposals, the next one first. */
   readonly #waitingPartitions = new Set<PartitionBudget>();
+  /** Set by {@link limitRate}. */
+  rateLimit: RateLimit | undefined;
+  /** Partitions whose next proposal the rate limit has refused. They rejoin the others at the next {@link limitRate}. */
+  readonly #slowedPartitions = new Set<PartitionBudget>();
   #isAdmitting = false;
   #admitsAgain = false;
 
@@ -51,8 +63,23 @@ export class ProposalBudget {
     else this.admit();
   }
 
-  forPartition(): PartitionBudget {
-    return new PartitionBudget(this);
+  /** Sets or removes the limit. Call it again whenever the limit may admit proposals that it has refused. */
+  limitRate(limit: RateLimit | undefined): void {
+    this.rateLimit = limit;
+    for (const partition of this.#slowedPartitions) this.#waitingPartitions.add(partition);
+    this.#slowedPartitions.clear();
+    this.admit();
+  }
+
+  /** Counts the payloads that a follower has received. @returns false if it has to drop them */
+  tryReplicate(partitionId: number, payloads: readonly Uint8Array[]): boolean {
+    if (this.rateLimit === undefined) return true;
+    const bytes = payloads.reduce((sum, { length }) => sum + length, 0);
+    return bytes === 0 || this.rateLimit.tryReplicate(partitionId, bytes);
+  }
+
+  forPartition(partitionId = 0): PartitionBudget {
+    return new PartitionBudget(this, partitionId);
   }
 
   /** Called by partitions when there is no memory for a proposal now. @throws RATE_LIMITED when too many wait */
@@ -71,7 +98,7 @@ export class ProposalBudget {
     }
     if (!this.#fits(bytes)) this.isBlocked = true;
     partition.waiting.push(waiter);
-    this.#waitingPartitions.add(partition);
+    if (!this.#slowedPartitions.has(partition)) this.#waitingPartitions.add(partition);
     this.#waitingBytes += bytes;
     this.waitingCount += 1;
   }
@@ -80,7 +107,9 @@ export class ProposalBudget {
   forget(partition: PartitionBudget, { bytes }: BudgetWaiter): void {
     this.#waitingBytes -= bytes;
     this.waitingCount -= 1;
-    if (partition.waiting.length === 0) this.#waitingPartitions.delete(partition);
+    if (partition.waiting.length > 0) return;
+    this.#waitingPartitions.delete(partition);
+    this.#slowedPartitions.delete(partition);
   }
 
   /** Starts waiting proposals. One of them may leave at once: then this makes another pass, without recursion. */
@@ -110,6 +139,11 @@ export class ProposalBudget {
         return;
       }
       if (!partition.fits(next.bytes)) continue;
+      if (this.rateLimit?.tryPropose(partition.partitionId, next.bytes) === false) {
+        this.#waitingPartitions.delete(partition);
+        this.#slowedPartitions.add(partition);
+        continue;
+      }
       partition.waiting.shift();
       this.forget(partition, next);
       partition.enter(next.bytes);
@@ -133,8 +167,10 @@ export class PartitionBudget {
   readonly waiting: BudgetWaiter[] = [];
   readonly #proposalBudget: ProposalBudget;
   inFlightBytes = 0;
+  readonly partitionId: number;
 
-  constructor(proposalBudget: ProposalBudget) {
+  constructor(proposalBudget: ProposalBudget, partitionId: number) {
+    this.partitionId = partitionId;
     this.#proposalBudget = proposalBudget;
   }
 
@@ -151,7 +187,8 @@ export class PartitionBudget {
       !all.isBlocked &&
       this.waiting.length === 0 &&
       (this.inFlightBytes === 0 || this.inFlightBytes + bytes <= all.limits.partitionBytesMax) &&
-      (all.inFlightBytes === 0 || all.inFlightBytes + bytes <= all.limits.bytesMax)
+      (all.inFlightBytes === 0 || all.inFlightBytes + bytes <= all.limits.bytesMax) &&
+      all.rateLimit?.tryPropose(this.partitionId, bytes) !== false
     ) {
       this.inFlightBytes += bytes;
       all.inFlightBytes += bytes;

@@ -198,7 +198,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const { tracer } = node.options;
     this.#traces = tracer && new EntryTraces(tracer);
     this.#proposals = new ProposalQueue<O, C>(
-      proposalBudget.forPartition(),
+      proposalBudget.forPartition(this.partitionId),
       machine,
       node.entryTiming,
       clock,
@@ -500,6 +500,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // Entries that arrive faster than the disk writes them are dropped. The leader sends them again.
     const hasRoom = entries.length === 0 || this.#writer.isIdle || !this.#log.cache.isOver;
     if (!isWhole || !hasRoom) return;
+    if (!this.#node.options.proposalBudget.tryReplicate(this.partitionId, payloads)) return;
     this.#step((core) => {
       // Another entry with one of these indexes is staged: the core decides about that one first.
       if (this.#log.hasOtherStaged(entries)) this.#processReady();

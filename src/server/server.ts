@@ -496,14 +496,16 @@ const CHECKPOINTS_IN_JOURNAL_MAX = 4;
 export function toNodeSettings(settings: Settings): NodeSettings {
   const checkpointBytes = settings["checkpoint-bytes"];
   const blocks = Math.ceil(settings["journal-file-bytes"] / JOURNAL_BLOCK_BYTES);
+  const journalFileBytes = blocks * JOURNAL_BLOCK_BYTES;
   return {
     ...DEFAULT_NODE_SETTINGS,
     sync: settings.sync,
     topicCountMax: settings["topics-max"],
     retentionIntervalMs: settings["retention-interval"],
-    journalFileBytes: blocks * JOURNAL_BLOCK_BYTES,
+    journalFileBytes,
     checkpointBytes,
-    journalBytesMax: checkpointBytes * CHECKPOINTS_IN_JOURNAL_MAX,
+    // The current file cannot be freed, so it alone must not reach the limit.
+    journalBytesMax: Math.max(checkpointBytes * CHECKPOINTS_IN_JOURNAL_MAX, 2 * journalFileBytes),
     topicDefaults: {
       ...DEFAULT_NODE_SETTINGS.topicDefaults,
       replicationFactor: settings["topic-replication-factor"],

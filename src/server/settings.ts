@@ -306,7 +306,7 @@ const SETTINGS = {
     "The files are filled in turn and reused.",
   ]),
   "checkpoint-bytes": setting("Storage", size({ min: MIB, max: 4 * GIB }), 64 * MIB, [
-    "Amount of journal data after which the server syncs the topics and writes a checkpoint.",
+    "Amount of journal data after which the server writes checkpoints and frees journal files.",
     "Recovery after a crash replays about this much data.",
   ]),
   archive: setting("Storage", ARCHIVE_PLACE, "", [

@@ -261,8 +261,9 @@ export class CrashWorkload {
   }
 
   async #copyForward(journal: Journal): Promise<void> {
-    const [id] = journal.laggingReplicas();
-    if (id !== undefined && this.#latest.has(id)) await journal.copyForward(id);
+    const lagging = journal.laggingReplicas().filter((id) => this.#latest.has(id));
+    const { files } = journal.usage(() => true);
+    await journal.copyForward(lagging, files[files.length >> 1]?.sequence);
   }
 
   #lastCheckpoint(id: number): number {

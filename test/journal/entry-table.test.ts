@@ -58,7 +58,10 @@ test("the table holds what a plain map would", () => {
       for (let of = 1; of <= 5; of += 1) {
         const inFile = indexes.filter((at) => twin.get(at)?.file === of);
         assert.equal(counts.of(of), inFile.length);
-        assert.deepEqual(table.indexesIn(of), inFile);
+        const sizes: number[] = [];
+        table.forEachFrom(20, (file, bytes) => file === of && sizes.push(bytes));
+        const later = inFile.filter((at) => at >= 20).map((at) => twin.get(at)?.payloadBytes);
+        assert.deepEqual(sizes, later);
         assert.equal(table.hasEntryIn(of), inFile.length > 0);
       }
       if (indexes.length > 0) assert.equal(table.lastIndex, indexes.at(-1));

@@ -62,7 +62,7 @@ test("an idle replica's vote is never recycled away", async () => {
   for (let round = 0; round < 20; round += 1) {
     await appendMany(journal, 10);
     journal.setCheckpoint(1, journal.lastIndex(1) - 1, 1);
-    if (round % 5 === 0) await journal.copyForward(1);
+    if (round % 5 === 0) await journal.copyForward([1]);
     await journal.idle();
   }
   await appendMany(journal, 2);
@@ -131,7 +131,7 @@ test("a replica that lags keeps the oldest file, until its entries are copied fo
   await journal.idle();
   assert.deepEqual(journal.laggingReplicas(), [2]);
   assert.ok(journal.usedBytes > 6 * SMALL.fileBytes);
-  await journal.copyForward(2);
+  await journal.copyForward([2]);
   await append(journal, [entry(1, journal.lastIndex(1) + 1, "next")]);
   await journal.idle();
   assert.deepEqual(journal.laggingReplicas(), []);
@@ -146,7 +146,7 @@ test("entries that are replaced while they are copied are not brought back", asy
   await append(journal, [entry(2, 2, "a"), entry(2, 3, "b"), entry(2, 4, "c")]);
   await appendMany(journal, 20);
   const release = fs.hold({ op: "read" });
-  const copying = outcomeOf(journal.copyForward(2));
+  const copying = outcomeOf(journal.copyForward([2]));
   await settle();
   await append(journal, [entry(2, 3, "other", 2)]);
   release();
@@ -166,7 +166,7 @@ test("copies that wait behind what replaces them are not brought back either", a
   const release = fs.hold({ op: "write", path: /wal/ });
   const first = append(journal, [entry(2, 3, "other", 2)]);
   await settle();
-  const copying = journal.copyForward(2);
+  const copying = journal.copyForward([2]);
   await settle();
   release();
   await Promise.all([first, copying]);

@@ -94,7 +94,17 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
 
   /** True when a start would have to apply entries, or the journal keeps some that are not needed. */
   get isDirty(): boolean {
-    return this.#isUnsavedAtAll || (this.#markedIndex < this.#savedIndex && !this.#mayKeep);
+    return this.#isUnsavedAtAll || (this.keepsSavedEntries && !this.#mayKeep);
+  }
+
+  /** True while the journal keeps entries that the checkpoint includes, for replicas that are behind. */
+  get keepsSavedEntries(): boolean {
+    return this.#markedIndex < this.#savedIndex;
+  }
+
+  /** True if applying the journal to the last checkpoint would not restore the state and its files. */
+  get hasUnjournalledChanges(): boolean {
+    return this.isUnsaved || this.machine.hasNewFiles === true;
   }
 
   get isInstalling(): boolean {
@@ -102,8 +112,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   }
 
   get #isUnsavedAtAll(): boolean {
-    const { hasNewFiles = false } = this.machine;
-    return this.isUnsaved || this.raft.appliedIndex > this.#savedIndex || hasNewFiles;
+    return this.hasUnjournalledChanges || this.raft.appliedIndex > this.#savedIndex;
   }
 
   /** True when a start would have to apply commands, and not only the first entry of a new leader. */
@@ -120,6 +129,16 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
    */
   async checkpoint(): Promise<boolean> {
     return !this.#isInstalling && (await this.#turns.run(() => this.#checkpoint()));
+  }
+
+  /** Lets the journal drop the entries of the last checkpoint that no replica needs any more. It writes no checkpoint. */
+  async releaseSavedEntries(): Promise<void> {
+    if (this.#isInstalling) return;
+    await this.#turns.run(async () => {
+      if (this.isStopped || this.isUnsaved) return;
+      const term = this.#context.journal.termAt(this.replicaId, this.#savedIndex);
+      if (term !== undefined) this.#markCheckpoint(this.#savedIndex, term);
+    });
   }
 
   async #checkpoint(): Promise<boolean> {

@@ -1,68 +1,129 @@
-import type { Clock } from "../../base/environment.ts";
+import type { Clock, Logger } from "../../base/environment.ts";
+import { KIB } from "../../base/units.ts";
 import type { Journal } from "../../journal/journal.ts";
-import type { ProposalBudget } from "../../raft/proposal-budget.ts";
+import type { ProposalBudget, RateLimit } from "../../raft/proposal-budget.ts";
+import { FairRate } from "./fair-rate.ts";
 
-/** Length of a slice: appends are held back in its first part, and accepted in the second one. */
-const SLICE_MS = 40;
+const TICK_MS = 20;
+
+/** At the first rate, the room between the journal's limit and the stop would last this long. */
+const ROOM_MS = 2_000;
+const BYTES_PER_SECOND_MIN = 512 * KIB;
 
 /**
- * Slows appends down while checkpoints cannot keep up with them. The longer the journal, the larger the part of the time in
- * which appends are held back. So the length of the journal is limited, and callers see rising delays instead of errors.
+ * Followers get a multiple of the leaders' rate. If all servers are behind, the leaders then slow down first, which is
+ * cheaper: a follower can only drop a message.
  */
-export class Throttle {
-  readonly #journal: Pick<Journal, "usedBytes">;
-  readonly #proposalBudget: ProposalBudget;
-  readonly #clock: Clock;
-  readonly #journalBytesMax: number;
-  /** Ends the present part of a slice; undefined while nothing is held back. */
+const FOLLOWER_FACTOR = 4;
+/** A leader repeats a dropped message after a heartbeat, so a follower may use its rate for that long in advance. */
+const FOLLOWER_TICKS_AHEAD = 12;
+
+const WARNING_INTERVAL_MS = 60_000;
+const SLOWED = "Checkpoints are falling behind; slowing appends to the busiest topics";
+const STOPPED = "The journal is at its maximum size; appends wait until checkpoints shorten it";
+const RESUMED = "Checkpoints have caught up; appends are no longer slowed";
+
+interface ThrottleOptions {
+  readonly journal: Pick<Journal, "usedBytes">;
+  readonly proposalBudget: ProposalBudget;
+  readonly clock: Clock;
+  readonly logger: Pick<Logger, "info" | "warn">;
+  /** The journal's size above which appends are slowed. At twice this size, leaders accept none. */
+  readonly journalBytesMax: number;
+  /** The partitions of a topic have one share together. */
+  readonly topicOf: (partitionId: number) => string;
+}
+
+/**
+ * Limits the rate of appends while checkpoints cannot keep up with them (ADR 90). The rate falls as the journal grows, and
+ * topics share it equally, so only the busiest ones wait.
+ */
+export class Throttle implements RateLimit {
+  readonly #options: ThrottleOptions;
+  readonly #proposed = new FairRate(1);
+  readonly #replicated = new FairRate(FOLLOWER_TICKS_AHEAD);
+  /** Cancels the next tick; undefined while the rate is not limited. */
   #cancel: (() => void) | undefined;
-  #isHolding = false;
+  readonly #warnedMs = new Map<string, number>();
+  #hasWarned = false;
   #isClosed = false;
 
-  /** @param journalBytesMax length of the journal from which on appends are slowed down; at twice as much they stop */
-  constructor(
-    journal: Pick<Journal, "usedBytes">,
-    proposalBudget: ProposalBudget,
-    clock: Clock,
-    journalBytesMax: number,
-  ) {
-    this.#journal = journal;
-    this.#proposalBudget = proposalBudget;
-    this.#clock = clock;
-    this.#journalBytesMax = journalBytesMax;
+  constructor(options: ThrottleOptions) {
+    this.#options = options;
   }
 
-  /** The part of the time in which appends are held back, from 0 to 1. */
-  get pressure(): number {
-    return Math.min(1, Math.max(0, this.#journal.usedBytes / this.#journalBytesMax - 1));
+  tryPropose(partitionId: number, bytes: number): boolean {
+    return this.#proposed.tryTake(this.#options.topicOf(partitionId), bytes);
   }
 
-  /** Looks at the journal. Cheap: called after every run of applied entries. */
+  tryReplicate(partitionId: number, bytes: number): boolean {
+    return this.#replicated.tryTake(this.#options.topicOf(partitionId), bytes);
+  }
+
+  /** Checks the journal's size. Cheap: called after every run of applied entries. */
   poke(): void {
-    if (this.#isClosed || this.#isHolding) return;
-    const { pressure } = this;
-    if (pressure === 1 || (pressure > 0 && this.#cancel === undefined)) this.#begin(true);
+    const room = this.#room;
+    if (this.#isClosed || room === 1) return;
+    if (this.#cancel === undefined) this.#tick(TICK_MS);
+    else if (room === 0) this.#stopAppends();
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#cancel?.();
-    this.#proposalBudget.hold(false);
+    this.#lift();
   }
 
-  /** Begins a part of a slice. @param isFirst appends are held back in it, if the journal is still too long */
-  #begin(isFirst: boolean): void {
-    const { pressure } = this;
+  /** Falls from 1 at `journalBytesMax` to 0 at twice that size. */
+  get #room(): number {
+    const { journal, journalBytesMax } = this.#options;
+    return Math.min(1, Math.max(0, 2 - journal.usedBytes / journalBytesMax));
+  }
+
+  #tick(elapsedMs: number): void {
+    const { clock, logger, proposalBudget, journalBytesMax } = this.#options;
+    const room = this.#room;
+    if (room === 1) {
+      if (this.#hasWarned) logger.info(RESUMED);
+      this.#hasWarned = false;
+      this.#lift();
+      return;
+    }
+    const nowMs = clock.monotonicMs();
+    this.#cancel = clock.schedule(TICK_MS, () => this.#tick(clock.monotonicMs() - nowMs));
+    // With the square, the room shrinks like 1/t instead of exponentially, and lasts through a long backlog.
+    const bytesPerMs = (journalBytesMax / ROOM_MS) * room ** 2;
+    const bytes = elapsedMs * Math.max(bytesPerMs, BYTES_PER_SECOND_MIN / 1_000);
+    this.#proposed.repay(bytes);
+    this.#replicated.repay(bytes * FOLLOWER_FACTOR);
+    if (room === 0) this.#stopAppends();
+    else this.#warn(SLOWED);
+    // Last: appends that wait may start at once.
+    proposalBudget.limitRate(this);
+    if (room > 0) proposalBudget.hold(false);
+  }
+
+  /** Followers continue at the lowest rate: they may need further entries before they can commit and save any. */
+  #stopAppends(): void {
+    this.#warn(STOPPED);
+    this.#options.proposalBudget.hold(true);
+  }
+
+  #lift(): void {
     this.#cancel?.();
     this.#cancel = undefined;
-    // All appends are held back only as long as {@link Checkpoints} shortens the journal.
-    const isHolding = pressure === 1 || (isFirst && pressure > 0);
-    this.#isHolding = isHolding;
-    if (isHolding || !isFirst) {
-      const partMs = Math.round((isHolding ? pressure : 1 - pressure) * SLICE_MS);
-      this.#cancel = this.#clock.schedule(Math.max(1, partMs), () => this.#begin(!isHolding));
-    }
-    // Last: appends that wait may start at once.
-    this.#proposalBudget.hold(isHolding);
+    this.#proposed.clear();
+    this.#replicated.clear();
+    this.#options.proposalBudget.limitRate(undefined);
+    this.#options.proposalBudget.hold(false);
+  }
+
+  #warn(message: string): void {
+    const { clock, logger, journal, journalBytesMax } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const warnedMs = this.#warnedMs.get(message);
+    if (warnedMs !== undefined && nowMs - warnedMs < WARNING_INTERVAL_MS) return;
+    this.#warnedMs.set(message, nowMs);
+    this.#hasWarned = true;
+    logger.warn(message, { journalBytes: journal.usedBytes, stopBytes: 2 * journalBytesMax });
   }
 }

@@ -2,13 +2,17 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { KIB, MIB } from "../../../src/base/units.ts";
 import { Throttle } from "../../../src/cluster/replicas/throttle.ts";
 import { ProposalBudget } from "../../../src/raft/proposal-budget.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 
-function setUp(usedBytes: number) {
+const LIGHT = 0;
+const BATCH_BYTES = 64 * KIB;
+
+function setUp(usedMib: number) {
   const clock = new SimClock();
-  const journal = { usedBytes };
+  const journal = { usedBytes: usedMib * MIB };
   const limits = {
     bytesMax: 1e9,
     partitionBytesMax: 1e9,
@@ -16,67 +20,103 @@ function setUp(usedBytes: number) {
     waitingCountMax: 1e9,
   };
   const proposalBudget = new ProposalBudget(limits);
-  const throttle = new Throttle(journal, proposalBudget, clock, 100);
-  const partition = proposalBudget.forPartition();
-  /** Milliseconds out of `durationMs` in which a request would have come in at once. */
-  const openMs = async (durationMs: number) => {
-    let open = 0;
-    for (let ms = 0; ms < durationMs; ms += 1) {
-      const waiter = { bytes: 1, start: () => {} };
-      if (partition.request(waiter)) open += 1;
-      else partition.withdraw(waiter);
-      throttle.poke();
-      await clock.advance(1);
-    }
-    return open;
+  const lines: string[] = [];
+  const log = (message: string) => void lines.push(message);
+  const throttle = new Throttle({
+    journal,
+    proposalBudget,
+    clock,
+    logger: { info: log, warn: log },
+    journalBytesMax: 100 * MIB,
+    topicOf: (partitionId) => (partitionId === LIGHT ? "light" : "heavy"),
+  });
+  throttle.poke();
+  const light = proposalBudget.forPartition(LIGHT);
+  const admitsLight = () => {
+    const waiter = { bytes: KIB, start: () => {} };
+    const isAdmitted = light.request(waiter);
+    light.withdraw(waiter);
+    return isAdmitted;
   };
-  return { clock, journal, throttle, openMs };
+  /** Queues 1,000 batches for ten partitions of one topic. The result gets the partition of each that is admitted. */
+  const flood = () => {
+    const admitted: number[] = [];
+    for (let id = 1; id <= 10; id += 1) {
+      const partition = proposalBudget.forPartition(id);
+      for (let count = 0; count < 100; count += 1) {
+        const start = () => admitted.push(id);
+        if (partition.request({ bytes: BATCH_BYTES, start })) start();
+      }
+    }
+    return admitted;
+  };
+  return { clock, journal, throttle, proposalBudget, lines, admitsLight, flood };
 }
 
-test("a short journal holds nothing back", async () => {
-  const { clock, openMs } = setUp(100);
-  assert.equal(await openMs(100), 100);
+test("a short journal holds nothing back", () => {
+  const { clock, flood, lines } = setUp(100);
+  assert.equal(flood().length, 1_000);
   assert.equal(clock.timerCount, 0);
+  assert.deepEqual(lines, []);
 });
 
 test("the longer the journal, the less comes in", async () => {
   let before = 1_000;
-  for (const usedBytes of [110, 125, 150, 175, 190]) {
-    const { openMs } = setUp(usedBytes);
-    const open = await openMs(1_000);
-    assert.ok(open < before && open > 0, `${open} of 1,000 ms at ${usedBytes}, ${before} before`);
-    before = open;
+  for (const usedMib of [110, 125, 150, 175, 199.999]) {
+    const { clock, flood } = setUp(usedMib);
+    const admitted = flood();
+    await clock.advance(1_000);
+    assert.ok(admitted.length < before && admitted.length > 1, `${admitted.length} at ${usedMib}`);
+    before = admitted.length;
   }
 });
 
-test("at twice the limit nothing comes in, until the journal is shorter", async () => {
-  const { journal, throttle, clock, openMs } = setUp(200);
+test("a heavy topic is slowed evenly in all its partitions, and a light one never waits", async () => {
+  const { clock, flood, admitsLight } = setUp(150);
+  const admitted = flood();
+  for (let step = 0; step < 10; step += 1) {
+    admitted.length = 0;
+    await clock.advance(100);
+    // 12.5 MiB/s
+    assert.ok(Math.abs(admitted.length - 20) <= 1, `${admitted.length} batches`);
+    assert.equal(new Set(admitted).size, 10);
+    assert.ok(admitsLight());
+  }
+});
+
+test("at twice the limit nothing comes in until the journal is shorter, and each state is logged once", async () => {
+  const { journal, throttle, clock, flood, admitsLight, lines } = setUp(101);
+  await clock.advance(105);
+  journal.usedBytes = 200 * MIB;
   throttle.poke();
-  assert.equal(await openMs(500), 0);
-  journal.usedBytes = 90;
+  const admitted = flood();
+  await clock.advance(500);
+  assert.equal(admitted.length, 0);
+  assert.ok(!admitsLight());
+  journal.usedBytes = 90 * MIB;
   await clock.advance(100);
-  assert.equal(await openMs(100), 100);
+  assert.equal(admitted.length, 1_000);
   assert.equal(clock.timerCount, 0);
+  assert.match(lines.join("\n"), /^.*falling behind.*\n.*maximum size.*\n.*caught up.*$/);
 });
 
-test("a journal that reaches the end within a slice holds all at once", async () => {
-  const { journal, throttle, clock, openMs } = setUp(101);
-  throttle.poke();
-  await clock.advance(5);
-  journal.usedBytes = 250;
-  throttle.poke();
-  assert.equal(await openMs(200), 0);
+test("a follower drops only the entries of a heavy topic, and never stops", async () => {
+  const { proposalBudget, clock } = setUp(300);
+  const large = [new Uint8Array(MIB)];
+  assert.ok(proposalBudget.tryReplicate(1, large));
+  assert.ok(!proposalBudget.tryReplicate(2, large));
+  assert.ok(proposalBudget.tryReplicate(2, []));
+  assert.ok(proposalBudget.tryReplicate(LIGHT, [new Uint8Array(KIB)]));
+  await clock.advance(500);
+  assert.ok(proposalBudget.tryReplicate(2, large));
 });
 
-test("just below the end something always comes in, or nobody would look again", async () => {
-  const { openMs } = setUp(199.999);
-  assert.ok((await openMs(1_000)) > 0);
-});
-
-test("a throttle that is closed lets all in", async () => {
-  const { throttle, clock, openMs } = setUp(300);
-  throttle.poke();
-  throttle.close();
-  assert.equal(await openMs(50), 50);
-  assert.equal(clock.timerCount, 0);
+test("a throttle that is closed lets all in", () => {
+  for (const usedMib of [150, 300]) {
+    const { throttle, clock, flood } = setUp(usedMib);
+    const admitted = flood();
+    throttle.close();
+    assert.equal(admitted.length, 1_000);
+    assert.equal(clock.timerCount, 0);
+  }
 });
