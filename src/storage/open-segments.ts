@@ -3,8 +3,15 @@ import { FairLimiter } from "../base/fair-limiter.ts";
 /** A segment as this sees it. */
 interface OpenSegment {
   readonly isOpen: boolean;
+  /** Bytes that wait to be written to it. */
+  readonly unwrittenBytes?: number;
   /** Closes what is synced. */
   rest(): Promise<void>;
+}
+
+interface WaitingWrite {
+  readonly segment: OpenSegment;
+  readonly start: () => void;
 }
 
 /** Makes a segment durable. Rejects when its log has failed, which the log has reported. */
@@ -16,7 +23,10 @@ const OPEN_MAX_DEFAULT = 16;
 /** Writes that open their segment at the same time. By so many segments they can exceed the limit. */
 const OPENING_MAX = 16;
 
-/** The same for reads. With few descriptors, it is at most half of the limit. */
+/** One in so many turns goes to the segment with the most unwritten bytes, whose appends would soon have to wait. */
+const TURNS_PER_LARGEST = 8;
+
+/** As {@link OPENING_MAX}, for reads. With few descriptors, it is at most half of the limit. */
 const OPENING_READS_MAX = 32;
 
 /**
@@ -34,7 +44,8 @@ export class OpenSegments {
   readonly #openingReads: FairLimiter;
   #openingCount = 0;
   /** Writes that wait for their turn to open a segment, in order of arrival. */
-  readonly #waiting = new Set<() => void>();
+  readonly #waiting = new Set<WaitingWrite>();
+  #turnCount = 0;
   /** Those that are to be synced soon. */
   readonly #due = new Set<OpenSegment>();
   #syncing: Promise<void> | undefined;
@@ -75,8 +86,8 @@ export class OpenSegments {
   }
 
   /**
-   * Runs a write when not too many segments are open, so that writers do not outrun the syncs. Writes to segments that
-   * are not open take turns: thousands of logs would otherwise open their files at the same moment.
+   * Runs a write. Writes to segments that are not open take turns, and wait while too many are open: thousands of logs
+   * would otherwise open their files at the same moment, and outrun the syncs.
    *
    * @param write must {@link touch} the segment
    */
@@ -84,10 +95,10 @@ export class OpenSegments {
     const isOpening = !this.#segments.has(segment);
     if (isOpening) {
       if (this.#openingCount < OPENING_MAX) this.#openingCount += 1;
-      else await new Promise<void>((resolve) => this.#waiting.add(resolve));
+      else await new Promise<void>((start) => this.#waiting.add({ segment, start }));
     }
     try {
-      await this.#shrinking;
+      if (isOpening) await this.#shrinking;
       await write();
     } finally {
       if (isOpening) this.#passTurn();
@@ -109,11 +120,16 @@ export class OpenSegments {
   }
 
   #passTurn(): void {
-    const [next] = this.#waiting;
+    this.#turnCount += 1;
+    let [next] = this.#waiting;
+    if (this.#turnCount % TURNS_PER_LARGEST === 0) {
+      for (const write of this.#waiting)
+        if ((write.segment.unwrittenBytes ?? 0) > (next?.segment.unwrittenBytes ?? 0)) next = write;
+    }
     if (next === undefined) this.#openingCount -= 1;
     else {
       this.#waiting.delete(next);
-      next();
+      next.start();
     }
   }
 

@@ -243,6 +243,10 @@ export class Segment {
     this.written = this.appended;
   }
 
+  get unwrittenBytes(): number {
+    return this.appended.bytes - this.written.bytes;
+  }
+
   get isSyncDue(): boolean {
     return this.#unsyncedBytes >= UNSYNCED_BYTES_MAX;
   }

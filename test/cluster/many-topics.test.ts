@@ -34,6 +34,7 @@ test("a topic that is written to brings no plans, and nobody looks at the other 
   const life = await startNode();
   await createTopics(life, 0, 20);
   await life.clock.advance(1_000);
+  await life.node.work.catalogue.replica.checkpoint();
   const plans = countCalls(PlacementModel, ["active"]);
   const looks = countCalls(CatalogueState, ["entries", "list"]);
   const lookups = countCalls(CatalogueState, ["byId"]);

@@ -134,3 +134,23 @@ test("many logs that write at the same moment do not open their segments all at 
   assert.ok(most <= 4 + 2 * 16, `${most} segments were open`);
   assert.equal(openCount, 4);
 });
+
+test("a segment with many unwritten bytes does not wait for all small ones to be opened", async () => {
+  const open = new OpenSegments(4);
+  const order: number[] = [];
+  const writes = [...Array<number>(200).fill(1), 1_000].map((unwrittenBytes) => {
+    const segment = { isOpen: false, unwrittenBytes, rest: async () => {} };
+    return open.withRoom(segment, async () => void order.push(unwrittenBytes));
+  });
+  await Promise.all(writes);
+  assert.ok(order.indexOf(1_000) < 30, `turn ${order.indexOf(1_000)}`);
+});
+
+test("a write to an open segment does not wait until others are closed", async () => {
+  const open = new OpenSegments(1);
+  const busy = { isOpen: true, rest: async () => {} };
+  const synced = Promise.withResolvers<void>();
+  open.touch({ ...busy }, () => synced.promise);
+  open.touch(busy, async () => {});
+  await open.withRoom(busy, async () => synced.resolve());
+});
