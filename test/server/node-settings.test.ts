@@ -3,7 +3,8 @@ import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { GIB, MIB } from "../../src/base/units.ts";
 import { openFilesMax } from "../../src/platform/process.ts";
-import { budgetFiles } from "../../src/server/server.ts";
+import { resolveSettings } from "../../src/server/load-settings.ts";
+import { budgetFiles, toNodeSettings } from "../../src/server/server.ts";
 
 const JOURNAL = { journalBytesMax: 256 * MIB, journalFileBytes: 64 * MIB };
 
@@ -48,4 +49,10 @@ test("the system says how many files may be open", { skip: process.platform === 
   const said = execFileSync("sh", ["-c", limited, process.execPath, ...args], { encoding: "utf8" });
   assert.equal(said, "300\n");
   assert.ok(openFilesMax() > 0);
+});
+
+test("the journal's limit is above the size of its current file, which cannot be freed", () => {
+  const { settings } = resolveSettings({ flags: {}, env: {} });
+  assert.equal(toNodeSettings(settings).journalBytesMax, 256 * MIB);
+  assert.equal(toNodeSettings({ ...settings, "checkpoint-bytes": MIB }).journalBytesMax, 128 * MIB);
 });
