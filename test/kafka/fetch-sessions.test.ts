@@ -2,13 +2,16 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import type { FreshnessState } from "../../src/base/freshness.ts";
 import type { KafkaCall } from "../../src/kafka/call.ts";
 import { Source } from "../../src/kafka/fetch/source.ts";
 import { SourceSet } from "../../src/kafka/fetch/source-set.ts";
 import { DELETE_TOPICS } from "../../src/kafka/gen/messages.ts";
+import { SystemClock } from "../../src/platform/runtime.ts";
 import { CallAccount, CallBudget } from "../../src/service/admission/call-budget.ts";
 import { ItemHold } from "../../src/service/admission/item-hold.ts";
 import { FETCH_PARTITION } from "../../src/service/kafka/fetch.ts";
+import type { TopicHandle } from "../../src/topics/topic.ts";
 import { eventually } from "../support/eventually.ts";
 import { createTopic, deleteRecords } from "./support/admin.ts";
 import { batchOf, produce } from "./support/batches.ts";
@@ -114,6 +117,13 @@ test("fetch sessions", async (t) => {
     assert.deepEqual([await full(), await full()], [[], []]);
     nowMs += 10_000;
     assert.deepEqual(await full(), ["cost~0", "cost~1"]);
+
+    // These two changes of a replica apply no entry.
+    const topic = mock.calls[0]?.arguments[0].topicOf({ topic: "cost~0" }) as TopicHandle;
+    topic.leaderChanged();
+    assert.deepEqual(await full(), ["cost~0"]);
+    for (const isStale of [true, false]) (topic.freshness as FreshnessState).setStale(isStale);
+    assert.deepEqual(await full(), ["cost~0"]);
   });
 
   await t.test("partitions take turns when one record fills the response", async () => {
@@ -218,6 +228,15 @@ test("fetch sessions", async (t) => {
     const denied = "0:TOPIC_AUTHORIZATION_FAILED 1:TOPIC_AUTHORIZATION_FAILED";
     await gets(whileWaiting(t, session, revoke), denied);
     await gets(idle.fetch(), denied);
+  });
+
+  await t.test("an expired token ends a session", async (t) => {
+    const { session } = await open("expiry", { header: await token("brief", { ttl: "1000s" }) });
+    const { wallUs } = SystemClock.prototype;
+    t.mock.method(SystemClock.prototype, "wallUs", function (this: SystemClock) {
+      return wallUs.call(this) + 2_000e6;
+    });
+    await assert.rejects(session.fetch(), ConnectionClosed);
   });
 
   await t.test("a revoked token ends a session that waits", async (t) => {

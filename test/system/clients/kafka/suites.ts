@@ -28,6 +28,12 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
     load: async () => (await import("./client-suites.ts")).END_GAP_SUITE,
   },
   {
+    name: "fetch-sessions",
+    tiers: ["ci"],
+    needs: ["go", "java", "python"],
+    load: async () => (await import("./fetch-sessions-suite.ts")).FETCH_SESSIONS_SUITE,
+  },
+  {
     name: "security",
     tiers: ["ci"],
     needs: CLIENT_PROGRAMS,
