@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { FreshnessState } from "../../src/base/freshness.ts";
-import type { KafkaCall } from "../../src/kafka/call.ts";
+import { KafkaCall } from "../../src/kafka/call.ts";
+import { isDenial } from "../../src/kafka/errors.ts";
 import { Source } from "../../src/kafka/fetch/source.ts";
 import { SourceSet } from "../../src/kafka/fetch/source-set.ts";
 import { DELETE_TOPICS } from "../../src/kafka/gen/messages.ts";
@@ -226,7 +227,11 @@ test("fetch sessions", async (t) => {
     await idle.fetch([0, 0]);
     const revoke = () => call("AccessService/RevokeAccess", grantOf("revoked"));
     const denied = "0:TOPIC_AUTHORIZATION_FAILED 1:TOPIC_AUTHORIZATION_FAILED";
-    await gets(whileWaiting(t, session, revoke), denied);
+    const { mock } = t.mock.method(KafkaCall.prototype, "abort");
+    const response = await whileWaiting(t, session, revoke);
+    // If this Fetch has checked a partition, the guard ends it first, and only the next one has the errors.
+    const isEnded = mock.calls.some((one) => isDenial(one.arguments[0]));
+    assert.equal(isEnded ? await session.fetch() : response, denied);
     await gets(idle.fetch(), denied);
   });
 

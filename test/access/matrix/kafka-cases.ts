@@ -109,7 +109,9 @@ async function fetchInSession(client: WireClient, subject: Subject) {
   const opening = { sessionEpoch: 0, topics: [{ ...other, partitions: [{}] }] };
   const { sessionId } = await client.call(APIS.FETCH, opening, 12);
   const session = { sessionId, sessionEpoch: 1, forgottenTopicsData: [other] };
-  return await client.call(APIS.FETCH, { ...fetch(subject), ...session }, 12);
+  const response = await client.call(APIS.FETCH, { ...fetch(subject), ...session }, 12);
+  // The matrix compares responses, and every session has another ID.
+  return { ...response, sessionId: Math.sign(response.sessionId) };
 }
 
 function configs({ name }: Subject) {
