@@ -106,7 +106,9 @@ export class Member {
       logger: SILENT_LOGGER,
       limits: cluster.limits,
       members: {
-        nodeOf: (_topicId, replicaId) => `n${replicaId}`,
+        // The replica IDs of further partitions cycle through the members.
+        nodeOf: (topicId, replicaId) =>
+          `n${topicId === TOPIC ? replicaId : ((replicaId - 1) % cluster.members.length) + 1}`,
         isUp: (nodeId) => cluster.isUp(this, nodeId),
       },
       transport: {
