@@ -1,12 +1,16 @@
 /** Consumers with `client.rack` (KIP-392), on three servers with a zone each. */
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { batchOf, fetchFrom, produce } from "../../../kafka/support/batches.ts";
 import { nameOfCode, WireProducer } from "../../../kafka/support/transactions.ts";
 import { WireClient } from "../../../kafka/support/wire-client.ts";
 import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../../support/child-process/cluster-node.ts";
-import { eventually } from "../../../support/eventually.ts";
+import { eventually, succeeds } from "../../../support/eventually.ts";
 import { CLIENTS } from "./clients.ts";
+import { BUILT } from "./install.ts";
 import { Relays } from "./relay.ts";
 import { withServers } from "./servers.ts";
 import type { Suite } from "./suite.ts";
@@ -18,6 +22,11 @@ const zoneOf = (address: string) => `zone-${address.split(":")[1]}`;
 export const ZONES_SUITE: Suite = {
   sizes: [3],
   async run(run) {
+    // A cluster without a secret refuses to create tokens.
+    const secretFile = join(BUILT, "zones-secret");
+    mkdirSync(BUILT, { recursive: true });
+    writeFileSync(secretFile, randomBytes(32).toString("hex"), { mode: 0o600 });
+    const flags = ["--cluster-secret-file", secretFile];
     const relays = new Map<string, Relays>();
     const flagsOf = async (address: string) => {
       const relay = new Relays();
@@ -25,13 +34,15 @@ export const ZONES_SUITE: Suite = {
       return ["--zone", zoneOf(address), "--kafka-advertise", await relay.add(address)];
     };
     try {
-      await withServers("zones", { size: run.size, flagsOf }, async (cluster) => {
+      await withServers("zones", { size: run.size, flags, flagsOf }, async (cluster) => {
         await run.check("a follower isolates transactions and resets no consumer", () =>
           checkProtocol(cluster),
         );
         await run.check("consumers leave a drained or dead follower", () =>
           checkConsumers(cluster, relays),
         );
+        // The first token ends anonymous access, so this check is the last one.
+        await run.check("a follower enforces grants", () => checkGrants(cluster));
       });
     } finally {
       for (const relay of relays.values()) relay.close();
@@ -165,5 +176,38 @@ async function checkConsumers(
   } finally {
     writer.close();
     for (const driver of drivers) driver.close();
+  }
+}
+
+async function checkGrants(cluster: ClusterProcesses): Promise<void> {
+  const { address, adminToken } = await cluster.followerOf("default");
+  for (const [topic, is] of [
+    ["default", "NONE"],
+    ["other", "TOPIC_AUTHORIZATION_FAILED"],
+  ] as const) {
+    const secret = await eventually("a token", async () => {
+      const response = await fetch(`http://${address}/proglog.v1.AccessService/CreateToken`, {
+        method: "POST",
+        headers: { "content-type": "application/json", authorization: `Bearer ${adminToken}` },
+        body: JSON.stringify({
+          name: crypto.randomUUID(),
+          grants: [{ actions: ["ACTION_CONSUME"], topic }],
+        }),
+      });
+      return ((await response.json()) as { secret?: string }).secret;
+    });
+    await eventually(
+      `the code ${is}`,
+      succeeds(async () => {
+        const client = await WireClient.connect(address);
+        try {
+          await client.authenticate(secret);
+          const { errorCode } = await fetchFrom(client, "default", 0, { rackId: zoneOf(address) });
+          assert.equal(nameOfCode(errorCode), is);
+        } finally {
+          client.close();
+        }
+      }),
+    );
   }
 }
