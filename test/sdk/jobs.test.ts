@@ -195,7 +195,10 @@ simulated(
 
 simulated("an unknown job is tried ever more rarely, and fails after its grace", async (sim) => {
   const { log, logged } = connectLogged(sim);
-  const queue = await log.createQueue("jobs", "workers", { retryFor: 0 });
+  const queue = await log.createQueue("jobs", "workers", {
+    afterDeadLetter: "continue",
+    retryFor: 0,
+  });
   await queue.append("new");
   const times: number[] = [];
   void queue.group("workers").run(() => {
