@@ -316,14 +316,20 @@ export class NodeView implements ClusterView {
   }
 
   async raiseFeatureLevel(featureLevel: number, { caller }: Waiting): Promise<number> {
-    const { state } = this.#node.catalogue;
+    const { catalogue, server } = this.#node;
+    const { state } = catalogue;
+    const info = server.info();
+    const announced = state.member(info.nodeId);
+    if (announced !== undefined && announced.featureLevel !== info.featureLevel) {
+      await catalogue.propose({ kind: "addServer", server: info }, { caller });
+    }
     const wanted = featureLevel === 0 ? state.featureLevelKnown : featureLevel;
     if (wanted <= state.featureLevel) return state.featureLevel;
     // Before it is proposed: a member of level 1 does not know the command, and would end at it at every start.
     const refusal = state.refusalOfLevel(wanted);
     if (refusal !== undefined) throw refusalError(refusal, CLUSTER_TOPIC_NAME);
     const command = { kind: "raise", featureLevel: wanted } as const;
-    const outcome = await this.#node.catalogue.propose(command, { caller });
+    const outcome = await catalogue.propose(command, { caller });
     if (outcome.kind !== "raised") throw foreignOutcome(outcome);
     return outcome.featureLevel;
   }
@@ -396,7 +402,11 @@ export class NodeView implements ClusterView {
   }
 
   #memberInfo(member: Member): MemberInfo {
-    const { nodeId, address, zone, state, version, featureLevel } = member;
+    const { nodeId, address, zone, state } = member;
+    const { catalogue, server } = this.#node;
+    // An upgraded server is ready before it has announced its version. A leader announces it when it raises the level.
+    const isThisLeader = nodeId === server.nodeId && catalogue.isLedHere;
+    const { version, featureLevel } = isThisLeader ? server.info() : member;
     const isUp = this.#node.directory.isUp(nodeId);
     return { nodeId, address, zone, state, isUp, version, featureLevel };
   }

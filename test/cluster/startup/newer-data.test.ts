@@ -122,6 +122,21 @@ test("a raised feature level is soon in a checkpoint, where an older program loo
   await node.close().catch(() => {});
 });
 
+test("the feature level can be raised as soon as an upgraded server is ready", async () => {
+  const { files } = await stoppedNode();
+  changeState(files, CATALOGUE, (state) => {
+    const [, , ...levelOne] = withoutAccess(state);
+    const catalogue = CatalogueState.decode(Uint8Array.of(2, ...levelOne));
+    const server = { ...(catalogue.members()[0] ?? assert.fail()), featureLevel: 1 };
+    catalogue.apply({ kind: "addServer", clockUs: 0, server });
+    return [...catalogue.encode()];
+  });
+  const { node } = await startOn(files);
+  assert.equal(node.cluster.members()[0]?.featureLevel, FEATURE_LEVEL);
+  assert.equal(await node.cluster.raiseFeatureLevel(0, {}), FEATURE_LEVEL);
+  await node.close();
+});
+
 // A released server ends at a command that it does not know, at every start.
 test("while a member does not know a feature level, no entry speaks of it", async () => {
   const { files } = await stoppedNode();
