@@ -106,7 +106,7 @@ export const KAFKA_CALLS = {
     request: struct({}),
     response: listOf(struct({ partitionId: INTEGER, term: INTEGER, leaderReplicaId: INTEGER })),
   },
-  /** The partitions whose consumers a leader may send to the server. Since 0.14.0. */
+  /** The partitions whose consumers a leader may send to the server. Since 0.15.0. */
   readable: { tag: 22, request: struct({}), response: PARTITION_IDS },
   /** Has the leader of the catalogue change the configs of a share group. An empty value deletes one. Of feature level 14. */
   configure: {
