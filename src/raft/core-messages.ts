@@ -192,19 +192,6 @@ export function rejectionOf(append: CoreMessage): CoreMessage {
   return writer.u64(0).u64(messageIndex(append)).u64(0).u64(0).u32(0).finish();
 }
 
-/** An append message without entries, which commits the entry at `index`. That entry is of the leader's own term. */
-export function commitNotice(from: number, to: number, term: number, index: number): CoreMessage {
-  const message = new Uint8Array(HEAD_BYTES);
-  message[0] = CoreMessageType.append;
-  putU64(message, TO_AT, to);
-  putU64(message, FROM_AT, from);
-  putU64(message, TERM_AT, term);
-  putU64(message, LOG_TERM_AT, term);
-  putU64(message, INDEX_AT, index);
-  putU64(message, COMMIT_AT, index);
-  return message;
-}
-
 export function messageType(message: CoreMessage): number {
   return message[0]!;
 }

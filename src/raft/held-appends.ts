@@ -46,25 +46,21 @@ export class HeldAppends {
   readonly #clock: Clock;
   readonly #holdMs: number;
   readonly #send: (toReplica: number, message: CoreMessage) => void;
-  readonly #beforeDue: () => void;
   readonly #followers = new Map<number, Follower>();
   #cancelTimer: (() => void) | undefined;
 
   /**
    * @param holdMs 0: nothing is held
    * @param send gets the messages for each replica in the order in which they were added
-   * @param beforeDue called before messages are sent because their time is over
    */
   constructor(
     clock: Clock,
     holdMs: number,
     send: (toReplica: number, message: CoreMessage) => void,
-    beforeDue: () => void,
   ) {
     this.#clock = clock;
     this.#holdMs = holdMs;
     this.#send = send;
-    this.#beforeDue = beforeDue;
   }
 
   /** Sends an append message, now or later. */
@@ -110,17 +106,6 @@ export class HeldAppends {
     if (!follower.isSpare && follower.heldBytes > 0) this.release(from);
   }
 
-  /** The highest index that the replica has acknowledged since its connection last broke, or 0. */
-  matchIndexOf(replicaId: number): number {
-    return this.#followers.get(replicaId)?.matchIndex ?? 0;
-  }
-
-  /** Sends what is held for all replicas. */
-  releaseAll(): void {
-    this.#stopTimer();
-    for (const to of this.#followers.keys()) this.release(to);
-  }
-
   /** Drops what is held for that replica. Its next entries are sent at once. */
   drop(to: number): void {
     this.#followers.delete(to);
@@ -129,10 +114,6 @@ export class HeldAppends {
   /** Drops what is held for all replicas. */
   clear(): void {
     this.#followers.clear();
-    this.#stopTimer();
-  }
-
-  #stopTimer(): void {
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
   }
@@ -153,7 +134,6 @@ export class HeldAppends {
 
   readonly #onTimer = (): void => {
     this.#cancelTimer = undefined;
-    this.#beforeDue();
     const nowMs = this.#clock.monotonicMs();
     let nextMs = Number.POSITIVE_INFINITY;
     for (const [to, { held, dueMs }] of this.#followers) {

@@ -16,9 +16,6 @@ const HEARTBEAT_DUE_TICKS = 4;
  * A replica to which this does not apply stays awake. A follower that gets no more heartbeats then begins an
  * election, which wakes the others. A quiesced one begins an election when its leader's node is unreachable.
  *
- * Under scattered load, a leader that was woken by a single entry announces it with that entry's commit notice instead.
- * A follower responds to the notice only if it stays awake, which wakes the leader again (ADR 93).
- *
  * The loss of a node must not keep thousands of partitions awake. So a leader quiesces without a minority that is down
  * or stalled, and is woken when one of their nodes is back (`RaftNode.quiesce`).
  */
@@ -34,11 +31,6 @@ export class Quiescence {
 
   /** The ticks that this follower has had since its leader's last message. */
   silentTicks = 0;
-
-  /** The result of {@link begin}, until there is work again. */
-  get isQuiescing(): boolean {
-    return this.#isQuiescing;
-  }
 
   /** There is work again. */
   end(): void {

@@ -2,7 +2,6 @@ import type { BufferPool } from "../base/buffer-pool.ts";
 import type { Clock, Logger, Tracer } from "../base/environment.ts";
 import { KIB, MIB } from "../base/units.ts";
 import type { ReplicaJournal } from "../journal/types.ts";
-import { CommitNotices } from "./commit-notices.ts";
 import {
   type ConfState,
   type CoreMessage,
@@ -164,7 +163,6 @@ export class RaftNode implements RaftReceiver {
   readonly limits: RaftLimits;
   readonly cacheBudget: EntryCacheBudget;
   readonly entryTiming: EntryTiming;
-  readonly commitNotices = new CommitNotices();
   readonly options: RaftNodeOptions;
   /** Committed entries that no server can read. They have changed nothing. */
   refusedEntryCount = 0;
@@ -173,9 +171,6 @@ export class RaftNode implements RaftReceiver {
   readonly #partitions = new Map<number, NodePartition>();
   /** Partitions that are not quiesced. */
   readonly #awake = new Set<NodePartition>();
-  /** The IDs of the partitions that were woken in this period of `idleTicks`, and their number in the previous one. */
-  readonly #woken = new Set<number>();
-  #wokenBeforeCount = 0;
   /** Partitions that were opened on a crowded node, and have not been woken yet. */
   readonly #deferred = new Set<NodePartition>();
   /** By node: the leaders that have quiesced without it, and are woken when it is back. */
@@ -222,11 +217,6 @@ export class RaftNode implements RaftReceiver {
     return this.#awake.size;
   }
 
-  /** True if so many partitions were woken lately that they cannot all stay awake for `idleTicks`. */
-  get isLoadScattered(): boolean {
-    return Math.max(this.#woken.size, this.#wokenBeforeCount) > this.limits.awakeCountMax;
-  }
-
   /** Ticks without work after which a leader quiesces now. */
   get idleTicks(): number {
     const { idleTicks, crowdedIdleTicks, awakeCountMax } = this.limits;
@@ -245,7 +235,7 @@ export class RaftNode implements RaftReceiver {
     const wasHung = this.tick <= this.#hungUntilTick;
     const beganTick = oldestWriteTick ?? this.tick;
     if (this.tick - beganTick <= this.limits.diskHungTicks) return wasHung;
-    this.#hungUntilTick = this.tick + HUNG_TICKS * this.tickStride;
+    this.#hungUntilTick = this.tick + HUNG_TICKS * this.#tickStride;
     if (!wasHung) for (const partition of this.#partitions.values()) partition.wake();
     return true;
   }
@@ -276,10 +266,7 @@ export class RaftNode implements RaftReceiver {
 
   wake(partition: NodePartition): void {
     if (this.#partitions.get(partition.partitionId) !== partition) return;
-    if (!this.#awake.has(partition)) {
-      this.#awake.add(partition);
-      this.#woken.add(partition.partitionId);
-    }
+    this.#awake.add(partition);
     if (this.#deferred.size > 0) this.#deferred.delete(partition);
   }
 
@@ -451,7 +438,7 @@ export class RaftNode implements RaftReceiver {
   }
 
   /** Each partition gets one of so many ticks. */
-  get tickStride(): number {
+  get #tickStride(): number {
     return Math.min(
       Math.max(1, Math.floor(this.#awake.size / this.limits.crowdCount)),
       TICK_STRIDE_MAX,
@@ -464,13 +451,8 @@ export class RaftNode implements RaftReceiver {
    */
   #tickAll(): void {
     this.tick += 1;
-    if (this.tick % this.limits.idleTicks === 0) {
-      this.#wokenBeforeCount = this.#woken.size;
-      this.#woken.clear();
-    }
-    this.commitNotices.send();
     this.#wakeSome();
-    const stride = this.tickStride;
+    const stride = this.#tickStride;
     const ticked = new Map<CorePartition, NodePartition>();
     for (const partition of [...this.#awake]) {
       if (stride > 1 && (partition.partitionId + this.tick) % stride !== 0) continue;

@@ -3,7 +3,6 @@ import type { PooledBuffer } from "../base/buffer-pool.ts";
 import { assert, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HardState, ReplicaJournal, StoredEntry } from "../journal/types.ts";
 import { crc32 } from "../platform/crc32.ts";
-import { Acknowledgements } from "./acknowledgements.ts";
 import { Applier } from "./applier.ts";
 import {
   type ConfChange,
@@ -22,7 +21,6 @@ import {
   membersOf,
 } from "./core.ts";
 import {
-  commitNotice,
   messageCommit,
   messageEntries,
   messageFrom,
@@ -37,7 +35,6 @@ import {
 import { CoreSlot } from "./core-slot.ts";
 import { coreTypeOf, describedBytes, describePayload, ENTRY_COMMAND } from "./entries.ts";
 import { EntryCache } from "./entry-cache.ts";
-import { EntrySpacing } from "./entry-spacing.ts";
 import { EntryTraces } from "./entry-traces.ts";
 import {
   CONTRADICTED,
@@ -146,9 +143,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   readonly #log: RaftLog<Batch<O, C>>;
   readonly #writer: RaftLogWriter<Batch<O, C>>;
   readonly #sender: RaftSender;
-  readonly #spacing: EntrySpacing;
-  readonly #tellsCommitAtOnce: boolean;
-  readonly #acknowledgements = new Acknowledgements();
   /** Undefined: nothing is traced on this node. */
   readonly #traces: EntryTraces | undefined;
 
@@ -218,9 +212,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       start.isAlwaysSynced === true,
       (write, error) => this.#onStored(write, error),
     );
-    this.#spacing = new EntrySpacing(node);
-    this.#tellsCommitAtOnce = start.tellsCommitAtOnce === true;
-    const holdMs = this.#tellsCommitAtOnce ? 0 : limits.appendHoldMs;
+    const holdMs = start.tellsCommitAtOnce === true ? 0 : limits.appendHoldMs;
     this.#sender = new RaftSender(node, this, cache, holdMs);
     this.#reads = new Reads(node, replicaId, clock.wallUs(), (context) => {
       // If the core may not be asked now, it is asked again after some ticks.
@@ -336,7 +328,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       return;
     }
     this.#proposals.propose(batch);
-    const wasQuiesced = !this.#node.isAwake(this);
     this.#unquiesce();
     // Messages that have arrived may have ended this replica's leadership.
     this.#processReady();
@@ -344,10 +335,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // One pass over the payload serves the journal and the messages to all followers.
     const crc = this.isSole ? undefined : crc32(payload);
     if (isAccepted) this.#accepted.push({ payload, crc, buffer, batch, makesRoom });
-    if (isAccepted && !this.isSole && !this.#tellsCommitAtOnce) {
-      this.#spacing.proposed(wasQuiesced);
-      this.#node.commitNotices.sendSoon();
-    }
     this.#processReady();
     if (!isAccepted) this.#proposals.reject(batch, this.#notLeader());
   }
@@ -456,10 +443,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (!isQuiesce) return;
     this.#processReady();
     this.#followQuiescence(message, fromReplica);
-    // This replica still needs heartbeats, and a response wakes the leader.
-    const { last } = this.#acknowledgements;
-    if (type === CoreMessageType.append && last !== undefined && this.#node.isAwake(this))
-      this.#sender.post(last);
   }
 
   /**
@@ -518,7 +501,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const hasRoom = entries.length === 0 || this.#writer.isIdle || !this.#log.cache.isOver;
     if (!isWhole || !hasRoom) return;
     if (!this.#node.options.proposalBudget.tryReplicate(this.partitionId, payloads)) return;
-    this.#acknowledgements.received(message, this.hardState.commit, envelope.isQuiesce === true);
     this.#step((core) => {
       // Another entry with one of these indexes is staged: the core decides about that one first.
       if (this.#log.hasOtherStaged(entries)) this.#processReady();
@@ -579,7 +561,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     try {
       while (this.#processNext());
       this.#log.unstage();
-      if (this.#spacing.needsNotice && this.#isReplicated) this.#node.commitNotices.add(this);
     } catch (error) {
       this.fail(error);
     } finally {
@@ -694,7 +675,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#step((core) => {
       for (const message of core.jobDone(job)) {
         assert(this.#isBacked(message), "Entries would be acknowledged before they are durable");
-        if (this.#acknowledgements.admit(message)) this.#sender.post(message);
+        this.#sender.post(message);
       }
     });
   }
@@ -729,8 +710,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   send(to: number, message: CoreMessage, carried: Payloads | undefined): boolean {
     const node = this.#node;
     const type = messageType(message);
-    // A heartbeat uses another stream. If it arrived after the commit notice, it would wake only the follower.
-    if (type === CoreMessageType.heartbeat) this.#spacing.mayQuiesce = false;
     if (type !== CoreMessageType.snapshot) {
       const isQuiesce = type === CoreMessageType.heartbeat && this.#quiescence.announces();
       const traceparents =
@@ -743,40 +722,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.sentSnapshots.sent(to);
     if (!isSent) this.#onSnapshotLost(to);
     return isSent;
-  }
-
-  /** This replica leads and has applied all entries, and every other member has acknowledged them. */
-  get #isReplicated(): boolean {
-    if (!this.isLeaderReady || !this.#isIdle) return false;
-    const { appliedIndex, conf } = this;
-    return (
-      appliedIndex === this.#log.endIndex &&
-      conf.votersOutgoing.length === 0 &&
-      this.#sender.haveAcknowledged(conf.voters, appliedIndex) &&
-      this.#sender.haveAcknowledged(conf.learners, appliedIndex)
-    );
-  }
-
-  /** Called by the node's `CommitNotices`. */
-  sendCommitNotices(): void {
-    if (this.#slot.liveCore === undefined || !this.#isReplicated) return;
-    this.#spacing.needsNotice = false;
-    try {
-      if (this.#spacing.mayQuiesce && this.#beginQuiescence()) this.#quiesceWithNotices();
-      else this.#sender.release();
-    } catch (error) {
-      this.fail(error);
-    }
-  }
-
-  #quiesceWithNotices(): void {
-    this.#sender.clear();
-    this.#node.quiesce(this, this.#quiescence.absent);
-    for (const to of membersOf(this.conf)) {
-      if (to === this.replicaId) continue;
-      const notice = commitNotice(this.replicaId, to, this.term, this.appliedIndex);
-      if (!this.#node.send(this, to, notice, { isQuiesce: true })) this.#unquiesce();
-    }
   }
 
   /** Called by the sender when it has dropped messages: the core then probes that replica. */
@@ -916,17 +861,13 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       return false;
     }
     this.#reconfiguration.evict();
-    if (this.#isIdle && this.#quiescence.isDue(this.#node.idleTicks)) this.#beginQuiescence();
-    return !(this.#spacing.replacesHeartbeat && this.#isReplicated);
-  }
-
-  /** @returns false if this leader has to stay awake */
-  #beginQuiescence(): boolean {
-    const status = this.status();
-    if (status === undefined || this.#reconfiguration.isTransferring) return false;
-    const isAbsent = (replicaId: number) => this.#node.isAbsent(this.partitionId, replicaId);
-    this.#quiescence.begin(status, this.#log.lastIndex, isAbsent);
-    return this.#quiescence.isQuiescing;
+    if (this.#isIdle && this.#quiescence.isDue(this.#node.idleTicks)) {
+      const status = this.status();
+      const isAsked = status !== undefined && !this.#reconfiguration.isTransferring;
+      const isAbsent = (replicaId: number) => this.#node.isAbsent(this.partitionId, replicaId);
+      if (isAsked) this.#quiescence.begin(status, this.#log.lastIndex, isAbsent);
+    }
+    return true;
   }
 
   /** A voter that gets no heartbeats wakes its leader by campaigning. A learner has to ask, or it would become stale. */
@@ -980,7 +921,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** Ends quiescence because something may be wrong. The partition quiesces again when it is known to be up to date. */
   wake(): void {
-    this.#spacing.mayQuiesce = false;
     if (this.#slot.liveCore !== undefined) this.#unquiesce();
   }
 
@@ -999,11 +939,11 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
    * The leader quiesces. This replica does too if it has applied everything. Otherwise it gets no more heartbeats,
    * and campaigns.
    */
-  #followQuiescence(message: CoreMessage, fromReplica: number): void {
+  #followQuiescence(heartbeat: CoreMessage, fromReplica: number): void {
     const { term, commit } = this.hardState;
     const { lastIndex } = this.#log;
     const isFollowing = this.#role === CoreRole.follower && this.leaderReplicaId === fromReplica;
-    const isPresent = messageTerm(message) === term && messageCommit(message) === lastIndex;
+    const isPresent = messageTerm(heartbeat) === term && messageCommit(heartbeat) === lastIndex;
     const hasAll = commit === lastIndex && this.appliedIndex === lastIndex;
     if (isFollowing && isPresent && hasAll && this.#isIdle) this.#node.quiesce(this);
   }

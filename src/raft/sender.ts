@@ -40,7 +40,7 @@ export interface SendingReplica {
 }
 
 /** The part of a node that is needed here. */
-interface SendingNode extends Pick<RaftNode, "limits" | "whenRoom" | "inTurn" | "commitNotices"> {
+interface SendingNode extends Pick<RaftNode, "limits" | "whenRoom" | "inTurn"> {
   readonly options: Pick<RaftNodeOptions, "journal" | "clock">;
 }
 
@@ -74,11 +74,8 @@ export class RaftSender {
     this.#node = node;
     this.#replica = replica;
     this.#cache = cache;
-    this.#held = new HeldAppends(
-      node.options.clock,
-      holdMs,
-      (to, message) => this.#enqueue(to, message),
-      () => node.commitNotices.send(),
+    this.#held = new HeldAppends(node.options.clock, holdMs, (to, message) =>
+      this.#enqueue(to, message),
     );
   }
 
@@ -126,24 +123,13 @@ export class RaftSender {
     }
   }
 
-  /** True if the last acknowledgement of each of these replicas, other than this one, was for `index`. */
-  haveAcknowledged(replicaIds: readonly number[], index: number): boolean {
-    const own = this.#replica.replicaId;
-    return replicaIds.every((id) => id === own || this.#held.matchIndexOf(id) === index);
-  }
-
-  /** Sends the messages that are held. */
-  release(): void {
-    this.#held.releaseAll();
-  }
-
   /** The connection broke: messages in flight are lost, and the core sends them again. */
   lost(toReplica: number): void {
     this.#queues.get(toReplica)?.clear();
     this.#held.drop(toReplica);
   }
 
-  /** This replica does not lead any more, or its followers have all entries: waiting messages are of no use. */
+  /** This replica does not lead any more: waiting messages are of no use. */
   clear(): void {
     for (const queue of this.#queues.values()) queue.clear();
     this.#queues.clear();

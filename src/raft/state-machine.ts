@@ -23,7 +23,7 @@ export interface RaftEnvelope {
    */
   readonly sources?: readonly PayloadSource[] | undefined;
   /**
-   * Only for heartbeats and commit notices: the leader quiesces after this one, since no replica is behind and there is no work. A
+   * Only for heartbeats: the leader quiesces after this one, since no replica is behind and there is no work. A
    * receiver that has applied everything quiesces too, and expects no more heartbeats.
    */
   readonly isQuiesce?: boolean;

@@ -37,15 +37,12 @@ export class FaultRun {
     confChanges: 0,
     transfers: 0,
   };
-  readonly #pauseFactor: number;
   #isQuiet = false;
   #nextId = 1;
   #maxAcknowledged = 0;
   #fault: Error | undefined;
 
-  /** @param isSparse calls are so rare that the partition quiesces between them */
-  constructor(seed: number, isSparse = false) {
-    this.#pauseFactor = isSparse ? 20 : 1;
+  constructor(seed: number) {
     this.#seed = seed;
     this.#random = makeRandom(seed);
     const count = this.#chance(0.5) ? 3 : 5;
@@ -56,7 +53,6 @@ export class FaultRun {
       ...(voters === undefined ? {} : { voters }),
       limits: {
         idleTicks: this.#chance(0.5) ? 5 : 50,
-        ...(isSparse && { awakeCountMax: 0 }),
         diskHungTicks: 20,
         snapshotTicksMax: 30,
         messagePayloadBytesMax: this.#chance(0.3) ? 24 : 4096,
@@ -74,8 +70,8 @@ export class FaultRun {
   async run(seconds: number): Promise<FaultResult> {
     const { clock, members } = this.#cluster;
     for (const member of members) this.#start(member);
-    this.#every(20, 80 * this.#pauseFactor, () => this.#proposeSome());
-    this.#every(100, 300 * this.#pauseFactor, () => this.#read());
+    this.#every(20, 80, () => this.#proposeSome());
+    this.#every(100, 300, () => this.#read());
     this.#every(500, 3000, () => this.#pick().save(this.#chance(0.5) ? 0 : this.#between(0, 50)));
     this.#every(1500, 7000, () => this.#partition());
     this.#every(1500, 6000, () => this.#crash());
@@ -121,7 +117,7 @@ export class FaultRun {
   #route(): void {
     const dropRate = this.#chance(0.3) ? 0 : this.#random() * 0.15;
     const repeatRate = this.#random() * 0.1;
-    const delayMax = 5 + (this.#random() * 100) / this.#pauseFactor;
+    const delayMax = 5 + this.#random() * 100;
     const delay = () => this.#random() * delayMax * (this.#chance(0.02) ? 10 : 1);
     this.#cluster.route = (from, to) => {
       if (this.#cut.has(`${from.id}>${to.id}`)) return [];

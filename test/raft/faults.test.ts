@@ -13,9 +13,4 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 5 : 2)) {
     if (process.env["SEED"] !== undefined) console.log(JSON.stringify(result));
     assert.ok(result.acknowledged > 0, "nothing was acknowledged");
   });
-
-  test(`they also do if the partition quiesces between entries (SEED=${seed})`, async () => {
-    const result = await new FaultRun(seed, true).run(60);
-    assert.ok(result.acknowledged > 0, "nothing was acknowledged");
-  });
 }

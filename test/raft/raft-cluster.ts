@@ -106,9 +106,7 @@ export class Member {
       logger: SILENT_LOGGER,
       limits: cluster.limits,
       members: {
-        // The replica IDs of further partitions cycle through the members.
-        nodeOf: (topicId, replicaId) =>
-          `n${topicId === TOPIC ? replicaId : ((replicaId - 1) % cluster.members.length) + 1}`,
+        nodeOf: (_topicId, replicaId) => `n${replicaId}`,
         isUp: (nodeId) => cluster.isUp(this, nodeId),
       },
       transport: {

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { poisoningPool } from "../../src/base/buffer-pool.ts";
 import { viewOf, writeU64 } from "../../src/base/bytes.ts";
-import { CommitNotices } from "../../src/raft/commit-notices.ts";
 import { type CoreMessage, CoreMessageType } from "../../src/raft/core.ts";
 import {
   CoreWriter,
@@ -84,7 +83,6 @@ function setUp(options: { messageBytesMax?: number; holdMs?: number } = {}) {
   const node = {
     limits: { ...DEFAULT_RAFT_LIMITS, messagePayloadBytesMax: messageBytesMax },
     options: { journal, clock },
-    commitNotices: new CommitNotices(),
     whenRoom: () => parts.room,
     inTurn: (_from: unknown, _to: number, work: () => Promise<void>) => work(),
   };

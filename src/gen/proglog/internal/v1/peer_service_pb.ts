@@ -213,8 +213,8 @@ export type RaftMessage = Message<"proglog.internal.v1.RaftMessage"> & {
   payloads: Uint8Array[];
 
   /**
-   * Of a heartbeat or an empty append: the leader quiesces after this message. A
-   * receiver that has applied all entries quiesces too, and expects no heartbeats.
+   * Of a heartbeat: the leader rests after this one, since nobody is behind. A
+   * receiver of the same opinion rests too, and does not expect another one.
    *
    * @generated from field: bool is_quiesce = 5;
    */
