@@ -52,7 +52,7 @@ The part transactions has --servers, --codecs (default ${TRANSACTION_CODECS}), -
 Options of the part steady, which also has --servers and --warm-up (default 45):
   --partitions LIST   default ${PARTITION_COUNTS}
   --producers LIST    default ${PRODUCER_COUNTS}
-  --rate N            records per second (default 1000 on one server, and 250 on three)
+  --rate N            records per second (default 1000 on one server, and 200 on three)
   --expiring N        partitions whose records expire during a turn (default 12)
   --seconds N         measured time of a turn, at most 150 (default 60). Less than 60 is not published
   --rounds N          default 1
@@ -151,7 +151,7 @@ export function steadyOptionsOf(options: Options): SteadyOptions {
       choose("number of partitions", options.partitions, PARTITION_COUNTS),
       choose("number of producers", options.producers, PRODUCER_COUNTS),
     ),
-    rateOn: (serverCount) => countOf(options, "rate", serverCount === 1 ? 1_000 : 250, 1),
+    rateOn: (serverCount) => countOf(options, "rate", serverCount === 1 ? 1_000 : 200, 1),
     expiring: countOf(options, "expiring", 12, 1),
     warmUpSeconds: countOf(options, "warm-up", options.quick ? 0 : 45),
   };
