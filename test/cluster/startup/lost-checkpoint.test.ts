@@ -202,7 +202,9 @@ test("a topic is set aside also when it is one of several batches in an entry, a
 
 test("what producers did that were opened after the lost checkpoint is decided as it was", async () => {
   const { life, epoch } = await stoppedNode();
-  const { node, fs } = await startNode({ fs: life.fs.reopen(), seed: 2 });
+  // No further checkpoint may include the new producer.
+  const settings = { checkpointBytes: 2 ** 20 };
+  const { node, fs } = await startNode({ fs: life.fs.reopen(), seed: 2, settings });
   const topic = node.topics.topic("default");
   const opened = await topic.openProducer("q");
   const batch = { records: texts("q0"), producer: { id: "q", epoch: opened.epoch, sequence: 0 } };

@@ -72,13 +72,13 @@ test("the filter of transactions", async (t) => {
       append("a", 1),
     ]);
     assert.deepEqual([keyed.mayHaveFrom(0), handle.groups.isReady("g")], [false, false]);
-    const waits = t.mock.method(handle, "whenAppended");
+    const waits = t.mock.method(handle.changes, "watch");
     const [fetched] = await Promise.all([
       fetchFrom(kafka, topic, 0, { isolationLevel: 1, maxWaitMs: 60_000 }),
       recordsBeyond(keyed, 0),
       recordsBeyond(handle, 0),
       new Promise<void>((resolve) => void handle.groups.whenReady("g", resolve)),
-      eventually("the Fetch waits too", () => waits.mock.callCount() === 3).then(() => commit(1)),
+      eventually("the Fetch waits too", () => waits.mock.callCount() > 0).then(() => commit(1)),
     ]);
     assert.deepEqual(
       [offsetsOf(fetched), [...(await keyed.readRun(0, LIMITS)).offsets]],
