@@ -21,6 +21,7 @@ import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
 import * as AT_926748B2 from "../released/926748b2/checks.ts";
 import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
 import * as AT_E32A5704 from "../released/e32a5704/checks.ts";
+import * as AT_E094275A from "../released/e094275a/checks.ts";
 import * as AT_ED8A2095 from "../released/ed8a2095/checks.ts";
 import * as AT_F699ABC4 from "../released/f699abc4/checks.ts";
 import { Session } from "../released/session.ts";
@@ -39,6 +40,7 @@ const RELEASES = [
   { version: "0.11.0", revision: "3aef8f58", ...AT_3AEF8F58 },
   { version: "0.12.0", revision: "e32a5704", ...AT_E32A5704 },
   { version: "0.13.0", revision: "6e8faf32", ...AT_6E8FAF32 },
+  { version: "0.14.0", revision: "e094275a", ...AT_E094275A },
 ];
 
 /** Returns the lines of each check, by its title. */
