@@ -97,8 +97,15 @@ async function errorWhileStopping(
   await earlier.call(API_VERSIONS, {}, 0);
   const handOver = t.mock.method(Node.prototype, "handOver", async () => {
     handOver.mock.restore();
-    // The server keeps serving for the time that transfers normally take.
+    // The server keeps serving for the time that transfers normally take. Its next timer ends that time.
+    const timers = t.mock.method(SystemClock.prototype, "schedule", () => {
+      timers.mock.restore();
+      return () => {};
+    });
     await earlier.call(API_VERSIONS, {}, 0);
+    const [delayMs = 0, expire] = timers.mock.calls[0]?.arguments ?? [];
+    assert.ok(delayMs > 0 && delayMs <= 1_000);
+    expire?.();
     await earlier.closed;
     const client = await connect();
     (client.socket as Socket).on("error", (error: NodeJS.ErrnoException) => {
