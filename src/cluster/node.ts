@@ -182,7 +182,8 @@ export class Node implements NodeListener {
       server,
       catalogue: state,
       dataDir: options.dataDir ?? ".",
-      onProbed: () => this.work.checkpoints.poke(),
+      isJournalAtMax: () => this.#throttle.isJournalAtMax,
+      onCheck: () => this.#checkJournal(),
     });
     const raft = new RaftNode({
       core,
@@ -268,6 +269,7 @@ export class Node implements NodeListener {
         const name = state.byId(partitionId)?.name ?? "";
         return parsePartitionName(name)?.topic ?? name;
       },
+      needsCheckpoint: (partitionId) => replicas.topic(partitionId)?.partition.isDirty === true,
     });
     this.#scrubber = new Scrubber(local);
     const health = new ReplicaHealth(local);
@@ -494,6 +496,10 @@ export class Node implements NodeListener {
   }
 
   entriesApplied(): void {
+    this.#checkJournal();
+  }
+
+  #checkJournal(): void {
     this.#throttle.poke();
     this.work.checkpoints.poke();
   }

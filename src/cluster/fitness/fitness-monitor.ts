@@ -11,6 +11,8 @@ import { CHECK_MS, Fitness, type Vitals } from "./vitals.ts";
 /** Vitals are current for so many checks, which is the time of three pings. */
 const CURRENT_CHECKS = 1_500 / CHECK_MS;
 const RECOVERY_CHECKS = 30_000 / CHECK_MS;
+/** A server whose journal stays at its maximum size for so many checks counts as slow. */
+const JOURNAL_AT_MAX_CHECKS = 5_000 / CHECK_MS;
 /** Peers whose disks take so long would lead no better than a server whose disk hangs. */
 const HUNG_PEERS_MS = 2_500;
 
@@ -23,8 +25,10 @@ interface MonitorOptions {
   readonly catalogue: Pick<CatalogueState, "members">;
   /** The path of the data directory, for messages. */
   readonly dataDir: string;
-  /** Called when a probe has made the journal longer. */
-  readonly onProbed: () => void;
+  /** True while appends wait for checkpoints to shorten the journal. */
+  readonly isJournalAtMax: () => boolean;
+  /** Called at every check. Probes, and entries that a follower cannot apply, lengthen the journal without other notice. */
+  readonly onCheck: () => void;
 }
 
 /**
@@ -40,6 +44,8 @@ export class FitnessMonitor implements NodeFitness {
   readonly #peers = new Map<string, { readonly vitals: Vitals; readonly check: number }>();
   #checkCount = 0;
   #recoveredAtCheck = 0;
+  /** Consecutive checks that have found the journal at its maximum size. */
+  #atMaxCount = 0;
   #isProbing = false;
   #cancelCheck = () => {};
 
@@ -124,8 +130,10 @@ export class FitnessMonitor implements NodeFitness {
   }
 
   #check(lateMs: number): void {
-    const { logger, network } = this.#options;
+    const { logger, network, isJournalAtMax, onCheck } = this.#options;
+    onCheck();
     this.#checkCount += 1;
+    this.#atMaxCount = isJournalAtMax() ? this.#atMaxCount + 1 : 0;
     const reports = new Map<string, Vitals>();
     for (const nodeId of this.#peers.keys()) {
       const vitals = this.#currentVitals(nodeId);
@@ -150,7 +158,7 @@ export class FitnessMonitor implements NodeFitness {
     const { isSlow, isStalled } = this.#disk;
     if (isSlow && isStalled) return Fitness.stalled;
     if (this.#links.broken.length > 0) return Fitness.separated;
-    return isSlow ? Fitness.slow : undefined;
+    return isSlow || this.#atMaxCount >= JOURNAL_AT_MAX_CHECKS ? Fitness.slow : undefined;
   }
 
   #checkDisk(reports: ReadonlyMap<string, Vitals>, lateMs: number): void {
@@ -178,7 +186,6 @@ export class FitnessMonitor implements NodeFitness {
     this.#isProbing = true;
     this.#options.journal.probe(() => {
       this.#isProbing = false;
-      this.#options.onProbed();
     });
   }
 

@@ -3,7 +3,7 @@ export const Fitness = {
   fit: 0,
   /** A fault has ended recently. The server keeps its leaderships, but the balancer gives it none. */
   recovering: 1,
-  /** Its disk is much slower than those of its peers. */
+  /** Its disk is much slower than those of its peers, or its journal stays at its maximum size. */
   slow: 2,
   /** It has no link to a server that the others reach. */
   separated: 3,

@@ -199,10 +199,15 @@ export class Checkpoints {
     return isCopied;
   }
 
-  /** Copies entries of replicas that cannot be checkpointed at any cost, so that the journal does not grow without limit. */
+  /** Copies entries of replicas that cannot be checkpointed, whatever their size, so that the journal does not grow without limit. */
   async #copyFailed(): Promise<void> {
     if (this.#fill < 1 || this.#isClosed) return;
-    await this.#copy(this.#node.journal.laggingReplicas().filter((id) => this.#cannotSave(id)));
+    const { journal, settings } = this.#node;
+    let unneededBytes = journal.usedBytes;
+    for (const { replicaId } of journal.replicas()) unneededBytes -= journal.liveBytes(replicaId);
+    // Copies make the next round due, so those that free nothing would keep the disk busy for ever.
+    if (unneededBytes < settings.journalFileBytes) return;
+    await this.#copy(journal.laggingReplicas().filter((id) => this.#cannotSave(id)));
   }
 
   #cannotSave(replicaId: number): boolean {

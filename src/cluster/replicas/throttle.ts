@@ -17,6 +17,8 @@ const BYTES_PER_SECOND_MIN = 512 * KIB;
 const FOLLOWER_FACTOR = 4;
 /** A leader repeats a dropped message after a heartbeat, so a follower may use its rate for that long in advance. */
 const FOLLOWER_TICKS_AHEAD = 12;
+/** The multiple of `journalBytesMax` from which a follower accepts entries only after a checkpoint. */
+const FOLLOWER_STOP_FACTOR = 3;
 
 const WARNING_INTERVAL_MS = 60_000;
 const SLOWED = "Checkpoints are falling behind; slowing appends to the busiest topics";
@@ -32,6 +34,8 @@ interface ThrottleOptions {
   readonly journalBytesMax: number;
   /** The partitions of a topic have one share together. */
   readonly topicOf: (partitionId: number) => string;
+  /** True if a topic's replica has applied entries that no checkpoint includes. */
+  readonly needsCheckpoint: (partitionId: number) => boolean;
 }
 
 /**
@@ -57,7 +61,16 @@ export class Throttle implements RateLimit {
   }
 
   tryReplicate(partitionId: number, bytes: number): boolean {
-    return this.#replicated.tryTake(this.#options.topicOf(partitionId), bytes);
+    const { journal, journalBytesMax, needsCheckpoint, topicOf } = this.#options;
+    const isFull = journal.usedBytes >= FOLLOWER_STOP_FACTOR * journalBytesMax;
+    // A replica with nothing to save may need further entries before it can commit those that fill the journal.
+    if (isFull && needsCheckpoint(partitionId)) return false;
+    return this.#replicated.tryTake(topicOf(partitionId), bytes);
+  }
+
+  /** True while leaders accept no appends. */
+  get isJournalAtMax(): boolean {
+    return this.#room === 0;
   }
 
   /** Checks the journal's size. Cheap: called after every run of applied entries. */
@@ -102,7 +115,6 @@ export class Throttle implements RateLimit {
     if (room > 0) proposalBudget.hold(false);
   }
 
-  /** Followers continue at the lowest rate: they may need further entries before they can commit and save any. */
   #stopAppends(): void {
     this.#warn(STOPPED);
     this.#options.proposalBudget.hold(true);

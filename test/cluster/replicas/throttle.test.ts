@@ -8,6 +8,7 @@ import { ProposalBudget } from "../../../src/raft/proposal-budget.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 
 const LIGHT = 0;
+const UNSAVED = 3;
 const BATCH_BYTES = 64 * KIB;
 
 function setUp(usedMib: number) {
@@ -29,6 +30,7 @@ function setUp(usedMib: number) {
     logger: { info: log, warn: log },
     journalBytesMax: 100 * MIB,
     topicOf: (partitionId) => (partitionId === LIGHT ? "light" : "heavy"),
+    needsCheckpoint: (partitionId) => partitionId === UNSAVED,
   });
   throttle.poke();
   const light = proposalBudget.forPartition(LIGHT);
@@ -100,7 +102,13 @@ test("at twice the limit nothing comes in until the journal is shorter, and each
   assert.match(lines.join("\n"), /^.*falling behind.*\n.*maximum size.*\n.*caught up.*$/);
 });
 
-test("a follower drops only the entries of a heavy topic, and never stops", async () => {
+test("at three times the limit, a follower that needs a checkpoint accepts no entries", () => {
+  const payloads = [new Uint8Array(KIB)];
+  assert.ok(setUp(299).proposalBudget.tryReplicate(UNSAVED, payloads));
+  assert.ok(!setUp(300).proposalBudget.tryReplicate(UNSAVED, payloads));
+});
+
+test("a follower with nothing to save drops only the entries of a heavy topic", async () => {
   const { proposalBudget, clock } = setUp(300);
   const large = [new Uint8Array(MIB)];
   assert.ok(proposalBudget.tryReplicate(1, large));
