@@ -70,7 +70,7 @@ import { atMost, ChangeNotifier, callerOf, orDiskFull } from "./waiting.ts";
 const NEEDS_DAMAGED =
   "a record that is needed to replay a conditional append from the journal is corrupt";
 
-/** Topics that are checkpointed at the same time at a stop. */
+/** Topics that are checkpointed, or closed, at the same time at a stop. */
 const CHECKPOINTS_AT_STOP = 8;
 
 /** None is begun later, because thousands take longer than a service manager waits. The journal has their entries. */
@@ -449,7 +449,8 @@ export class Node implements NodeListener {
         );
       });
     }
-    for (const replica of replicas) {
+    // Thousands of them may still have records in the write buffer.
+    await forEachOf(replicas, CHECKPOINTS_AT_STOP, async (replica) => {
       await replica.close().catch((error) => {
         if (hasReason(error, "DISK_FAILED")) return;
         logger.warn(
@@ -458,7 +459,7 @@ export class Node implements NodeListener {
           error,
         );
       });
-    }
+    });
     await Promise.allSettled(closing);
     await this.#lock.release().catch((error) => {
       // All data is saved, and the next process takes over the lock of one that has ended.

@@ -172,3 +172,25 @@ test("a start after a kill keeps few files open, however many partitions it trun
   assert.ok(most <= 40, `${most} segments were open`);
   await next.node.close();
 });
+
+test("a stop writes the buffered records of several partitions at a time", async () => {
+  const life = await startNode({ settings: { ...LONG_JOURNAL, writeDelayMs: 60_000 } });
+  const { clock, fs, node } = life;
+  await createTopics(life, 0, 20);
+  for (let at = 0; at < 20; at += 1)
+    await node.topics.topic(`topic-${at}`).produce({ records: texts("x") });
+  // The first checkpoints use up the time for all of them.
+  const releaseCheckpoints = fs.hold({ op: "sync", path: /checkpoint/ });
+  const closing = node.close();
+  await clock.advance(11_000);
+  const releaseWrites = fs.hold({ op: "write", path: /\.log$/ });
+  let writeCount = 0;
+  fs.onStep((_step, op, path) => {
+    if (op === "write" && path.endsWith(".log")) writeCount += 1;
+  });
+  releaseCheckpoints();
+  await clock.advance(1_000);
+  assert.ok(writeCount > 1, `${writeCount} writes`);
+  releaseWrites();
+  await closing;
+});
