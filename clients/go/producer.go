@@ -44,10 +44,14 @@ type producer struct {
 	epoch, sequence uint64
 	// timeUs is the append time of the last batch of this epoch.
 	timeUs int64
+	window messageWindow
+	// isStreamTooLarge is set once a proxy has refused a stream for its total size.
+	isStreamTooLarge bool
 }
 
 func newProducer(c *Client, topic string, topicID uint64) *producer {
-	return &producer{client: c, topic: topic, topicID: topicID, id: rand.Text()}
+	window := messageWindow{size: windowBytesMin}
+	return &producer{client: c, topic: topic, topicID: topicID, id: rand.Text(), window: window}
 }
 
 func (p *producer) open(deadline time.Time) *Error {
@@ -186,7 +190,7 @@ func (p *producer) reopening(b *batch, send func() *Error) *Error {
 // acknowledged, for deliver to retry.
 func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceResponse)) []*batch {
 	t, deadline := p.client.transport, round[0].deadline
-	if p.open(deadline) != nil || t.isHTTP1.Load() {
+	if p.open(deadline) != nil || t.isHTTP1.Load() || p.isStreamTooLarge {
 		return round
 	}
 	size := 0
@@ -196,6 +200,7 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 	c := &call{method: "LogService/ProduceStream", leaderOf: p.topic, end: deadline}
 	// No attempt has appended this many batches at the end of the round.
 	rejected := len(round)
+	perMessage := p.window.batchCount()
 	send := func(ctx context.Context, stub *stub, header http.Header) (_ http.Header, err error) {
 		count := len(round)
 		defer func() {
@@ -210,8 +215,9 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 		go func(sender producer, round []*batch) {
 			defer close(sent)
 			defer stream.CloseRequest()
-			for ahead, b := range round {
-				body, err := proto.Marshal(sender.streamRequest(b, ahead))
+			for ahead := 0; ahead < len(round); ahead += perMessage {
+				batches := round[ahead:min(ahead+perMessage, len(round))]
+				body, err := proto.Marshal(sender.streamRequest(ahead, batches...))
 				// Receive reports why the stream has ended.
 				if err != nil || stream.Send((*frame)(&body)) != nil {
 					return
@@ -245,8 +251,12 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 			}
 		}
 	}
+	began, messages := time.Now(), (len(round)+perMessage-1)/perMessage
 	err := t.attempt(p.client.life, c, size, send)
-	if err == nil || err.MayBeDone {
+	p.window.streamed(size, messages, time.Since(began), err != nil)
+	// Such a proxy may have passed on the first batches.
+	p.isStreamTooLarge = err != nil && err.Metadata["httpStatus"] == strconv.Itoa(http.StatusRequestEntityTooLarge)
+	if err == nil || err.MayBeDone || p.isStreamTooLarge {
 		rejected = 0
 	} else if rejected >= len(round) {
 		// The first of the rest was rejected, so none was appended. The next epoch fences those still in flight.
@@ -259,8 +269,12 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 	return round
 }
 
-func (p *producer) streamRequest(b *batch, ahead int) *pb.ProduceStreamRequest {
-	return &pb.ProduceStreamRequest{Batches: []*pb.ProduceRequest{p.request(b, ahead)}}
+func (p *producer) streamRequest(ahead int, batches ...*batch) *pb.ProduceStreamRequest {
+	message := &pb.ProduceStreamRequest{}
+	for at, b := range batches {
+		message.Batches = append(message.Batches, p.request(b, ahead+at))
+	}
+	return message
 }
 
 // countRejected returns how many batches at the end of rest were certainly not appended by a stream that ended with
@@ -272,7 +286,7 @@ func (p *producer) countRejected(err *Error, acknowledged int, rest []*batch) in
 	// The server stops reading at the first message that exceeds its limit.
 	if limit, _ := strconv.Atoi(err.Metadata["requestBytesMax"]); err.Reason == ReasonRequestTooLarge && limit > 0 {
 		for ahead, b := range rest {
-			if proto.Size(p.streamRequest(b, ahead)) > limit {
+			if proto.Size(p.streamRequest(ahead, b)) > limit {
 				return len(rest) - ahead
 			}
 		}

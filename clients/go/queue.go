@@ -11,8 +11,9 @@ import (
 
 const (
 	batchRecordsMax = 10_000
-	// A round has at most 16 batches, which are in flight at once. A server remembers the responses to the last 32.
-	roundBytesMax = 16 * windowBytesMin
+	batchBytesMax   = 1 << 20
+	// roundBatchesMax batches are in flight at once. A server remembers the responses to the last 32.
+	roundBatchesMax = 16
 	// The deadlines within a round differ by at most the timeout divided by this.
 	deadlineSpread = 10
 )
@@ -23,9 +24,8 @@ type partitionQueue struct {
 	appender  *appender
 	layout    *layout
 	partition int
-	// producer, batchBytes and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
-	producer   *producer
-	batchBytes int
+	// producer and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
+	producer *producer
 	// bulkDeadline is one timeout after the last success. The entries of an AppendAll do not expire before it.
 	bulkDeadline time.Time
 	waiting      []*entry
@@ -45,7 +45,7 @@ func newPartitionQueue(a *appender, partition int) *partitionQueue {
 		name = partitionName(name, partition)
 	}
 	return &partitionQueue{
-		appender: a, layout: a.layout, partition: partition, recordsMax: batchRecordsMax, batchBytes: windowBytesMin,
+		appender: a, layout: a.layout, partition: partition, recordsMax: batchRecordsMax,
 		producer: newProducer(a.client, name, a.layout.topicID),
 	}
 }
@@ -68,7 +68,6 @@ func (q *partitionQueue) run() {
 		if len(round) == 0 {
 			return
 		}
-		began, count, used := time.Now(), len(round), round[0].size
 		if len(round) > 1 {
 			round = q.producer.stream(round, q.acknowledge)
 		}
@@ -79,12 +78,10 @@ func (q *partitionQueue) run() {
 			response, err := q.producer.deliver(b, func(err *Error) bool { return q.mayGiveUp(round[at:], err) })
 			if err != nil {
 				q.refuse(b, round[at+1:], err)
-				q.batchBytes, used = windowBytesMin, 0
 				break
 			}
 			q.acknowledge(b, response)
 		}
-		q.batchBytes = nextWindow(q.batchBytes, used, time.Since(began)/time.Duration(count))
 	}
 }
 
@@ -117,8 +114,8 @@ func (q *partitionQueue) take() (round []*batch) {
 				break
 			}
 		}
-		if last == nil || len(last.entries) >= q.recordsMax || last.size+len(e.bytes) > q.batchBytes {
-			if len(round) == roundBytesMax/q.batchBytes {
+		if last == nil || len(last.entries) >= q.recordsMax || last.size+len(e.bytes) > batchBytesMax {
+			if len(round) == roundBatchesMax {
 				break
 			}
 			last = &batch{}

@@ -3,7 +3,7 @@
  * straight to a leader, batches that grow with the link, and large requests without copies.
  */
 
-import { batchSizing } from "./append/batch-size.ts";
+import { sendGrowing } from "./append/growing-batches.ts";
 import { Connected } from "./connected.ts";
 import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
@@ -35,7 +35,7 @@ export function connect(
     direct === false
       ? new FetchCalls(urls, token, ...platform)
       : new LeaderCalls(urls, options, fetch === undefined ? isReachable : undefined, ...platform);
-  calls.sizeBatch = batchSizing(calls.clock);
+  Object.assign(calls, { sendGrowing });
   const log = new Connected(watchHealth(calls), timeoutMs, options);
   // A simulation must not depend on its machine.
   if (clock === undefined) log.host.process = thisProcess;

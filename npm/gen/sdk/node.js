@@ -3,7 +3,7 @@
  * The client as Node.js, Bun and Deno load it. It adds what browsers cannot use, and so should not download: calls that go
  * straight to a leader, batches that grow with the link, and large requests without copies.
  */
-import { batchSizing } from "./append/batch-size.js";
+import { sendGrowing } from "./append/growing-batches.js";
 import { Connected } from "./connected.js";
 import { readOptions } from "./options.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
@@ -27,7 +27,7 @@ export function connect(url, options = {}, ...[fetch, clock, random]) {
     const calls = direct === false
         ? new FetchCalls(urls, token, ...platform)
         : new LeaderCalls(urls, options, fetch === undefined ? isReachable : undefined, ...platform);
-    calls.sizeBatch = batchSizing(calls.clock);
+    Object.assign(calls, { sendGrowing });
     const log = new Connected(watchHealth(calls), timeoutMs, options);
     // A simulation must not depend on its machine.
     if (clock === undefined)

@@ -8,6 +8,7 @@ import type { AnyRecord, Appended, AppendOptions, Schema } from "../types.ts";
 import { checkOptions, encodeParts, optionsOf, partsOf, RECORD_OPTIONS } from "../values/values.ts";
 import type { BatchSender } from "./batch-sender.ts";
 import type { check } from "./extras.ts";
+import type { sendGrowing } from "./growing-batches.ts";
 import type { Layouts } from "./layouts.ts";
 import type { Queue, Waiting } from "./waiting.ts";
 
@@ -22,6 +23,9 @@ const OPTIONS: Names<AppendOptions> = {
 const APPEND_OVERHEAD_BYTES = 640;
 /** The same for the listener and the further promises of an append with a signal. */
 const SIGNAL_OVERHEAD_BYTES = 800;
+
+/** `node.ts` adds the function. Without it, as in browsers, batches have a fixed size limit. */
+type AppendCalls = BatchSender["calls"] & { readonly sendGrowing?: typeof sendGrowing };
 
 /** Drives the {@link RecordRouter} of one topic. The records that arrive while a batch is in flight form the next one. */
 export class Appender {
@@ -163,17 +167,19 @@ export class Appender {
   async #send(queue: Queue, records: readonly Waiting[], endMs?: number): Promise<void> {
     const { topicId, partitionCount } = queue.layout;
     try {
-      const parts = records.map(({ bytes }) => bytes);
-      if (this.#extras) parts.push(this.#extras.optionFields(records));
+      const encode = (some: readonly Waiting[]) => {
+        const parts = some.map(({ bytes }) => bytes);
+        if (this.#extras) parts.push(this.#extras.optionFields(some));
+        return concat(parts);
+      };
       // The ID keeps the batch out of a later topic of this name, whose partitions may have other keys.
       const conditions = { topicId, nextOffset: records[0]?.nextOffset };
-      const onAppended = this.sender.calls.sizeBatch?.(queue);
-      const batch = await queue.sender.send(concat(parts), conditions, endMs);
-      onAppended?.();
+      const calls: AppendCalls = this.sender.calls;
+      const batch = await (calls.sendGrowing?.(queue, encode, conditions, endMs) ??
+        queue.sender.send(encode(records), conditions, endMs));
       const partition = partitionCount > 1 ? queue.partition : undefined;
       const results = this.#extras?.resultsOf(batch, records.length, partition);
-      this.router.finish(queue);
-      for (const [at, record] of records.entries()) {
+      for (const [at, record] of this.router.finish(queue, batch.count).entries()) {
         record.resolve(results?.[at] ?? { offset: batch.firstOffset + at, time: batch.time });
       }
     } catch (thrown) {

@@ -19,7 +19,7 @@ import { LogError, toReport, withMore } from "../log-error.ts";
 import type { FetchCalls } from "../transport/fetch-calls.ts";
 
 /** What must be so when a batch is appended. @property topicId 0, or absent: any topic of that name */
-interface Conditions extends AppendConditions {
+export interface Conditions extends AppendConditions {
   readonly topicId?: number;
 }
 
@@ -28,6 +28,8 @@ export interface AppendedBatch {
   readonly time: Date;
   /** The server's ProduceResponse. */
   readonly answer: Uint8Array;
+  /** If set, only this many of the records were appended, from the first one on. */
+  readonly count?: number;
 }
 
 export type Call = (endMs: number) => Promise<Uint8Array>;
@@ -140,7 +142,7 @@ export class BatchSender {
     for (;;) {
       try {
         await this.begin(endMs);
-        return this.appended(await this.#call("LogService/Produce", concat(this.take()), endMs));
+        return this.appended(await this.call("LogService/Produce", concat(this.take()), endMs));
       } catch (thrown) {
         error = toReport(calls.failureOf(thrown), error);
         this.#failure = error.isRetryable ? error : undefined;
@@ -190,12 +192,12 @@ export class BatchSender {
     if (!this.queue.needsOpening) return;
     const request = new ByteWriter().u8(OPEN_PRODUCER_REQUEST_TOPIC_TAG).text(this.topic.name);
     request.u8(OPEN_PRODUCER_REQUEST_PRODUCER_ID_TAG).text(this.#id);
-    const answer = await this.#call("LogService/OpenProducer", request.finish(), endMs);
+    const answer = await this.call("LogService/OpenProducer", request.finish(), endMs);
     this.queue.open({ id: this.#id, epoch: numberIn(answer, OPEN_PRODUCER_RESPONSE_EPOCH_TAG) });
     this.#timeUs = 0;
   }
 
-  #call(method: string, request: Uint8Array, endMs: number): Promise<Uint8Array> {
+  call(method: string, request: Uint8Array, endMs: number): Promise<Uint8Array> {
     const { calls } = this;
     const call: Call = (byMs) => calls.callOnce(method, request, byMs - calls.clock.monotonicMs());
     return this.supervise(call, endMs);

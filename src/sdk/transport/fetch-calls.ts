@@ -5,7 +5,6 @@ import type { ReadCalls } from "../../client-core/reader.ts";
 import { Servers } from "../../client-core/servers.ts";
 import type { EncodedField } from "../../client-core/wire.ts";
 import { splitFields } from "../../client-core/wire.ts";
-import type { SizeBatch } from "../append/batch-size.ts";
 import { CLOCK } from "../clock.ts";
 import { decodeError, LogError } from "../log-error.ts";
 import type { ConnectOptions } from "../types.ts";
@@ -42,8 +41,6 @@ export class FetchCalls implements ReadCalls {
   readonly #token: ConnectOptions["token"] | (() => string | undefined);
   /** `watchHealth` replaces it. */
   declare send: Fetch;
-  /** Without it, as in browsers, batches have a fixed size limit. */
-  declare sizeBatch?: SizeBatch;
   /** Requests wait for this, which never rejects. */
   declare loading?: Promise<unknown>;
   /** Everything that uses these calls takes its time and its jitter from here. */

@@ -13,9 +13,11 @@ from __future__ import annotations
 
 import asyncio
 import random
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
+from itertools import accumulate
 from operator import attrgetter
 from time import monotonic
 
@@ -368,7 +370,7 @@ class _PartitionQueue:
         spread = timeout * _DEADLINE_SPREAD
         batch: list[Append] = []
         dropped: list[Append] = []
-        size, first, now = 0, 0.0, monotonic()
+        size, size_max, first, now = 0, self._window.size, 0.0, monotonic()
         while waiting and len(batch) < self._records_max:
             append = waiting[0]
             bulk, deadline = append.bulk, append.deadline
@@ -384,11 +386,14 @@ class _PartitionQueue:
             if dropped and not batch:
                 break
             size += append.size - OVERHEAD_BYTES
+            # With IDs, the response to a shortened retry would not tell what was appended.
+            if append.record._options is not None:
+                size_max = _BATCH_BYTES_MIN
             is_conditional = append.if_next_offset is not None
             is_apart = not -spread <= deadline - first <= spread
             if not batch:
                 first = deadline
-            elif size > self._window.size or is_conditional or is_apart:
+            elif size > size_max or is_conditional or is_apart:
                 break
             batch.append(waiting.popleft())
             if is_conditional:
@@ -409,10 +414,20 @@ class _PartitionQueue:
             is_movable = any(append.is_movable for append in batch)
             return is_movable and self._owner.has_other(self._layout, self._partition)
 
-        self._sent_at = monotonic()
-        response = await self.producer.send(request, deadline, may_move)
-        self._progress_at, self.is_down = monotonic(), False
         size = sum(map(attrgetter("size"), batch)) - OVERHEAD_BYTES * len(batch)
+        # A proxy may refuse or reset a grown batch, so its retries have the first size.
+        retried_count = None
+        if size > _BATCH_BYTES_MIN and len(batch) > 1:
+            ends = list(accumulate(append.size - OVERHEAD_BYTES for append in batch))
+            retried_count = max(1, bisect_right(ends, _BATCH_BYTES_MIN))
+        self._sent_at = monotonic()
+        response = await self.producer.send(request, deadline, may_move, retried_count)
+        self._progress_at, self.is_down = monotonic(), False
+        if len(request.records) < len(batch):
+            self._window.hold()
+            if response.last_offset - response.first_offset + 1 != len(batch):
+                self._waiting.extendleft(reversed(batch[retried_count:]))
+                del batch[retried_count:]
         self._window.transferred(size, self._progress_at - self._sent_at)
         self._records_max = min(self._records_max * 9 // 8 + 1, _BATCH_RECORDS_MAX)
         offsets, duplicates = offsets_of(response, len(batch))

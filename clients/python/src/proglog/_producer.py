@@ -77,19 +77,27 @@ class Producer:
         request: ProduceRequest,
         deadline: float,
         may_move: Callable[[], bool] = lambda: False,
+        retried_count: int | None = None,
     ) -> ProduceResponse:
         """Send a batch until it is appended or refused, or the deadline has passed.
 
         Raises Unavailable instead of retrying, if `may_move` says that another partition will do.
+
+        With `retried_count`, retries have only that many of the records, and the others are removed
+        from the request. The offsets of the response tell which of the two forms was appended.
         """
         async with self._turn:
             if monotonic() >= deadline:
                 late = timed_out("Cannot append: earlier appends have used up the timeout")
                 raise with_outcome(self.failure or late, False)
-            return await self._send(request, deadline, may_move)
+            return await self._send(request, deadline, may_move, retried_count)
 
     async def _send(
-        self, request: ProduceRequest, deadline: float, may_move: Callable[[], bool]
+        self,
+        request: ProduceRequest,
+        deadline: float,
+        may_move: Callable[[], bool],
+        retried_count: int | None,
     ) -> ProduceResponse:
         backoff = Backoff()
         is_unknown = False
@@ -100,7 +108,8 @@ class Producer:
                     if self._epoch is None:
                         test_end = monotonic() + _TEST_SECONDS
                         await self._open(min(deadline, test_end) if may_move() else deadline)
-                    response = await self._produce(request, deadline)
+                    end = deadline if retried_count is None else (monotonic() + deadline) / 2
+                    response = await self._produce(request, end)
                     is_unknown = False
                     return response
                 except LogError as error:
@@ -116,6 +125,10 @@ class Producer:
                     if is_down and not is_unknown and may_move():
                         self._epoch = None
                         raise Unavailable from None
+                    if retried_count is not None:
+                        del request.records[retried_count:]
+                        retried_count = reported = None
+                        continue
                     is_forgotten = error.reason in _OUT_OF_STEP and not is_unknown
                     if is_forgotten:
                         self._epoch = None

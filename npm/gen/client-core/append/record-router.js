@@ -137,11 +137,13 @@ export class RecordRouter {
         const strict = records.findLast(({ extendedEndMs }) => extendedEndMs === undefined);
         return { records, endMs: strict?.endMs ?? records.at(-1)?.extendedEndMs };
     }
-    /** Records that the batch in flight was appended. */
-    finish(queue) {
-        this.#land(queue);
+    /** Records that the first `count` records in flight were appended, and returns them. The others are sent again. */
+    finish(queue, count = BATCH_RECORDS_MAX) {
+        const records = this.#land(queue);
+        queue.waiting.unshift(...this.#count(records.slice(count), 1));
         // The limit may have been one of bytes, and the next records smaller.
         queue.recordsMax = Math.min(Math.ceil(queue.recordsMax * GROWTH), BATCH_RECORDS_MAX);
+        return records.slice(0, count);
     }
     /** Records that the batch in flight was given up. @returns the records that fail; the others are sent again */
     failed(queue, failure) {

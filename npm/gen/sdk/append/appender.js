@@ -157,18 +157,20 @@ export class Appender {
     async #send(queue, records, endMs) {
         const { topicId, partitionCount } = queue.layout;
         try {
-            const parts = records.map(({ bytes }) => bytes);
-            if (this.#extras)
-                parts.push(this.#extras.optionFields(records));
+            const encode = (some) => {
+                const parts = some.map(({ bytes }) => bytes);
+                if (this.#extras)
+                    parts.push(this.#extras.optionFields(some));
+                return concat(parts);
+            };
             // The ID keeps the batch out of a later topic of this name, whose partitions may have other keys.
             const conditions = { topicId, nextOffset: records[0]?.nextOffset };
-            const onAppended = this.sender.calls.sizeBatch?.(queue);
-            const batch = await queue.sender.send(concat(parts), conditions, endMs);
-            onAppended?.();
+            const calls = this.sender.calls;
+            const batch = await (calls.sendGrowing?.(queue, encode, conditions, endMs) ??
+                queue.sender.send(encode(records), conditions, endMs));
             const partition = partitionCount > 1 ? queue.partition : undefined;
             const results = this.#extras?.resultsOf(batch, records.length, partition);
-            this.router.finish(queue);
-            for (const [at, record] of records.entries()) {
+            for (const [at, record] of this.router.finish(queue, batch.count).entries()) {
                 record.resolve(results?.[at] ?? { offset: batch.firstOffset + at, time: batch.time });
             }
         }

@@ -99,7 +99,7 @@ export class BatchSender {
         for (;;) {
             try {
                 await this.begin(endMs);
-                return this.appended(await this.#call("LogService/Produce", concat(this.take()), endMs));
+                return this.appended(await this.call("LogService/Produce", concat(this.take()), endMs));
             }
             catch (thrown) {
                 error = toReport(calls.failureOf(thrown), error);
@@ -147,11 +147,11 @@ export class BatchSender {
             return;
         const request = new ByteWriter().u8(/* OPEN_PRODUCER_REQUEST_TOPIC_TAG */ 0x0a).text(this.topic.name);
         request.u8(/* OPEN_PRODUCER_REQUEST_PRODUCER_ID_TAG */ 0x12).text(this.#id);
-        const answer = await this.#call("LogService/OpenProducer", request.finish(), endMs);
+        const answer = await this.call("LogService/OpenProducer", request.finish(), endMs);
         this.queue.open({ id: this.#id, epoch: numberIn(answer, /* OPEN_PRODUCER_RESPONSE_EPOCH_TAG */ 0x08) });
         this.#timeUs = 0;
     }
-    #call(method, request, endMs) {
+    call(method, request, endMs) {
         const { calls } = this;
         const call = (byMs) => calls.callOnce(method, request, byMs - calls.clock.monotonicMs());
         return this.supervise(call, endMs);

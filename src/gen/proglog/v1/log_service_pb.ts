@@ -206,6 +206,8 @@ export type Producer = Message<"proglog.v1.Producer"> & {
   /**
    * Sequence number of the batch. It is 0 for the first batch of an epoch and increases by
    * one per batch. A retry must have the same number and records as the first attempt.
+   * If none of them has an ID, it may omit the last records. The offsets of the response then
+   * tell how many were appended.
    *
    * @generated from field: uint64 sequence = 3;
    */
