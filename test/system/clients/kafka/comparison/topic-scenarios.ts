@@ -1,4 +1,5 @@
 /** Topics, their settings and the effects of those, and what a server says about itself. */
+import { randomBytes } from "node:crypto";
 import { DAY_MS } from "../../../../../src/base/units.ts";
 import * as messages from "../../../../../src/kafka/gen/messages.ts";
 import type { Init } from "../../../../../src/kafka/wire/schema.ts";
@@ -304,7 +305,9 @@ async function expireByTimestamp(server: ServerUnderTest): Promise<void> {
 async function expireBySize(server: ServerUnderTest): Promise<void> {
   const settings = { "retention.bytes": "2097152", "segment.bytes": "1048576" };
   const topic = await server.create("bounded", settings);
-  for (let count = 0; count < 60; count += 1) await server.append(topic, ["x".repeat(100_000)]);
+  // proglog may compress a closed segment before retention measures it.
+  for (let count = 0; count < 60; count += 1)
+    await server.append(topic, [randomBytes(100_000).toString("latin1")]);
   // The servers cut at different places within a segment.
   const isBounded = async () => {
     const start = Number(await server.offsetAt(topic, EARLIEST));
