@@ -219,6 +219,24 @@ test("fetch sessions", async (t) => {
     await gets(session.fetch(), NOT_FOUND);
   });
 
+  await t.test("one caller leaves memory for the sessions of others", async (t) => {
+    const [greedy, modest] = [await token("greedy"), await token("modest")];
+    await createTopic(client, "shared", { numPartitions: 3 });
+    const budget = new CallBudget(200_000, "");
+    t.mock.method(CallBudget.prototype, "of", () => new CallAccount(budget, "", false));
+    const sessions: WireSession[] = [];
+    const opens = async (header: typeof admin) => {
+      const session = new WireSession(await connect(header), "shared");
+      sessions.push(session);
+      await gets(session.fetch([0, 0]), "0:0/0/0 1:0/0/0");
+      return session.id > 0;
+    };
+    while (await opens(greedy)) assert.ok(sessions.length < 50);
+    assert.ok(await opens(modest));
+    for (const session of sessions) session.client.close();
+    await eventually("the callers to be forgotten", () => budget.optionalBytes.size === 0);
+  });
+
   await t.test("a revoked grant takes effect on idle partitions", async (t) => {
     for (const topic of ["kept", "revoked"])
       await call("AccessService/GrantAccess", grantOf(topic));

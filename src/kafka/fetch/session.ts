@@ -1,5 +1,4 @@
 import { KAFKA_CODES, type KafkaCodeName } from "../../base/kafka-errors.ts";
-import type { CallAccount } from "../../service/admission/call-budget.ts";
 import type { RequestContext } from "../../service/context.ts";
 import type { FetchRequest, FetchResponse } from "../gen/messages.ts";
 import { CLOSING_EPOCH, nextEpoch, OPENING_EPOCH } from "../session-epochs.ts";
@@ -27,11 +26,14 @@ type Gather = (sources: SourceSet) => Promise<void>;
  * for them, even if the client has not asked for a session. A connection serves one Fetch at a time.
  */
 export class FetchSession {
+  /** The last response that sent a consumer with a rack away did so with an error. */
+  hasRefused = false;
   #sources: SourceSet | undefined;
   /** Undefined unless the client may send incremental requests. */
   #open: { readonly id: number; readonly owner: string | undefined; epoch: number } | undefined;
   #lastId: number;
-  #held: { readonly account: CallAccount; readonly byteCount: number } | undefined;
+  /** Set while the memory of the partitions is counted. */
+  #releaseMemory: (() => void) | undefined;
 
   constructor(connectionNumber: number) {
     this.#lastId = connectionNumber * ID_SPACING;
@@ -96,7 +98,7 @@ export class FetchSession {
       partitions: listed.map((source) => source.fields()),
     }));
     const failures = sources.active(({ hasFailed }) => hasFailed);
-    if (this.#held === undefined || failures.length > FAILURES_MAX) this.close();
+    if (this.#releaseMemory === undefined || failures.length > FAILURES_MAX) this.close();
     else sources.rewind();
     return { sessionId, responses };
   }
@@ -104,15 +106,14 @@ export class FetchSession {
   /** Counts the memory anew, so that sessions give way when calls need it. @returns whether the partitions may be kept */
   #hold({ byteCount, size }: SourceSet, call: FetchCall): boolean {
     this.#release();
-    const { account } = call.budgets;
-    if (size === 0 || call.refusal !== undefined || !account?.addOptional(byteCount)) return false;
-    this.#held = { account, byteCount };
-    return true;
+    if (size === 0 || call.refusal !== undefined) return false;
+    this.#releaseMemory = call.budgets.account?.addOptional(byteCount, call.writer ?? "");
+    return this.#releaseMemory !== undefined;
   }
 
   #release(): void {
-    this.#held?.account.release(this.#held.byteCount);
-    this.#held = undefined;
+    this.#releaseMemory?.();
+    this.#releaseMemory = undefined;
   }
 }
 

@@ -24,6 +24,8 @@ const OPTIONAL_PART = 0.25;
 export class CallBudget {
   readonly bytesMax: number;
   bytes = 0;
+  /** The optional state of each caller that has some, over all of its connections. */
+  readonly optionalBytes = new Map<string, number>();
   readonly #whose: string;
   readonly #accounts = new WeakMap<object, CallAccount>();
 
@@ -76,11 +78,23 @@ export class CallAccount {
     return undefined;
   }
 
-  /** Counts state that its holder can do without, such as a fetch session. @returns false if there is no room to spare */
-  addOptional(byteCount: number): boolean {
-    const { bytes, bytesMax } = this.#all;
+  /**
+   * Counts state that its holder can do without, such as a fetch session. A caller must leave as much room as it takes.
+   * @returns what releases the bytes; undefined if there is no room to spare
+   */
+  addOptional(byteCount: number, caller: string): (() => void) | undefined {
+    const { bytes, bytesMax, optionalBytes } = this.#all;
     const part = this.#isEndUser ? OPTIONAL_PART / 2 : OPTIONAL_PART;
-    return bytes + byteCount <= part * bytesMax && this.add(byteCount, true) === undefined;
+    const ownBytes = (optionalBytes.get(caller) ?? 0) + byteCount;
+    const leftBytes = part * bytesMax - bytes - byteCount;
+    if (ownBytes > leftBytes || this.add(byteCount, true) !== undefined) return undefined;
+    optionalBytes.set(caller, ownBytes);
+    return () => {
+      this.release(byteCount);
+      const keptBytes = (optionalBytes.get(caller) ?? 0) - byteCount;
+      if (keptBytes > 0) optionalBytes.set(caller, keptBytes);
+      else optionalBytes.delete(caller);
+    };
   }
 
   release(byteCount: number): void {
