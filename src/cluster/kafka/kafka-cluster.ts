@@ -175,4 +175,6 @@ export interface ReadReplicas {
   servesHere(partitionId: number, zone: string): boolean;
   /** On the leader: the broker to which it sends the consumer, if any. */
   choose(partitionId: number, zone: string): Promise<number | undefined>;
+  /** The broker ID of a server; undefined if it is down or not a member. */
+  brokerIdOf(nodeId: string): number | undefined;
 }

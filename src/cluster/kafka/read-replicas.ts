@@ -36,6 +36,7 @@ export class ZoneReplicas implements ReadReplicas {
     const { catalogue, directory } = this.#node;
     for (const { nodeId } of catalogue.state.byId(partitionId)?.replicas ?? []) {
       const member = catalogue.state.member(nodeId);
+      // Version 0.14.0 has this level too. It refuses the call, and so offers nothing.
       if (member?.zone !== zone || member.featureLevel < QUEUES_LEVEL) continue;
       if (member.state !== "active" || directory.isUp(nodeId) === false) continue;
       const offer = this.#offerOf(nodeId);
@@ -43,6 +44,12 @@ export class ZoneReplicas implements ReadReplicas {
       if (offer.partitionIds.has(partitionId)) return member.clusterReplicaId;
     }
     return undefined;
+  }
+
+  brokerIdOf(nodeId: string): number | undefined {
+    const { catalogue, directory } = this.#node;
+    if (directory.isUp(nodeId) === false) return undefined;
+    return catalogue.state.member(nodeId)?.clusterReplicaId;
   }
 
   #isOwn(zone: string): boolean {

@@ -1,5 +1,5 @@
 import { onAbort } from "../../base/abortable.ts";
-import { elementAt } from "../../base/errors.ts";
+import { elementAt, hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { FETCH_PARTITION, type Fetched } from "../../service/kafka/fetch.ts";
 import { CONSUME_WAIT_MS_MAX } from "../../service/limits.ts";
@@ -48,6 +48,7 @@ class Fetch {
   readonly #consumer: Consumer;
   readonly #bytesMax: number;
   readonly #sources: SourceSet;
+  readonly #followsRefusal: boolean;
   /** The first partition that has returned records. */
   #first: Source | undefined;
   #byteCount = 0;
@@ -60,6 +61,7 @@ class Fetch {
     this.#sources = sources;
     this.#request = request;
     this.#call = call;
+    this.#followsRefusal = call.session.fetches.hasRefused;
     // Older versions of franz-go send ApiVersions on another connection. Their default client ID is their name.
     const codecs = call.session.codecs ?? codecsOfLibrary(call.clientId);
     this.#consumer = { codecs, version: call.version };
@@ -214,8 +216,22 @@ class Fetch {
     this.#isDue = true;
     source.onChanged();
     // The records that were read are returned. The next request gets the error.
-    if (source.batches === undefined)
-      source.errorCode = this.#call.report(thrown, READ_CODES).errorCode;
+    if (source.batches !== undefined) return;
+    const leader = this.#leaderInsteadOf(thrown);
+    if (leader !== undefined) source.redirect(leader);
+    else source.errorCode = this.#call.report(thrown, READ_CODES).errorCode;
+  }
+
+  /**
+   * franz-go and KafkaJS stay at their preferred replica after NOT_LEADER_OR_FOLLOWER, and leave only if it names another
+   * one. But only the error makes clients refresh their metadata, so the responses alternate between the two.
+   */
+  #leaderInsteadOf(thrown: unknown): number | undefined {
+    if (!this.#request.rackId || !hasReason(thrown, "NOT_LEADER")) return undefined;
+    const { service, session } = this.#call;
+    session.fetches.hasRefused = !this.#followsRefusal;
+    if (!this.#followsRefusal) return undefined;
+    return service.kafka.leadingBroker(`${thrown.metadata["topic"]}`);
   }
 
   #add(source: Source, fetched: Fetched, bytesMax: number): void {

@@ -47,6 +47,14 @@ export class KafkaDirectory {
     return this.#node.cluster?.kafka.topic(key);
   }
 
+  /** The other broker that leads a partition, or knows its leader. Undefined if there is none that is up. */
+  leadingBroker(topic: string): number | undefined {
+    const { view } = this.#node;
+    const route = view.routePartition({ topic }, "leader");
+    if (route.kind !== "there") return undefined;
+    return view.kafka.readReplicas.brokerIdOf(route.leader.nodeId);
+  }
+
   /** The partitions of all topics together, for estimates of memory. */
   get partitionCount(): number {
     return this.#node.cluster?.kafka.partitionCount ?? 0;

@@ -57,7 +57,7 @@ export type Operation =
       readonly count: number;
       /** Selects `read_committed` in a client that has another default. */
       readonly committed?: true;
-      /** `client.rack`, which only the drivers for Java and confluent-kafka set. */
+      /** `client.rack`, which only the drivers for Java, confluent-kafka and franz-go set. */
       readonly rack?: string;
     }
   /** Joins a group that starts at the earliest offsets, reads at least `count` records, commits and leaves. */

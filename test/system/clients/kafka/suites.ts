@@ -42,7 +42,7 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
   {
     name: "zones",
     tiers: ["ci"],
-    needs: ["java", "python"],
+    needs: ["java", "python", "go"],
     load: async () => (await import("./zones-suite.ts")).ZONES_SUITE,
   },
   {

@@ -15,7 +15,9 @@ import { Relays } from "./relay.ts";
 import { withServers } from "./servers.ts";
 import type { Suite } from "./suite.ts";
 
-const READERS = CLIENTS.filter(({ name }) => ["java", "confluent-kafka"].includes(name));
+const READERS = CLIENTS.filter(({ name }) =>
+  ["java", "confluent-kafka", "franz-go"].includes(name),
+);
 
 const zoneOf = (address: string) => `zone-${address.split(":")[1]}`;
 
@@ -83,6 +85,8 @@ async function checkProtocol(cluster: ClusterProcesses): Promise<void> {
       nameOfCode((await fetchFrom(client, topic, offset, { rackId: rack })).errorCode);
     assert.equal(await codeOf(atLeader, 9, rackId), "OFFSET_OUT_OF_RANGE");
     assert.equal(await codeOf(atFollower, 9, rackId), "NOT_LEADER_OR_FOLLOWER");
+    const again = await fetchFrom(atFollower, topic, 9, { rackId });
+    assert.deepEqual([again.errorCode, again.preferredReadReplica >= 0], [0, true]);
     for (const other of ["", zoneOf(leader.address)])
       assert.equal(await codeOf(atFollower, 0, other), "NOT_LEADER_OR_FOLLOWER");
 
@@ -138,7 +142,9 @@ async function checkConsumers(
     const before = fetchCounts();
     await eventually(`the consumers to read from ${address}`, async () => {
       await append([`${written.length}`]);
-      return fetchCounts().every((count, at) => count > (before[at] ?? 0) + 10);
+      const counts = fetchCounts();
+      const absent = READERS.filter((_, at) => (counts[at] ?? 0) <= (before[at] ?? 0) + 10);
+      return absent.length === 0 || new Error(`Missing: ${absent.map(({ name }) => name)}`);
     });
   };
   try {

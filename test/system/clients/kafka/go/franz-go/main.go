@@ -72,7 +72,7 @@ func perform(request driver.Request) (response driver.Response, err error) {
 }
 
 func connectionOptions(request driver.Request) ([]kgo.Opt, error) {
-	options := []kgo.Opt{kgo.SeedBrokers(request.Brokers...), kgo.ClientID(request.ClientID)}
+	options := []kgo.Opt{kgo.SeedBrokers(request.Brokers...), kgo.ClientID(request.ClientID), kgo.Rack(request.Rack)}
 	security := request.Security
 	if security == nil {
 		return options, nil

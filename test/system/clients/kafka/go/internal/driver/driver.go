@@ -17,6 +17,7 @@ type Request struct {
 	Operation   string
 	Brokers     []string
 	ClientID    string
+	Rack        string
 	Security    *Security
 	Topic       string
 	Partitions  int32
