@@ -41,6 +41,8 @@ interface ClusterOptions {
   readonly hasSmallCache: boolean;
   /** The servers begin with the version before Kafka's protocol. */
   readonly isOutdated?: boolean;
+  /** Each server is in a zone of its own, which has its name. */
+  readonly hasZones?: boolean;
   /** How often the servers read their archive back. Default: never. */
   readonly verifyIntervalMs?: number;
   readonly retentionIntervalMs?: number;
@@ -63,6 +65,7 @@ export class Cluster {
   readonly outdated: Set<string>;
   /** False if the run begins with outdated servers, because it then stays below that feature level. */
   readonly hasCompression: boolean;
+  readonly hasZones: boolean;
   /** The `--archive` of the machines that start with another one than {@link ARCHIVE_DIR}; undefined: without the flag. */
   readonly otherArchives = new Map<string, string | undefined>();
   readonly core: RaftCore;
@@ -93,6 +96,7 @@ export class Cluster {
     serverCount,
     hasSmallCache,
     isOutdated,
+    hasZones = false,
     verifyIntervalMs = 0,
     retentionIntervalMs = RETENTION_INTERVAL_MS,
     random,
@@ -110,6 +114,7 @@ export class Cluster {
     const names = Array.from({ length: serverCount }, (_, at) => `server-${at + 1}`);
     this.outdated = new Set(isOutdated ? names : []);
     this.hasCompression = !isOutdated;
+    this.hasZones = hasZones;
     const join = serverCount === 1 ? [] : names.map((name) => `${name}:7420`);
     this.machines = names.map((name) => {
       return new Machine({
@@ -237,7 +242,8 @@ export class Cluster {
     const { clock, port } = parts;
     this.#serverConnections.add(port.connection);
     const version = this.outdated.has(port.name) ? OUTDATED_VERSION : parts.cluster.version;
-    const versioned = { ...parts, cluster: { ...parts.cluster, version } };
+    const zone = this.hasZones ? port.name : parts.cluster.zone;
+    const versioned = { ...parts, cluster: { ...parts.cluster, version, zone } };
     const dir = this.otherArchives.has(port.name) ? this.otherArchives.get(port.name) : ARCHIVE_DIR;
     const server = await openSimulatedServer(versioned, {
       ...(dir !== undefined && {

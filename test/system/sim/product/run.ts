@@ -103,6 +103,7 @@ export async function runProduct(
     core: await seededCore(seed),
     report,
     isOutdated: options.isKafkaOnly === true && seed % 2 === 1,
+    hasZones: options.isKafkaOnly === true,
     hasSmallCache: seed % 4 >= 2,
     verifyIntervalMs: options.attacks === undefined ? DAY_MS : VERIFY_INTERVAL_MS,
     ...(options.isSettingsOnly && { retentionIntervalMs: MAINTENANCE_INTERVAL_MS }),

@@ -12,19 +12,19 @@ export const KAFKA_CONSUMERS: Feature = {
   counts: [
     ...["Kafka: record fetched", "Kafka: compacted records passed", "Kafka: offset out of range"],
     ...["Kafka: start offset listed", "Kafka: end offset listed", "Kafka: topic read to its end"],
-    "Kafka: append time fetched",
+    ...["Kafka: append time fetched", "Kafka: fetched from a preferred replica"],
   ],
   create(world) {
     const host = world.cluster.addHost("kafka-consumer");
 
-    const consume = async () => {
+    const consume = async (rack?: string) => {
       const client = new KafkaClient(world, host, world.applicationToken, TOPICS);
-      const readers = ISOLATIONS.map((isolation) => new Reader(client, "start", isolation));
+      const readers = ISOLATIONS.map((isolation) => new Reader(client, "start", isolation, rack));
       const cursors = new Map<string, Cursor>();
       await world.repeat(10, 500 * world.kafkaSlowness, async () => {
         const assigned = TOPICS.flatMap((name) => client.placesOf(name)).map((place) => {
           const key = `${place.name} ${place.index}`;
-          const cursor = { place, offset: cursors.get(key)?.offset };
+          const cursor = { offset: undefined, ...cursors.get(key), place };
           if (world.chance(0.02)) cursor.offset = world.integer(0, (cursor.offset ?? 0) + 2);
           cursors.set(key, cursor);
           return cursor;
@@ -69,7 +69,9 @@ export const KAFKA_CONSUMERS: Feature = {
 
     return {
       async run() {
-        await Promise.all([consume(), probe()]);
+        const { hasZones, machines } = world.cluster;
+        const inZone = hasZones && consume(world.pick(machines).name);
+        await Promise.all([consume(), inZone, probe()]);
       },
       inspect: readAll,
     };

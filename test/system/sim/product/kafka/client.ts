@@ -53,6 +53,8 @@ export class KafkaClient {
   readonly policy: BrokerPolicy;
   /** A server has refused its token. */
   isRejected = false;
+  /** The address of each broker that Metadata has ever listed. */
+  readonly brokers = new Map<number, string>();
   readonly #host: Host;
   readonly #token: string;
   readonly #topics: Set<string>;
@@ -158,6 +160,7 @@ export class KafkaClient {
     const addresses = new Map(
       response?.brokers.map(({ nodeId, host, port }) => [nodeId, `${host}:${port}`]),
     );
+    for (const [id, listed] of addresses) this.brokers.set(id, listed);
     if (addresses.size > 0) this.policy.onListed([...addresses.values()]);
     for (const topic of response?.topics ?? []) {
       const { topicId, partitions } = topic;

@@ -17,6 +17,8 @@ export interface Cursor {
   place: Place;
   /** Undefined until it is reset. */
   offset: number | undefined;
+  /** The address of the preferred read replica, until a Fetch there fails. */
+  replica?: string | undefined;
 }
 
 /** Fetches as a consumer does, and compares every response with the history of the partition that it is about. */
@@ -25,6 +27,7 @@ export class Reader {
   readonly #world: ActorContext;
   readonly #resetTo: keyof typeof TIMESTAMPS;
   readonly #isCommitted: boolean;
+  readonly #rackId: string;
   /** By the address of the server. */
   readonly #fetchers = new Map<string, SessionFetcher>();
 
@@ -33,21 +36,23 @@ export class Reader {
     client: KafkaClient,
     resetTo: keyof typeof TIMESTAMPS,
     isolation: Isolation = "read_committed",
+    rackId = "",
   ) {
+    this.#rackId = rackId;
     this.#isCommitted = isolation === "read_committed";
     this.#client = client;
     this.#world = client.world;
     this.#resetTo = resetTo;
   }
 
-  /** Sends one Fetch to each leader, and advances the cursors. */
+  /** Sends one Fetch to each leader or preferred replica, and advances the cursors. */
   async poll(cursors: readonly Cursor[], maxWaitMs: number): Promise<void> {
     const unset = cursors.filter(({ offset }) => offset === undefined);
     await Promise.all(unset.map((cursor) => this.#reset(cursor)));
     const ready = cursors.filter(({ offset }) => offset !== undefined);
     await Promise.all(
       Array.from(
-        Map.groupBy(ready, ({ place }) => place.leader),
+        Map.groupBy(ready, ({ place, replica }) => replica ?? place.leader),
         ([leader, some]) => leader && this.#fetch(leader, some, maxWaitMs),
       ),
     );
@@ -120,10 +125,13 @@ export class Reader {
       this.#fetchers.get(leader) ??
       new SessionFetcher((sent) => this.#client.call(leader, FETCH, sent));
     this.#fetchers.set(leader, fetcher);
-    const responses = await fetcher.fetch(request);
-    if (responses === undefined) return;
+    const responses = await fetcher.fetch({ ...request, rackId: this.#rackId });
+    if (responses === undefined) {
+      for (const cursor of cursors) cursor.replica = undefined;
+      return;
+    }
     // Fetch does not confirm leadership, so a leader that has lost its peers may not know the end, as in Kafka.
-    const mayBeStale = world.cluster.wasIsolated(leader, sinceUs);
+    const mayBeStale = this.#rackId !== "" || world.cluster.wasIsolated(leader, sinceUs);
     for (const [at, cursor] of cursors.entries()) {
       const { name, topicId, index } = cursor.place;
       const fetched = responses
@@ -140,6 +148,12 @@ export class Reader {
   #take(cursor: Cursor, fetched: Fetched, endMin: number, sinceUs: number): string | undefined {
     const world = this.#world;
     const code = codeOf(fetched);
+    if (code !== "NONE") cursor.replica = undefined;
+    else if (fetched.preferredReadReplica >= 0) {
+      cursor.replica = this.#client.brokers.get(fetched.preferredReadReplica);
+      if (this.#rackId === "") return "redirects a consumer without a rack";
+      return fetched.records?.length ? "has both records and a redirection" : undefined;
+    }
     if (code !== "NONE" && code !== "OFFSET_OUT_OF_RANGE") {
       this.#client.expect(`Fetch of ${cursor.place.name}`, code, RETRIABLE);
       return undefined;
@@ -172,7 +186,10 @@ export class Reader {
       world.count("Kafka: append time fetched");
     }
     cursor.offset = position;
-    topic.reportedEnd = Math.max(topic.reportedEnd, highWatermark);
+    // A follower may apply an entry before its leader does.
+    if (this.#rackId === "") topic.reportedEnd = Math.max(topic.reportedEnd, highWatermark);
+    if (records.length > 0 && cursor.replica !== undefined)
+      world.count("Kafka: fetched from a preferred replica");
     if (records.length > 0) world.count("Kafka: record fetched", records.length);
     if (topic.between(offset, position).length > records.length)
       world.count("Kafka: compacted records passed");
