@@ -6,4 +6,4 @@
 import { testUpgrade } from "./upgrade.ts";
 
 // The last release with a lower feature level.
-testUpgrade({ revision: "3aef8f58", featureLevel: 15, refusal: /written by a newer version/ });
+testUpgrade({ revision: "6e8faf32", featureLevel: 17, refusal: /written by a newer version/ });
