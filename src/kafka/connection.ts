@@ -1,5 +1,6 @@
 import { AbortSource } from "../base/abortable.ts";
 import { isMalformed } from "../base/bytes.ts";
+import type { Random } from "../base/environment.ts";
 import { assert, ProglogError } from "../base/errors.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
 import { Wakeup } from "../base/wakeup.ts";
@@ -35,6 +36,7 @@ const READMISSION_MS = 100;
 const API_BYTES = 4;
 
 export interface ConnectionHost extends KafkaContext {
+  readonly random: Random;
   readonly apis: ReadonlyMap<number, Api>;
   /** Logs why a connection is closed, since the protocol cannot tell the client. */
   logClosing(socket: KafkaSocket, error: ProglogError): void;
@@ -97,7 +99,7 @@ export class KafkaConnection implements Session {
 
   constructor(socket: KafkaSocket, host: ConnectionHost, number: number) {
     this.number = number;
-    this.fetches = new FetchSession(number);
+    this.fetches = new FetchSession(host.random);
     this.socket = socket;
     this.origin = new KafkaOrigin(socket);
     this.#host = host;

@@ -268,3 +268,14 @@ test("fetch sessions", async (t) => {
     await assert.rejects(whileWaiting(t, session, revoke), ConnectionClosed);
   });
 });
+
+test("a session ID from another run of the server does not reach a new session", async (t) => {
+  const open = async () => {
+    const { admin, connect } = await startKafka(t);
+    const session = new WireSession(await connect(admin), "default");
+    await session.fetch({ 0: 0 });
+    return session;
+  };
+  const [earlier, later] = [await open(), await open()];
+  assert.equal(await later.fetch({}, { sessionId: earlier.id }), NOT_FOUND);
+});

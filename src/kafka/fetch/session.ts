@@ -1,3 +1,4 @@
+import type { Random } from "../../base/environment.ts";
 import { KAFKA_CODES, type KafkaCodeName } from "../../base/kafka-errors.ts";
 import type { RequestContext } from "../../service/context.ts";
 import type { FetchRequest, FetchResponse } from "../gen/messages.ts";
@@ -7,9 +8,6 @@ import { type SourceGroup, SourceSet } from "./source-set.ts";
 
 const NO_SESSION = 0;
 const ID_MAX = 2 ** 31 - 1;
-
-/** Consecutive connections begin with IDs that are this far apart. */
-const ID_SPACING = 2 ** 16;
 
 const TOPIC_IDS_VERSION = 13;
 
@@ -31,12 +29,12 @@ export class FetchSession {
   #sources: SourceSet | undefined;
   /** Undefined unless the client may send incremental requests. */
   #open: { readonly id: number; readonly owner: string | undefined; epoch: number } | undefined;
-  #lastId: number;
+  readonly #random: Random;
   /** Set while the memory of the partitions is counted. */
   #releaseMemory: (() => void) | undefined;
 
-  constructor(connectionNumber: number) {
-    this.#lastId = connectionNumber * ID_SPACING;
+  constructor(random: Random) {
+    this.#random = random;
   }
 
   serve(request: FetchRequest, call: FetchCall, gather: Gather): Promise<Init<FetchResponse>> {
@@ -63,8 +61,9 @@ export class FetchSession {
     sources.expireChecks(request, call);
     // Without this memory, the partitions still count as items of the request.
     if (this.#hold(sources, call) && request.sessionEpoch === OPENING_EPOCH) {
-      this.#lastId = (this.#lastId % ID_MAX) + 1;
-      this.#open = { id: this.#lastId, owner: call.writer, epoch: nextEpoch(OPENING_EPOCH) };
+      // A counter would repeat the IDs that clients have kept across a restart.
+      const id = 1 + (this.#random.safeInteger() % ID_MAX);
+      this.#open = { id, owner: call.writer, epoch: nextEpoch(OPENING_EPOCH) };
     }
     await gather(sources);
     return this.#respond(sources, groups);
