@@ -32,7 +32,7 @@ const TRIES_MAX = 10;
 
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
 export class OpenTopic implements Topic, TopicInternals {
-  readonly name: string;
+  declare readonly name: string;
   readonly #log: Session;
   readonly #schema: Schema | undefined;
   readonly #appender: Appender;

@@ -8,7 +8,6 @@ import { logRecords } from "./read/log-records.js";
 const TRIES_MAX = 10;
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
 export class OpenTopic {
-    name;
     #log;
     #schema;
     #appender;

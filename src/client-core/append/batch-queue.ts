@@ -34,7 +34,7 @@ export interface BatchQueueOptions {
 }
 
 export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
-  readonly producer: ProducerState;
+  declare readonly producer: ProducerState;
   readonly #options: BatchQueueOptions;
   readonly #backoff: Backoff;
   /** Oldest first. `producer` names them by their index here. */

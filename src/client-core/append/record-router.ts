@@ -73,9 +73,9 @@ export class PartitionQueue<R, S> {
   /** The driver may raise it for a distant server. */
   bytesMax = BATCH_BYTES_MAX;
   /** When the call in flight began. */
-  calledMs: number | undefined;
+  declare calledMs: number | undefined;
   /** When the last call found the partition unavailable, if it did. */
-  failedMs: number | undefined;
+  declare failedMs: number | undefined;
   /** The last call has given up the batch in flight, so that other partitions can take its records. */
   isReleased = false;
 
@@ -100,7 +100,7 @@ export class RecordRouter<R extends RoutedRecord, S extends SenderState> {
   /** The only queue of the layout that is assumed at first. */
   declare readonly assumed: PartitionQueue<R, S>;
   /** Undefined while it has to be found. */
-  layout: Layout<R, S> | undefined;
+  declare layout: Layout<R, S> | undefined;
   readonly queues = new Map<number, PartitionQueue<R, S>>();
   /** The unrouted records: those that queues have given back, and the newer ones. */
   readonly returned: R[] = [];

@@ -33,7 +33,7 @@ export class Appender {
   declare readonly sender: BatchSender;
   declare readonly router: RecordRouter<Waiting, BatchSender>;
   /** The refusal of the topic's own name, which has the first layout. */
-  required: LogError | undefined;
+  declare required: LogError | undefined;
   readonly #draining = new Map<Queue, Promise<void>>();
   #routing: Promise<void> | undefined;
   /** These two are loaded for the first record that needs them. */

@@ -42,8 +42,11 @@ export class BatchSender {
   /** Makes each call. */
   supervise = (call: Call, endMs: number) => call(endMs);
   /** Only work that runs {@link inTurn} may change these two. It leaves the queue empty. */
-  readonly queue: BatchQueue<{ readonly bytes: Uint8Array; readonly conditions?: Conditions }>;
-  readonly producer: ProducerState;
+  declare readonly queue: BatchQueue<{
+    readonly bytes: Uint8Array;
+    readonly conditions?: Conditions;
+  }>;
+  declare readonly producer: ProducerState;
   readonly #id: string;
   /** The append time of the last batch of this epoch. */
   #timeUs = 0;

@@ -220,7 +220,7 @@ export class FetchCalls implements ReadCalls {
     const text = typeof token === "string" ? token.trim() : "\n";
     if (/^[\x21-\x7e]*$/.test(text)) return text;
     // `fetch` would refuse it with its text, which must not get into logs.
-    const message = "Cannot use the token: it must be one line of ASCII characters without spaces";
+    const message = "Cannot use the token: expected one line of ASCII without spaces";
     throw new LogError(message, { code: "unauthenticated" });
   }
 }

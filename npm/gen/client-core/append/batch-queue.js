@@ -17,7 +17,6 @@ const WINDOW_BYTES = 16 * 2 ** 20;
 /** Reasons for which a smaller batch may be appended. */
 export const TOO_MUCH = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 export class BatchQueue {
-    producer;
     #options;
     #backoff;
     /** Oldest first. `producer` names them by their index here. */

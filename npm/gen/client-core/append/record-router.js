@@ -23,10 +23,6 @@ export class PartitionQueue {
     recordsMax = BATCH_RECORDS_MAX;
     /** The driver may raise it for a distant server. */
     bytesMax = BATCH_BYTES_MAX;
-    /** When the call in flight began. */
-    calledMs;
-    /** When the last call found the partition unavailable, if it did. */
-    failedMs;
     /** The last call has given up the batch in flight, so that other partitions can take its records. */
     isReleased = false;
     constructor(layout, partition) {
@@ -43,8 +39,6 @@ export class PartitionQueue {
     isMovable = (record) => this.layout.partitionOf(record) === undefined;
 }
 export class RecordRouter {
-    /** Undefined while it has to be found. */
-    layout;
     queues = new Map();
     /** The unrouted records: those that queues have given back, and the newer ones. */
     returned = [];

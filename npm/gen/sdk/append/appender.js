@@ -18,8 +18,6 @@ const APPEND_OVERHEAD_BYTES = 640;
 const SIGNAL_OVERHEAD_BYTES = 800;
 /** Drives the {@link RecordRouter} of one topic. The records that arrive while a batch is in flight form the next one. */
 export class Appender {
-    /** The refusal of the topic's own name, which has the first layout. */
-    required;
     #draining = new Map();
     #routing;
     /** These two are loaded for the first record that needs them. */

@@ -10,9 +10,6 @@ import { LogError, toReport, withMore } from "../log-error.js";
 export class BatchSender {
     /** Makes each call. */
     supervise = (call, endMs) => call(endMs);
-    /** Only work that runs {@link inTurn} may change these two. It leaves the queue empty. */
-    queue;
-    producer;
     #id;
     /** The append time of the last batch of this epoch. */
     #timeUs = 0;
