@@ -42,6 +42,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *              the catalogue: command `retention`, state version 9. Servers: copies with runs of removed records
  *     level 17 the catalogue: command `pin`, state version 10. Transactions: delegated IDs, and the call `commit`
  *     level 18 consumer groups: isolated failures, more dead letters, pausing, and operations on single jobs
+ *     level 19 transactions: consistent cuts for backups, delayed records, and less memory for finished work
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -56,7 +57,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 18;
+export const FEATURE_LEVEL = 19;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
@@ -130,6 +131,8 @@ export const PINNED_PLACEMENT_LEVEL = 17;
 export const DELEGATION_LEVEL = 17;
 /** Consumer groups isolate failing records and can be paused, and single jobs can be canceled or rescheduled. */
 export const QUEUES_LEVEL = 18;
+/** Partitions replicate the epochs that give backups a consistent cut. */
+export const CUTS_LEVEL = 19;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

@@ -6,4 +6,4 @@
 import { testUpgrade } from "./upgrade.ts";
 
 // The last release with a lower feature level.
-testUpgrade({ revision: "6e8faf32", featureLevel: 17, refusal: /written by a newer version/ });
+testUpgrade({ revision: "6909ea15", featureLevel: 18, refusal: /written by a newer version/ });
