@@ -1,6 +1,4 @@
-import type { Clock, Logger } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { printSize } from "../../base/units.ts";
 import {
   type HasLevel,
   KAFKA_IDLE_PRODUCERS_LEVEL,
@@ -9,7 +7,6 @@ import {
 } from "../../metadata/feature-levels.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
 import { KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
-import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { PendingOffset, TransactionKey } from "../../topics/transactions/commands.ts";
 import { COMMIT_ID_BYTES, COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
 import { ABORTED_RANGES_KEPT } from "../../topics/transactions/eraser.ts";
@@ -18,23 +15,20 @@ import {
   OPEN_TRANSACTION_BYTES,
   RANGE_BYTES,
 } from "../../topics/transactions/table.ts";
-import type { LocalTopic, TopicPartition } from "../replicas/topic-partition.ts";
+import type { TopicPartition } from "../replicas/topic-partition.ts";
+import { type BudgetOptions, type LocalReplica, StateBudget } from "./state-budget.ts";
 
 /** When memory is short, a producer is forgotten after this time without a batch. Clients stop retrying much sooner. */
 export const PRODUCER_IDLE_MS = 15 * 60_000;
 /** Memory is short when producers use more than this part of their budget. */
 const SHORT_PART = 1 / 8;
 
-/** The replicas are counted again after this time. Until then, what was admitted is added to the last count. */
-const COUNT_MS = 250;
 /** Most transactions end much sooner, so only a count of at most this age can refuse one. */
 const TRANSACTION_COUNT_MS = 10;
 /** For a transaction in progress, a topic may use this multiple of what it leaves free. */
 const CONTINUING_WEIGHT = 3;
 /** When half of their budget is used, the IDs of commits expire after this time, which makes room for other topics. */
 const SHORT_COMMIT_ID_LIFETIME_MS = 60_000;
-/** At most one refusal of each kind is logged in this time. */
-const LOG_MS = 10_000;
 const PROPOSAL_BYTES = 256;
 
 /** The budgets of open and aborted transactions, of Kafka's transactional IDs, and of the IDs of native transactions. */
@@ -45,87 +39,10 @@ const SCHEDULES_PART = 1 / 2;
 /** Aborted records are erased early when their ranges use more than this part. */
 const ABORTED_PART = TRANSACTIONS_PART / 4;
 
-interface LocalReplica {
-  readonly entry: LocalTopic;
-  readonly partition: TopicPartition;
-}
-
-interface Options {
-  readonly clock: Clock;
-  readonly logger: Logger;
+interface Options extends BudgetOptions {
   readonly hasLevel: HasLevel;
   /** For offsets, and as much again for producers. Transactions have the parts of it that are named above. */
   readonly bytesMax: number;
-  replicas(): readonly LocalReplica[];
-}
-
-/** One kind of state in all replicas of a node. A topic may use as much as it leaves free, so none can take it all. */
-class StateBudget {
-  readonly #options: Options;
-  readonly #bytesOf: (replica: LocalReplica) => number;
-  readonly #byTopic = new Map<number, number>();
-  #bytes = 0;
-  #countedMs = Number.NEGATIVE_INFINITY;
-  #loggedMs = Number.NEGATIVE_INFINITY;
-
-  constructor(options: Options, bytesOf: (replica: LocalReplica) => number) {
-    this.#options = options;
-    this.#bytesOf = bytesOf;
-  }
-
-  get bytes(): number {
-    return this.#count(COUNT_MS);
-  }
-
-  /**
-   * Counts the bytes if the replica may grow by so many.
-   * @param weight the topic may use this multiple of what it leaves free
-   * @param countMs an older count is repeated before a refusal
-   */
-  take(replica: LocalReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
-    if (bytes <= 0) return true;
-    const fits = (usedBytes: number) =>
-      (this.#byTopic.get(topicOf(replica).id) ?? 0) + bytes <=
-      weight * (this.#options.bytesMax - usedBytes - bytes);
-    if (!fits(this.bytes) && !fits(this.#count(countMs))) return false;
-    this.#add(replica, bytes);
-    return true;
-  }
-
-  /** Logs that {@link take} has failed. @returns why */
-  refuse(replica: LocalReplica, what: string, remedy: string): string {
-    const { bytesMax } = this.#options;
-    const why = `the topic has used its share of the ${printSize(bytesMax)} of memory for ${what}; ${remedy}, or raise --memory-limit`;
-    return this.report(replica, why);
-  }
-
-  /** Logs a refusal. @returns `why` */
-  report(replica: LocalReplica, why: string): string {
-    const { clock, logger } = this.#options;
-    const topic = topicOf(replica).name;
-    if (clock.monotonicMs() - this.#loggedMs >= LOG_MS) {
-      this.#loggedMs = clock.monotonicMs();
-      logger.warn("Refused more state of Kafka's clients", { topic, why });
-    }
-    return why;
-  }
-
-  #count(ageMsMax: number): number {
-    const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#countedMs < ageMsMax) return this.#bytes;
-    this.#countedMs = nowMs;
-    this.#byTopic.clear();
-    this.#bytes = 0;
-    for (const replica of this.#options.replicas()) this.#add(replica, this.#bytesOf(replica));
-    return this.#bytes;
-  }
-
-  #add(replica: LocalReplica, bytes: number): void {
-    if (bytes === 0) return;
-    const { id } = topicOf(replica);
-    this.#byTopic.set(id, (this.#byTopic.get(id) ?? 0) + bytes);
-    this.#bytes += bytes;
-  }
 }
 
 /**
@@ -292,9 +209,4 @@ function transactionLimit(budget: StateBudget, replica: LocalReplica, what: stri
   const metadata = { topic: replica.entry.name, limit: "memory", outcome: "none" };
   const message = `Cannot use topic "${metadata.topic}" in a transaction: ${why}`;
   return new ProglogError("TRANSACTION_LIMIT", message, { metadata });
-}
-
-function topicOf({ entry }: LocalReplica): { readonly id: number; readonly name: string } {
-  const topic = partitionOf(entry)?.topic ?? entry;
-  return { name: topic.name, id: firstIdOf(topic) };
 }

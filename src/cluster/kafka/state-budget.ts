@@ -1,0 +1,95 @@
+import type { Clock, Logger } from "../../base/environment.ts";
+import { printSize } from "../../base/units.ts";
+import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
+import type { LocalTopic, TopicPartition } from "../replicas/topic-partition.ts";
+
+/** The replicas are counted again after this time. Until then, what was admitted is added to the last count. */
+const COUNT_MS = 250;
+/** At most one refusal of each kind is logged in this time. */
+const LOG_MS = 10_000;
+
+export interface LocalReplica {
+  readonly entry: LocalTopic;
+  readonly partition: TopicPartition;
+}
+
+export interface BudgetOptions {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly bytesMax: number;
+  replicas(): readonly LocalReplica[];
+}
+
+/** One kind of state in all replicas of a node. A topic may use as much as it leaves free, so none can take it all. */
+export class StateBudget {
+  readonly #options: BudgetOptions;
+  readonly #bytesOf: (replica: LocalReplica) => number;
+  readonly #byTopic = new Map<number, number>();
+  #bytes = 0;
+  #countedMs = Number.NEGATIVE_INFINITY;
+  #loggedMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: BudgetOptions, bytesOf: (replica: LocalReplica) => number) {
+    this.#options = options;
+    this.#bytesOf = bytesOf;
+  }
+
+  get bytes(): number {
+    return this.#count(COUNT_MS);
+  }
+
+  /**
+   * Counts the bytes if the replica may grow by so many.
+   * @param weight the topic may use this multiple of what it leaves free
+   * @param countMs an older count is repeated before a refusal
+   */
+  take(replica: LocalReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
+    if (bytes <= 0) return true;
+    const fits = (usedBytes: number) =>
+      (this.#byTopic.get(topicOf(replica).id) ?? 0) + bytes <=
+      weight * (this.#options.bytesMax - usedBytes - bytes);
+    if (!fits(this.bytes) && !fits(this.#count(countMs))) return false;
+    this.#add(replica, bytes);
+    return true;
+  }
+
+  /** Logs that {@link take} has failed. @returns why */
+  refuse(replica: LocalReplica, what: string, remedy: string): string {
+    const { bytesMax } = this.#options;
+    const why = `the topic has used its share of the ${printSize(bytesMax)} of memory for ${what}; ${remedy}, or raise --memory-limit`;
+    return this.report(replica, why);
+  }
+
+  /** Logs a refusal. @returns `why` */
+  report(replica: LocalReplica, why: string): string {
+    const { clock, logger } = this.#options;
+    const topic = topicOf(replica).name;
+    if (clock.monotonicMs() - this.#loggedMs >= LOG_MS) {
+      this.#loggedMs = clock.monotonicMs();
+      logger.warn("Refused more state of Kafka's clients", { topic, why });
+    }
+    return why;
+  }
+
+  #count(ageMsMax: number): number {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs - this.#countedMs < ageMsMax) return this.#bytes;
+    this.#countedMs = nowMs;
+    this.#byTopic.clear();
+    this.#bytes = 0;
+    for (const replica of this.#options.replicas()) this.#add(replica, this.#bytesOf(replica));
+    return this.#bytes;
+  }
+
+  #add(replica: LocalReplica, bytes: number): void {
+    if (bytes === 0) return;
+    const { id } = topicOf(replica);
+    this.#byTopic.set(id, (this.#byTopic.get(id) ?? 0) + bytes);
+    this.#bytes += bytes;
+  }
+}
+
+export function topicOf({ entry }: LocalReplica): { readonly id: number; readonly name: string } {
+  const topic = partitionOf(entry)?.topic ?? entry;
+  return { name: topic.name, id: firstIdOf(topic) };
+}
