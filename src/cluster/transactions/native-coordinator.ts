@@ -26,6 +26,7 @@ import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
 import { Delegation } from "./delegation.ts";
+import { EarlyConflicts } from "./early-conflicts.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { barrier, leaveToSweep, propose } from "./propose.ts";
 import type { RetryClock } from "./retry-clock.ts";
@@ -36,6 +37,7 @@ export class NativeCoordinator {
   readonly #completer: Completer;
   readonly #retryClock: RetryClock;
   readonly #delegation: Delegation;
+  readonly #conflicts: EarlyConflicts;
   /** The latest attempt of each coordinator and ID. A retry waits for it, because it would conflict with its records. */
   readonly #attempts = new Map<string, Promise<unknown>>();
   /** The transactions whose commit may still be proposed. */
@@ -52,6 +54,7 @@ export class NativeCoordinator {
     this.#completer = completer;
     this.#retryClock = retryClock;
     this.#delegation = new Delegation(node, calls, retryClock);
+    this.#conflicts = new EarlyConflicts(node);
   }
 
   isRunning(key: TransactionKey): boolean {
@@ -140,9 +143,7 @@ export class NativeCoordinator {
       const request = { key, writer, conditions, records };
       return [partitionId, await this.#calls.call(partitionId, "append", request)] as const;
     };
-    const committed = new Map(
-      await allEnded(parts.filter(({ records }) => records.length > 0).map(append)),
-    );
+    const committed = new Map(await allEnded(await this.#conflicts.start(parts, append)));
     assert(committed.size === used.length, "A transaction has appended twice to one partition");
     const validate = ({ partitionId, readOnly }: TransactionPart) =>
       this.#calls.call(partitionId, "validate", { conditions: readOnly });
@@ -150,7 +151,6 @@ export class NativeCoordinator {
     const isChecked = ({ records, readOnly }: TransactionPart) =>
       readOnly.length === 0 || (used.length === 1 && records.length > 0);
     await allEnded(parts.filter((part) => !isChecked(part)).map(validate));
-    if (used.length === 0 && settlement === undefined) return committed;
 
     this.#retryClock.observe();
     const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(coordinator);
