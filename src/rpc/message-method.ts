@@ -55,7 +55,7 @@ export function messages<
       if (operation.isWrite) checkKnownFields(input, message);
       return toRequest(message, call);
     },
-    encode: (result, request) => encode(output, toMessage(result, request)),
+    encode: (result, request) => encodeMessage(output, toMessage(result, request)),
     workBytes: (request) => ((request as Partial<PageRequest>).limit ?? 0) * PAGE_ITEM_BYTES,
   };
 }
@@ -75,7 +75,8 @@ export function ownUnary<Input extends DescMessage, Output extends DescMessage>(
     kind: "unary",
     operation: AUTHORIZE,
     decode: (body, call) => ({ message: readRequest(input, body), call }),
-    encode: async (_authorized, { message, call }) => encode(output, await serve(message, call)),
+    encode: async (_authorized, { message, call }) =>
+      encodeMessage(output, await serve(message, call)),
   };
 }
 
@@ -111,7 +112,10 @@ export function ownBidiStream<Input extends DescMessage, Output extends DescMess
   };
 }
 
-function encode<Desc extends DescMessage>(desc: Desc, message: MessageInitShape<Desc>): Encoded {
+export function encodeMessage<Desc extends DescMessage>(
+  desc: Desc,
+  message: MessageInitShape<Desc>,
+): Encoded {
   return encodedOf(toBinary(desc, create(desc, message)));
 }
 
@@ -132,7 +136,7 @@ export function generated<Desc extends DescMessage>(
   desc: Desc,
   items: AsyncGenerator<MessageInitShape<Desc>, void>,
 ): MessageSource {
-  return generatedBy(items, (item) => encode(desc, item));
+  return generatedBy(items, (item) => encodeMessage(desc, item));
 }
 
 /** The items of a generator as the messages of a response. */

@@ -267,7 +267,7 @@ function servicesOf(
     serve(FollowService, followService(server, log.consumeStream, stats, limits)),
     serve(TopicService, { ...topicService(self), getSchema: getSchemaMethod(schemas) }),
     serve(GroupService, groupService(server.forwarding)),
-    serve(TransactionService, transactionService()),
+    serve(TransactionService, transactionService(limits)),
     serve(ClusterService, clusterService()),
     serve(AccessService, ofAccess),
     serve(BackupService, backupService()),

@@ -378,7 +378,7 @@ onBothServers("each part of a transaction needs its own grant", async ({ topic, 
   const enough: Grant[] = [
     { may: ["work"], topic, group: "billing" },
     { may: ["produce"], topic: output },
-    { may: ["consume"], topic: watched },
+    { may: ["read"], topic: watched },
   ];
   const tooLittle: Grant[] = [
     { may: ["work"], topic, group: "other" },

@@ -26,7 +26,7 @@ const CALL_MS_MAX = SERVE_MS_MAX + 1_000;
 export const RETRY_MS_MAX = 3_000;
 const RETRY_MS = 100;
 
-/** A call is sent when it has reached one of these limits. */
+/** The limits of a call with several requests. A larger request goes alone, because it may fill the receiver's limit. */
 const CALL_REQUESTS_MAX = 512;
 const CALL_BYTES_MAX = MIB;
 
@@ -138,13 +138,12 @@ export class PartitionCalls {
     const format = formatOf(kind);
     // A call responds when all of its requests are done. If a whole transaction shared it with steps of others, each
     // transaction would wait for later ones.
-    const batch = this.#batchFor(nodeId, kind === "commit" ? `${nodeId} ${partitionId}` : nodeId);
-    const index = addTo(batch, {
+    const key = kind === "commit" ? `${nodeId} ${partitionId}` : nodeId;
+    const response = await this.#enqueue(nodeId, key, {
       partitionId,
       tag: format.tag,
       body: encode(format.request, request),
     });
-    const response = (await batch.responses)[index];
     if (response?.error === undefined) return decode(format.response, response?.body);
     const { reason, message, metadata: fields } = response.error;
     const metadata = Object.fromEntries(fields.map(({ name, value }) => [name, value]));
@@ -152,9 +151,16 @@ export class PartitionCalls {
   }
 
   /** @param key only requests with the same key share a call */
-  #batchFor(nodeId: string, key: string): Batch {
+  #enqueue(nodeId: string, key: string, request: Request): Promise<Response | undefined> {
+    const batch = this.#batchFor(nodeId, key, request.body.length);
+    batch.bytes += request.body.length;
+    const index = batch.requests.push(request) - 1;
+    return batch.responses.then((responses) => responses[index]);
+  }
+
+  #batchFor(nodeId: string, key: string, bytes: number): Batch {
     const open = this.#batches.get(key);
-    if (open && open.requests.length < CALL_REQUESTS_MAX && open.bytes < CALL_BYTES_MAX)
+    if (open && open.requests.length < CALL_REQUESTS_MAX && open.bytes + bytes <= CALL_BYTES_MAX)
       return open;
     const requests: Request[] = [];
     const responses = pause(this.#node.clock, 0).then(() => {
@@ -209,12 +215,6 @@ export class PartitionCalls {
     });
     return await this.#handlers[kind](topic, request, caller).finally(cancel);
   }
-}
-
-/** @returns the index of the request's response */
-function addTo(batch: Batch, request: Request): number {
-  batch.bytes += request.body.length;
-  return batch.requests.push(request) - 1;
 }
 
 /** A replica that is moved away reports TOPIC_NOT_FOUND too, so only the catalogue can say that a topic is gone. */

@@ -3,6 +3,7 @@ import type { Compression } from "@connectrpc/connect/protocol";
 import { ProglogError } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import { LogService } from "../../gen/proglog/v1/log_service_pb.ts";
+import { TransactionService } from "../../gen/proglog/v1/transaction_service_pb.ts";
 import {
   COMPRESSION_NAMES,
   type CompressionName,
@@ -46,7 +47,8 @@ export class MessageCheck {
     this.size = this.isJson ? size.json : size.binary;
     this.#call = call;
     this.#decompression = decompression;
-    this.#hasRecords = desc === produce || desc === produceStream;
+    this.#hasRecords =
+      desc === produce || desc === produceStream || desc === TransactionService.method.commit;
     const perRecord = this.isJson ? VALUES_PER_RECORD : 1;
     const { batchRecordsMax } = call.server.limits;
     this.#valuesMax = size.valuesMax + (this.#hasRecords ? perRecord * batchRecordsMax : 0);

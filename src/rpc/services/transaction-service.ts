@@ -1,11 +1,5 @@
-import { toBinary } from "@bufbuild/protobuf";
-import { spansOf } from "../../base/bytes.ts";
-import { RecordSchema } from "../../gen/proglog/v1/record_pb.ts";
-import {
-  type CommitRequest as CommitMessage,
-  TransactionService,
-} from "../../gen/proglog/v1/transaction_service_pb.ts";
-import { NUMBER_BYTES, OBJECT_BYTES } from "../../service/limits.ts";
+import { TransactionService } from "../../gen/proglog/v1/transaction_service_pb.ts";
+import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits } from "../../service/limits.ts";
 import {
   ABORT_TRANSACTION,
   DELETE_COORDINATOR,
@@ -14,30 +8,24 @@ import {
   LIST_TRANSACTIONS,
   type ShownTransactions,
 } from "../../service/transactions/administration.ts";
-import { COMMIT, type CommitRequest, coordinatorOf } from "../../service/transactions/commit.ts";
-import type { Call } from "../calls/call.ts";
-import { toDuration, toMilliseconds } from "../fields.ts";
-import { messages } from "../message-method.ts";
-import type { Method } from "../method.ts";
+import {
+  COMMIT,
+  type CommitRequest,
+  type CommitResult,
+} from "../../service/transactions/commit.ts";
+import { toDuration } from "../fields.ts";
+import { encodeMessage, messages } from "../message-method.ts";
+import type { Method, UnaryMethod } from "../method.ts";
+import { decodeCommit } from "./commit-request.ts";
 
 const { method } = TransactionService;
 
-/** The records are copied when they are decoded, and twice more on their way to the leaders of other partitions. */
+/** The records are copied this many times on their way to the leaders of other partitions. */
 const RECORD_COPIES = 3;
 
-export function transactionService(): Record<keyof typeof method, Method> {
+export function transactionService(limits: RequestLimits): Record<keyof typeof method, Method> {
   return {
-    commit: {
-      decodedBytes,
-      ...messages(method.commit, COMMIT, toCommitRequest, (ranges) => ({
-        duplicate: ranges === undefined,
-        ranges: (ranges ?? []).map((range) => ({
-          ...range,
-          firstOffset: BigInt(range.firstOffset),
-          lastOffset: BigInt(range.lastOffset),
-        })),
-      })),
-    },
+    commit: commitMethod(limits),
     listTransactions: messages(
       method.listTransactions,
       LIST_TRANSACTIONS,
@@ -89,46 +77,34 @@ function toListResponse({ omittedCount, transactions, unknown, unknownCount }: S
   return { list };
 }
 
-function decodedBytes({ appends, conditions, settlement }: CommitRequest): number {
-  let bytes = 0;
-  for (const { records } of appends)
-    bytes += RECORD_COPIES * records.bytes.length + (records.count + 1) * OBJECT_BYTES;
+function commitMethod({ callBytesMax }: RequestLimits): UnaryMethod<CommitRequest, CommitResult> {
+  // The budget of open calls could refuse a large transaction every time, so that waits for the budget of items instead.
+  const isLarge = (request: CommitRequest) => memoryOf(request) > callBytesMax / 2;
+  return {
+    kind: "unary",
+    operation: COMMIT,
+    decode: decodeCommit,
+    decodedBytes: (request) => (isLarge(request) ? 0 : memoryOf(request)),
+    workBytes: (request) => (isLarge(request) ? memoryOf(request) : 0),
+    encode: (ranges) =>
+      encodeMessage(method.commit.output, {
+        duplicate: ranges === undefined,
+        ranges: (ranges ?? []).map((range) => ({
+          ...range,
+          firstOffset: BigInt(range.firstOffset),
+          lastOffset: BigInt(range.lastOffset),
+        })),
+      }),
+  };
+}
+
+function memoryOf({ appends, conditions, settlement }: CommitRequest): number {
+  // The records of all appends are in the bytes of the request.
+  let bytes = RECORD_COPIES * (appends[0]?.records.bytes.length ?? 0);
+  for (const { records } of appends) bytes += (records.count + 1) * OBJECT_BYTES;
   for (const { keys } of conditions)
     for (const key of keys) bytes += RECORD_COPIES * key.length + 2 * OBJECT_BYTES;
   for (const { earlierOffsets, offsets } of settlement?.deliveries ?? [])
     bytes += OBJECT_BYTES + (earlierOffsets.length + offsets.length) * NUMBER_BYTES;
   return bytes;
-}
-
-function toCommitRequest(
-  { appends, conditions, id, retryAge, settlement }: CommitMessage,
-  call: Call,
-): CommitRequest {
-  const request = {
-    id,
-    firstAttemptMs:
-      retryAge && call.server.clock.monotonicMs() - toMilliseconds(retryAge, "retry_age"),
-    appends: appends.map(({ records, topic, topicId }) => ({
-      topic,
-      topicId: Number(topicId),
-      records: spansOf(records.map((record) => toBinary(RecordSchema, record))),
-    })),
-    conditions: conditions.map(({ keys, topic, topicId, unchangedSince }) => ({
-      topic,
-      topicId: Number(topicId),
-      keys,
-      since: Number(unchangedSince),
-    })),
-    settlement: settlement && {
-      topic: settlement.topic,
-      topicId: Number(settlement.topicId),
-      group: settlement.group,
-      deliveries: settlement.deliveries.map(({ deliveryId, earlierOffsets, offsets }) => ({
-        deliveryId: Number(deliveryId),
-        offsets: offsets.map(Number),
-        earlierOffsets: earlierOffsets.map(Number),
-      })),
-    },
-  };
-  return { ...request, ...coordinatorOf(request) };
 }

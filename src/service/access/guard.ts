@@ -40,7 +40,7 @@ import {
   type TopicClaim,
   type TopicResource,
 } from "./rules.ts";
-import { refusalOfUse, type TopicUse } from "./topic-use.ts";
+import { refusalOfUse, type TopicUse, WHOLE_TOPIC } from "./topic-use.ts";
 
 /** Why the wait for a starting server can end. These reasons say nothing about the caller's access. */
 const NO_REFUSALS: ReadonlySet<string> = new Set<Reason>([
@@ -186,11 +186,12 @@ export class AccessGuard implements Guard {
   }
 
   #allowClaim(context: RequestContext, caller: Caller, claim: TopicClaim): void {
-    const { action, orAction, group } = claim;
+    const { action, orAction, group, isRead } = claim;
     const topic = topicOfName(claim.topic);
     if (orAction !== undefined && mayDo(caller, orAction, topic)) return;
-    const needs = { needs: "topic", action, narrow: "work" } as const;
-    const use = group === undefined ? undefined : { names: [group] };
+    const needs = { needs: "topic", action, narrow: isRead ? "read" : "work" } as const;
+    const ofGroup = group === undefined ? undefined : { names: [group] };
+    const use = isRead ? WHOLE_TOPIC : ofGroup;
     const refusal = refusalFor(caller, needs, { kind: "topic", topic }, use);
     if (refusal !== undefined) this.#refuse(context, refusal);
   }
@@ -425,10 +426,12 @@ function refusalFor(
       if (resource !== undefined)
         return refusalOf(caller, resource.action ?? action, resource.topic);
       const { grants, policy } = caller;
-      // A wide action includes its narrow ones.
       const { narrow = action, orAction = action } = needs;
       const mayBe =
-        policy !== undefined || grants.allowsSomewhere(narrow) || grants.allowsSomewhere(orAction);
+        policy !== undefined ||
+        grants.allowsSomewhere(narrow) ||
+        grants.allowsSomewhere(action) ||
+        grants.allowsSomewhere(orAction);
       return mayBe ? undefined : denied(caller, action);
     }
     case "sight":

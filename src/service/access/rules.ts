@@ -16,6 +16,8 @@ export interface TopicClaim {
   readonly action: WideAction;
   /** Another action that is enough. */
   readonly orAction?: WideAction;
+  /** The action `read` on all keys is enough. Conditions compare hashes, which would reveal the changes of other keys. */
+  readonly isRead?: boolean;
   /** The action `work` on this consumer group is enough. */
   readonly group?: string;
 }
@@ -61,7 +63,7 @@ export type AccessRule =
   | {
       readonly needs: "some topic";
       readonly action: WideAction;
-      readonly orAction?: WideAction;
+      readonly orAction?: WideAction | NarrowAction;
       readonly narrow?: NarrowAction;
       /** Whether the method's changes are logged. Default: false. */
       readonly isAudited?: boolean;
@@ -190,7 +192,12 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.GroupService/ListBlocking": CONSUME,
 
   // Its resource lists the action that it needs on each topic.
-  "proglog.v1.TransactionService/Commit": { ...WORK, needs: "some topic", orAction: "produce" },
+  "proglog.v1.TransactionService/Commit": {
+    needs: "some topic",
+    action: "produce",
+    narrow: "work",
+    orAction: "read",
+  },
   "proglog.v1.TransactionService/ListTransactions": SIGHT,
   "proglog.v1.TransactionService/ListClusterTransactions": MONITOR,
   "proglog.v1.TransactionService/AbortTransaction": MANAGE,

@@ -1,11 +1,16 @@
-import { encodeText, type RecordSpans } from "../../base/bytes.ts";
+import type { Abortable } from "../../base/abortable.ts";
+import { encodeText } from "../../base/bytes.ts";
+import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { parsePartitionName, partitionOfId, topicOfName } from "../../base/partitions.ts";
+import type { ClusterView } from "../../cluster/cluster-view.ts";
+import type { TransactionPart } from "../../cluster/transactions/cluster-transactions.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import type { TransactionSettlement } from "../../topics/transactions/commands.ts";
 import type { TopicClaim } from "../access/rules.ts";
 import { TO_SETTLE } from "../groups.ts";
+import { needTransactions } from "../kafka/transactions/coordination.ts";
 import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
-import { checkAppend, checkBatchSize } from "../log/append.ts";
+import { type AppendRequest, checkAppend, checkBatchSize } from "../log/append.ts";
 import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { CommitPlan, type PlannedRequest } from "./commit-plan.ts";
@@ -15,7 +20,7 @@ export interface CommitRequest extends TopicRequest, PlannedRequest {
   /** In a retry, when the first attempt began, by this server's monotonic clock. */
   readonly firstAttemptMs: number | undefined;
   /** The records have not been validated yet. */
-  readonly appends: readonly (TopicRequest & { records: RecordSpans })[];
+  readonly appends: readonly (TopicRequest & Pick<AppendRequest, "records" | "oversize">)[];
   readonly settlement: (TopicRequest & TransactionSettlement) | undefined;
 }
 
@@ -39,15 +44,18 @@ export function coordinatorOf({
   throw fieldError("appends", "a transaction needs an append, a condition or a settlement");
 }
 
-/** Runs a native transaction. The result is undefined if an earlier attempt has committed it. */
-export const COMMIT: Operation<CommitRequest, readonly CommittedRange[] | undefined> = {
+/** Undefined if an earlier attempt has committed the transaction. */
+export type CommitResult = readonly CommittedRange[] | undefined;
+
+/** Runs a native transaction. */
+export const COMMIT: Operation<CommitRequest, CommitResult> = {
   ...TO_LEADER,
 
   resourceOf({ appends, conditions, settlement }) {
     const claims: TopicClaim[] = [
       ...appends.map(({ topic }) => ({ topic, action: "produce" }) as const),
       ...conditions.map(
-        ({ topic }) => ({ topic, action: "consume", orAction: "produce" }) as const,
+        ({ topic }) => ({ topic, action: "consume", orAction: "produce", isRead: true }) as const,
       ),
     ];
     if (settlement !== undefined)
@@ -65,6 +73,10 @@ export const COMMIT: Operation<CommitRequest, readonly CommittedRange[] | undefi
     checkRecords(request, context.server.limits);
     checkConditions(request);
     const plan = new CommitPlan(node.view, request);
+    if (request.appends.length === 0 && request.settlement === undefined) {
+      await validateReads(node.view, plan, context);
+      return [];
+    }
     const transaction = {
       id: storedIdOf(request),
       firstAttemptMs: request.firstAttemptMs,
@@ -86,6 +98,22 @@ export const COMMIT: Operation<CommitRequest, readonly CommittedRange[] | undefi
     for (const { records } of appends) meter.use("records", records.count);
   },
 };
+
+/** A transaction that has only conditions needs no coordinator. It writes nothing, even if it fails. */
+async function validateReads(
+  view: ClusterView,
+  plan: CommitPlan,
+  caller: Abortable,
+): Promise<void> {
+  needTransactions(view);
+  const validate = ({ partitionId, conditions }: TransactionPart) =>
+    view.transactions.call(partitionId, "validate", { conditions });
+  try {
+    await Promise.all((await plan.parts(caller)).map(validate));
+  } catch (error) {
+    throw error instanceof ProglogError ? withOutcome(error, "none") : error;
+  }
+}
 
 /** The topics and the group are a part of the ID, so a caller cannot use up the IDs of transactions that it may not make. */
 function storedIdOf({ appends, id, settlement }: CommitRequest): string {

@@ -97,3 +97,12 @@ test("a bug in a handler is neither retried nor reported as a refusal", async ()
   const { ask, run } = begin({ isLive: () => Promise.reject(bug) });
   await assert.rejects(run(ask()), bug);
 });
+
+test("a large append does not share a call, which could exceed the receiver's limit", async () => {
+  const { calls, run, send } = begin({ append: async () => ({ firstOffset: 0, lastOffset: 0 }) });
+  const request = { key: { coordinatorId: 1, number: 1 }, writer: undefined, conditions: [] };
+  const append = (bytes: number) =>
+    calls.call(1, "append", { ...request, records: [new Uint8Array(bytes)] });
+  await run(Promise.all([500_000, 2_000_000].map(append)));
+  assert.equal(send.mock.callCount(), 2);
+});

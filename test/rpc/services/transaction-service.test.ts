@@ -10,7 +10,7 @@ import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
 import { SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../../../src/service/limits.ts";
-import { failsWith, GRPC } from "../../support/in-process/api.ts";
+import { type ApiOptions, failsWith, GRPC } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";
 
 const GROUP = { topic: "default", group: "billing" };
@@ -19,14 +19,16 @@ const MEMBER = { ...GROUP, member: "one" };
 const recordsOf = (...keys: string[]) =>
   keys.map((key) => ({ key: encodeText(key), value: encodeText(key) }));
 
-async function begin(t: TestContext) {
-  const transport = GRPC.open((await startNodeApi(t)).port);
+async function begin(t: TestContext, options?: ApiOptions) {
+  const api = await startNodeApi(t, options);
+  const transport = GRPC.open(api.port);
   const [log, topics] = [
     createClient(LogService, transport),
     createClient(TopicService, transport),
   ];
   for (const topic of ["left", "right"]) await topics.createTopic({ topic });
   return {
+    api,
     log,
     topics,
     groups: createClient(GroupService, transport),
@@ -169,4 +171,66 @@ test("a condition on a partitioned topic is checked in the partition of its key"
   const conditions = [await unchanged("wide", "k")];
   await commit({ id: "1", conditions, appends: [{ topic: "wide", records: recordsOf("k") }] });
   await failsWith(commit({ id: "2", conditions }), "KEY_CHANGED");
+});
+
+test("a transaction accepts the batches that an append accepts", async (t) => {
+  const { api, commit, log } = await begin(t, { limits: { callBytesMax: 2_000_000 } });
+  const many = Array(1_000).fill({ headers: Array(20).fill({ name: "h" }) });
+  const large = [{ value: new Uint8Array(1_000_000) }];
+  for (const [id, records] of Object.entries({ many, large })) {
+    await log.produce({ topic: "left", records });
+    await commit({ id, appends: [{ topic: "left", records }] });
+  }
+  const json = JSON.stringify({ id: "json", appends: [{ topic: "left", records: many }] });
+  assert.match(await post(api.port, "json", json), /"lastOffset":"3001"/);
+});
+
+test("a malformed append is refused", async (t) => {
+  const { api } = await begin(t);
+  const topic = "0a046c656674";
+  for (const [append, cause] of [
+    [`1808${topic}1200`, /wrong wire type/],
+    [`1a0a${topic}12001000`, /wrong wire type/],
+    [`1a08${topic}12020a00`, /premature EOF/],
+    [`1a0a${topic}12020a05`, /RECORD_INVALID/],
+    [`1a0a${topic}12007800`, /FIELD_UNKNOWN/],
+    ["1a00".repeat(40_000), /fields and list items/],
+  ] as const)
+    assert.match(await post(api.port, "proto", Buffer.from(`0a0131${append}`, "hex")), cause);
+});
+
+async function post(port: number, encoding: string, body: string | Uint8Array<ArrayBuffer>) {
+  const url = `http://127.0.0.1:${port}/${TransactionService.typeName}/Commit`;
+  const headers = { "content-type": `application/${encoding}` };
+  return await (await fetch(url, { method: "POST", headers, body })).text();
+}
+
+test("the transactions that lose a key leave no aborted records in their other topics", async (t) => {
+  const { api, commit, unchanged } = await begin(t);
+  const conditions = [await unchanged("left", "fee")];
+  const appends = ["right", "left"].map((topic) => ({ topic, records: recordsOf("fee") }));
+  await Promise.allSettled([..."abcdefgh"].map((id) => commit({ id, conditions, appends })));
+  await failsWith(commit({ id: "late", conditions, appends }), "KEY_CHANGED");
+  assert.equal(api.topics.topic("right").status().logEndOffset, 1);
+});
+
+test("a failed transaction that has only conditions replicates nothing", async (t) => {
+  const { api, commit, log, unchanged } = await begin(t);
+  const conditions = [await unchanged("left", "k")];
+  await log.produce({ topic: "left", records: recordsOf("k") });
+  const before = api.appliedEntries;
+  for (let count = 0; count < 20; count += 1)
+    await failsWith(commit({ id: "1", conditions }), "KEY_CHANGED");
+  assert.ok(api.appliedEntries - before < 20);
+});
+
+test("a transaction that has read a topic before it was recreated appends nothing", async (t) => {
+  const { commit, keysIn, topics, unchanged } = await begin(t);
+  const conditions = [await unchanged("left", "k")];
+  await topics.deleteTopic({ topic: "left" });
+  await topics.createTopic({ topic: "left" });
+  const appends = ["right", "left"].map((topic) => ({ topic, records: recordsOf("k") }));
+  await failsWith(commit({ id: "1", conditions, appends }), "TOPIC_REPLACED");
+  await failsWith(commit({ id: "2", conditions }), "TOPIC_REPLACED");
+  assert.deepEqual([await keysIn("left"), await keysIn("right")], [[], []]);
 });
