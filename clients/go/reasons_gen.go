@@ -95,7 +95,7 @@ const ReasonJobNotDelayed Reason = "JOB_NOT_DELAYED"
 // ReasonJobShared: A delayed job can only be canceled or rescheduled for all consumer groups, and the topic has several. Nothing was changed.
 const ReasonJobShared Reason = "JOB_SHARED"
 
-// ReasonJobChangesFull: A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, or the group cannot postpone more jobs. Nothing was changed.
+// ReasonJobChangesFull: A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, the topic has used its share of the memory for them, or the group cannot postpone more jobs. Nothing was changed.
 const ReasonJobChangesFull Reason = "JOB_CHANGES_FULL"
 
 // ReasonScheduleLimit: The partition has 1,000 schedules, or the topic has used its share of the server's memory for schedules. The libraries run such a schedule without storing it.

@@ -61,6 +61,7 @@ import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/topic.ts";
 import { COMMIT_ID_LIFETIME_MS, COMMIT_IDS_MAX } from "../../src/topics/transactions/decisions.ts";
 import {
   OPEN_TRANSACTIONS_MAX,
+  PARTITION_RANGE_BYTES_MAX,
   PENDING_OFFSETS_BYTES_MAX,
   TRANSACTION_RANGES_MAX,
 } from "../../src/topics/transactions/table.ts";
@@ -187,8 +188,8 @@ continue. \`proglog group get\` shows the limits in effect.
 
 | Limit | Value |
 | --- | --- |
-| Open [transactions](../concepts/transactions.md) in a partition | ${OPEN_TRANSACTIONS_MAX} with records, and as many with only offsets |
-| Ranges of open and aborted records in a partition | ${TRANSACTION_RANGES_MAX} |
+| Open [transactions](../concepts/transactions.md) in a partition | ${OPEN_TRANSACTIONS_MAX} with records, and as many with only offsets. Those that have begun elsewhere can exceed the first number. |
+| Ranges of open and aborted records in a partition | ${TRANSACTION_RANGES_MAX} for new transactions. Those that have begun can continue to nearly ${size(PARTITION_RANGE_BYTES_MAX)} of ranges, or about four million. |
 | Offsets of Kafka's groups in the open transactions of a partition | ${size(PENDING_OFFSETS_BYTES_MAX)} |
 | Partitions of a native transaction | ${calls.TRANSACTION_PARTITIONS_MAX} |
 | Records of a native transaction | Together, they have the limits of one batch. |

@@ -218,9 +218,9 @@ const TABLE = {
   },
   JOB_CHANGES_FULL: {
     code: "resource_exhausted",
-    when: "A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, or the group cannot postpone more jobs. Nothing was changed.",
-    fix: "Let the workers catch up, or skip a backlog with `proglog group move`. To postpone more jobs, cancel them and append them with a delay.",
-    metadata: ["topic", "group", "limitMax"],
+    when: "A partition has 100,000 canceled or rescheduled jobs that their consumer groups have not reached, the topic has used its share of the memory for them, or the group cannot postpone more jobs. Nothing was changed.",
+    fix: "Let the workers catch up, skip a backlog with `proglog group move`, or raise `--memory-limit` if `limit` names it. To postpone more jobs, cancel them and append them with a delay.",
+    metadata: ["topic", "group", "limit", "limitMax"],
   },
   SCHEDULE_LIMIT: {
     code: "resource_exhausted",
@@ -237,8 +237,8 @@ const TABLE = {
   GROUP_ASIDE_FULL: {
     code: "failed_precondition",
     when: "The consumer group has reached its limit of dead letters (records set aside), or the memory for them, and has stopped delivering. Acknowledgements in the same call were still applied.",
-    fix: "Find out why the records fail, starting with the one at `offset`. Then retry or skip the dead letters, or raise `max_aside_records`.",
-    metadata: ["topic", "group", "asideCount", "offset"],
+    fix: "Find out why the records fail, starting with the one at `offset`. Then retry or skip the dead letters, or raise the setting that `limit` names: `max_aside_records` or `--memory-limit`.",
+    metadata: ["topic", "group", "asideCount", "offset", "limit"],
   },
   GROUP_IN_USE: {
     code: "failed_precondition",
@@ -362,7 +362,7 @@ const TABLE = {
     code: "resource_exhausted",
     retry: "after-backoff",
     when: "There are too many open transactions, aborted ranges or transactional IDs, or they use too much memory.",
-    fix: "Retry the request. If the error persists, use fewer concurrent transactions, or raise `--memory-limit`.",
+    fix: "Retry the request. If the error persists, use fewer or shorter transactions, or raise `--memory-limit`.",
     metadata: ["topic", "limit"],
   },
   TRANSACTIONS_DISABLED: {

@@ -131,6 +131,8 @@ export const PINNED_PLACEMENT_LEVEL = 17;
 export const DELEGATION_LEVEL = 17;
 /** Consumer groups isolate failing records and can be paused, and single jobs can be canceled or rescheduled. */
 export const QUEUES_LEVEL = 18;
+/** A transaction that has begun can exceed the limits of a partition, and changes of jobs have a memory budget. */
+export const BUDGETS_LEVEL = 19;
 /** Partitions replicate the epochs that give backups a consistent cut. */
 export const CUTS_LEVEL = 19;
 

@@ -110,6 +110,8 @@ interface TopicHandleOptions {
   readonly delayHost: DelayHost;
   /** See `ScheduleHost.admit`. */
   readonly admitSchedule: (bytes: number) => void;
+  /** Reserves the memory of a deferred change of a job, if there is any. */
+  readonly admitJobChange: () => boolean;
 }
 
 /** The API of one topic. It turns calls into commands, and their outcomes into responses. */
@@ -183,7 +185,7 @@ export class TopicHandle implements Topic {
       logger: options.logger,
       deadLetterMemory: options.deadLetterMemory,
     });
-    this.jobs = new JobsHandle(this.groups, this.delays);
+    this.jobs = new JobsHandle(this.groups, this.delays, options.admitJobChange);
   }
 
   get info(): TopicInfo {

@@ -5,6 +5,8 @@ import type { LocalTopic, TopicPartition } from "../replicas/topic-partition.ts"
 
 /** The replicas are counted again after this time. Until then, what was admitted is added to the last count. */
 const COUNT_MS = 250;
+/** For state that usually lasts much less than that, only a count of at most this age can cause a refusal. */
+export const FRESH_COUNT_MS = 10;
 /** At most one refusal of each kind is logged in this time. */
 const LOG_MS = 10_000;
 

@@ -1,32 +1,31 @@
 import { ProglogError } from "../../base/errors.ts";
 import {
+  BUDGETS_LEVEL,
   type HasLevel,
   KAFKA_IDLE_PRODUCERS_LEVEL,
   needLevel,
   QUEUES_LEVEL,
 } from "../../metadata/feature-levels.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
+import { DEFERRED_BYTES } from "../../topics/jobs/ledger.ts";
 import { KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
-import type { PendingOffset, TransactionKey } from "../../topics/transactions/commands.ts";
 import { COMMIT_ID_BYTES, COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
 import { ABORTED_RANGES_KEPT } from "../../topics/transactions/eraser.ts";
-import {
-  bytesOfOffsets,
-  OPEN_TRANSACTION_BYTES,
-  RANGE_BYTES,
-} from "../../topics/transactions/table.ts";
+import { RANGE_BYTES } from "../../topics/transactions/table.ts";
 import type { TopicPartition } from "../replicas/topic-partition.ts";
-import { type BudgetOptions, type LocalReplica, StateBudget } from "./state-budget.ts";
+import { TransactionAdmission } from "../transactions/admission.ts";
+import {
+  type BudgetOptions,
+  FRESH_COUNT_MS,
+  type LocalReplica,
+  StateBudget,
+} from "./state-budget.ts";
 
 /** When memory is short, a producer is forgotten after this time without a batch. Clients stop retrying much sooner. */
 export const PRODUCER_IDLE_MS = 15 * 60_000;
 /** Memory is short when producers use more than this part of their budget. */
 const SHORT_PART = 1 / 8;
 
-/** Most transactions end much sooner, so only a count of at most this age can refuse one. */
-const TRANSACTION_COUNT_MS = 10;
-/** For a transaction in progress, a topic may use this multiple of what it leaves free. */
-const CONTINUING_WEIGHT = 3;
 /** When half of their budget is used, the IDs of commits expire after this time, which makes room for other topics. */
 const SHORT_COMMIT_ID_LIFETIME_MS = 60_000;
 const PROPOSAL_BYTES = 256;
@@ -36,6 +35,7 @@ const TRANSACTIONS_PART = 1 / 2;
 const TRANSACTIONAL_IDS_PART = 1 / 2;
 const COMMIT_IDS_PART = 1 / 4;
 const SCHEDULES_PART = 1 / 2;
+const JOB_CHANGES_PART = 1 / 2;
 /** Aborted records are erased early when their ranges use more than this part. */
 const ABORTED_PART = TRANSACTIONS_PART / 4;
 
@@ -51,12 +51,13 @@ interface Options extends BudgetOptions {
  * by what all replicas on its own node hold.
  */
 export class KafkaStateMemory {
+  readonly transactions: TransactionAdmission;
   readonly #options: Options;
   readonly #offsets: StateBudget;
   readonly #producers: StateBudget;
-  readonly #transactions: StateBudget;
   readonly #commitIds: StateBudget;
   readonly #schedules: StateBudget;
+  readonly #jobChanges: StateBudget;
   /** The batches of idempotent producers that were admitted, and have no result yet. */
   readonly #pendingBatches = new WeakMap<TopicPartition, { count: number }>();
   #isForgetting = false;
@@ -71,9 +72,9 @@ export class KafkaStateMemory {
       options,
       ({ partition }) => partition.machine.state.kafkaProducers.count * KAFKA_PRODUCER_BYTES,
     );
-    this.#transactions = new StateBudget(
+    this.transactions = new TransactionAdmission(
       { ...options, bytesMax: options.bytesMax * TRANSACTIONS_PART },
-      ({ partition }) => partition.machine.state.transactions.memoryBytes,
+      this.#offsets,
     );
     this.#commitIds = new StateBudget(
       { ...options, bytesMax: options.bytesMax * COMMIT_IDS_PART },
@@ -83,6 +84,16 @@ export class KafkaStateMemory {
       { ...options, bytesMax: options.bytesMax * SCHEDULES_PART },
       ({ partition }) => partition.machine.state.schedules.memoryBytes,
     );
+    this.#jobChanges = new StateBudget(
+      { ...options, bytesMax: options.bytesMax * JOB_CHANGES_PART },
+      ({ partition }) => partition.machine.state.groups.deferredCount * DEFERRED_BYTES,
+    );
+  }
+
+  /** Whether the partition may keep one more change of a job until its consumer group reaches that job. */
+  admitJobChange(replica: LocalReplica): boolean {
+    if (!this.#options.hasLevel(BUDGETS_LEVEL)) return true;
+    return this.#jobChanges.take(replica, DEFERRED_BYTES, 1, FRESH_COUNT_MS);
   }
 
   /** @throws FEATURE_LEVEL_LOW, SCHEDULE_LIMIT */
@@ -106,26 +117,6 @@ export class KafkaStateMemory {
     const totalMax = (this.#options.bytesMax * ABORTED_PART) / RANGE_BYTES;
     if (counts.reduce((sum, count) => sum + count, 0) <= totalMax) return ABORTED_RANGES_KEPT;
     return Math.min(ABORTED_RANGES_KEPT, totalMax / counts.length);
-  }
-
-  /**
-   * Prefers a transaction that has records in the partition, because its producer must send the rest before it commits.
-   * @throws TRANSACTION_LIMIT
-   */
-  admitRecords(replica: LocalReplica, key: TransactionKey): void {
-    const [bytes, weight] = replica.partition.machine.state.transactions.hasRecords(key)
-      ? [RANGE_BYTES, CONTINUING_WEIGHT]
-      : [RANGE_BYTES + OPEN_TRANSACTION_BYTES, 1];
-    if (!this.#transactions.take(replica, bytes, weight, TRANSACTION_COUNT_MS))
-      throw transactionLimit(this.#transactions, replica, "open and aborted transactions");
-  }
-
-  /** It counts with the committed offsets, so that consumers cannot use the memory of producers. @throws TRANSACTION_LIMIT */
-  admitPendingOffset(replica: LocalReplica, key: TransactionKey, offset: PendingOffset): void {
-    const isOpen = replica.partition.machine.state.transactions.isOpen(key);
-    const bytes = bytesOfOffsets([offset]) + (isOpen ? 0 : OPEN_TRANSACTION_BYTES);
-    if (!this.#offsets.take(replica, bytes, CONTINUING_WEIGHT, TRANSACTION_COUNT_MS))
-      throw transactionLimit(this.#offsets, replica, "the offsets of Kafka's groups");
   }
 
   /** Whether the partition may remember one more ID of a native transaction. */
@@ -202,11 +193,4 @@ export class KafkaStateMemory {
     );
     this.#isForgetting = false;
   }
-}
-
-function transactionLimit(budget: StateBudget, replica: LocalReplica, what: string): ProglogError {
-  const why = budget.refuse(replica, what, "use fewer concurrent transactions");
-  const metadata = { topic: replica.entry.name, limit: "memory", outcome: "none" };
-  const message = `Cannot use topic "${metadata.topic}" in a transaction: ${why}`;
-  return new ProglogError("TRANSACTION_LIMIT", message, { metadata });
 }

@@ -576,6 +576,7 @@ export class Reconciler {
       deadLetterMemory: { free: () => this.#deadLetters.freeFor({ entry, partition }) },
       delayHost: delayHostOf(this.#context, entry.name),
       admitSchedule: (bytes) => this.#memory.admitSchedule({ entry, partition }, bytes),
+      admitJobChange: () => this.#memory.admitJobChange({ entry, partition }),
     });
     this.#topics.set(entry.id, { entry, partition, handle });
     this.noteGrowth([entry.id]);

@@ -33,10 +33,9 @@ export class Participant {
     claim: Claim,
     append: (enlistment: Enlistment) => Promise<T>,
   ): Promise<T> {
-    return this.#enlist(topic, claim, (enlistment) => {
-      this.#node.kafkaMemory.admitRecords(topic, enlistment.key);
-      return append(enlistment);
-    });
+    return this.#enlist(topic, claim, (enlistment) =>
+      append(this.#node.kafkaMemory.transactions.admitBatch(topic, enlistment)),
+    );
   }
 
   async stageOffset(
@@ -47,9 +46,15 @@ export class Participant {
     const { kafkaMemory } = this.#node;
     if (kafkaMemory.admitOffset(topic, pending.group, pending.metadata) !== undefined)
       return "full";
-    const stage = (enlistment: Enlistment) => {
-      kafkaMemory.admitPendingOffset(topic, enlistment.key, pending);
-      return propose(topic, { kind: "stage-offset", enlistment, pending }, "kafka-offset", caller);
+    const stage = async (enlistment: Enlistment) => {
+      if (!kafkaMemory.transactions.admitOffset(topic, enlistment, pending))
+        return { verdict: "full" } as const;
+      return await propose(
+        topic,
+        { kind: "stage-offset", enlistment, pending },
+        "kafka-offset",
+        caller,
+      );
     };
     return (await this.#enlist(topic, claim, stage, true)).verdict;
   }
@@ -61,7 +66,7 @@ export class Participant {
   ): Promise<ResponseOf<"append">> {
     // Each condition has its own offset. They are checked up to the end now, and from there on when the batch is applied.
     const since = await check(topic, conditions);
-    this.#node.kafkaMemory.admitRecords(topic, key);
+    this.#node.kafkaMemory.transactions.admitNative(topic);
     const keys = conditions.flatMap((condition) => condition.keys);
     const unchanged = keys.length === 0 ? undefined : { since, keys };
     const opening = { owner: writer ?? "", producer: undefined, seenEndedCount: 0 };

@@ -23,6 +23,8 @@ const LANE_BYTES = 6;
 /** The kind of `create-group` when it has an id base. */
 const KIND_CREATE_ABOVE = 10;
 const KIND_CHANGE_JOB = 16;
+/** The kind of `change-job` with `isMemoryFull`. */
+const KIND_CHANGE_JOB_WHEN_FULL = 17;
 /** Precedes a `create-group` or `update-group` that may oversubscribe the topic. */
 const KIND_OVERSUBSCRIBE = 32;
 /** Precedes a command with `storesFailures`. */
@@ -211,6 +213,7 @@ const KINDS = [
  *     13 pack   [group][limit on bytes of rows][limit on bytes of failures]. Since feature level 18
  *     14 unpack [group][count]. Since feature level 18
  *     16 job    [group][see JOB_CHANGE]. Since feature level 18
+ *     17        as 16, without increasing the number of deferred changes. Since feature level 19
  *     32        a command of kind 10 or 2, which may oversubscribe the topic. Since feature level 9
  *     33        a command of another kind, which stores the details of failures. Since feature level 14
  *     34        [partitions], then as 33. The rules of feature level 18 apply from this command on
@@ -224,7 +227,8 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
     writer.u8(KIND_QUEUE_RULES).varint(command.partitionCount ?? 1);
   else if (command.storesFailures === true) writer.u8(KIND_STORE_FAILURES);
   if (command.kind === "change-job") {
-    JOB_CHANGE.write(writer.u8(KIND_CHANGE_JOB).text(command.group), command);
+    const kind = command.isMemoryFull ? KIND_CHANGE_JOB_WHEN_FULL : KIND_CHANGE_JOB;
+    JOB_CHANGE.write(writer.u8(kind).text(command.group), command);
     return;
   }
   const isSetting = command.kind === "create-group" || command.kind === "update-group";
@@ -305,8 +309,13 @@ function readChange(reader: ByteReader, number: number): GroupChange {
 
 function readOfKind(reader: ByteReader, number: number): GroupCommand {
   if (number === KIND_CREATE_ABOVE) return readCreateAbove(reader);
-  if (number === KIND_CHANGE_JOB) {
-    return { kind: "change-job", group: reader.text(), ...JOB_CHANGE.read(reader) };
+  if (number === KIND_CHANGE_JOB || number === KIND_CHANGE_JOB_WHEN_FULL) {
+    const change = {
+      kind: "change-job",
+      group: reader.text(),
+      ...JOB_CHANGE.read(reader),
+    } as const;
+    return number === KIND_CHANGE_JOB ? change : { ...change, isMemoryFull: true };
   }
   const kind = KINDS[number];
   if (kind === undefined) {

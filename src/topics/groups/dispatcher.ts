@@ -345,6 +345,7 @@ export class Dispatcher implements WaitingReader {
       const metadata = {
         asideCount: `${state.aside}`,
         offset: `${blockingOffsetOf(state, "aside")}`,
+        limit: halt === "aside" ? "max_aside_records" : "--memory-limit",
       };
       throw this.#groups.refusal("GROUP_ASIDE_FULL", { group: this.#name, ...metadata });
     }

@@ -75,6 +75,13 @@ export class GroupTable {
     return this.#groups.size === 0;
   }
 
+  /** The number of deferred changes of jobs in all consumer groups. */
+  get deferredCount(): number {
+    let count = 0;
+    for (const { state } of this.#groups.values()) count += state.jobs.deferred.size;
+    return count;
+  }
+
   /** Whether no command of a consumer group was ever applied. An unused table is not stored. */
   get isUnused(): boolean {
     // A restore resets the clock, and keeps the counters of groups that were deleted.
@@ -212,10 +219,8 @@ export class GroupTable {
       }
       case "deliver":
         return { kind: "delivered", delivered: deliverJobs(state, command, clockUs) };
-      case "change-job": {
-        const all = Array.from(this.#groups.values(), (one) => one.state);
-        return changeJob(state, command, clockUs, all);
-      }
+      case "change-job":
+        return changeJob(state, command, clockUs, this);
       case "update-group": {
         const settings = GROUP_SETTING_TABLE.change(
           group.settings,

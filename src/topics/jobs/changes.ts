@@ -27,12 +27,17 @@ export function startLedger(state: GroupState): void {
   }
 }
 
-/** @param all the states of all consumer groups of the topic */
+/** All consumer groups of a partition. */
+interface AllGroups {
+  readonly deferredCount: number;
+  all(): Iterable<{ readonly state: GroupState }>;
+}
+
 export function changeJob(
   state: GroupState,
-  { group, offset, lane, dueMs }: JobChange & { readonly group: string },
+  { group, offset, lane, dueMs, isMemoryFull }: JobChange & { readonly group: string },
   clockUs: number,
-  all: readonly GroupState[],
+  groups: AllGroups,
 ): JobChanged | Refusal {
   const { jobs } = state;
   const record = state.recordAt(offset);
@@ -41,21 +46,25 @@ export function changeJob(
     return { kind: "job-changed", isChanged: false };
   }
   const isLater = dueMs !== undefined && delayOf(dueMs, clockUs) > 0;
+  const ofDeferred =
+    isMemoryFull && groups.deferredCount < DEFERRED_MAX
+      ? { limit: "--memory-limit", limitMax: groups.deferredCount }
+      : { limit: "a partition", limitMax: DEFERRED_MAX };
   const exceeded = () => {
     if (jobs.deferred.has(offset) || (dueMs !== undefined && !isLater)) return undefined;
     const needsRoom = isLater && record?.isPostponed !== true;
     if (needsRoom && state.postponed + jobs.rescheduledCount >= state.exemptMax)
-      return state.exemptMax;
+      return { limit: "the consumer group", limitMax: state.exemptMax };
     const isFirst = record !== undefined && state.isKept(offset) && !isFollower(record);
     const mayDefer = isLater || (!isFirst && record?.status !== ASIDE);
-    const count = all.reduce((sum, one) => sum + one.jobs.deferred.size, 0);
-    return mayDefer && count >= DEFERRED_MAX ? DEFERRED_MAX : undefined;
+    return mayDefer && groups.deferredCount >= ofDeferred.limitMax ? ofDeferred : undefined;
   };
   if (exceeded() !== undefined) {
     // Compaction removes records without a delivery.
-    for (const one of all) one.jobs.dropDeferred((...job) => !isUnfinished(one, ...job));
-    const limitMax = exceeded();
-    if (limitMax !== undefined) return refuse("JOB_CHANGES_FULL", { group, limitMax });
+    for (const { state: one } of groups.all())
+      one.jobs.dropDeferred((...job) => !isUnfinished(one, ...job));
+    const limit = exceeded();
+    if (limit !== undefined) return refuse("JOB_CHANGES_FULL", { group, ...limit });
   }
 
   jobs.wasChanged = true;

@@ -20,7 +20,10 @@ export const JOB_CHANGE = struct({
   dueMs: optional(INTEGER),
   effects: JOB_EFFECTS,
 });
-export type JobChange = Decoded<typeof JOB_CHANGE>;
+export type JobChange = Decoded<typeof JOB_CHANGE> & {
+  /** The leader has no memory for more deferred changes, so their number must not grow. It needs feature level 19. */
+  readonly isMemoryFull?: boolean;
+};
 
 /** Outcomes depend on this number, so it never changes. */
 const RECENT_REQUESTS_MAX = 4_096;

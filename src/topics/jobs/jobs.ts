@@ -44,8 +44,10 @@ export class JobsHandle implements TopicJobs {
   readonly #led: LedGroups;
   readonly #delays: Releaser;
   readonly #waiters: JobWaiters;
+  readonly #admitChange: () => boolean;
 
-  constructor(groups: GroupsHandle, delays: Releaser) {
+  constructor(groups: GroupsHandle, delays: Releaser, admitChange: () => boolean) {
+    this.#admitChange = admitChange;
     this.#groups = groups;
     this.#led = groups.led;
     this.#delays = delays;
@@ -137,7 +139,8 @@ export class JobsHandle implements TopicJobs {
     if (!led.isCurrent(group, state)) throw led.refusal("GROUP_NOT_FOUND", { group });
     this.#checkScope(call, place);
     if (kind === "delayed") return await this.#delays.change(offset, dueMs, effects);
-    return await this.#groups.changeJob(group, { offset, lane, dueMs, effects });
+    const isMemoryFull = !this.#admitChange();
+    return await this.#groups.changeJob(group, { offset, lane, dueMs, effects, isMemoryFull });
   }
 
   /** A delayed job changes for all consumer groups, and a due job for one. The caller must have asked for exactly that. */

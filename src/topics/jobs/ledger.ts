@@ -10,6 +10,9 @@ export const DEFERRED_MAX = 100_000;
 const GROUP_RANGES_MAX = 20_000;
 const TOPIC_RANGES_MAX = 200_000;
 
+/** The memory of a deferred change. */
+export const DEFERRED_BYTES = 160;
+
 /** A change that takes effect when its job would be delivered. Without `dueMs`, it cancels the job. */
 export interface DeferredChange {
   readonly lane: Lane;

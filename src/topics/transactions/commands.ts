@@ -1,4 +1,5 @@
 /* The replicated commands of transactions (ADR 75). They need feature level 15, and share entries with appends. */
+import { NewerFormatError } from "../../base/bytes.ts";
 import {
   type Codec,
   type Decoded,
@@ -26,21 +27,41 @@ export const TRANSACTIONAL_PRODUCER = struct({ name: TEXT, producerId: INTEGER, 
 
 export type TransactionalProducer = Decoded<typeof TRANSACTIONAL_PRODUCER>;
 
-/** Adds an append or an offset to a transaction. Without `opening`, the transaction must be open in the partition. */
-export const ENLISTMENT = struct({
-  key: TRANSACTION_KEY,
-  opening: optional(
-    struct({
-      /** The caller, as in the header `proglog-writer`. */
-      owner: TEXT,
-      producer: optional(TRANSACTIONAL_PRODUCER),
-      /** `TransactionTable.endedCount` before the coordinator confirmed that the producer's transaction is open. */
-      seenEndedCount: INTEGER,
-    }),
-  ),
+const OPENING = struct({
+  /** The caller, as in the header `proglog-writer`. */
+  owner: TEXT,
+  producer: optional(TRANSACTIONAL_PRODUCER),
+  /** `TransactionTable.endedCount` before the coordinator confirmed that the producer's transaction is open. */
+  seenEndedCount: INTEGER,
 });
 
-export type Enlistment = Decoded<typeof ENLISTMENT>;
+/** Adds an append or an offset to a transaction. Without `opening`, the transaction must be open in the partition. */
+export interface Enlistment {
+  readonly key: TransactionKey;
+  readonly opening: Decoded<typeof OPENING> | undefined;
+  /** The transaction has begun, so the limits for new ones do not apply (ADR 96). It needs feature level 19. */
+  readonly usesReserve?: boolean;
+}
+
+const HAS_OPENING = 1;
+const USES_RESERVE = 2;
+
+/** `[key][flags u8][opening]?`. */
+export const ENLISTMENT: Codec<Enlistment> = {
+  write(writer, { key, opening, usesReserve }) {
+    TRANSACTION_KEY.write(writer, key);
+    writer.u8((opening ? HAS_OPENING : 0) | (usesReserve ? USES_RESERVE : 0));
+    if (opening !== undefined) OPENING.write(writer, opening);
+  },
+  read(reader) {
+    const key = TRANSACTION_KEY.read(reader);
+    const flags = reader.u8();
+    if (flags > (HAS_OPENING | USES_RESERVE))
+      throw new NewerFormatError(`A part of a transaction has the unknown flags ${flags}`);
+    const opening = flags & HAS_OPENING ? OPENING.read(reader) : undefined;
+    return flags & USES_RESERVE ? { key, opening, usesReserve: true } : { key, opening };
+  },
+};
 
 /** An offset of a Kafka group that takes effect with its transaction. For `term` and `sequence`, see `CommitStamp`. */
 export const PENDING_OFFSET = struct({

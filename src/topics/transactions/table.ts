@@ -18,15 +18,21 @@ import { ExactRanges } from "./ranges.ts";
 /* These limits decide whether a command is refused, so changing one needs a feature level. */
 /** Those with records. As many more may have only offsets, so that consumers cannot lock out producers. */
 export const OPEN_TRANSACTIONS_MAX = 2_048;
-/** The open and the aborted ranges together. */
+/** The same with the reserve for transactions that have begun in other partitions. */
+const BEGUN_TRANSACTIONS_MAX = 2 * OPEN_TRANSACTIONS_MAX;
+/** The open and the aborted ranges together, without the reserve. */
 export const TRANSACTION_RANGES_MAX = 1_000_000;
 export const PENDING_OFFSETS_BYTES_MAX = MIB;
 /** A producer asks its coordinator again if more transactions have ended in the partition since it last did. */
 const ENDED_KEPT = 256;
 
-/** The memory of an open transaction with its texts, of a range, and of a pending offset beside its texts. */
-export const OPEN_TRANSACTION_BYTES = 3_072;
-export const RANGE_BYTES = 40;
+/** The memory of a partition's ranges, including the reserve, so that its snapshot can be sent. The leader enforces it. */
+export const PARTITION_RANGE_BYTES_MAX = 16 * MIB;
+
+/** An estimate for a range that is not known yet. Most take half as much. */
+export const RANGE_BYTES = 8;
+/** The memory of an open transaction and of a pending offset, beside their texts. */
+const OPEN_TRANSACTION_BYTES = 1_536;
 const PENDING_OFFSET_BYTES = 256;
 
 /** A transaction whose outcome this partition does not know yet. */
@@ -82,6 +88,10 @@ export class TransactionTable {
   #ended: number[] = [];
   #firstOpenOffset = Number.POSITIVE_INFINITY;
   #openRangeCount = 0;
+  #openRangeBytes = 0;
+  /** The sums of {@link bytesOfOpen} for the transactions with records and for the others. */
+  #writingBytes = 0;
+  #otherBytes = 0;
   #offsetBytes = 0;
 
   get isUnused(): boolean {
@@ -124,12 +134,12 @@ export class TransactionTable {
 
   /** The memory that producers cause. The ended numbers are not counted: they are a fixed cost of 2 KiB. */
   get memoryBytes(): number {
-    return this.#writing.size * OPEN_TRANSACTION_BYTES + this.rangeCount * RANGE_BYTES;
+    return this.#writingBytes + this.#openRangeBytes + this.#aborted.memoryBytes;
   }
 
   /** The memory that consumers cause: pending offsets, and the transactions that have no records. */
   get offsetMemoryBytes(): number {
-    return (this.#open.size - this.#writing.size) * OPEN_TRANSACTION_BYTES + this.#offsetBytes;
+    return this.#otherBytes + this.#offsetBytes;
   }
 
   /** Whether the record is aborted, and must not be written to a file again. */
@@ -192,34 +202,50 @@ export class TransactionTable {
 
   /** As {@link refusalOf}, with the limits of records. */
   refusalOfRecords(enlistment: Enlistment): Refusal | undefined {
-    if (this.rangeCount >= TRANSACTION_RANGES_MAX)
+    return this.limitOfRecords(enlistment) ?? this.refusalOf(enlistment);
+  }
+
+  /** The limit that another batch of the transaction would exceed. */
+  limitOfRecords({ key, usesReserve }: Enlistment): Refusal | undefined {
+    if (this.rangeCount >= TRANSACTION_RANGES_MAX && !usesReserve)
       return exceeded("ranges of open and aborted records", TRANSACTION_RANGES_MAX);
-    if (this.#writing.size >= OPEN_TRANSACTIONS_MAX && !this.hasRecords(enlistment.key))
-      return exceeded("open transactions in a partition", OPEN_TRANSACTIONS_MAX);
-    return this.refusalOf(enlistment);
+    const openMax = usesReserve ? BEGUN_TRANSACTIONS_MAX : OPEN_TRANSACTIONS_MAX;
+    if (this.#writing.size >= openMax && !this.hasRecords(key))
+      return exceeded("open transactions in a partition", openMax);
+    return undefined;
+  }
+
+  /** The used part of the room that a batch with `usesReserve` needs. */
+  usedPart(key: TransactionKey): number {
+    const openPart = this.hasRecords(key) ? 0 : this.#writing.size / BEGUN_TRANSACTIONS_MAX;
+    const rangeBytes = this.#openRangeBytes + this.#aborted.memoryBytes;
+    return Math.max(openPart, rangeBytes / PARTITION_RANGE_BYTES_MAX);
+  }
+
+  /** The limit that this offset would exceed. */
+  limitOfOffset(key: TransactionKey, offset: PendingOffset): Refusal | undefined {
+    if (this.#offsetBytes + bytesOfOffsets([offset]) > PENDING_OFFSETS_BYTES_MAX)
+      return exceeded("bytes of pending offsets", PENDING_OFFSETS_BYTES_MAX);
+    if (this.#open.size - this.#writing.size >= OPEN_TRANSACTIONS_MAX && !this.isOpen(key))
+      return exceeded("transactions with only offsets in a partition", OPEN_TRANSACTIONS_MAX);
+    return undefined;
   }
 
   /** Adds the records in [firstOffset, endOffset) to a transaction that {@link refusalOfRecords} has accepted. */
   appended(enlistment: Enlistment, firstOffset: number, endOffset: number, clockUs: number): void {
     const open = this.#enlist(enlistment, clockUs);
-    const { records } = open;
     this.#writing.add(open);
-    this.#openRangeCount -= records.rangeCount;
-    records.push(firstOffset, endOffset);
-    this.#openRangeCount += records.rangeCount;
+    this.#count(open, -1);
+    open.records.push(firstOffset, endOffset);
+    this.#count(open, 1);
     this.#firstOpenOffset = Math.min(this.#firstOpenOffset, firstOffset);
     this.#checkTotals();
   }
 
   /** Adds an offset to a transaction that {@link refusalOf} has accepted, unless that has a later one of the group. */
   stage(enlistment: Enlistment, offset: PendingOffset, clockUs: number): Refusal | undefined {
-    if (this.#offsetBytes + bytesOfOffsets([offset]) > PENDING_OFFSETS_BYTES_MAX)
-      return exceeded("bytes of pending offsets", PENDING_OFFSETS_BYTES_MAX);
-    if (
-      this.#open.size - this.#writing.size >= OPEN_TRANSACTIONS_MAX &&
-      !this.isOpen(enlistment.key)
-    )
-      return exceeded("transactions with only offsets in a partition", OPEN_TRANSACTIONS_MAX);
+    const limit = this.limitOfOffset(enlistment.key, offset);
+    if (limit !== undefined) return limit;
     const open = this.#enlist(enlistment, clockUs);
     if (open.offsets.some((one) => replaces(one, offset))) return undefined;
     this.#setOffsets(open, [...open.offsets.filter((one) => !replaces(offset, one)), offset]);
@@ -245,7 +271,7 @@ export class TransactionTable {
     this.#open.delete(textOf(key));
     this.#writing.delete(open);
     this.#index(open, (all) => all.filter((one) => one !== open));
-    this.#openRangeCount -= records.rangeCount;
+    this.#count(open, -1);
     this.#offsetBytes -= bytesOfOffsets(offsets);
     this.lastUseUs = clockUs;
     if (records.nextFrom(0) === this.#firstOpenOffset) this.#findFirstOpen();
@@ -278,7 +304,6 @@ export class TransactionTable {
     table.forgottenEnd = saved.forgottenEnd;
     for (const open of saved.open) {
       table.#add(open);
-      table.#openRangeCount += open.records.rangeCount;
       table.#offsetBytes += bytesOfOffsets(open.offsets);
     }
     const writing = saved.open.filter(({ records }) => records.rangeCount > 0);
@@ -303,6 +328,15 @@ export class TransactionTable {
   #add(open: OpenTransaction): void {
     this.#open.set(textOf(open.key), open);
     this.#index(open, (all) => all.concat(open));
+    this.#count(open, 1);
+  }
+
+  #count(open: OpenTransaction, sign: 1 | -1): void {
+    const { memoryBytes, rangeCount } = open.records;
+    this.#openRangeCount += sign * rangeCount;
+    this.#openRangeBytes += sign * memoryBytes;
+    if (rangeCount > 0) this.#writingBytes += sign * bytesOfOpen(open);
+    else this.#otherBytes += sign * bytesOfOpen(open);
   }
 
   #index(
@@ -358,6 +392,12 @@ export class TransactionTable {
 /** A key as the key of a map. */
 export function textOf({ coordinatorId, number }: TransactionKey): string {
   return `${coordinatorId}:${number}`;
+}
+
+/** The memory of an open transaction in one partition, without its ranges and offsets. */
+export function bytesOfOpen(open?: Pick<OpenTransaction, "owner" | "producer">): number {
+  const textLength = (open?.owner.length ?? 0) + (open?.producer?.name.length ?? 0);
+  return OPEN_TRANSACTION_BYTES + 2 * textLength;
 }
 
 export function bytesOfOffsets(offsets: readonly PendingOffset[]): number {

@@ -11,7 +11,7 @@ import { startProducer } from "./test-producer.ts";
 
 const LIMIT = { reason: "TRANSACTION_LIMIT" };
 
-/** One server, on which a topic has memory for five open transactions. */
+/** One server, on which a topic has memory for ten open transactions. */
 async function begin(t: TestContext) {
   const cluster = new Several();
   t.after(() => cluster.closeAll());
@@ -26,7 +26,7 @@ test("when a topic has used its memory, open transactions can finish, and others
   const { cluster, start } = await begin(t);
   const late = await start("late");
   const holders = [];
-  for (const name of "abcde") holders.push(await start(name));
+  for (const name of "abcdefghij") holders.push(await start(name));
   for (let round = 0; round < 10; round += 1)
     for (const holder of holders) await cluster.run(holder.append("t"));
   await assert.rejects(cluster.run(late.append("t")), LIMIT);
@@ -48,12 +48,12 @@ test("new transactional IDs do not displace one that was used recently", async (
 test("pending offsets have a limit, and do not use the memory of producers", async (t) => {
   const { cluster, start } = await begin(t);
   const consumers = [];
-  for (let at = 0; at < 16; at += 1) consumers.push(await start(`consumer-${at}`));
+  for (let at = 0; at < 30; at += 1) consumers.push(await start(`consumer-${at}`));
   await assert.rejects(
     cluster.run(Promise.all(consumers.map((one) => one.stageOffset("t")))),
     LIMIT,
   );
-  for (const name of "abcde") await cluster.run((await start(name)).append("t"));
+  for (const name of "ab") await cluster.run((await start(name)).append("t"));
 });
 
 test("the IDs of commits expire sooner while several topics need their memory", async (t) => {

@@ -16,6 +16,8 @@ export async function startProducer(
   const request = { name, owner, scope: "", timeoutMs, claimed: undefined };
   const producer = { name, ...(await kafka.init(request, () => {}, caller)) };
   const claim = { producer, owner, mode: "begin" } as const;
+  const end = (isCommitted: boolean) =>
+    kafka.end({ producer, isCommitted, raisesEpoch: false }, () => {}, caller);
   return {
     claim,
     append(topic: string, leader = node) {
@@ -31,6 +33,10 @@ export async function startProducer(
         pending,
       });
     },
-    commit: () => kafka.end({ producer, isCommitted: true, raisesEpoch: false }, () => {}, caller),
+    /** Begins a transaction only at the coordinator. */
+    begin: () =>
+      kafka.add({ producer, owner, mayBegin: true, partitionIds: [], topics: [] }, caller),
+    commit: () => end(true),
+    abort: () => end(false),
   };
 }

@@ -12,8 +12,11 @@ import { commitOf, enlistment, initOf, Machine } from "./machine.ts";
 const ADD: Readonly<Record<string, (machine: Machine, at: number) => void>> = {
   "open transactions": (machine, at) =>
     machine.append(enlistment(at, 0, "€".repeat(TRANSACTIONAL_ID_LENGTH_MAX))),
-  ranges: (machine, at) => {
-    for (let count = 0; count < 10; count += 1) machine.append(enlistment((at + count) % 3));
+  "open transactions with short names": (machine, at) => machine.append(enlistment(at)),
+  ranges: ({ state }, at) => {
+    const open = enlistment(at % 3);
+    for (let offset = 400 * at; offset < 400 * (at + 1); offset += 2)
+      state.transactions.appended(open, offset, offset + 1, 1);
   },
   "transactional IDs": (machine, at) => machine.run(initOf(`app-${at}`, `jwt:${at}`)),
   "IDs of commits": (machine, at) => machine.run(commitOf(`${at}`.padEnd(20, "x"))),

@@ -93,12 +93,13 @@ test("the first record decides the stable offset, also if another transaction is
   assert.equal(machine.state.stableOffset, 0);
 });
 
-test("a partition with the most ranges refuses the records of transactions until one commits", () => {
+test("a partition with the most ranges refuses records outside its reserve until a transaction commits", () => {
   const machine = new Machine(false);
   const open = enlistment(1);
   for (let at = 0; at < TRANSACTION_RANGES_MAX; at += 1)
     machine.state.transactions.appended(open, 2 * at, 2 * at + 1, 1);
   assert.equal(machine.append(enlistment(2)), "TRANSACTION_LIMIT");
+  assert.equal(machine.append({ ...enlistment(3), usesReserve: true }), "ok");
   machine.end(1, true);
   assert.equal(machine.append(enlistment(2)), "ok");
 });

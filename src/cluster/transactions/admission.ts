@@ -1,0 +1,171 @@
+/*
+ * Decides whether a transaction may grow in a partition that this server leads (ADR 96).
+ *
+ * | part of the room that is used | what is admitted |
+ * | --- | --- |
+ * | up to 1/2 | every transaction |
+ * | up to 3/4 | those that have begun |
+ * | up to 15/16 | one of those at a time: see `reserve-queues.ts` |
+ *
+ * The room is the memory that other topics leave, and in one partition also `TransactionTable.usedPart`.
+ */
+import { ProglogError } from "../../base/errors.ts";
+import { KafkaError } from "../../base/kafka-errors.ts";
+import { BUDGETS_LEVEL, type HasLevel } from "../../metadata/feature-levels.ts";
+import { type Refusal, refusalError } from "../../topics/errors.ts";
+import type {
+  Enlistment,
+  PendingOffset,
+  TransactionKey,
+} from "../../topics/transactions/commands.ts";
+import { bytesOfOffsets, bytesOfOpen, RANGE_BYTES } from "../../topics/transactions/table.ts";
+import {
+  type BudgetOptions,
+  FRESH_COUNT_MS,
+  type LocalReplica,
+  StateBudget,
+  topicOf,
+} from "../kafka/state-budget.ts";
+import { ReserveQueues } from "./reserve-queues.ts";
+
+const NEW_PART = 1 / 2;
+const BEGUN_PART = 3 / 4;
+const RESERVE_PART = 15 / 16;
+
+const RECORDS = "open and aborted transactions";
+const OFFSETS = "the offsets of Kafka's groups";
+
+interface Options extends BudgetOptions {
+  readonly hasLevel: HasLevel;
+}
+
+interface Growth {
+  readonly replica: LocalReplica;
+  readonly budget: typeof RECORDS | typeof OFFSETS;
+  readonly bytes: number;
+}
+
+export class TransactionAdmission {
+  readonly #options: Options;
+  readonly #budgets: Readonly<Record<Growth["budget"], StateBudget>>;
+  readonly #queues: ReserveQueues;
+  /** The numbers of Kafka's transactions that were open on this server at `#listedMs`, and the highest of each topic. */
+  readonly #open = new Set<number>();
+  readonly #youngest = new Map<number, number>();
+  #listedMs = Number.NEGATIVE_INFINITY;
+
+  /** @param offsets pending offsets count with the committed ones, so that consumers cannot use the memory of producers */
+  constructor(options: Options, offsets: StateBudget) {
+    this.#options = options;
+    const records = new StateBudget(options, (replica) => tableOf(replica).memoryBytes);
+    this.#budgets = { [RECORDS]: records, [OFFSETS]: offsets };
+    this.#queues = new ReserveQueues(options.clock);
+  }
+
+  /** A native transaction is aborted after a refusal, so it never waits while it holds memory. @throws TRANSACTION_LIMIT */
+  admitNative(replica: LocalReplica): void {
+    const growth = { replica, budget: RECORDS, bytes: RANGE_BYTES + bytesOfOpen() } as const;
+    if (!this.#take(growth, NEW_PART)) throw this.#refuse(growth);
+  }
+
+  /** Admits a batch of a Kafka producer. @returns the enlistment to propose @throws TRANSACTION_LIMIT */
+  admitBatch(replica: LocalReplica, enlistment: Enlistment): Enlistment {
+    const { key, opening } = enlistment;
+    const table = tableOf(replica);
+    const hasRecords = table.hasRecords(key);
+    const bytes = RANGE_BYTES + (hasRecords ? 0 : bytesOfOpen(opening));
+    const growth = { replica, budget: RECORDS, bytes } as const;
+    const limit = table.limitOfRecords(enlistment);
+    if (!hasRecords) {
+      if (limit === undefined && this.#take(growth, NEW_PART)) return enlistment;
+      if (!this.#hasBegun(replica, key)) throw this.#refuse(growth, limit);
+    }
+    const usesReserve = limit !== undefined && this.#options.hasLevel(BUDGETS_LEVEL);
+    const usedPart = usesReserve ? table.usedPart(key) : Number(limit !== undefined);
+    const fatal = this.#continue(growth, key, usedPart < BEGUN_PART ? undefined : limit, usedPart);
+    if (fatal === undefined) return usesReserve ? { ...enlistment, usesReserve } : enlistment;
+    // After this code, clients fail the batch and require an abort.
+    const message = `${fatal.message}. No other transaction has made room, so this one must be aborted`;
+    throw new KafkaError("INVALID_RECORD", "TRANSACTION_LIMIT", message);
+  }
+
+  /** Offsets are the last part of a transaction. @returns false if it must be aborted @throws TRANSACTION_LIMIT */
+  admitOffset(replica: LocalReplica, { key, opening }: Enlistment, offset: PendingOffset): boolean {
+    const table = tableOf(replica);
+    const bytes = bytesOfOffsets([offset]) + (table.isOpen(key) ? 0 : bytesOfOpen(opening));
+    const limit = table.limitOfOffset(key, offset);
+    const growth = { replica, budget: OFFSETS, bytes } as const;
+    return this.#continue(growth, key, limit, Number(limit !== undefined)) === undefined;
+  }
+
+  /**
+   * Lets a transaction that has begun grow.
+   * @param limit a limit of the partition that is nearly reached, of which `usedPart` is used
+   * @returns the refusal if the transaction must be aborted
+   * @throws the refusal if it must wait
+   */
+  #continue(
+    growth: Growth,
+    { number }: TransactionKey,
+    limit: Refusal | undefined,
+    usedPart: number,
+  ): ProglogError | undefined {
+    if (limit === undefined && this.#take(growth, BEGUN_PART)) return undefined;
+    const { budget, replica } = growth;
+    const scope = limit ? `partition ${replica.entry.id}` : `topic ${topicOf(replica).id}`;
+    const take = () => usedPart < RESERVE_PART && this.#take(growth, RESERVE_PART);
+    const verdict = this.#queues.ask(`${budget} of ${scope}`, number, take);
+    if (verdict === "admitted") return undefined;
+    const refusal = this.#refuse(growth, limit);
+    if (verdict === "wait") throw refusal;
+    return refusal;
+  }
+
+  #take({ budget, bytes, replica }: Growth, part: number): boolean {
+    return this.#budgets[budget].take(replica, bytes, part / (1 - part), FRESH_COUNT_MS);
+  }
+
+  #refuse({ budget, replica }: Growth, limit?: Refusal): ProglogError {
+    const topic = replica.entry.name;
+    if (limit !== undefined) {
+      const error = refusalError(limit, topic);
+      this.#budgets[budget].report(replica, error.message);
+      return error;
+    }
+    const why = this.#budgets[budget].refuse(replica, budget, "use fewer or shorter transactions");
+    const message = `Cannot use topic "${topic}" in a transaction: ${why}`;
+    const metadata = { topic, limit: "memory", outcome: "none" };
+    return new ProglogError("TRANSACTION_LIMIT", message, { metadata });
+  }
+
+  /**
+   * A transaction may have begun on another server, so it also counts if the topic has admitted a younger one. The others
+   * wait only for older transactions, which rules out a cycle between servers.
+   */
+  #hasBegun(replica: LocalReplica, { number }: TransactionKey): boolean {
+    this.#listOpen();
+    return this.#open.has(number) || number < (this.#youngest.get(topicOf(replica).id) ?? 0);
+  }
+
+  #listOpen(): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs - this.#listedMs < FRESH_COUNT_MS) return;
+    this.#listedMs = nowMs;
+    this.#open.clear();
+    this.#youngest.clear();
+    for (const replica of this.#options.replicas()) {
+      const table = tableOf(replica);
+      if (table.openCount === 0) continue;
+      const { id } = topicOf(replica);
+      for (const { key, producer } of table.open()) {
+        if (producer === undefined) continue;
+        this.#open.add(key.number);
+        this.#youngest.set(id, Math.max(key.number, this.#youngest.get(id) ?? 0));
+      }
+    }
+  }
+}
+
+function tableOf({ partition }: LocalReplica) {
+  return partition.machine.state.transactions;
+}
