@@ -350,12 +350,13 @@ export class Heads<T extends object> {
   ): Promise<void> {
     const found = await this.#objects();
     const storeMs = Math.min(nowMs, this.storeMs);
+    const kept = new Set(spared);
     const timeOf = this.#captureTimes(timeUsOf);
     /** The hour of the objects whose first one has a credible time. The others of that hour need not be read. */
     let credibleHour: number | undefined;
     for (const [at, object] of found.slice(0, -KEPT_MIN).entries()) {
       const next = elementAt(found, at + 1);
-      if (spared.includes(sequenceOf(object))) continue;
+      if (kept.has(sequenceOf(object))) continue;
       const hour = hourOf(object.modifiedMs);
       if (next.modifiedMs < storeMs - keepMs) {
         const replacedMs = (await timeOf(next)) ?? 0;

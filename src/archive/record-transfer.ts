@@ -23,6 +23,7 @@ import {
   type LostRange,
   readSlices,
   type SlicedBlock,
+  withoutRanges,
 } from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 import type { TopicSource } from "./topic-source.ts";
@@ -64,8 +65,10 @@ export interface TransferOptions {
 }
 
 export interface RestoredTopic
-  extends Pick<RestorePlan, "savedStartOffset" | "flaw" | "isAtEnd" | "cut"> {
+  extends Pick<RestorePlan, "savedStartOffset" | "flaw" | "isAtEnd" | "cut" | "newerOffsets"> {
   readonly name: string;
+  /** The ID of the topic or partition in the archive. */
+  readonly archivedId: number;
   readonly startOffset: number;
   readonly nextOffset: number;
   /** An earlier run has restored it: nothing was changed. */
@@ -188,11 +191,13 @@ export class RecordTransfer {
   }
 
   #progress(): RestoredTopic {
-    const { name, plan, newestTimeUs } = this.#planned;
+    const { name, archive, plan, newestTimeUs } = this.#planned;
     const { startOffset, savedStartOffset, flaw, isAtEnd, state } = plan;
     const isWhole = flaw === undefined && this.#lost.size === 0;
     return {
       name,
+      archivedId: archive.topicId,
+      newerOffsets: plan.newerOffsets,
       startOffset,
       savedStartOffset,
       flaw,
@@ -224,7 +229,8 @@ export class RecordTransfer {
     };
     const { mayBeInexact } = this.#options;
     const blocks = readSlices(archive, plan.slices, from, to, mayBeInexact ? onLost : undefined);
-    for await (const sliced of blocks) {
+    for await (const archived of blocks) {
+      const sliced = plan.omitted ? withoutRanges(archived, plan.omitted) : archived;
       if (sliced.end > this.#measuredEnd) this.#measure(sliced);
       yield sliced;
     }

@@ -12,6 +12,7 @@ import { forEachOf } from "../base/for-each.ts";
 import { ownIdOf } from "../base/generations.ts";
 import { partitionName } from "../base/partitions.ts";
 import { partitionSourcePrefix } from "../topics/restore.ts";
+import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./heads.ts";
 import {
   CONCURRENT_PARTITIONS_MAX,
@@ -125,7 +126,7 @@ export async function restorePartitions(
 async function planPartitions(
   store: ArchiveStore,
   topic: WholeTopic,
-  { only, untilUs, mayBeInexact = false, allowsMissing = false }: PartitionOptions,
+  { only, cut, untilUs, mayBeInexact = false, allowsMissing = false }: PartitionOptions,
 ): Promise<FoundPartition[]> {
   const wanted = only ?? [...(topic.partitions?.keys() ?? [])];
   const opened: Omit<FoundPartition, "plan">[] = [];
@@ -148,11 +149,12 @@ async function planPartitions(
   const planners = opened.flatMap(({ planner }) => planner ?? []);
   const last = planners.at(-1);
   const found: FoundPartition[] = [];
+  const planOf = (planner: RestorePlanner) => {
+    const planOwn = () => planner.planPartition(untilUs, last ?? planner, mayBeInexact);
+    return cut ? planAtCut(planner, cut, { untilUs, mayBeInexact }, planOwn) : planOwn();
+  };
   for (const one of opened)
-    found.push({
-      ...one,
-      plan: last && (await one.planner?.planPartition(untilUs, last, mayBeInexact)),
-    });
+    found.push({ ...one, plan: one.planner && (await planOf(one.planner)) });
   for (const { planner, plan } of mayBeInexact ? [] : found) {
     if (planner !== undefined && plan?.flaw !== undefined)
       throw await planner.refusal(plan.flaw, untilUs, planners);

@@ -1,5 +1,6 @@
 import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import { printTime } from "../base/units.ts";
+import type { ExactRanges } from "../topics/transactions/ranges.ts";
 import { type CompactedRange, firstRemoved, orderOf } from "./compacted-ranges.ts";
 import {
   type ArchivedRecords,
@@ -12,7 +13,13 @@ import { RecordTimes } from "./record-times.ts";
 import { sourceOf } from "./restore-source.ts";
 import { emptyBlock, type PartReader, type Slice, within } from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
-import { cutAt, cutBetween, describeHeld, type TransactionCut } from "./transaction-cuts.ts";
+import {
+  AT_CUT,
+  cutAt,
+  cutBetween,
+  describeHeld,
+  type TransactionCut,
+} from "./transaction-cuts.ts";
 
 /** Which records and which state a restore gives to the new topic. */
 export interface RestorePlan {
@@ -33,7 +40,14 @@ export interface RestorePlan {
   readonly cut: TransactionCut;
   /** See {@link RestorePlanner.planPartition}: it ends at the time of {@link state}. */
   readonly isEarlier?: true;
+  /** The records of transactions that a consistent cut excludes. */
+  readonly omitted?: ExactRanges | undefined;
+  /** Set if a consistent cut excludes archived records, which are in this range. */
+  readonly newerOffsets?: { readonly first: number; readonly end: number } | undefined;
 }
+
+/** A state, and the records to restore with it. */
+type PlanEnd = Pick<RestorePlan, "state" | "endOffset" | "omitted">;
 
 /** When a topic was created, relative to a time; "earlier" includes that time. */
 export type Creation = "earlier" | "later" | "unknown";
@@ -122,6 +136,10 @@ export class RestorePlanner {
     return head && newest && new RestorePlanner(archive, head, newest, depth);
   }
 
+  get topic(): Pick<ArchiveHead, "topicId" | "name" | "state"> {
+    return this.#head;
+  }
+
   /** When the last backup was captured. The archive knows nothing of later times. */
   get newestUs(): number {
     return this.#newest.state.timeUs;
@@ -135,6 +153,71 @@ export class RestorePlanner {
    */
   async plan(untilUs: number | undefined, passesDamage = false): Promise<RestorePlan> {
     return await this.#withWholeState(await this.#planRecords(untilUs, passesDamage, false));
+  }
+
+  /** As {@link plan}, for an end that a consistent cut has chosen. `untilUs` only names the plan. */
+  async planTo(
+    end: PlanEnd,
+    untilUs: number | undefined,
+    passesDamage: boolean,
+  ): Promise<RestorePlan> {
+    const { startOffset: first, timeUs } = end.state;
+    const { endOffset, omitted } = end;
+    const neighbours = await this.#neighbours(timeUs);
+    const { sizes } = (neighbours.after ?? this.#newest).state;
+    const savedStartOffset = Math.min(first, endOffset);
+    const newer = {
+      first: Math.min(endOffset, omitted?.nextFrom(0) ?? endOffset),
+      end: this.#newest.state.nextOffset,
+    };
+    const planWith = async (view: RecordView): Promise<RestorePlan> => {
+      const { slices, marksBefore } = view;
+      const startOffset = Math.max(savedStartOffset, wholeFrom(slices, endOffset));
+      const flaw =
+        startOffset > savedStartOffset
+          ? `the archive lacks the records before offset ${startOffset}, and the topic began at offset ${savedStartOffset}`
+          : ((await this.#findCompacted(view, startOffset, endOffset, newer.first)) ??
+            (await this.#findReplaced(view, end)));
+      return {
+        ...end,
+        state: { ...(sizes && { sizes }), ...end.state },
+        source: sourceOf(this.#head, marksBefore, neighbours.life, untilUs, flaw),
+        slices,
+        savedStartOffset,
+        startOffset,
+        flaw,
+        isAtEnd: false,
+        notes: [],
+        cut: AT_CUT,
+        newerOffsets: newer.first < newer.end ? newer : undefined,
+      };
+    };
+    return await this.#withWholeState(
+      await this.#bestPlan(neighbours, planWith, untilUs, passesDamage),
+    );
+  }
+
+  /** The states of the last early backup and of the first other one. All early backups must precede the others. */
+  async findBackups(isEarly: (state: ArchivedState) => boolean) {
+    if (isEarly(this.#newest.state)) return { before: this.#newest.state, after: undefined };
+    const { before, after } = await this.#bisect(await this.#sequences(), ({ state }) =>
+      isEarly(state),
+    );
+    return { before: before?.state, after: (after ?? this.#newest).state };
+  }
+
+  /** With `--sync none`, a topic can lose records between a cut and their upload, and get others at their offsets. */
+  async #findReplaced(
+    { slices }: RecordView,
+    { state, endOffset }: PlanEnd,
+  ): Promise<string | undefined> {
+    const { lastAppendTimeUs, timeResets } = orderOf(state.bytes, state.nextOffset);
+    const end = Math.min(endOffset, state.nextOffset);
+    if (!lastAppendTimeUs || timeResets.length > 0 || end <= state.startOffset) return undefined;
+    const { timeUs = 0 } = (await this.#times.firstRecord(slices, end - 1, end)) ?? {};
+    return timeUs > lastAppendTimeUs
+      ? "the topic lost its newest records before they were archived"
+      : undefined;
   }
 
   /** If the objects of a large state are damaged, the records can still be restored with its outline. */
@@ -156,6 +239,17 @@ export class RestorePlanner {
     isSnapshot: boolean,
   ): Promise<RestorePlan> {
     const neighbours = await this.#neighbours(untilUs ?? Number.POSITIVE_INFINITY);
+    const planWith = (view: RecordView) => this.#planWith(view, neighbours, untilUs, isSnapshot);
+    return await this.#bestPlan(neighbours, planWith, untilUs, passesDamage);
+  }
+
+  /** Tries the views until one gives an exact plan. */
+  async #bestPlan(
+    neighbours: Neighbours,
+    planWith: (view: RecordView) => Promise<RestorePlan>,
+    untilUs: number | undefined,
+    passesDamage: boolean,
+  ): Promise<RestorePlan> {
     let nearest: RestorePlan | undefined;
     let damage: ProglogError | undefined;
     for (const load of this.#views(neighbours)) {
@@ -163,7 +257,7 @@ export class RestorePlanner {
         const view = await load();
         if (view === undefined) continue;
         this.#times.lost = [];
-        const plan = await this.#planWith(view, neighbours, untilUs, isSnapshot);
+        const plan = await planWith(view);
         if (nearest === undefined || offsetsOf(plan) > offsetsOf(nearest)) nearest = plan;
         const { slices, startOffset, endOffset, flaw } = plan;
         const lost = this.#times.lost.find(
@@ -602,10 +696,15 @@ export class RestorePlanner {
     return this.#head.life === life ? viewOf(this.#head, this.#endOfLife(life)).slices : [];
   }
 
-  /** Looks for a removed record that a record from `endOffset` on may have superseded. */
-  async #findCompacted(view: RecordView, startOffset: number, endOffset: number) {
+  /** Looks for a removed record that an excluded record, from `firstExcluded` on, may have superseded. */
+  async #findCompacted(
+    view: RecordView,
+    startOffset: number,
+    endOffset: number,
+    firstExcluded = endOffset,
+  ) {
     for (const [rangeFirst, rangeEnd] of view.compacted) {
-      if (endOffset >= rangeEnd) continue;
+      if (firstExcluded >= rangeEnd) continue;
       const from = Math.max(rangeFirst, startOffset);
       const blocks = this.#times.read(view.slices, from, endOffset);
       for await (const { block, first, end } of blocks) {

@@ -1,7 +1,7 @@
 /*
  * The text by which the target of a restore records where its records come from:
  *
- *     a topic:      CLUSTER/TOPIC-ID[~MARKS-BEFORE][!LIFE][@UNTIL][?][=]
+ *     a topic:      CLUSTER/TOPIC-ID[~MARKS-BEFORE][!LIFE][@UNTIL][?][^CUT][=]
  *     a partition:  TOPIC-ID.CREATE-TIME[@UNTIL]#PARTITION/ and, from its first block on, the above
  *
  * `?` marks an inexact restore. For `=`, see `SAME_NAME_SUFFIX`.
@@ -19,6 +19,8 @@ export interface RestoreSource {
   readonly topicId: number;
   readonly untilUs: number | undefined;
   readonly isInexact: boolean;
+  /** Set if the restore uses a consistent cut. */
+  readonly cutNumber?: number;
 }
 
 export function sourceOf(
@@ -33,6 +35,10 @@ export function sourceOf(
   // Nor do those from before and after the topic lost its end.
   const lives = life > 0 ? `!${life}` : "";
   return `${clusterId}/${topicId}${marks}${lives}${printUntil(untilUs)}${flaw === undefined ? "" : "?"}`;
+}
+
+export function withCutNumber(source: string, cutNumber: number): string {
+  return `${source}^${cutNumber}`;
 }
 
 /** It omits the cluster's ID, because the backups of several stopped servers may each have some of the partitions. */
@@ -51,12 +57,19 @@ function printUntil(untilUs: number | undefined): string {
 export function parseSource(text: string): RestoreSource | undefined {
   const [, wholeId, wholeUntil, own = text] =
     /^(\d{1,16})\.\w+(?:@(\d{1,16}))?#\d+\/(.*)$/.exec(text) ?? [];
-  const [, clusterId, ownId, ownUntil, flaw] =
-    /^([^/]+)\/(\d{1,16})(?:~\d+)?(?:!\d+)?(?:@(\d{1,16}))?(\?)?=?$/.exec(own) ?? [];
+  const [, clusterId, ownId, ownUntil, flaw, cut] =
+    /^([^/]+)\/(\d{1,16})(?:~\d+)?(?:!\d+)?(?:@(\d{1,16}))?(\?)?(?:\^(\d{1,16}))?=?$/.exec(own) ??
+    [];
   const [id, until] = wholeId === undefined ? [ownId, ownUntil] : [wholeId, wholeUntil];
   if (id === undefined) return undefined;
   const untilUs = until === undefined ? undefined : Number(until);
-  return { clusterId, topicId: Number(id), untilUs, isInexact: flaw !== undefined };
+  return {
+    clusterId,
+    topicId: Number(id),
+    untilUs,
+    isInexact: flaw !== undefined,
+    ...(cut && { cutNumber: Number(cut) }),
+  };
 }
 
 /** True if `later` was restored exactly and completely from `earlier`, and still had all of those offsets in its last backup. */

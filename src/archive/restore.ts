@@ -2,6 +2,8 @@ import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { hasArchivedName, SAME_NAME_SUFFIX } from "../topics/restore.ts";
 import { TopicState } from "../topics/topic-state.ts";
+import type { ArchivedCut } from "./cuts/archived-cuts.ts";
+import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./heads.ts";
 import {
   RecordTransfer,
@@ -27,6 +29,8 @@ export interface RestoreOptions extends TransferOptions {
   readonly name?: string | undefined;
   /** Only records that were appended up to this time, in microseconds since 1970. */
   readonly untilUs?: number | undefined;
+  /** Only the transactions of this cut, which `CutChoice` has found for the topic. */
+  readonly cut?: ArchivedCut | undefined;
 }
 
 /** Ids of the clusters whose topics are in an archive. Others may keep something beside them. */
@@ -89,7 +93,8 @@ export async function restoreTopic(
   const archive = await TopicArchive.openToRestore(store, topic.clusterId, topic.topicId);
   const planner = RestorePlanner.of(archive);
   if (planner === undefined) throw (await headDamageOf(archive)) ?? incomplete(store, topic.name);
-  const plan = await planner.plan(untilUs, mayBeInexact);
+  const planOwn = () => planner.plan(untilUs, mayBeInexact);
+  const plan = await (options.cut ? planAtCut(planner, options.cut, options, planOwn) : planOwn());
   const { flaw } = plan;
   const own = archive.head?.generations ? withPartitionCount(topic, plan.state, 1) : plan.state;
   const state = name === topic.name ? own : forAnotherName(own);

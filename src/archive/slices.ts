@@ -5,11 +5,13 @@ import { elementAt, hasReason, type ProglogError } from "../base/errors.ts";
 import {
   BLOCK_OFFSETS_MAX,
   blockHeader,
+  compressBlock,
   decodeBlock,
   EMPTY_BLOCK_OFFSETS_MAX,
   encodeBlock,
   type RecordBlock,
 } from "../storage/record-block.ts";
+import type { ExactRanges } from "../topics/transactions/ranges.ts";
 import type { ArchivedPart } from "./heads.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 
@@ -76,6 +78,24 @@ export async function* readSlices(
       if (first < end) yield { bytes, block: decodeBlock(bytes), first, end };
     }
   }
+}
+
+/** Leaves gaps in place of the records in `ranges`. */
+export function withoutRanges(sliced: SlicedBlock, ranges: ExactRanges): SlicedBlock {
+  const { block, first, end } = sliced;
+  if (ranges.countBetween(first, end) === 0) return sliced;
+  const isKept = (_value: number, at: number) => !ranges.has(elementAt(block.offsets, at));
+  const offsets = block.offsets.filter(isKept);
+  const plain = encodeBlock({
+    ...block,
+    count: offsets.length,
+    offsets,
+    starts: block.starts.filter(isKept),
+    ends: block.ends.filter(isKept),
+    appendTimesUs: block.appendTimesUs.filter(isKept),
+  });
+  const bytes = block.isCompressed ? compressBlock(plain) : plain;
+  return { bytes, block: decodeBlock(bytes), first, end };
 }
 
 /** Joins consecutive blocks without records, so that a restore sends a removed range with few calls. */

@@ -1,5 +1,5 @@
 /*
- * Partitions are saved at different moments, so a restore can have a transaction in one partition and lack it in another.
+ * Without a consistent cut (`cuts/`), a restore can have a transaction in one partition and lack it in another.
  * An archive does not list transactions. It has the times at which they used each partition, which can prove that none
  * was split: that is so if every partition is complete up to a time after the end of the last restored transaction.
  */
@@ -7,7 +7,7 @@ import { printTime } from "../base/units.ts";
 import type { ArchivedState } from "./heads.ts";
 
 /** Allows for the difference between the clocks of leaders. */
-export const QUIET_MARGIN_US = 1_000_000;
+const QUIET_MARGIN_US = 1_000_000;
 
 /** Where the restore of one partition cuts the history of transactions. */
 export interface TransactionCut {
@@ -19,6 +19,9 @@ export interface TransactionCut {
 
 /** The cut of a partition that the archive lacks. */
 export const NOTHING_RESTORED: TransactionCut = { usedUs: 0, completeUs: 0 };
+
+/** That of a partition that has exactly the transactions of a consistent cut. */
+export const AT_CUT: TransactionCut = { usedUs: 0, completeUs: Number.POSITIVE_INFINITY };
 
 /** The cut of a restore that has exactly one backup. */
 export function cutAt({ timeUs, transactions }: ArchivedState): TransactionCut {

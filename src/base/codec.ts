@@ -1,9 +1,4 @@
-import {
-  type ByteReader,
-  type ByteWriter,
-  MalformedBytesError,
-  NewerFormatError,
-} from "./bytes.ts";
+import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "./bytes.ts";
 
 /**
  * Encodes and decodes a value. Codecs are combined to describe stored state and commands; they are too slow for
@@ -137,4 +132,15 @@ export function kindOfTag<K extends Kinds>(kinds: K, tag: number, what: string):
   const found = Object.keys(kinds).find((kind) => kinds[kind]?.[0] === tag);
   if (found !== undefined) return found;
   throw new NewerFormatError(`${what} has the unknown kind ${tag}`);
+}
+
+export function encodeWith<T>(codec: Codec<T>, value: T): Uint8Array {
+  const writer = new ByteWriter();
+  codec.write(writer, value);
+  return writer.bytes;
+}
+
+/** @throws MalformedBytesError */
+export function decodeWith<T>(codec: Codec<T>, bytes: Uint8Array): T {
+  return codec.read(new ByteReader(bytes));
 }

@@ -275,7 +275,7 @@ export class Node implements NodeListener {
     const health = new ReplicaHealth(local);
     this.#health = health;
     const view = new NodeView(local, health);
-    const archiver = new Archiver(local, options.archive);
+    const archiver = new Archiver(local, view.transactions.cuts, options.archive);
     const survey = new Survey(local, view, health, archiver, options.callCount ?? (() => 0));
     view.survey = () => survey.ask();
     view.histories = survey.histories;

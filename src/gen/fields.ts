@@ -542,6 +542,16 @@ export const PEER_CALL_TRANSACTIONS_REQUEST_REQUEST_TAG = 0x12;
 export const PEER_CALL_TRANSACTIONS_RESPONSE_RESPONSE_NUMBER = 1;
 export const PEER_CALL_TRANSACTIONS_RESPONSE_RESPONSE_TAG = 0x0a;
 
+// proglog.internal.v1.CallCutsRequest
+export const PEER_CALL_CUTS_REQUEST_HELLO_NUMBER = 1;
+export const PEER_CALL_CUTS_REQUEST_HELLO_TAG = 0x0a;
+export const PEER_CALL_CUTS_REQUEST_REQUEST_NUMBER = 2;
+export const PEER_CALL_CUTS_REQUEST_REQUEST_TAG = 0x12;
+
+// proglog.internal.v1.CallCutsResponse
+export const PEER_CALL_CUTS_RESPONSE_RESPONSE_NUMBER = 1;
+export const PEER_CALL_CUTS_RESPONSE_RESPONSE_TAG = 0x0a;
+
 // proglog.internal.v1.FlushArchiveRequest
 export const PEER_FLUSH_ARCHIVE_REQUEST_HELLO_NUMBER = 1;
 export const PEER_FLUSH_ARCHIVE_REQUEST_HELLO_TAG = 0x0a;
@@ -898,6 +908,30 @@ export const READ_BLOCK_RESPONSE_ABORTED_RECORDS_NUMBER = 5;
 export const READ_BLOCK_RESPONSE_ABORTED_RECORDS_TAG = 0x28;
 export const READ_BLOCK_RESPONSE_REMOVED_END_NUMBER = 6;
 export const READ_BLOCK_RESPONSE_REMOVED_END_TAG = 0x30;
+
+// proglog.v1.TakeCutRequest
+export const TAKE_CUT_REQUEST_TOPICS_NUMBER = 1;
+export const TAKE_CUT_REQUEST_TOPICS_TAG = 0x0a;
+
+// proglog.v1.TakeCutResponse
+export const TAKE_CUT_RESPONSE_CUT_NUMBER = 1;
+export const TAKE_CUT_RESPONSE_CUT_TAG = 0x0a;
+
+// proglog.v1.ReadCutRequest
+export const READ_CUT_REQUEST_TOPIC_NUMBER = 1;
+export const READ_CUT_REQUEST_TOPIC_TAG = 0x0a;
+export const READ_CUT_REQUEST_CUT_ID_NUMBER = 2;
+export const READ_CUT_REQUEST_CUT_ID_TAG = 0x10;
+export const READ_CUT_REQUEST_SERVER_ID_NUMBER = 3;
+export const READ_CUT_REQUEST_SERVER_ID_TAG = 0x1a;
+export const READ_CUT_REQUEST_POSITION_NUMBER = 4;
+export const READ_CUT_REQUEST_POSITION_TAG = 0x20;
+
+// proglog.v1.ReadCutResponse
+export const READ_CUT_RESPONSE_TOTAL_BYTES_NUMBER = 1;
+export const READ_CUT_RESPONSE_TOTAL_BYTES_TAG = 0x08;
+export const READ_CUT_RESPONSE_PIECE_NUMBER = 2;
+export const READ_CUT_RESPONSE_PIECE_TAG = 0x12;
 
 // proglog.v1.FindDeletedTopicsRequest
 export const FIND_DELETED_TOPICS_REQUEST_CLUSTER_ID_NUMBER = 1;

@@ -281,6 +281,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
 
   "proglog.v1.CaptureTopicRequest": { topic: TOPIC },
   "proglog.v1.ReadBlockRequest": { topic: TOPIC },
+  "proglog.v1.ReadCutRequest": { topic: TOPIC },
   "proglog.v1.GetRestoreRequest": { topic: TOPIC },
   "proglog.v1.BeginRestoreRequest": { topic: TOPIC, state: ANY, source: { min: 0, max: 64 } },
   "proglog.v1.RestoreBlockRequest": { topic: TOPIC, source: RESTORE_SOURCE, block: ANY },
@@ -312,6 +313,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.internal.v1.ProposeRequest": { command: ANY },
   "proglog.internal.v1.CallKafkaRequest": { request: ANY },
   "proglog.internal.v1.CallTransactionsRequest": { request: ANY },
+  "proglog.internal.v1.CallCutsRequest": { request: ANY },
   "proglog.internal.v1.FlushArchiveRequest": { topic_ids: { min: 0, max: PARTITION_COUNT_MAX } },
 };
 

@@ -1,9 +1,16 @@
+import { mayDo } from "../access/caller.ts";
+import { EMPTY_BYTES } from "../base/bytes.ts";
+import { encodeWith } from "../base/codec.ts";
+import { topicOfName } from "../base/partitions.ts";
 import type { ArchivedBlock } from "../storage/record-block.ts";
 import { blockRecordCount, decompressedBytesOf } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
 import type { BackupReader, RestoreEnd, RestoreProgress, StatePiece } from "../topics/topics.ts";
+import { type PieceRequest, TAKEN_CUT } from "../topics/transactions/cut.ts";
+import { topicResource } from "./access/rules.ts";
 import type { Operation, TopicRequest } from "./operation.ts";
 import {
+  ANYWHERE,
   FROM_CATALOGUE,
   FROM_LEADER,
   FROM_REPLICA,
@@ -48,6 +55,31 @@ export const READ_BLOCK: Operation<BlockRequest, ArchivedBlock> = {
     return result;
   },
 };
+
+/** The catalogue's leader takes all cuts of callers, so that it can limit their rate. */
+export const TAKE_CUT = operation(
+  FROM_CATALOGUE,
+  async (node, { topics }: { readonly topics: readonly string[] }, context) => {
+    const { caller } = context.access;
+    const wanted = new Set(topics);
+    const cut = await node.view.transactions.cuts.take({
+      isVisible: (name) => caller === undefined || mayDo(caller, "consume", topicOfName(name)),
+      isWanted: ({ name }) =>
+        wanted.size === 0 || wanted.has(name) || wanted.has(topicOfName(name)),
+    });
+    return cut === undefined ? EMPTY_BYTES : encodeWith(TAKEN_CUT, cut);
+  },
+);
+
+export const READ_CUT = operation(
+  { ...ANYWHERE, resourceOf: topicResource },
+  async (node, { topic, ...piece }: TopicRequest & Omit<PieceRequest, "name">, context) => {
+    await node.get(context);
+    return await context.reserving(() =>
+      node.view.transactions.cuts.read({ ...piece, name: topic }),
+    );
+  },
+);
 
 interface DeletedRequest {
   readonly clusterId: string;

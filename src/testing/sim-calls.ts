@@ -71,6 +71,9 @@ export class SimCalls implements PeerCalls {
       host.callTransactions(sent),
     );
 
+  readonly callCuts: PeerCalls["callCuts"] = (nodeId, request, options) =>
+    this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.callCuts(sent));
+
   readonly flushArchive: PeerCalls["flushArchive"] = (nodeId, request, options) =>
     this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.flushArchive(sent));
 

@@ -44,6 +44,7 @@ import { SizeMeter } from "./size-meter.ts";
 import { decodeTopicData } from "./topic-data.ts";
 import { type TopicOutcome, TopicState } from "./topic-state.ts";
 import type { CompactionProgress, DeletionMarks, TopicStatus } from "./topics.ts";
+import { CutHooks } from "./transactions/cut-hooks.ts";
 import { AbortedEraser } from "./transactions/eraser.ts";
 
 /**
@@ -110,6 +111,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   /** Also reads the records of open and aborted transactions. `test/architecture.test.ts` lists its users. */
   readonly uncommitted: TopicReader;
   readonly changes = new TopicChanges();
+  readonly cutHooks = new CutHooks();
   /** Finds records by their keys. */
   readonly keys: KeyIndex;
   readonly conflicts: ConflictWindow;
@@ -208,6 +210,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   apply(payload: Uint8Array, index: number, term = 0): readonly TopicOutcome[] {
+    this.cutHooks.beforeChange();
     const { commands, records } = this.#decoder.take(payload);
     if (commands[0]?.kind !== "archived") this.changedIndex = index;
     const outcomes: TopicOutcome[] = [];
@@ -537,6 +540,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   adopt(captured: Captured): void {
+    this.cutHooks.beforeChange();
     this.#gap = undefined;
     this.state.become(this.#prepared.get(captured) ?? TopicState.decode(captured.state));
     this.effectiveSettings = this.#configure();

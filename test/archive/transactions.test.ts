@@ -136,7 +136,7 @@ test("a restore says when it may have split a transaction", async (t) => {
   assert.deepEqual((await splitAt(afterUs))?.lacking, ["default"], "its groups are older");
 });
 
-test("the continuous archive reports held records, omits the coordinator, and shows a pause", async (t) => {
+test("the continuous archive reports held records, and omits the coordinator", async () => {
   const [store, clock, fs] = [new MemoryStore(), new SimClock(), new SimFileSystem(makeRandom(1))];
   const archive = { name: "memory", open: async () => store, intervalMs: PAUSE_MS, retentionMs: 0 };
   const node = await Node.open({ ...nodeOptions(fs, 1), clock, archive });
@@ -158,7 +158,6 @@ test("the continuous archive reports held records, omits the coordinator, and sh
     (await topicsIn(store)).map(({ name }) => name),
     ["default", "t"],
   );
-  assert.equal((await restore(t, store)).split, undefined);
   assert.equal(node.work.replicas.topics().length, 3);
   await node.close();
   const { topics } = await readStoppedServer(nodeOptions(fs, 2), async (server) => server);

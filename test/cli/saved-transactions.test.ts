@@ -44,8 +44,8 @@ test("saving a topic with an aborted and an open transaction", async (t) => {
 
   await t.test("backup, verify and restore report what is missing", async () => {
     assert.match(
-      await run(`backup ${dir}/a default -o json`),
-      /"heldRecords":"1".*saved without 1 acknowledged record/s,
+      await run(`backup ${dir}/a default -o json`, 1),
+      /"heldRecords":"1".*saved without 1 acknowledged record.*no consistent cut.*unavailable coordinator: default/s,
     );
     assert.match(await run(`archive verify ${dir}/a`), /last backup lacks 1 acknowledged record/);
     assert.match(

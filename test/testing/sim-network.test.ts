@@ -69,6 +69,10 @@ class Host implements PeerHost {
     return this.report();
   }
 
+  callCuts(): Promise<never> {
+    return this.report();
+  }
+
   flushArchive(): Promise<never> {
     return this.report();
   }

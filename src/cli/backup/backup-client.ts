@@ -30,7 +30,7 @@ import { type ServerConnection, withLimits } from "../server-connection.ts";
 type CallLimits = ServerConnection["callOptions"];
 
 /** Makes calls of BackupService. All of them may be repeated, so a fail-over is no reason to give up. */
-export function repeating(transport: Transport, limits: CallLimits) {
+export function repeating(transport: Transport, limits: CallLimits, retryMs = limits.timeoutMs) {
   const client = createClient(BackupService, withLimits(transport, limits));
   const clock = new SystemClock();
   return async <T>(call: (service: typeof client) => Promise<T>): Promise<T> => {
@@ -41,7 +41,7 @@ export function repeating(transport: Transport, limits: CallLimits) {
         return await call(client);
       } catch (thrown) {
         const { isRetryable, reason } = failureOf(thrown);
-        const leftMs = startMs + limits.timeoutMs - performance.now();
+        const leftMs = startMs + retryMs - performance.now();
         const mayPass = isRetryable && reason !== "TOPIC_RESTORING";
         if (!mayPass || leftMs <= 0 || limits.signal.aborted) throw thrown;
         await pauseUnlessAborted(clock, Math.min(backoff.nextDelayMs(), leftMs), limits.signal);

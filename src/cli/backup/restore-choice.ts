@@ -108,7 +108,7 @@ function isEmpty(topic: WholeTopic): boolean {
 }
 
 /** The name in the target cluster of an archived topic or partition. */
-function renamed(archived: string, name: string | undefined): string {
+export function renamed(archived: string, name: string | undefined): string {
   return name === undefined ? archived : name + archived.slice(topicOfName(archived).length);
 }
 
@@ -181,7 +181,7 @@ export async function chooseTopic(
  * Whether a topic had been deleted at the requested time. Without `--until`, that is the time of the last manual backup,
  * or the present for a continuous archive, whose list may be an interval behind.
  */
-async function isDeleted(
+export async function isDeleted(
   topic: WholeTopic,
   { choice, store, target, clusterId, untilUs }: ClusterRequest,
 ): Promise<boolean> {

@@ -36,6 +36,12 @@ async function remediesFor(
   const partial = [metadata["earlierTime"], metadata["laterTime"]].flatMap((until) =>
     until === undefined ? [] : advise("exactTime", line.print({ until })),
   );
+  // All topics of the command must get the same cut.
+  const until = metadata["beforeCutTime"];
+  if (until !== undefined)
+    partial.push(
+      `To use an earlier cut, delete the restored topics and run the command with --until ${until}. To use none, add --ignore-cuts`,
+    );
   if (!request.mayBeInexact) partial.push(advise("inexact", line.print({ inexact: true })));
   if (reason === "ARCHIVE_INEXACT") return partial;
   if (typeof topic === "string") return [];

@@ -78,7 +78,7 @@ function describeTime(
   }
   const ended = restored.filter(({ isAtEnd }) => isAtEnd);
   const partitions = ended.flatMap(({ name }) => parsePartitionName(name)?.partition ?? []);
-  if (untilUs > newestUs) {
+  if (untilUs > newestUs && restored.every(({ newerOffsets }) => newerOffsets === undefined)) {
     lines.push(
       `Topic ${topic} was restored to its last backup, at ${printTime(newestUs)}: the archive has no later changes`,
     );
@@ -93,6 +93,13 @@ function describeTime(
 
 /** The most topics or partitions that a list in a message names. */
 const NAMED_MAX = 10;
+
+export function printNames(named: readonly { readonly name: string }[]): string {
+  return printFirst(
+    named.slice(0, NAMED_MAX).map(({ name }) => name),
+    named.length,
+  );
+}
 
 /** Warns if a transaction may be split between the topics and partitions that one command has restored. */
 export function describeSplit(restored: readonly RestoredTopic[]): string | undefined {

@@ -1,5 +1,6 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { backUpCluster, nextListedTopics } from "../../archive/cluster-archive.ts";
+import { tidyCuts } from "../../archive/cuts/cut-cleanup.ts";
 import { CONCURRENT_PARTITIONS_MAX, printPartitions } from "../../archive/partitioned-topics.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
 import { readBackCluster } from "../../archive/read-back.ts";
@@ -15,6 +16,7 @@ import type { Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { duration } from "../../server/setting-types.ts";
 import { ARCHIVE_HELP, each, withStore } from "../backup/archive-commands.ts";
 import { remoteTopic, repeating } from "../backup/backup-client.ts";
+import { BackupCut } from "../backup/backup-cut.ts";
 import { backUpDirectory, openBackupSource } from "../backup/backup-directory.ts";
 import { printSaved, withProgress } from "../backup/backup-output.ts";
 import { failureOf } from "../client/failure.ts";
@@ -26,6 +28,9 @@ import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-conne
 
 const RETENTION = duration({ min: 0, max: 100_000 * DAY_MS });
 const RETENTION_MS = 7 * DAY_MS;
+const CUT_TIMEOUT = duration({ min: 0, max: DAY_MS });
+/** The default timeout of Kafka's transactions. */
+const CUT_TIMEOUT_MS = 60_000;
 
 /** Reasons of a topic that was deleted since all were listed. */
 const GONE: readonly string[] = ["TOPIC_NOT_FOUND", "TOPIC_REPLACED"];
@@ -60,6 +65,11 @@ export const backupCommand: Command = {
       "Read everything that the archive already has of these topics, and repair what is damaged. Otherwise each run reads only a share, so that everything is read within 30 days.",
     ),
     flag(
+      "--cut-timeout DURATION",
+      "How long to wait for open transactions that hold back records of the consistent cut. After that, the next backup completes the cut.",
+      { fallback: "1m" },
+    ),
+    flag(
       "--from-dir DATA-DIR",
       "Read the data directory of a stopped server instead of connecting to a server. The directory is not modified.",
     ),
@@ -68,6 +78,7 @@ export const backupCommand: Command = {
   ],
   details: [
     "Each topic is saved as a consistent snapshot of its records, settings, consumer groups, producers and fencing tokens. Topics are saved one after another, so their snapshots can be minutes apart. The partitions of a topic are saved at different times too.",
+    "If the topics have transactions, the backup also saves a consistent cut across all of their partitions, at which each transaction is either complete or absent.",
     "A snapshot omits aborted records, and ends before the first record of an open transaction. The command reports the acknowledged records after it, which a later run saves.",
     "To resume an interrupted backup, run the command again.",
     "With --from-dir, the backup includes the journal, even entries that the server did not know were committed. The backup gets its own cluster ID, so it never modifies the cluster's archive in TARGET. The command reports what may be missing. If it has to skip a topic, it exits with code 1, and the other topics can still be restored.",
@@ -77,6 +88,7 @@ export const backupCommand: Command = {
     const retentionMs = input.read("retention", RETENTION) ?? RETENTION_MS;
     const options = {
       retentionMs,
+      cutTimeoutMs: input.read("cut-timeout", CUT_TIMEOUT) ?? CUT_TIMEOUT_MS,
       verifiesAll: input.has("verify"),
       withoutList: given.length > 0,
     };
@@ -102,6 +114,7 @@ export const backupCommand: Command = {
 
 interface SaveOptions {
   readonly retentionMs: number;
+  readonly cutTimeoutMs: number;
   readonly verifiesAll: boolean;
   readonly withoutList: boolean;
 }
@@ -114,10 +127,13 @@ async function backUpRunning(
   options: SaveOptions,
   context: CommandContext,
 ): Promise<void> {
+  const withoutList = options.withoutList || (await isAccessHidden(server));
+  const cut = new BackupCut(server, store, { ...options, given, withoutList }, context);
+  // Before the topics are listed, so that the list has all topics of the cut.
+  await cut.begin();
   const topics = given.length === 0 ? await server.listTopics() : [];
   const names = given.length === 0 ? topics.map(({ name }) => name) : given;
-  const withoutList = options.withoutList || (await isAccessHidden(server));
-  let clusterId = "";
+  const all: BackedUpTopic[] = [];
   await each(names, context, async (topic) => {
     const byId = new Map<number, BackedUpTopic>();
     try {
@@ -131,14 +147,18 @@ async function backUpRunning(
       context.say(`Topic ${topic} was deleted during the backup`);
     } finally {
       const saved = [...byId.values()].sort((left, right) => left.topicId - right.topicId);
-      clusterId = saved[0]?.clusterId ?? clusterId;
+      all.push(...saved);
       printSaved(topic, saved, context);
     }
   });
-  if (given.length === 0 && clusterId !== "") {
+  await cut.finish(all);
+  const clusterId = all[0]?.clusterId;
+  if (clusterId === undefined) return;
+  if (given.length === 0) {
     await backUpList(topics, clusterId, store, server, options.retentionMs, context);
     await purge(clusterId, store, server, options.retentionMs, context);
   }
+  await tidyCuts(store, clusterId, Date.now(), options.retentionMs);
 }
 
 /** True if the caller may not read tokens and grants. Any other failure is left to the step that saves them. */

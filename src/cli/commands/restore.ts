@@ -1,5 +1,7 @@
 import { findAccess } from "../../archive/archived-access.ts";
 import { type FoundList, findList } from "../../archive/cluster-archive.ts";
+import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
+import { hasTransactions } from "../../archive/cuts/cut-choice.ts";
 import {
   lostPartitionIds,
   membersOf,
@@ -23,6 +25,7 @@ import {
   unlistedEnd,
   unreadableTopics,
 } from "../../archive/unreadable-topics.ts";
+import { hasReason } from "../../base/errors.ts";
 import { topicIdsOf } from "../../base/generations.ts";
 import { parsePartitionName, partitionName, topicOfName } from "../../base/partitions.ts";
 import { splitList } from "../../base/text.ts";
@@ -46,8 +49,9 @@ import {
   notArchived,
   type RestoreRequest,
 } from "../backup/restore-choice.ts";
+import { chooseCut, describeTransactions, type WantedTopic } from "../backup/restore-cut.ts";
 import { adviseKeeping, adviseRename, withRemedies } from "../backup/restore-remedies.ts";
-import { describeDifferences, describeRetention, describeSplit } from "../backup/restore-report.ts";
+import { describeDifferences, describeRetention } from "../backup/restore-report.ts";
 import { TargetCluster } from "../backup/target-cluster.ts";
 import { COUNT, type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
@@ -77,6 +81,10 @@ export const restoreCommand: Command = {
     flag(
       "--inexact",
       "If a topic cannot be restored exactly as it was, restore what the archive has instead of failing. This also skips damaged objects, and names the lost offsets.",
+    ),
+    flag(
+      "--ignore-cuts",
+      "Restore each partition to its own last backup, or to the --until time, instead of a consistent cut. This restores newer records, but may split transactions.",
     ),
     flag(
       "--allow-missing",
@@ -112,6 +120,7 @@ export const restoreCommand: Command = {
   ],
   details: [
     "A restored topic has the same records, offsets and append times as the original, but a new ID. Consumer groups resume from their saved positions. Idempotent producers must be opened again.",
+    "Topics with transactions are restored to the latest consistent cut, or with --until to the latest one before that time. Each transaction is then either complete or absent. Restore related topics with one command.",
     "Before a topic becomes available, the server reads its records back, and their offsets, count and checksum are compared with the archive. The command prints the result for each topic and partition, and fails if they differ.",
     "If the archive lacks records that a topic had at the --until time, the topic is not restored, and the error gives the nearest times that can be restored exactly.",
     "A partitioned topic is restored only if the archive has all of its partitions, and the topic must not exist yet. If you name single partitions, the others stay unavailable until you restore them too, for example from the backup of another stopped server.",
@@ -142,6 +151,7 @@ export const restoreCommand: Command = {
       keepsRecords: input.has("keep-records"),
       mayBeInexact: input.has("inexact"),
       allowsMissing: input.has("allow-missing"),
+      ignoresCuts: input.has("ignore-cuts"),
       addsAccess: input.has("access"),
     };
     await withStore(archive, context, async (store) => {
@@ -160,6 +170,7 @@ interface Request extends RestoreRequest {
   readonly server: ServerConnection;
   readonly keepsRecords: boolean;
   readonly addsAccess: boolean;
+  readonly ignoresCuts: boolean;
 }
 
 async function restoreCluster(
@@ -169,7 +180,8 @@ async function restoreCluster(
 ): Promise<void> {
   const { store, server, given, skipped, untilUs, mayBeInexact, allowsMissing } = options;
   const found = await findList(store, clusterId, untilUs);
-  const topics = wholeTopics(await archivedTopics(store, clusterId));
+  const archived = await archivedTopics(store, clusterId);
+  const topics = wholeTopics(archived);
   const unreadable = await unreadableTopics(store, clusterId, topics);
   const choice = new TopicChoice(store, topics, found.cluster, untilUs);
   const request = { ...options, clusterId, choice, unreadable, lostIds: lostPartitionIds(topics) };
@@ -195,6 +207,11 @@ async function restoreCluster(
     context.say(describeOmitted(topic, request));
   if (wanted.length === 0 && unknown.length === 0 && untilUs !== undefined)
     throw noTopicYet(untilUs, store);
+  const lastId = isAll ? archived.at(-1)?.topicId : undefined;
+  const needsCut = !options.ignoresCuts && archived.some(hasTransactions);
+  const chosen = needsCut
+    ? await chooseCut(await findWanted(names, request), lastId, request, context)
+    : undefined;
   const restored: RestoredTopic[] = [];
   await each(names, context, async (named) => {
     let topic: ChosenTopic | undefined;
@@ -210,7 +227,8 @@ async function restoreCluster(
       for (const line of await describeChoice(topic, request)) context.say(line);
       const only = wantedPartitions(topic, request);
       if (only?.length === 0) return;
-      restored.push(...(await restoreChosen(topic, { ...request, only }, context)));
+      const cut = chosen?.topicIds.has(topic.topicId) ? chosen.cut : undefined;
+      restored.push(...(await restoreChosen(topic, { ...request, only, cut }, context)));
     } catch (thrown) {
       const { aborted } = context.interrupted;
       if (topic !== undefined && (aborted || endingOf(thrown).exitCode === EXIT.unavailable)) {
@@ -220,11 +238,32 @@ async function restoreCluster(
       throw await withRemedies(thrown, topic ?? named, request);
     }
   });
-  const split = describeSplit(restored);
-  if (split !== undefined) context.say(split);
+  for (const line of describeTransactions(chosen, restored)) context.say(line);
   if (!isAll) return;
   // Last, since the caller may not exist in the restored access.
   await restoreAccess(await findAccess(store, clusterId), server, access, context);
+}
+
+/** The topics that the names mean. The restore of each name reports why it has none. */
+async function findWanted(
+  names: readonly string[],
+  request: Request & ClusterRequest,
+): Promise<WantedTopic[]> {
+  const wanted: WantedTopic[] = [];
+  for (const name of names) {
+    try {
+      const topic = await chooseTopic(name, request);
+      if (topic === undefined) continue;
+      const only = wantedPartitions(topic, request);
+      const partitions = only?.flatMap((at) => topic.partitions?.[at] ?? []) ?? membersOf(topic);
+      wanted.push({ topic, partitions });
+    } catch (thrown) {
+      const isOfArchive =
+        hasReason(thrown, "ARCHIVE_INEXACT") || hasReason(thrown, "ARCHIVE_DAMAGED");
+      if (!isOfArchive && !(thrown instanceof CommandError)) throw thrown;
+    }
+  }
+  return wanted;
 }
 
 function describeOmitted(topic: OmittedTopic, request: ClusterRequest): string {
@@ -250,6 +289,7 @@ interface Restore extends Request, ClusterRequest {
   readonly lostIds: number;
   /** See {@link wantedPartitions}. */
   readonly only: readonly number[] | undefined;
+  readonly cut: ArchivedCut | undefined;
 }
 
 /** As {@link namedPartitions}, without those of `--except`. */

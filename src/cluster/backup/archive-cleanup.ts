@@ -1,3 +1,4 @@
+import { tidyCuts } from "../../archive/cuts/cut-cleanup.ts";
 import { awaitsExpiry, needsRenewal } from "../../archive/expiry.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
 import type { Renewal } from "../../archive/upload.ts";
@@ -37,7 +38,7 @@ export class ArchiveCleanup {
     });
   }
 
-  /** Starts removing the archives of deleted topics, if that is due. */
+  /** Starts removing the archives of deleted topics and old cuts, if that is due. */
   purge(): void {
     if (this.#isPurging || !this.#isDue(undefined, this.#purgedMs)) return;
     this.#isPurging = true;
@@ -110,5 +111,11 @@ export class ArchiveCleanup {
     );
     for (const topicId of expired)
       node.logger.info("Removed an expired deleted topic from the archive", { topicId });
+    await tidyCuts(
+      await this.#session.store(),
+      state.clusterId,
+      node.clock.wallUs() / 1_000,
+      options.retentionMs,
+    );
   }
 }

@@ -1,7 +1,7 @@
 import { messageOf, shortened } from "../../base/errors.ts";
 
-/** What the archiver does: identify the archive, compare visits, save new data, delete expired objects, read a compacted topic again, or verify. */
-export type ArchiveTask = "identify" | "visit" | "upload" | "tidy" | "renew" | "verify";
+/** What the archiver does: identify the archive, compare visits, save new data or a cut, delete expired objects, read a compacted topic again, or verify. */
+export type ArchiveTask = "identify" | "visit" | "upload" | "cut" | "tidy" | "renew" | "verify";
 
 interface Failure {
   readonly task: ArchiveTask;
@@ -62,6 +62,8 @@ export class ArchiveFailures {
     if (stalledMs !== undefined) {
       return `has been waiting ${lasting(stalledMs)} for an upload to the archive, so new records are not backed up`;
     }
+    const cut = this.#oldest("cut");
+    if (cut) return `cannot save a consistent cut in the archive: ${cut.message}`;
     const cleanUp = this.#oldest("tidy") ?? this.#oldest("renew");
     if (cleanUp) return `cannot remove expired data from the archive: ${cleanUp.message}`;
     const visit = this.#oldest("visit");

@@ -107,6 +107,9 @@ export class ArchiveSession {
           fields,
           error,
         );
+    } else if (task === "cut") {
+      if (isFirst)
+        logger.warn("Failed to save a consistent cut in the archive; retrying", fields, error);
     } else if (task === "verify") {
       if (isFirst) logger.warn("Failed to verify the archive; retrying", fields, error);
     } else if (this.failingMs === undefined) {

@@ -9,25 +9,26 @@
  * | `archived-offsets.ts` | Replicates how far each topic is archived, and confirms it before retention removes records. |
  * | `cluster-list.ts` | Saves the list of topics, tokens and grants. |
  * | `last-uploads.ts` | Uploads the last interval before a stop or a deletion. |
- * | `quiet-heads.ts` | Requests a new head for each unchanged topic when transactions pause. |
+ * | `continuous-cuts.ts` | Saves a consistent cut in each round while transactions run. |
  * | `archive-cleanup.ts` | Deletes what has expired. |
  * | `archive-verifier.ts` | Reads the archive back, and has damage repaired. |
  */
 
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { ArchiveReport, ArchiveStatus } from "../cluster-view.ts";
+import type { Cuts } from "../cuts/cuts.ts";
 import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
-import { repeat } from "../waiting.ts";
+import { atMost, repeat } from "../waiting.ts";
 import { ArchiveCleanup } from "./archive-cleanup.ts";
 import { ArchiveMembership } from "./archive-membership.ts";
 import { ArchiveSession } from "./archive-session.ts";
 import { ArchiveVerifier } from "./archive-verifier.ts";
 import { ArchivedOffsets } from "./archived-offsets.ts";
 import { ClusterList } from "./cluster-list.ts";
+import { ContinuousCuts } from "./continuous-cuts.ts";
 import { LastUploads } from "./last-uploads.ts";
 import { LedArchive } from "./led-archive.ts";
-import { QuietHeads } from "./quiet-heads.ts";
 import { UploadTurns } from "./upload-turns.ts";
 
 /** Time between two looks at the catalogue and at the leaderships. A look makes no request unless these have changed. */
@@ -35,6 +36,9 @@ const WATCH_MS = 1_000;
 
 /** An upload that has not completed a part for so long is reported: requests to a file server may never fail. */
 const STALLED_MS = 600_000;
+
+/** Uploads that follow a cut make it usable at once, so they wait for it, but only for this share of the interval. */
+const CUT_SHARE = 0.05;
 
 const CLOSING_MS_MAX = 2_000;
 
@@ -49,24 +53,25 @@ export class Archiver {
   readonly #membership: ArchiveMembership;
   readonly #list: ClusterList;
   readonly #cleanup: ArchiveCleanup;
-  readonly #quietHeads: QuietHeads;
+  readonly #cuts: ContinuousCuts;
   readonly #verifier: ArchiveVerifier;
   readonly #turns = new UploadTurns();
   readonly #led = new Map<number, LedArchive>();
   #closing: Promise<void> | undefined;
 
   /** @param options undefined: this server has no archive; "off": the operator has turned archiving off */
-  constructor(node: LocalNode, options: ArchiveOptions | "off" | undefined) {
+  constructor(node: LocalNode, cuts: Cuts, options: ArchiveOptions | "off" | undefined) {
     this.#node = node;
     this.#session = new ArchiveSession(node, options === "off" ? undefined : options);
     this.#list = new ClusterList(this.#session);
     this.#cleanup = new ArchiveCleanup(this.#session);
-    this.#quietHeads = new QuietHeads(node);
+    this.#cuts = new ContinuousCuts(this.#session, cuts);
     this.#verifier = new ArchiveVerifier(this.#session, this.#list);
     this.#membership = new ArchiveMembership(this.#session, options === "off", {
       isLastUploadLost: () => this.#isLastUploadLost(),
       distrust: () => {
         this.#list.distrust();
+        this.#cuts.distrust();
         this.#verifier.forget();
         for (const led of this.#led.values()) led.distrust();
       },
@@ -77,7 +82,7 @@ export class Archiver {
       membership: this.#membership,
       offsets: this.offsets,
       list: this.#list,
-      quietHeads: this.#quietHeads,
+      cuts: this.#cuts,
       ledTopics: () => this.#refresh(),
     });
   }
@@ -241,11 +246,17 @@ export class Archiver {
   async #round(): Promise<void> {
     if (this.#node.catalogue.state.clusterId === "") return;
     const isIdentified = await this.#membership.check();
-    const topics = this.#refresh();
     const { isListWriter } = this.#membership;
+    if (!isListWriter) this.#cuts.distrust();
+    else if (isIdentified)
+      await atMost(
+        this.#node.clock,
+        CUT_SHARE * this.#session.options.intervalMs,
+        this.#cuts.save(),
+      );
+    const topics = this.#refresh();
     if (isIdentified) {
-      this.#quietHeads.request(topics);
-      for (const led of topics) if (led.isDue || led.isChanged || led.isOutdated) void led.save();
+      for (const led of topics) if (led.isDue || led.isChanged) void led.save();
       if (isListWriter) void this.#list.save();
     }
     // Also if the check has failed: it writes, and the archive's disk may be full.

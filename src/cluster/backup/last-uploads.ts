@@ -7,14 +7,16 @@ import type { ArchiveMembership } from "./archive-membership.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 import { type ArchivedOffsets, acknowledgedFrom } from "./archived-offsets.ts";
 import type { ClusterList } from "./cluster-list.ts";
+import type { ContinuousCuts } from "./continuous-cuts.ts";
 import type { LedArchive } from "./led-archive.ts";
-import type { QuietHeads } from "./quiet-heads.ts";
 
 /** The longest wait for the last uploads. A stop waits twice: before it transfers its leaderships, and at its end. */
 const FLUSH_MS_MAX = 5_000;
 
 /** The part of a flush's time that another server may use, so that its response arrives in time. */
 const PEER_SHARE = 0.9;
+
+const CUT_MS_MAX = 2_000;
 
 const TOPICS_NAMED_MAX = 10;
 
@@ -23,7 +25,7 @@ interface ArchiverParts {
   readonly membership: ArchiveMembership;
   readonly offsets: ArchivedOffsets;
   readonly list: ClusterList;
-  readonly quietHeads: QuietHeads;
+  readonly cuts: ContinuousCuts;
   /** The topics that this node leads now. */
   readonly ledTopics: () => readonly LedArchive[];
 }
@@ -41,11 +43,10 @@ export class LastUploads {
    * @returns the IDs of the topics that are completely in the cluster's archive
    */
   flush({ topicIds, timeoutMs }: FlushRequest): Promise<readonly number[]> {
-    const { ledTopics, membership, quietHeads } = this.#parts;
+    const { ledTopics, membership } = this.#parts;
     const wanted = new Set(topicIds);
     const isAll = wanted.size === 0;
     const topics = ledTopics().filter(({ open }) => isAll || wanted.has(open.entry.id));
-    if (isAll) quietHeads.request(topics, true);
     return this.#upload(topics, isAll && membership.isListWriter, timeoutMs);
   }
 
@@ -60,6 +61,7 @@ export class LastUploads {
     // A server that has only just started may not have told the cluster about its archive yet.
     const announcing = membership.announce().catch(() => {});
     if (!membership.isListWriter) list.leaveToOthers();
+    await this.#saveCut();
     const nodeIds = catalogue.state.members().map(({ nodeId }) => nodeId);
     await Promise.all([
       atMost(clock, FLUSH_MS_MAX, announcing),
@@ -72,6 +74,7 @@ export class LastUploads {
     const { session, membership, list, ledTopics } = this.#parts;
     const { logger, replicas } = session.node;
     const isListUnsaved = () => session.isConfigured && membership.isListWriter && list.isUnsaved;
+    if (membership.isListWriter) await this.#saveCut();
     const changed = ledTopics().filter((led) => this.#unsavedOfLed(led) !== undefined);
     await this.#upload(changed, isListUnsaved(), FLUSH_MS_MAX);
     if (isListUnsaved())
@@ -106,6 +109,13 @@ export class LastUploads {
     logger.warn("Failed to upload a topic to the archive before its deletion", {
       topics: namesOf(unsaved),
     });
+  }
+
+  /** It precedes the uploads, which make it usable. */
+  async #saveCut(): Promise<void> {
+    const { session, membership, cuts } = this.#parts;
+    if (session.isConfigured && membership.hasClusterArchive)
+      await atMost(session.node.clock, CUT_MS_MAX, cuts.flush());
   }
 
   async #upload(

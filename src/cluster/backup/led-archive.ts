@@ -37,8 +37,6 @@ export class LedArchive {
   uploadedMs: number | undefined;
   /** The next round uploads even if the topic has not changed. */
   isDue = false;
-  /** The archive should have a head of this time or later: see `QuietHeads`. */
-  wantedUs = 0;
   /** All records, read again in the background. The next upload replaces the archived ones with them. */
   renewal: Renewal | "reading" | undefined;
   tidiedMs: number;
@@ -91,12 +89,6 @@ export class LedArchive {
       partition.machine.changedIndex > this.#savedIndex ||
       entry.generations?.length !== this.#savedGenerationCount
     );
-  }
-
-  /** True if a new head would reach {@link wantedUs}, and the last one does not. */
-  get isOutdated(): boolean {
-    const savedUs = this.#archive?.head?.state?.timeUs ?? 0;
-    return savedUs < this.wantedUs && this.wantedUs <= this.#session.node.clock.wallUs();
   }
 
   /** True if this leader has completed an upload, and the topic has changed since. */
@@ -156,7 +148,7 @@ export class LedArchive {
       this.#savedIndex >= changedIndex && (this.#savedGenerationCount ?? 0) >= generationCount;
     // An upload in progress may have captured the topic earlier.
     if (!isSaved()) await this.#saving;
-    if (!isSaved() || this.isOutdated) await this.save();
+    if (!isSaved()) await this.save();
     return isSaved() && !this.#archive?.head?.state?.transactions?.heldCount;
   }
 

@@ -141,6 +141,10 @@ export class PeerRequestHandler implements PeerHost {
     return this.#transactions.calls.serve(request);
   }
 
+  async callCuts(request: Uint8Array): Promise<Uint8Array> {
+    return this.#transactions.cuts.serve(request);
+  }
+
   callKafka(request: Uint8Array): Promise<Uint8Array> {
     return serveCall(this.#node, request);
   }

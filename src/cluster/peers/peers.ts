@@ -121,6 +121,8 @@ export interface PeerHost extends RaftReceiver {
   callKafka(request: Uint8Array): Promise<Uint8Array>;
   /** `cluster/transactions/messages.ts` has the bytes of both. @throws FIELD_INVALID */
   callTransactions(request: Uint8Array): Promise<Uint8Array>;
+  /** `cluster/cuts/messages.ts` has the bytes of both. @throws FIELD_INVALID */
+  callCuts(request: Uint8Array): Promise<Uint8Array>;
   /** Uploads topics that this server leads. @returns the IDs of those that are completely in the archive */
   flushArchive(request: FlushRequest): Promise<readonly number[]>;
   /** True if this server finds these records in the cluster's archive. */
@@ -166,6 +168,8 @@ export interface PeerCalls {
     request: Uint8Array,
     options?: PeerCallOptions,
   ): Promise<Uint8Array>;
+  /** See {@link PeerHost.callCuts}. */
+  callCuts(nodeId: string, request: Uint8Array, options?: PeerCallOptions): Promise<Uint8Array>;
   /** See {@link PeerHost.flushArchive}. @throws as {@link report} */
   flushArchive(
     nodeId: string,
@@ -234,6 +238,7 @@ export function offlineNetwork(): NodeNetwork {
       reportHistory: (nodeId) => unreachable(nodeId),
       callKafka: (nodeId) => unreachable(nodeId),
       callTransactions: (nodeId) => unreachable(nodeId),
+      callCuts: (nodeId) => unreachable(nodeId),
       flushArchive: (nodeId) => unreachable(nodeId),
       confirmArchived: (nodeId) => unreachable(nodeId),
       pinLeader: (nodeId) => unreachable(nodeId),

@@ -1,4 +1,5 @@
 /* Transactions as the service sees them (ADR 75). `transactions.ts` implements this. It authorizes nothing. */
+
 import type { Abortable } from "../../base/abortable.ts";
 import type { UnchangedKeys } from "../../topics/topics.ts";
 import type {
@@ -7,11 +8,13 @@ import type {
   TransactionCommand,
   TransactionSettlement,
 } from "../../topics/transactions/commands.ts";
+import type { ClusterCuts } from "../../topics/transactions/cut.ts";
 import type { CoordinatorState } from "../../topics/transactions/kafka-rules.ts";
 import type { TransactionalId } from "../../topics/transactions/transactional-ids.ts";
 import type { CallKind, Claim, DescribedTransaction, RequestOf, ResponseOf } from "./messages.ts";
 
 export interface ClusterTransactions {
+  readonly cuts: ClusterCuts;
   readonly kafka: KafkaTransactions;
   readonly administration: TransactionAdministration;
   /** The transactions with records or offsets that this server has ended as a coordinator. */

@@ -79,6 +79,7 @@ export class Participant {
     { conditions }: RequestOf<"validate">,
     caller: Abortable,
   ): Promise<ResponseOf<"validate">> {
+    topic.partition.machine.cutHooks.isInput = true;
     await topic.handle.confirm({ caller });
     await check(topic, conditions);
     return {};

@@ -26,6 +26,8 @@ export async function propose<K extends TransactionOutcome["kind"]>(
   wanted: K,
   caller?: Abortable,
 ): Promise<Extract<TransactionOutcome, { readonly kind: K }>> {
+  // All kinds wait, so that they keep their order.
+  while (machine.cutHooks.hold !== undefined) await machine.cutHooks.hold;
   const isFull = raft.refusal(false)?.reason === "DISK_FULL";
   const makesRoom = isFull
     ? raft.hasSpareReserve && endsOpen(machine.state, command)

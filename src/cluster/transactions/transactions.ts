@@ -2,6 +2,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
+import { Cuts } from "../cuts/cuts.ts";
 import { PartitionLeaders } from "../kafka/partition-leaders.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { repeat } from "../waiting.ts";
@@ -25,6 +26,7 @@ export class Transactions implements ClusterTransactions {
   readonly administration: Administration;
   readonly counts: ClusterTransactions["counts"];
   readonly calls: PartitionCalls;
+  readonly cuts: Cuts;
   readonly #node: LocalNode;
   readonly #participant: Participant;
   readonly #native: NativeCoordinator;
@@ -56,6 +58,7 @@ export class Transactions implements ClusterTransactions {
     const retryClock = new RetryClock(node);
     this.#node = node;
     this.calls = calls;
+    this.cuts = new Cuts(node);
     this.administration = new Administration(node, calls);
     this.counts = completer.counts;
     this.kafka = new KafkaCoordinator(node, leaders, completer, layout);
@@ -74,6 +77,7 @@ export class Transactions implements ClusterTransactions {
   async close(): Promise<void> {
     this.#stopping.abort();
     this.calls.close();
+    this.cuts.close();
     await this.#sweeping;
   }
 

@@ -37,6 +37,7 @@ const SHARING: readonly DescMethod[] = [
   METHODS.reportHistory,
   METHODS.callKafka,
   METHODS.callTransactions,
+  METHODS.callCuts,
   METHODS.flushArchive,
   METHODS.confirmArchived,
   METHODS.pinLeader,
@@ -102,6 +103,12 @@ export class OutboundCalls implements PeerCalls {
     const { address, hello } = this.#memberOf(nodeId);
     const message = { hello, request: request as Uint8Array<ArrayBuffer> };
     return (await this.#ask(METHODS.callTransactions, address, message, options)).response;
+  };
+
+  readonly callCuts: PeerCalls["callCuts"] = async (nodeId, request, options) => {
+    const { address, hello } = this.#memberOf(nodeId);
+    const message = { hello, request: request as Uint8Array<ArrayBuffer> };
+    return (await this.#ask(METHODS.callCuts, address, message, options)).response;
   };
 
   readonly flushArchive: PeerCalls["flushArchive"] = async (nodeId, request, options) => {

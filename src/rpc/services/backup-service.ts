@@ -12,8 +12,10 @@ import {
   FIND_DELETED_TOPICS,
   GET_RESTORE,
   READ_BLOCK,
+  READ_CUT,
   RESTORE_BLOCK,
   RESTORE_STATE,
+  TAKE_CUT,
 } from "../../service/backups.ts";
 import {
   blockRecordCount,
@@ -103,6 +105,26 @@ export function backupService(): Readonly<Record<string, Method>> {
       ),
       countRelayed: blockAt(READ_BLOCK_RESPONSE_BLOCK_NUMBER),
     },
+
+    takeCut: messages(
+      method.takeCut,
+      TAKE_CUT,
+      ({ topics }) => ({ topics }),
+      (cut) => ({ cut }),
+    ),
+
+    readCut: messages(
+      method.readCut,
+      READ_CUT,
+      ({ topic, cutId, serverId, position }) => ({
+        topic,
+        cutId: Number(cutId),
+        nodeId: serverId,
+        position: Number(position),
+      }),
+      (found) =>
+        found === undefined ? {} : { totalBytes: BigInt(found.totalBytes), piece: found.bytes },
+    ),
 
     findDeletedTopics: messages(
       method.findDeletedTopics,

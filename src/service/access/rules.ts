@@ -230,6 +230,8 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
 
   "proglog.v1.BackupService/CaptureTopic": CONSUME,
   "proglog.v1.BackupService/ReadBlock": CONSUME,
+  "proglog.v1.BackupService/TakeCut": { ...CONSUME, needs: "some topic" },
+  "proglog.v1.BackupService/ReadCut": CONSUME,
   "proglog.v1.BackupService/FindDeletedTopics": ADMIN,
   "proglog.v1.BackupService/GetRestore": RESTORE_STEP,
   "proglog.v1.BackupService/BeginRestore": MANAGE,
@@ -326,6 +328,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.internal.v1.PeerService/Propose": PEER,
   "proglog.internal.v1.PeerService/CallKafka": PEER,
   "proglog.internal.v1.PeerService/CallTransactions": PEER,
+  "proglog.internal.v1.PeerService/CallCuts": PEER,
   "proglog.internal.v1.PeerService/FlushArchive": PEER,
   "proglog.internal.v1.PeerService/ConfirmArchived": PEER,
   "proglog.internal.v1.PeerService/PinLeader": PEER,

@@ -128,6 +128,10 @@ export class FakeHost implements PeerHost {
     return request.toReversed();
   }
 
+  async callCuts(request: Uint8Array): Promise<Uint8Array> {
+    return request.toReversed();
+  }
+
   async flushArchive({ topicIds }: FlushRequest): Promise<readonly number[]> {
     return topicIds.slice(1);
   }

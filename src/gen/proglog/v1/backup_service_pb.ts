@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/backup_service.proto.
  */
 export const file_proglog_v1_backup_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIosBChNDYXB0dXJlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhoKEmFjY2VwdF9jb21wcmVzc2lvbhgDIAEoCBIaChJhY2NlcHRfZ2VuZXJhdGlvbnMYBCABKAgSGwoTYWNjZXB0X3RyYW5zYWN0aW9ucxgFIAEoCCK5AwoUQ2FwdHVyZVRvcGljUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIcChRjYXB0dXJlX3RpbWVfdW5peF91cxgDIAEoAxIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEwoLbmV4dF9vZmZzZXQYBSABKAQSEwoLdG9waWNzX21hZGUYBiABKAQSDQoFc3RhdGUYByABKAwSEgoKZGlza19ieXRlcxgIIAEoBBISCgpwYXJ0X2xpc3RzGAkgASgIEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYCiABKAMSFwoPcGFydGl0aW9uX2NvdW50GAsgASgNEhUKDXN0YXRlX29iamVjdHMYDCABKAgSFAoHZ3VhcmRlZBgQIAEoCEgAiAEBEjAKC2dlbmVyYXRpb25zGA0gAygLMhsucHJvZ2xvZy52MS5Ub3BpY0dlbmVyYXRpb24SNgoMdHJhbnNhY3Rpb25zGA4gASgLMiAucHJvZ2xvZy52MS5DYXB0dXJlZFRyYW5zYWN0aW9ucxINCgVzaXplcxgPIAEoDEIKCghfZ3VhcmRlZCLqAQoUQ2FwdHVyZWRUcmFuc2FjdGlvbnMSHQoVbGFzdF91c2VfdGltZV91bml4X3VzGAEgASgDEh8KEm9wZW5fc2luY2VfdW5peF91cxgCIAEoA0gAiAEBEhUKDWhhc19jb25zdW1lcnMYAyABKAgSFgoObG9nX2VuZF9vZmZzZXQYBCABKAQSFAoMaGVsZF9yZWNvcmRzGAUgASgEEh8KEmhlbGRfc2luY2VfdW5peF91cxgGIAEoA0gBiAEBQhUKE19vcGVuX3NpbmNlX3VuaXhfdXNCFQoTX2hlbGRfc2luY2VfdW5peF91cyJZCg9Ub3BpY0dlbmVyYXRpb24SEAoIdG9waWNfaWQYASABKAQSFwoPcGFydGl0aW9uX2NvdW50GAIgASgNEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYAyABKAMieQoQUmVhZEJsb2NrUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIaChJhY2NlcHRfY29tcHJlc3Npb24YBSABKAgipgEKEVJlYWRCbG9ja1Jlc3BvbnNlEg0KBWJsb2NrGAEgASgMEhIKCmVuZF9vZmZzZXQYAiABKAQSFAoMbWFya3NfYmVmb3JlGAMgASgEEhkKDGNsZWFuX29mZnNldBgEIAEoBEgAiAEBEhcKD2Fib3J0ZWRfcmVjb3JkcxgFIAEoDRITCgtyZW1vdmVkX2VuZBgGIAEoBEIPCg1fY2xlYW5fb2Zmc2V0IkEKGEZpbmREZWxldGVkVG9waWNzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhEKCXRvcGljX2lkcxgCIAMoBCIuChlGaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlEhEKCXRvcGljX2lkcxgBIAMoBCIiChFHZXRSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCSJgChJHZXRSZXN0b3JlUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSFAoMaXNfcmVzdG9yaW5nGAQgASgIIlgKE0JlZ2luUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RhdGUYAiABKAwSEwoLdG9waWNzX21hZGUYAyABKAQSDgoGc291cmNlGAQgASgJIlkKFEJlZ2luUmVzdG9yZVJlc3BvbnNlEhAKCHRvcGljX2lkGAEgASgEEhQKDHN0YXRlX3BpZWNlcxgCIAEoCBIZChFjb21wcmVzc2VkX2Jsb2NrcxgDIAEoCCJVChNSZXN0b3JlQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRINCgVibG9jaxgEIAEoDCI8ChRSZXN0b3JlQmxvY2tSZXNwb25zZRITCgtuZXh0X29mZnNldBgBIAEoBBIPCgdpc19kb25lGAIgASgIIo4BChNSZXN0b3JlU3RhdGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIQCghzdGF0ZV9pZBgEIAEoCRITCgt0b3RhbF9ieXRlcxgFIAEoBBIQCghwb3NpdGlvbhgGIAEoBBINCgVwaWVjZRgHIAEoDCItChRSZXN0b3JlU3RhdGVSZXNwb25zZRIVCg1uZXh0X3Bvc2l0aW9uGAEgASgEIpMBChNDaGVja1Jlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEgoKZW5kX29mZnNldBgFIAEoBBIQCghjaGVja3N1bRgGIAEoBxIPCgdpZ25vcmVkGAcgASgMIo0BChRDaGVja1Jlc3RvcmVSZXNwb25zZRIPCgdpc19kb25lGAEgASgIEhAKCGlzX2VxdWFsGAIgASgIEhQKDHJlY29yZF9jb3VudBgDIAEoDRIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEQoJZXhhY3RfZW5kGAUgASgIEhMKC3dpZGVfYmxvY2tzGAYgASgIIqIBChFFbmRSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEgoKZW5kX29mZnNldBgEIAEoBBINCgVzdGF0ZRgFIAEoDBIUCgxrZWVwX3JlY29yZHMYBiABKAgSFAoMZmlyc3Rfb2Zmc2V0GAcgASgEEg0KBXNpemVzGAggASgMIkIKEkVuZFJlc3RvcmVSZXNwb25zZRIaCg1jb3VudGVkX2J5dGVzGAEgASgESACIAQFCEAoOX2NvdW50ZWRfYnl0ZXMyoQYKDUJhY2t1cFNlcnZpY2USVgoMQ2FwdHVyZVRvcGljEh8ucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXF1ZXN0GiAucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXNwb25zZSIDkAIBEk0KCVJlYWRCbG9jaxIcLnByb2dsb2cudjEuUmVhZEJsb2NrUmVxdWVzdBodLnByb2dsb2cudjEuUmVhZEJsb2NrUmVzcG9uc2UiA5ACARJlChFGaW5kRGVsZXRlZFRvcGljcxIkLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0GiUucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlIgOQAgESUAoKR2V0UmVzdG9yZRIdLnByb2dsb2cudjEuR2V0UmVzdG9yZVJlcXVlc3QaHi5wcm9nbG9nLnYxLkdldFJlc3RvcmVSZXNwb25zZSIDkAIBElYKDEJlZ2luUmVzdG9yZRIfLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlQmxvY2sSHy5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1JlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1Jlc3BvbnNlIgOQAgISVgoMUmVzdG9yZVN0YXRlEh8ucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXNwb25zZSIDkAICElYKDENoZWNrUmVzdG9yZRIfLnByb2dsb2cudjEuQ2hlY2tSZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQ2hlY2tSZXN0b3JlUmVzcG9uc2UiA5ACAhJQCgpFbmRSZXN0b3JlEh0ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVxdWVzdBoeLnByb2dsb2cudjEuRW5kUmVzdG9yZVJlc3BvbnNlIgOQAgJCAlABYgZwcm90bzM");
+  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIosBChNDYXB0dXJlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhoKEmFjY2VwdF9jb21wcmVzc2lvbhgDIAEoCBIaChJhY2NlcHRfZ2VuZXJhdGlvbnMYBCABKAgSGwoTYWNjZXB0X3RyYW5zYWN0aW9ucxgFIAEoCCK5AwoUQ2FwdHVyZVRvcGljUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIcChRjYXB0dXJlX3RpbWVfdW5peF91cxgDIAEoAxIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEwoLbmV4dF9vZmZzZXQYBSABKAQSEwoLdG9waWNzX21hZGUYBiABKAQSDQoFc3RhdGUYByABKAwSEgoKZGlza19ieXRlcxgIIAEoBBISCgpwYXJ0X2xpc3RzGAkgASgIEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYCiABKAMSFwoPcGFydGl0aW9uX2NvdW50GAsgASgNEhUKDXN0YXRlX29iamVjdHMYDCABKAgSFAoHZ3VhcmRlZBgQIAEoCEgAiAEBEjAKC2dlbmVyYXRpb25zGA0gAygLMhsucHJvZ2xvZy52MS5Ub3BpY0dlbmVyYXRpb24SNgoMdHJhbnNhY3Rpb25zGA4gASgLMiAucHJvZ2xvZy52MS5DYXB0dXJlZFRyYW5zYWN0aW9ucxINCgVzaXplcxgPIAEoDEIKCghfZ3VhcmRlZCLqAQoUQ2FwdHVyZWRUcmFuc2FjdGlvbnMSHQoVbGFzdF91c2VfdGltZV91bml4X3VzGAEgASgDEh8KEm9wZW5fc2luY2VfdW5peF91cxgCIAEoA0gAiAEBEhUKDWhhc19jb25zdW1lcnMYAyABKAgSFgoObG9nX2VuZF9vZmZzZXQYBCABKAQSFAoMaGVsZF9yZWNvcmRzGAUgASgEEh8KEmhlbGRfc2luY2VfdW5peF91cxgGIAEoA0gBiAEBQhUKE19vcGVuX3NpbmNlX3VuaXhfdXNCFQoTX2hlbGRfc2luY2VfdW5peF91cyJZCg9Ub3BpY0dlbmVyYXRpb24SEAoIdG9waWNfaWQYASABKAQSFwoPcGFydGl0aW9uX2NvdW50GAIgASgNEhsKE2NyZWF0ZV90aW1lX3VuaXhfdXMYAyABKAMieQoQUmVhZEJsb2NrUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBIaChJhY2NlcHRfY29tcHJlc3Npb24YBSABKAgipgEKEVJlYWRCbG9ja1Jlc3BvbnNlEg0KBWJsb2NrGAEgASgMEhIKCmVuZF9vZmZzZXQYAiABKAQSFAoMbWFya3NfYmVmb3JlGAMgASgEEhkKDGNsZWFuX29mZnNldBgEIAEoBEgAiAEBEhcKD2Fib3J0ZWRfcmVjb3JkcxgFIAEoDRITCgtyZW1vdmVkX2VuZBgGIAEoBEIPCg1fY2xlYW5fb2Zmc2V0IiAKDlRha2VDdXRSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCSIeCg9UYWtlQ3V0UmVzcG9uc2USCwoDY3V0GAEgASgMIlQKDlJlYWRDdXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg4KBmN1dF9pZBgCIAEoBBIRCglzZXJ2ZXJfaWQYAyABKAkSEAoIcG9zaXRpb24YBCABKAQiNQoPUmVhZEN1dFJlc3BvbnNlEhMKC3RvdGFsX2J5dGVzGAEgASgEEg0KBXBpZWNlGAIgASgMIkEKGEZpbmREZWxldGVkVG9waWNzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhEKCXRvcGljX2lkcxgCIAMoBCIuChlGaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlEhEKCXRvcGljX2lkcxgBIAMoBCIiChFHZXRSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCSJgChJHZXRSZXN0b3JlUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSFAoMaXNfcmVzdG9yaW5nGAQgASgIIlgKE0JlZ2luUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RhdGUYAiABKAwSEwoLdG9waWNzX21hZGUYAyABKAQSDgoGc291cmNlGAQgASgJIlkKFEJlZ2luUmVzdG9yZVJlc3BvbnNlEhAKCHRvcGljX2lkGAEgASgEEhQKDHN0YXRlX3BpZWNlcxgCIAEoCBIZChFjb21wcmVzc2VkX2Jsb2NrcxgDIAEoCCJVChNSZXN0b3JlQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRINCgVibG9jaxgEIAEoDCI8ChRSZXN0b3JlQmxvY2tSZXNwb25zZRITCgtuZXh0X29mZnNldBgBIAEoBBIPCgdpc19kb25lGAIgASgIIo4BChNSZXN0b3JlU3RhdGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIQCghzdGF0ZV9pZBgEIAEoCRITCgt0b3RhbF9ieXRlcxgFIAEoBBIQCghwb3NpdGlvbhgGIAEoBBINCgVwaWVjZRgHIAEoDCItChRSZXN0b3JlU3RhdGVSZXNwb25zZRIVCg1uZXh0X3Bvc2l0aW9uGAEgASgEIpMBChNDaGVja1Jlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEgoKZW5kX29mZnNldBgFIAEoBBIQCghjaGVja3N1bRgGIAEoBxIPCgdpZ25vcmVkGAcgASgMIo0BChRDaGVja1Jlc3RvcmVSZXNwb25zZRIPCgdpc19kb25lGAEgASgIEhAKCGlzX2VxdWFsGAIgASgIEhQKDHJlY29yZF9jb3VudBgDIAEoDRIUCgxmaXJzdF9vZmZzZXQYBCABKAQSEQoJZXhhY3RfZW5kGAUgASgIEhMKC3dpZGVfYmxvY2tzGAYgASgIIqIBChFFbmRSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEgoKZW5kX29mZnNldBgEIAEoBBINCgVzdGF0ZRgFIAEoDBIUCgxrZWVwX3JlY29yZHMYBiABKAgSFAoMZmlyc3Rfb2Zmc2V0GAcgASgEEg0KBXNpemVzGAggASgMIkIKEkVuZFJlc3RvcmVSZXNwb25zZRIaCg1jb3VudGVkX2J5dGVzGAEgASgESACIAQFCEAoOX2NvdW50ZWRfYnl0ZXMyswcKDUJhY2t1cFNlcnZpY2USVgoMQ2FwdHVyZVRvcGljEh8ucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXF1ZXN0GiAucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXNwb25zZSIDkAIBEk0KCVJlYWRCbG9jaxIcLnByb2dsb2cudjEuUmVhZEJsb2NrUmVxdWVzdBodLnByb2dsb2cudjEuUmVhZEJsb2NrUmVzcG9uc2UiA5ACARJHCgdUYWtlQ3V0EhoucHJvZ2xvZy52MS5UYWtlQ3V0UmVxdWVzdBobLnByb2dsb2cudjEuVGFrZUN1dFJlc3BvbnNlIgOQAgISRwoHUmVhZEN1dBIaLnByb2dsb2cudjEuUmVhZEN1dFJlcXVlc3QaGy5wcm9nbG9nLnYxLlJlYWRDdXRSZXNwb25zZSIDkAICEmUKEUZpbmREZWxldGVkVG9waWNzEiQucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QaJS5wcm9nbG9nLnYxLkZpbmREZWxldGVkVG9waWNzUmVzcG9uc2UiA5ACARJQCgpHZXRSZXN0b3JlEh0ucHJvZ2xvZy52MS5HZXRSZXN0b3JlUmVxdWVzdBoeLnByb2dsb2cudjEuR2V0UmVzdG9yZVJlc3BvbnNlIgOQAgESVgoMQmVnaW5SZXN0b3JlEh8ucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXNwb25zZSIDkAICElYKDFJlc3RvcmVCbG9jaxIfLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVxdWVzdBogLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlU3RhdGUSHy5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlc3BvbnNlIgOQAgISVgoMQ2hlY2tSZXN0b3JlEh8ucHJvZ2xvZy52MS5DaGVja1Jlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5DaGVja1Jlc3RvcmVSZXNwb25zZSIDkAICElAKCkVuZFJlc3RvcmUSHS5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVzcG9uc2UiA5ACAkICUAFiBnByb3RvMw");
 
 /**
  * Request message for BackupService.CaptureTopic.
@@ -396,6 +396,119 @@ export const ReadBlockResponseSchema: GenMessage<ReadBlockResponse> = /*@__PURE_
   messageDesc(file_proglog_v1_backup_service, 5);
 
 /**
+ * Request message for BackupService.TakeCut.
+ *
+ * @generated from message proglog.v1.TakeCutRequest
+ */
+export type TakeCutRequest = Message<"proglog.v1.TakeCutRequest"> & {
+  /**
+   * The topics or partitions whose states the caller will read. If empty, all of them.
+   *
+   * @generated from field: repeated string topics = 1;
+   */
+  topics: string[];
+};
+
+/**
+ * Describes the message proglog.v1.TakeCutRequest.
+ * Use `create(TakeCutRequestSchema)` to create a new message.
+ */
+export const TakeCutRequestSchema: GenMessage<TakeCutRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 6);
+
+/**
+ * Response message for BackupService.TakeCut.
+ *
+ * @generated from message proglog.v1.TakeCutResponse
+ */
+export type TakeCutResponse = Message<"proglog.v1.TakeCutResponse"> & {
+  /**
+   * The cut, in encoded form. It is empty if no transaction has used the cluster, or if the
+   * cluster is below feature level 19.
+   *
+   * @generated from field: bytes cut = 1;
+   */
+  cut: Uint8Array;
+};
+
+/**
+ * Describes the message proglog.v1.TakeCutResponse.
+ * Use `create(TakeCutResponseSchema)` to create a new message.
+ */
+export const TakeCutResponseSchema: GenMessage<TakeCutResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 7);
+
+/**
+ * Request message for BackupService.ReadCut.
+ *
+ * @generated from message proglog.v1.ReadCutRequest
+ */
+export type ReadCutRequest = Message<"proglog.v1.ReadCutRequest"> & {
+  /**
+   * Name of the topic or partition, as the cut gives it.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * ID of the cut.
+   *
+   * @generated from field: uint64 cut_id = 2;
+   */
+  cutId: bigint;
+
+  /**
+   * ID of the server that has captured the partition, as the cut gives it.
+   *
+   * @generated from field: string server_id = 3;
+   */
+  serverId: string;
+
+  /**
+   * Position of the piece in the state, in bytes.
+   *
+   * @generated from field: uint64 position = 4;
+   */
+  position: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.ReadCutRequest.
+ * Use `create(ReadCutRequestSchema)` to create a new message.
+ */
+export const ReadCutRequestSchema: GenMessage<ReadCutRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 8);
+
+/**
+ * Response message for BackupService.ReadCut.
+ *
+ * @generated from message proglog.v1.ReadCutResponse
+ */
+export type ReadCutResponse = Message<"proglog.v1.ReadCutResponse"> & {
+  /**
+   * Size of the whole state. It is 0 if the state is no longer available.
+   *
+   * @generated from field: uint64 total_bytes = 1;
+   */
+  totalBytes: bigint;
+
+  /**
+   * Up to 1 MiB of the encoded state.
+   *
+   * @generated from field: bytes piece = 2;
+   */
+  piece: Uint8Array;
+};
+
+/**
+ * Describes the message proglog.v1.ReadCutResponse.
+ * Use `create(ReadCutResponseSchema)` to create a new message.
+ */
+export const ReadCutResponseSchema: GenMessage<ReadCutResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 9);
+
+/**
  * Request message for BackupService.FindDeletedTopics.
  *
  * @generated from message proglog.v1.FindDeletedTopicsRequest
@@ -421,7 +534,7 @@ export type FindDeletedTopicsRequest = Message<"proglog.v1.FindDeletedTopicsRequ
  * Use `create(FindDeletedTopicsRequestSchema)` to create a new message.
  */
 export const FindDeletedTopicsRequestSchema: GenMessage<FindDeletedTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 6);
+  messageDesc(file_proglog_v1_backup_service, 10);
 
 /**
  * Response message for BackupService.FindDeletedTopics.
@@ -442,7 +555,7 @@ export type FindDeletedTopicsResponse = Message<"proglog.v1.FindDeletedTopicsRes
  * Use `create(FindDeletedTopicsResponseSchema)` to create a new message.
  */
 export const FindDeletedTopicsResponseSchema: GenMessage<FindDeletedTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 7);
+  messageDesc(file_proglog_v1_backup_service, 11);
 
 /**
  * Request message for BackupService.GetRestore.
@@ -463,7 +576,7 @@ export type GetRestoreRequest = Message<"proglog.v1.GetRestoreRequest"> & {
  * Use `create(GetRestoreRequestSchema)` to create a new message.
  */
 export const GetRestoreRequestSchema: GenMessage<GetRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 8);
+  messageDesc(file_proglog_v1_backup_service, 12);
 
 /**
  * Response message for BackupService.GetRestore.
@@ -506,7 +619,7 @@ export type GetRestoreResponse = Message<"proglog.v1.GetRestoreResponse"> & {
  * Use `create(GetRestoreResponseSchema)` to create a new message.
  */
 export const GetRestoreResponseSchema: GenMessage<GetRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 9);
+  messageDesc(file_proglog_v1_backup_service, 13);
 
 /**
  * Request message for BackupService.BeginRestore.
@@ -552,7 +665,7 @@ export type BeginRestoreRequest = Message<"proglog.v1.BeginRestoreRequest"> & {
  * Use `create(BeginRestoreRequestSchema)` to create a new message.
  */
 export const BeginRestoreRequestSchema: GenMessage<BeginRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 10);
+  messageDesc(file_proglog_v1_backup_service, 14);
 
 /**
  * Response message for BackupService.BeginRestore.
@@ -587,7 +700,7 @@ export type BeginRestoreResponse = Message<"proglog.v1.BeginRestoreResponse"> & 
  * Use `create(BeginRestoreResponseSchema)` to create a new message.
  */
 export const BeginRestoreResponseSchema: GenMessage<BeginRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 11);
+  messageDesc(file_proglog_v1_backup_service, 15);
 
 /**
  * Request message for BackupService.RestoreBlock.
@@ -633,7 +746,7 @@ export type RestoreBlockRequest = Message<"proglog.v1.RestoreBlockRequest"> & {
  * Use `create(RestoreBlockRequestSchema)` to create a new message.
  */
 export const RestoreBlockRequestSchema: GenMessage<RestoreBlockRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 12);
+  messageDesc(file_proglog_v1_backup_service, 16);
 
 /**
  * Response message for BackupService.RestoreBlock.
@@ -661,7 +774,7 @@ export type RestoreBlockResponse = Message<"proglog.v1.RestoreBlockResponse"> & 
  * Use `create(RestoreBlockResponseSchema)` to create a new message.
  */
 export const RestoreBlockResponseSchema: GenMessage<RestoreBlockResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 13);
+  messageDesc(file_proglog_v1_backup_service, 17);
 
 /**
  * Request message for BackupService.RestoreState.
@@ -725,7 +838,7 @@ export type RestoreStateRequest = Message<"proglog.v1.RestoreStateRequest"> & {
  * Use `create(RestoreStateRequestSchema)` to create a new message.
  */
 export const RestoreStateRequestSchema: GenMessage<RestoreStateRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 14);
+  messageDesc(file_proglog_v1_backup_service, 18);
 
 /**
  * Response message for BackupService.RestoreState.
@@ -746,7 +859,7 @@ export type RestoreStateResponse = Message<"proglog.v1.RestoreStateResponse"> & 
  * Use `create(RestoreStateResponseSchema)` to create a new message.
  */
 export const RestoreStateResponseSchema: GenMessage<RestoreStateResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 15);
+  messageDesc(file_proglog_v1_backup_service, 19);
 
 /**
  * Request message for BackupService.CheckRestore.
@@ -811,7 +924,7 @@ export type CheckRestoreRequest = Message<"proglog.v1.CheckRestoreRequest"> & {
  * Use `create(CheckRestoreRequestSchema)` to create a new message.
  */
 export const CheckRestoreRequestSchema: GenMessage<CheckRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 16);
+  messageDesc(file_proglog_v1_backup_service, 20);
 
 /**
  * Response message for BackupService.CheckRestore.
@@ -869,7 +982,7 @@ export type CheckRestoreResponse = Message<"proglog.v1.CheckRestoreResponse"> & 
  * Use `create(CheckRestoreResponseSchema)` to create a new message.
  */
 export const CheckRestoreResponseSchema: GenMessage<CheckRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 17);
+  messageDesc(file_proglog_v1_backup_service, 21);
 
 /**
  * Request message for BackupService.EndRestore.
@@ -942,7 +1055,7 @@ export type EndRestoreRequest = Message<"proglog.v1.EndRestoreRequest"> & {
  * Use `create(EndRestoreRequestSchema)` to create a new message.
  */
 export const EndRestoreRequestSchema: GenMessage<EndRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 18);
+  messageDesc(file_proglog_v1_backup_service, 22);
 
 /**
  * Response message for BackupService.EndRestore.
@@ -963,7 +1076,7 @@ export type EndRestoreResponse = Message<"proglog.v1.EndRestoreResponse"> & {
  * Use `create(EndRestoreResponseSchema)` to create a new message.
  */
 export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 19);
+  messageDesc(file_proglog_v1_backup_service, 23);
 
 /**
  * BackupService is the API behind `proglog backup` and `proglog restore`. Applications that
@@ -1006,6 +1119,34 @@ export const BackupService: GenService<{
     methodKind: "unary";
     input: typeof ReadBlockRequestSchema;
     output: typeof ReadBlockResponseSchema;
+  },
+  /**
+   * TakeCut captures all partitions so that each transaction is either complete or absent.
+   * Commits pause for one round trip between the servers, and appends continue. The result
+   * describes the partitions on which the caller has the CONSUME permission. Servers before
+   * version 0.16.0 return UNIMPLEMENTED.
+   *
+   * Errors:
+   * - UNAVAILABLE (TRANSACTION_PENDING): the server has just taken another cut.
+   *
+   * @generated from rpc proglog.v1.BackupService.TakeCut
+   */
+  takeCut: {
+    methodKind: "unary";
+    input: typeof TakeCutRequestSchema;
+    output: typeof TakeCutResponseSchema;
+  },
+  /**
+   * ReadCut reads one piece of a partition's state at a cut. The state is freed after its last
+   * piece, after a minute without a read, or when other cuts need the memory. It requires the
+   * CONSUME permission on the topic.
+   *
+   * @generated from rpc proglog.v1.BackupService.ReadCut
+   */
+  readCut: {
+    methodKind: "unary";
+    input: typeof ReadCutRequestSchema;
+    output: typeof ReadCutResponseSchema;
   },
   /**
    * FindDeletedTopics reports which of the given topics this cluster created and later

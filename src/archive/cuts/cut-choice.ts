@@ -1,0 +1,87 @@
+import { elementAt, hasReason, type ProglogError } from "../../base/errors.ts";
+import type { ArchiveStore } from "../store.ts";
+import type { ArchivedTopic } from "../topic-archive.ts";
+import { ArchivedCut, cutHeads } from "./archived-cuts.ts";
+
+export interface CutQuery {
+  /** The partitions that are restored together. */
+  readonly partitions: readonly ArchivedTopic[];
+  readonly untilUs?: number | undefined;
+  /** For a restore of all topics, the highest archived ID. A cut must not need a partition that has no upload yet. */
+  readonly lastId?: number | undefined;
+}
+
+/** Whether the last backup of a partition has had transactions. */
+export function hasTransactions({ state }: Pick<ArchivedTopic, "state">): boolean {
+  return state?.transactions !== undefined;
+}
+
+/** Whether transactions had used a partition by the time of its last backup or of the cut. */
+export function isTransactional(cut: ArchivedCut, partition: ArchivedTopic): boolean {
+  return hasTransactions(partition) || (cut.member(partition.topicId)?.lastUseUs ?? 0) > 0;
+}
+
+/** The partitions that keep a restore from using a cut, because it lacks their states or the archive lacks their records. */
+export function findUncovered(
+  cut: ArchivedCut,
+  partitions: readonly ArchivedTopic[],
+): ArchivedTopic[] {
+  return partitions.filter((partition) => {
+    const { topicId, state } = partition;
+    if (!hasTransactions(partition) && cut.member(topicId) === undefined) return false;
+    return (cut.endOffsetOf(topicId) ?? Number.POSITIVE_INFINITY) > (state?.nextOffset ?? 0);
+  });
+}
+
+/** Searches the cuts of one cluster. A damaged one is passed over. */
+export class CutChoice {
+  /** The first damage that a search has met. */
+  damage: ProglogError | undefined;
+  readonly #store: ArchiveStore;
+  readonly #clusterId: string;
+
+  constructor(store: ArchiveStore, clusterId: string) {
+    this.#store = store;
+    this.#clusterId = clusterId;
+  }
+
+  /** @returns undefined if the cut has expired or is damaged */
+  async load(number: number): Promise<ArchivedCut | undefined> {
+    try {
+      const stored = await cutHeads(this.#store, this.#clusterId).find(number);
+      return stored && new ArchivedCut(this.#store, this.#clusterId, number, stored);
+    } catch (error) {
+      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+      this.damage ??= error;
+      return undefined;
+    }
+  }
+
+  /** The latest cut that can restore the partitions; undefined if there is none, or if they have had no transactions. */
+  async findLatest({ partitions, untilUs, lastId }: CutQuery): Promise<ArchivedCut | undefined> {
+    if (!partitions.some(hasTransactions)) return undefined;
+    for (const number of (await this.#numbersUntil(untilUs)).toReversed()) {
+      const cut = await this.load(number);
+      if (cut === undefined || cut.stored.timeUs > (untilUs ?? cut.stored.timeUs)) continue;
+      if (cut.stored.members.some(({ id, objects }) => objects && id > (lastId ?? id))) continue;
+      if (findUncovered(cut, partitions).length > 0) continue;
+      // A cut before the first transaction of all these partitions says nothing about them.
+      return partitions.some(({ topicId }) => cut.member(topicId)?.objects) ? cut : undefined;
+    }
+    return undefined;
+  }
+
+  /** Rising. Some of them may be later, if a head is damaged or a clock was wrong. */
+  async #numbersUntil(untilUs: number | undefined): Promise<readonly number[]> {
+    const numbers = await cutHeads(this.#store, this.#clusterId).sequences();
+    if (untilUs === undefined) return numbers;
+    let [low, high] = [0, numbers.length];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      const cut = await this.load(elementAt(numbers, middle));
+      if ((cut?.stored.timeUs ?? 0) <= untilUs) low = middle + 1;
+      else high = middle;
+    }
+    return numbers.slice(0, low);
+  }
+}

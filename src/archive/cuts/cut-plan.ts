@@ -1,0 +1,79 @@
+/* Plans the restore of one partition to a consistent cut. */
+import { assert, hasReason, ProglogError } from "../../base/errors.ts";
+import { printTime } from "../../base/units.ts";
+import type { ArchivedState } from "../heads.ts";
+import type { RestorePlan, RestorePlanner } from "../restore-plan.ts";
+import { withCutNumber } from "../restore-source.ts";
+import { AT_CUT, NOTHING_RESTORED } from "../transaction-cuts.ts";
+import type { ArchivedCut } from "./archived-cuts.ts";
+
+interface PlanOptions {
+  readonly untilUs?: number | undefined;
+  readonly mayBeInexact?: boolean | undefined;
+}
+
+/**
+ * @param planOwn plans the partition as if there were no cut
+ * @throws ARCHIVE_INEXACT, ARCHIVE_DAMAGED, and what the store throws
+ */
+export async function planAtCut(
+  planner: RestorePlanner,
+  cut: ArchivedCut,
+  options: PlanOptions,
+  planOwn: () => Promise<RestorePlan>,
+): Promise<RestorePlan> {
+  const { name: topic } = planner.topic;
+  const earlierTime = printTime(cut.stored.timeUs - 1);
+  const refusal = (reason: "ARCHIVE_DAMAGED" | "ARCHIVE_INEXACT", why: string) => {
+    const message = `Cannot restore topic "${topic}" to the consistent cut ${cut.number}: ${why}`;
+    return new ProglogError(reason, message, { metadata: { topic, beforeCutTime: earlierTime } });
+  };
+  const plan = await choosePlan(planner, cut, options, planOwn).catch(async (error) => {
+    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+    if (!options.mayBeInexact) throw refusal("ARCHIVE_DAMAGED", error.message);
+    return { ...(await planOwn()), cut: NOTHING_RESTORED };
+  });
+  if (plan.flaw !== undefined && !options.mayBeInexact) throw refusal("ARCHIVE_INEXACT", plan.flaw);
+  return { ...plan, source: withCutNumber(plan.source, cut.number) };
+}
+
+async function choosePlan(
+  planner: RestorePlanner,
+  cut: ArchivedCut,
+  { untilUs, mayBeInexact = false }: PlanOptions,
+  planOwn: () => Promise<RestorePlan>,
+): Promise<RestorePlan> {
+  const { topicId, state: newest } = planner.topic;
+  const { lastUseUs = 0, isQuiet = true } = cut.member(topicId) ?? {};
+  if (lastUseUs === 0 && newest?.transactions === undefined) return await planOwn();
+  const endOffset = cut.endOffsetOf(topicId);
+  assert(endOffset !== undefined, "A restore uses a cut that lacks one of its partitions");
+  const saved = await cut.loadState(topicId);
+  const planWith = (state: ArchivedState, end: number) =>
+    planner.planTo({ state, endOffset: end, omitted: saved?.omitted }, untilUs, mayBeInexact);
+  if (saved !== undefined && !isQuiet) return await planWith(saved.state, endOffset);
+
+  // Later backups have the same transactions as the cut, until the next one uses the partition.
+  const savedUs = saved?.state.timeUs ?? 0;
+  const isSame = (state: ArchivedState) =>
+    state.timeUs >= savedUs && (state.transactions?.lastUseUs ?? 0) === lastUseUs;
+  const isEarly = (state: ArchivedState) => state.timeUs < savedUs || isSame(state);
+  const isByThen = ({ timeUs }: ArchivedState) => timeUs <= (untilUs ?? timeUs);
+  const { before, after } = await planner.findBackups((state) => isEarly(state) && isByThen(state));
+  const bound = after ?? before;
+  if (bound !== undefined && isSame(bound)) {
+    const own = await planOwn();
+    const isWithin = endOffset <= own.endOffset && own.endOffset <= bound.nextOffset;
+    if (own.flaw === undefined && isWithin && isSame(own.state)) return { ...own, cut: AT_CUT };
+  }
+  if (before !== undefined && isSame(before))
+    return await planWith(before, Math.max(endOffset, before.nextOffset));
+  if (saved !== undefined) return await planWith(saved.state, endOffset);
+
+  // Even the first backup is later than the cut, so its groups may have settled records for later transactions.
+  assert(bound !== undefined, "A partition is restored without a backup");
+  const plan = await planWith(bound, endOffset);
+  return endOffset > 0 && bound.transactions?.hasConsumers
+    ? { ...plan, cut: NOTHING_RESTORED }
+    : plan;
+}

@@ -1,0 +1,199 @@
+/* The consistent cut of `proglog backup` (ADR 94). */
+import { Code } from "@connectrpc/connect";
+import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
+import { findUncovered, hasTransactions } from "../../archive/cuts/cut-choice.ts";
+import { planAtCut } from "../../archive/cuts/cut-plan.ts";
+import { CutWriter } from "../../archive/cuts/cut-writer.ts";
+import { CONCURRENT_PARTITIONS_MAX } from "../../archive/partitioned-topics.ts";
+import { RestorePlanner } from "../../archive/restore-plan.ts";
+import type { ArchiveStore } from "../../archive/store.ts";
+import { type ArchivedTopic, TopicArchive } from "../../archive/topic-archive.ts";
+import { type BackedUpTopic, backUpTopic } from "../../archive/upload.ts";
+import { decodeWith } from "../../base/codec.ts";
+import { hasReason } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import { topicOfName } from "../../base/partitions.ts";
+import { pause } from "../../base/pause.ts";
+import { SystemClock } from "../../platform/runtime.ts";
+import { type PieceRequest, TAKEN_CUT } from "../../topics/transactions/cut.ts";
+import { failureOf } from "../client/failure.ts";
+import type { CommandContext } from "../context.ts";
+import { EXIT, endingOf } from "../errors.ts";
+import type { ServerConnection } from "../server-connection.ts";
+import { printTime } from "../time.ts";
+import { remoteTopic, repeating } from "./backup-client.ts";
+import { printNames } from "./restore-report.ts";
+
+/** A cut lacks the partitions that have no leader, so the attempts span an election. */
+const ATTEMPTS_MAX = 6;
+const RETRY_MS = 1_000;
+const POLL_MS = 200;
+
+/** The longest list of a request. With more arguments, the servers keep the states of all topics. */
+const NAMED_TOPICS_MAX = 1_000;
+
+interface CutOptions {
+  /** The topics and partitions that the arguments name. Empty for all topics. */
+  readonly given: readonly string[];
+  readonly retentionMs: number;
+  readonly withoutList: boolean;
+  /** How long to wait for open transactions that hold back records of the cut. */
+  readonly cutTimeoutMs: number;
+}
+
+/** Call {@link begin} before the topics are saved, and {@link finish} afterwards. */
+export class BackupCut {
+  readonly #server: ServerConnection;
+  readonly #store: ArchiveStore;
+  readonly #options: CutOptions;
+  readonly #context: CommandContext;
+  readonly #clock = new SystemClock();
+  #cut: ArchivedCut | undefined;
+
+  constructor(
+    server: ServerConnection,
+    store: ArchiveStore,
+    options: CutOptions,
+    context: CommandContext,
+  ) {
+    this.#server = server;
+    this.#store = store;
+    this.#options = options;
+    this.#context = context;
+  }
+
+  /** A failure must not keep the records from being saved. {@link finish} tries again, and reports it. */
+  async begin(): Promise<void> {
+    this.#cut = await this.#take(0).catch(() => undefined);
+  }
+
+  /** Makes sure that the archive can restore a cut of this backup, and reports the result. */
+  async finish(saved: readonly BackedUpTopic[]): Promise<void> {
+    const context = this.#context;
+    if (!saved.some(({ transactions }) => transactions !== undefined)) return;
+    try {
+      context.say(await this.#complete(saved));
+    } catch (thrown) {
+      if (context.interrupted.aborted) throw thrown;
+      context.say(this.#fail(endingOf(thrown).lines.join("\n")));
+    }
+  }
+
+  async #complete(saved: readonly BackedUpTopic[]): Promise<string> {
+    const endMs = this.#clock.monotonicMs() + this.#options.cutTimeoutMs;
+    for (let attempt = 1; ; attempt += 1) {
+      const cut = (attempt === 1 && this.#cut) || (await this.#take());
+      if (cut === undefined)
+        return "The backup has no consistent cut, so a restore may split transactions. Cuts need version 0.16.0 and feature level 19";
+      const partitions = await this.#describe(saved, cut);
+      const unavailable = findUncovered(cut, partitions).filter(
+        ({ topicId }) => cut.endOffsetOf(topicId) === undefined,
+      );
+      let problem: string | undefined =
+        `These were unavailable, or wait for an unavailable coordinator: ${printNames(unavailable)}`;
+      if (unavailable.length === 0) {
+        const held = await this.#catchUp(cut, partitions, endMs);
+        if (held.length > 0)
+          return `The consistent cut ${cut.number} is incomplete, because open transactions hold back records of ${printNames(held)}. The next backup completes it. Until then, a restore uses an earlier cut, if there is one. To wait longer, raise --cut-timeout`;
+        problem = await this.#findFlaw(cut, partitions);
+      }
+      if (problem === undefined)
+        return `Saved the consistent cut ${cut.number} of ${printTime(cut.stored.timeUs)}`;
+      if (attempt === ATTEMPTS_MAX) return this.#fail(problem);
+      await pause(this.#clock, RETRY_MS, this.#context.interrupted);
+    }
+  }
+
+  #fail(why: string): string {
+    if (this.#context.exitCode === EXIT.fine) this.#context.exitCode = EXIT.failed;
+    return `The records were saved, but no consistent cut of their transactions. ${why}`;
+  }
+
+  /** @returns undefined if the topics have had no transactions, or the cluster is too old */
+  async #take(retryMs?: number): Promise<ArchivedCut | undefined> {
+    const { given } = this.#options;
+    const repeat = repeating(this.#server.transport, this.#server.callOptions, retryMs);
+    const topics = given.length > NAMED_TOPICS_MAX ? [] : [...given];
+    const response = await repeat((client) => client.takeCut({ topics })).catch((thrown) => {
+      if (failureOf(thrown).code !== Code.Unimplemented) throw thrown;
+    });
+    if (!response?.cut.length) return undefined;
+    const taken = decodeWith(TAKEN_CUT, response.cut);
+    const isWanted = ({ name }: { readonly name: string }) =>
+      given.length === 0 || given.includes(name) || given.includes(topicOfName(name));
+    if (!taken.partitions.some((one) => one.lastUseUs > 0 && isWanted(one))) return undefined;
+    const read = async ({ cutId, nodeId, name, position }: PieceRequest) => {
+      const request = {
+        topic: name,
+        cutId: BigInt(cutId),
+        serverId: nodeId,
+        position: BigInt(position),
+      };
+      const { totalBytes, piece } = await repeat((client) => client.readCut(request));
+      return totalBytes === 0n ? undefined : { totalBytes: Number(totalBytes), bytes: piece };
+    };
+    return await new CutWriter(this.#store, { read }).write(taken, isWanted);
+  }
+
+  /** The archived partitions that the cut concerns. */
+  async #describe(saved: readonly BackedUpTopic[], cut: ArchivedCut): Promise<ArchivedTopic[]> {
+    const partitions: ArchivedTopic[] = [];
+    for (const { clusterId, topicId, transactions } of saved) {
+      if (transactions === undefined && cut.member(topicId) === undefined) continue;
+      const partition = await TopicArchive.describe(this.#store, clusterId, topicId);
+      if (partition !== undefined) partitions.push(partition);
+    }
+    return partitions;
+  }
+
+  /** Saves the records of the cut that the archive lacks. @returns the partitions whose records are still held back */
+  async #catchUp(cut: ArchivedCut, partitions: readonly ArchivedTopic[], endMs: number) {
+    const { transport, callOptions } = this.#server;
+    const held: ArchivedTopic[] = [];
+    await forEachOf(
+      findUncovered(cut, partitions),
+      CONCURRENT_PARTITIONS_MAX,
+      async (partition) => {
+        const source = remoteTopic(
+          transport,
+          partition.name,
+          callOptions,
+          BigInt(partition.topicId),
+        );
+        const endOffset = cut.endOffsetOf(partition.topicId) ?? 0;
+        for (
+          let delayMs = POLL_MS;
+          (await source.capture()).nextOffset < endOffset;
+          delayMs = RETRY_MS
+        ) {
+          if (this.#clock.monotonicMs() >= endMs) return void held.push(partition);
+          await pause(this.#clock, delayMs, this.#context.interrupted);
+        }
+        const { retentionMs, withoutList } = this.#options;
+        await backUpTopic(this.#store, source, retentionMs, undefined, { withoutList });
+      },
+    );
+    return held;
+  }
+
+  /** A trim or compaction may have removed records of the cut before they were saved. */
+  async #findFlaw(
+    cut: ArchivedCut,
+    partitions: readonly ArchivedTopic[],
+  ): Promise<string | undefined> {
+    for (const { clusterId, topicId, name } of partitions.filter(hasTransactions)) {
+      if (cut.member(topicId)?.objects === undefined)
+        return `Transactions began to use ${name} after the cut`;
+      const planner = RestorePlanner.of(
+        await TopicArchive.openToRestore(this.#store, clusterId, topicId),
+      );
+      try {
+        if (planner !== undefined) await planAtCut(planner, cut, {}, () => planner.plan(undefined));
+      } catch (error) {
+        if (!hasReason(error, "ARCHIVE_INEXACT")) throw error;
+        return error.message;
+      }
+    }
+    return undefined;
+  }
+}

@@ -1,0 +1,132 @@
+/* The consistent cut of `proglog restore` (ADR 94): which one it uses, and what it says about it. */
+import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
+import {
+  CutChoice,
+  findUncovered,
+  hasTransactions,
+  isTransactional,
+} from "../../archive/cuts/cut-choice.ts";
+import type { WholeTopic } from "../../archive/partitioned-topics.ts";
+import type { RestoredTopic } from "../../archive/restore.ts";
+import type { RestoreSource } from "../../archive/restore-source.ts";
+import type { ArchivedTopic } from "../../archive/topic-archive.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, EXIT } from "../errors.ts";
+import { printTime } from "../time.ts";
+import { type ClusterRequest, findTarget, isDeleted, renamed } from "./restore-choice.ts";
+import { describeSplit, printNames } from "./restore-report.ts";
+
+/** An archived topic, and those of its partitions that a command restores. */
+export interface WantedTopic {
+  readonly topic: WholeTopic;
+  readonly partitions: readonly ArchivedTopic[];
+}
+
+export interface RestoreCut {
+  readonly cut: ArchivedCut;
+  /** The IDs of the topics that are restored to it. The others have no transactions. */
+  readonly topicIds: ReadonlySet<number>;
+  readonly partitions: readonly ArchivedTopic[];
+}
+
+/**
+ * @param lastId see `CutQuery`
+ * @returns undefined if the topics need no cut, or the archive has none for them
+ */
+export async function chooseCut(
+  wanted: readonly WantedTopic[],
+  lastId: number | undefined,
+  request: ClusterRequest,
+  context: CommandContext,
+): Promise<RestoreCut | undefined> {
+  const { store, clusterId, given, untilUs } = request;
+  const transactional = wanted.filter((one) => one.partitions.some(hasTransactions));
+  if (transactional.length === 0) return undefined;
+  // A deleted topic that is restored alone gets all records of its last upload.
+  const [only] = wanted.length === 1 && given.length > 0 && untilUs === undefined ? wanted : [];
+  if (only !== undefined && (await isDeleted(only.topic, request))) return undefined;
+  const partitions = wanted.flatMap((one) => one.partitions);
+  const choice = new CutChoice(store, clusterId);
+  const begun = await findBegun(transactional, request);
+  const cut =
+    begun === undefined
+      ? await choice.findLatest({ partitions, untilUs, lastId })
+      : await choice.load(begun.cutNumber ?? 0);
+  if (choice.damage !== undefined)
+    context.say(`A consistent cut cannot be used. ${choice.damage.message}`);
+  if (
+    begun?.cutNumber !== undefined &&
+    (cut === undefined || findUncovered(cut, partitions).length > 0)
+  ) {
+    const message = `Cannot continue the restore: an earlier run has used the consistent cut ${begun.cutNumber}, which ${cut === undefined ? "the archive no longer has" : "lacks some of these topics"}. Delete the restored topics and start over, or restore only the remaining ones`;
+    throw new CommandError(message, { exitCode: EXIT.refused });
+  }
+  if (cut === undefined) return undefined;
+  const topics = wanted.filter((one) =>
+    one.partitions.some((partition) => isTransactional(cut, partition)),
+  );
+  context.say(
+    `Restoring ${printNames(topics.map(({ topic }) => topic))} to the consistent cut ${cut.number} of ${printTime(cut.stored.timeUs)}`,
+  );
+  return { cut, partitions, topicIds: new Set(topics.map(({ topic }) => topic.topicId)) };
+}
+
+/** The source that an earlier run of this restore has recorded in the target. The rest must come from the same cut. */
+async function findBegun(
+  wanted: readonly WantedTopic[],
+  request: ClusterRequest,
+): Promise<RestoreSource | undefined> {
+  for (const { topic, partitions } of wanted) {
+    const whole = (await findTarget(topic.name, request))?.source;
+    if (whole?.topicId !== topic.topicId || whole.untilUs !== request.untilUs) continue;
+    for (const { name } of partitions) {
+      const source = (await request.target.find(renamed(name, request.name)))?.source;
+      if (source?.clusterId === request.clusterId) return source;
+    }
+  }
+  return undefined;
+}
+
+/** Says which records the cut has left out, and where a transaction may be split. */
+export function describeTransactions(
+  chosen: RestoreCut | undefined,
+  restored: readonly RestoredTopic[],
+): string[] {
+  if (chosen === undefined) return [describeSplit(restored)].filter((line) => line !== undefined);
+  const { cut, partitions } = chosen;
+  const lines: string[] = [];
+  const newer = restored.flatMap(({ name, newerOffsets }) =>
+    newerOffsets
+      ? { name: `${name} (offsets ${newerOffsets.first} to ${newerOffsets.end - 1})` }
+      : [],
+  );
+  if (newer.length > 0) {
+    lines.push(
+      `The archive has newer records of ${printNames(newer)}. To get them, restore these topics under other names or to another cluster with --ignore-cuts, which may split transactions`,
+    );
+  }
+  const exact = new Set(
+    restored.filter((one) => one.cut.completeUs > 0).map(({ archivedId }) => archivedId),
+  );
+  const doubtful = new Map<number, { readonly name: string }>();
+  for (const member of cut.stored.members)
+    if (member.lastUseUs > 0 && !exact.has(member.id)) doubtful.set(member.id, member);
+  for (const partition of partitions) {
+    const { topicId } = partition;
+    if (
+      cut.endOffsetOf(topicId) === undefined ||
+      (hasTransactions(partition) && !exact.has(topicId))
+    )
+      doubtful.set(topicId, partition);
+  }
+  const names = [
+    ...doubtful.values(),
+    ...(cut.stored.hasHidden ? [{ name: "topics that the backup could not read" }] : []),
+  ];
+  if (names.length > 0) {
+    lines.push(
+      `Transactions may have been restored only in part, if they also used ${printNames(names)}, which this command has not restored to the cut. Check the applications that use them: see docs/operations/restore.md`,
+    );
+  }
+  return lines;
+}
