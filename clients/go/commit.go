@@ -71,6 +71,10 @@ func (tx *Tx) appends() (items []*pb.TransactionAppend) {
 			at = len(items)
 			items, topics = append(items, &pb.TransactionAppend{Topic: o.name}), append(topics, o.topic)
 		}
+		if o.options != nil {
+			options := &pb.RecordOptions{Index: uint32(len(items[at].Records)), Id: o.options.Id, Due: o.options.Due}
+			items[at].RecordOptions = append(items[at].RecordOptions, options)
+		}
 		items[at].Records = append(items[at].Records, o.record)
 	}
 	return items

@@ -36,8 +36,9 @@ type Tx struct {
 type output struct {
 	topic *Topic
 	// name is that of the topic, or of the partition that the handle has chosen.
-	name   string
-	record *pb.Record
+	name    string
+	record  *pb.Record
+	options *pb.RecordOptions
 }
 
 type readKey struct {
@@ -73,8 +74,8 @@ func (c *Client) Transaction(ctx context.Context, work func(tx *Tx) error) error
 	return contextError(ctx, false)
 }
 
-// Append stages records without sending a request. They cannot have an ID, a Delay or a NotBefore. If it fails, so does
-// the transaction.
+// Append stages records without sending a request. If it fails, so does the transaction. An ID, a Delay or a NotBefore
+// takes effect only with the commit, which leaves out a record that repeats an ID.
 func (tx *Tx) Append(ctx context.Context, topic *Topic, records ...Record) error {
 	if err := tx.check(topic); err != nil {
 		return tx.fail(err)
@@ -191,10 +192,7 @@ func (tx *Tx) check(topic *Topic) *Error {
 }
 
 func (tx *Tx) stage(topic *Topic, encoded encodedRecord) *Error {
-	if encoded.options != nil {
-		return invalid("cannot use ID, Delay or NotBefore in a transaction")
-	}
-	o := output{topic, topic.name, &pb.Record{}}
+	o := output{topic, topic.name, &pb.Record{}, encoded.options}
 	if topic.partition != anyPartition {
 		o.name = partitionName(topic.name, topic.partition)
 	}

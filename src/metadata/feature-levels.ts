@@ -135,6 +135,8 @@ export const QUEUES_LEVEL = 18;
 export const BUDGETS_LEVEL = 19;
 /** Partitions replicate the epochs that give backups a consistent cut. */
 export const CUTS_LEVEL = 19;
+/** The records of a native transaction can have IDs and delays, and one that settles deliveries can be delegated. */
+export const STAGED_EFFECTS_LEVEL = 19;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

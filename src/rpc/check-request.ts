@@ -220,6 +220,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.TransactionAppend": {
     topic: TOPIC,
     records: { min: 1, max: REQUEST_LIMITS.batchRecordsMax, isCheckedLater: true },
+    record_options: { min: 0, max: REQUEST_LIMITS.batchRecordsMax, isCheckedLater: true },
   },
   "proglog.v1.KeyCondition": { topic: TOPIC, keys: { min: 1, max: UNCHANGED_KEYS_MAX } },
   "proglog.v1.TransactionSettlement": { ...IN_GROUP, deliveries: { ...TYPE_LIMITS.list, min: 1 } },

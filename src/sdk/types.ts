@@ -237,15 +237,16 @@ export interface PartitionOption {
  */
 export interface Transaction {
   /**
-   * Stages a record without sending a request. If the topic's schema or middleware refuses it, the transaction fails.
+   * Stages a record without sending a request. If the topic's schema or middleware refuses it, the transaction fails. An
+   * `id`, `delay` or `notBefore` takes effect only with the commit, which leaves out a record that repeats an ID.
    *
-   * @throws {TypeError} if the record is invalid or has an `id`, `delay` or `notBefore`, or the transaction has ended
+   * @throws {TypeError} if the record or an option is invalid, or the transaction has ended
    */
   append<Written>(
     topic: Topic<Written, unknown>,
     // The index keeps the record out of the inference, as `NoInfer` does from TypeScript 5.4.
     record: [Written][Written extends unknown ? 0 : never],
-    options?: PartitionOption,
+    options?: PartitionOption & RecordOptions,
   ): void;
   /**
    * Returns the latest record of each key, from any partitions. The transaction commits only if these keys are then

@@ -152,6 +152,29 @@ export class RecordIdTable {
     this.#end += 1;
   }
 
+  /** Remembers the IDs of one batch, which may precede others. They get the times of those, so none expires early. */
+  insert(ids: readonly (RememberedId & { readonly hash: Uint8Array })[]): void {
+    const lastOffset = ids.at(-1)?.offset;
+    if (lastOffset === undefined) return;
+    for (const id of ids) this.add(id.hash, id);
+    // An eviction may have removed some of the new IDs, or of the later ones.
+    const [offsets, end] = [this.#offsets, this.#end];
+    const isNew = (offset: number) => offset >= ids[0]!.offset && offset <= lastOffset;
+    let middle = end;
+    while (middle > this.#first && isNew(offsets[middle - 1]!)) middle -= 1;
+    const start = firstNotBefore(this.#first, middle, (at) => offsets[at]! < lastOffset);
+    if (start === middle) return;
+    const count = end - middle;
+    rotate(this.#hashes.subarray(start * HASH_WORDS, end * HASH_WORDS), count * HASH_WORDS);
+    rotate(offsets.subarray(start, end), count);
+    rotate(this.#owners.subarray(start, end), count);
+    const slots = this.#slots;
+    for (let slot = 0; slot < slots.length; slot += 1) {
+      const at = slots[slot]! - 1;
+      if (at >= start) slots[slot] = 1 + (at < middle ? at + count : at - middle + start);
+    }
+  }
+
   hasAt(offset: number): boolean {
     return this.#positionOf(offset) >= 0;
   }
@@ -348,6 +371,13 @@ export class RecordIdTable {
     }
     return slot;
   }
+}
+
+/** Moves the last `count` items to the front. */
+function rotate(items: Uint32Array | Float64Array, count: number): void {
+  const last = items.slice(items.length - count);
+  items.copyWithin(count, 0);
+  items.set(last);
 }
 
 const NO_ID: RememberedId = { offset: 0, timeUs: 0, owner: 0 };

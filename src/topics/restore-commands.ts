@@ -152,6 +152,7 @@ function merged(end: RestoreEnd): TopicData {
     sizes: own.sizes,
     jobRequests: own.jobRequests,
     transactions: own.transactions,
+    staged: own.staged,
     decisions: own.decisions,
     transactionalIds: own.transactionalIds,
     erasure: isNewer

@@ -30,6 +30,7 @@ import { RESTORE_POINT, type RestorePoint } from "./restore.ts";
 import { ScheduleTable } from "./schedules/table.ts";
 import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
 import { DecisionTable } from "./transactions/decisions.ts";
+import { StagedEffects } from "./transactions/staged.ts";
 import { TransactionTable } from "./transactions/table.ts";
 import { TransactionalIdTable } from "./transactions/transactional-ids.ts";
 
@@ -107,6 +108,7 @@ interface SectionData {
   sizes: RecordSizes;
   jobRequests: RecentRequests;
   schedules: ScheduleTable;
+  staged: StagedEffects;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -143,6 +145,7 @@ export function newTopicData(extent: TopicExtent): TopicData {
     sizes: [],
     jobRequests: new RecentRequests(),
     schedules: new ScheduleTable(),
+    staged: new StagedEffects(),
   };
 }
 
@@ -253,6 +256,8 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     isUsed: ({ isUsed }) => isUsed,
     isLarge: true,
   },
+  // Since feature level 19.
+  staged: { tag: 25, codec: codecOf(StagedEffects), ...OF_TRANSACTIONS },
 };
 
 /** By rising tag. */

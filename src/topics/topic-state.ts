@@ -41,6 +41,8 @@ import {
   type TransactionOutcome,
 } from "./transactions/apply.ts";
 import type { DecisionTable } from "./transactions/decisions.ts";
+import { refusalOfIds, stageMarks } from "./transactions/effects.ts";
+import type { StagedEffects } from "./transactions/staged.ts";
 import type { TransactionTable } from "./transactions/table.ts";
 import type { TransactionalIdTable } from "./transactions/transactional-ids.ts";
 
@@ -195,6 +197,10 @@ export class TopicState {
 
   get transactions(): TransactionTable {
     return this.#data.transactions;
+  }
+
+  get staged(): StagedEffects {
+    return this.#data.staged;
   }
 
   get decisions(): DecisionTable {
@@ -401,7 +407,7 @@ export class TopicState {
           change.isEarly &&
           (change.to !== data.nextOffset || change.to !== removableEndOf(data));
         if (!isLate) return this.#changeGroups(change, clock, clockUs);
-        data.groups.apply({ ...change, kind: "tick" }, clock, clockUs);
+        data.groups.apply({ ...change, kind: "tick" }, clock, clockUs, data.staged);
         return { kind: "delivered", delivered: undefined };
       }
       case "compact":
@@ -448,7 +454,7 @@ export class TopicState {
       change.kind === "deliver" && (!data.delays.isUnused || aborted.rangeCount > 0);
     const state = isSkipping ? data.groups.get(change.group)?.state : undefined;
     const from = state?.position ?? 0;
-    const outcome = data.groups.apply(change, clock, clockUs);
+    const outcome = data.groups.apply(change, clock, clockUs, data.staged);
     state?.passed.skipped(data.delays.originals.countBetween(from, state.position));
     state?.passed.skipped(aborted.countBetween(from, state.position));
     if (effects && outcome.kind === "job-changed" && outcome.isChanged) this.#jobChanged(effects);
@@ -507,6 +513,9 @@ export class TopicState {
       if (refusal?.reason === "SEQUENCE_TOO_OLD") return refusal;
       if (refusal !== undefined) return this.#fenced(command) ?? refusal;
     }
+    const ofIds =
+      command.marks && refusalOfIds(data.staged, command.marks, transaction !== undefined);
+    if (ofIds !== undefined) return ofIds;
     const duplicates = this.#duplicatesIn(command, data.nextOffset);
     if (duplicates?.length === recordCount) return this.#acceptRepeat(command, duplicates);
     const refusal = this.#refusal(command, keys) ?? this.#refuseDelays(command, duplicates);
@@ -515,7 +524,7 @@ export class TopicState {
 
   #refuseDelays({ marks }: AppendCommand, duplicates: DuplicateRecord[] | undefined) {
     if (marks === undefined || marks.dueTimes.length === 0) return undefined;
-    let count = this.#data.delays.waiting.count;
+    let count = this.#data.delays.waiting.count + this.#data.staged.delayCount;
     forEachAppended(marks.dueTimes, 0, duplicates, () => {
       count += 1;
     });
@@ -622,12 +631,15 @@ export class TopicState {
     };
     if (marks === undefined) return outcome;
     const timeUs = Math.max(appendTimeUs, latestTimeUs(command));
-    forEachAppended(marks.ids, firstOffset, duplicates, ({ hash }, offset) =>
-      data.ids.add(hash, { offset, timeUs, owner: marks.owner }),
-    );
-    forEachAppended(marks.dueTimes, firstOffset, duplicates, ({ dueUs }, offset) =>
-      data.delays.add(offset, dueUs),
-    );
+    if (command.transaction === undefined) {
+      forEachAppended(marks.ids, firstOffset, duplicates, ({ hash }, offset) =>
+        data.ids.add(hash, { offset, timeUs, owner: marks.owner }),
+      );
+      forEachAppended(marks.dueTimes, firstOffset, duplicates, ({ dueUs }, offset) =>
+        data.delays.add(offset, dueUs),
+      );
+    } else
+      stageMarks(data.staged, command.transaction.key, { marks, firstOffset, duplicates, timeUs });
     return duplicates === undefined ? outcome : { ...outcome, duplicates };
   }
 

@@ -83,6 +83,26 @@ test("the restored producers, record IDs and delays fit the end of the backup", 
   assert.equal((await copy.produce(withId("held"))).duplicate, false);
 });
 
+test("only the delays and IDs of committed records are restored", async (t) => {
+  const { node, store, backUp } = await start(t);
+  const records = [toBody({ key: "k", value: "v" })];
+  const outcomes = ["abort", "commit", "open"] as const;
+  for (const id of outcomes) {
+    const end = await appendOpen(node, "t", records, [{ index: 0, id, delayMs: 3_600_000 }]);
+    await backUp();
+    if (id !== "open") await end(id);
+  }
+  const copy = (await restore(t, store)).node.topics.topic("t");
+  assert.deepEqual(
+    copy.delays.list(0, 9).map(({ offset }) => offset),
+    [1],
+  );
+  for (const id of outcomes) {
+    const { duplicate } = await copy.produce({ records, options: [{ index: 0, id }] });
+    assert.equal(duplicate, id === "commit");
+  }
+});
+
 test("a part with aborted records is repaired, and listed again after its head is lost", async (t) => {
   const { node, store, topic, append, backUp, verify, keys, restored } = await start(t);
   const appendSome = async () => {

@@ -155,7 +155,7 @@ test("an invalid output fails the whole transaction, and one that has ended is r
   const cases: [(transaction: Transaction) => void, object][] = [
     // @ts-expect-error
     [(one) => one.append(typed, { value: "text" }), SchemaError],
-    [(one) => one.append(topic, "x", { delay: 1 } as never), /option "delay"/],
+    [(one) => one.append(topic, "x", { ifNextOffset: 1 } as never), /option "ifNextOffset"/],
     [(one) => one.append(connect(address).topic("checked"), "x"), /transaction's client/],
   ];
   for (const [stage, expected] of cases) {
@@ -323,7 +323,10 @@ test("invalid arguments of a transaction are explained", async () => {
   const topic = await log.createTopic("arguments");
   const cases: [(transaction: Transaction) => unknown, RegExp][] = [
     ["work" as never, /a transaction.*a function/],
-    [(one) => one.append(topic, { value: "x", id: "1" } as never), /Cannot use id, delay/],
+    [
+      (one) => one.append(topic, "x", { delay: 1, notBefore: new Date() }),
+      /both delay and notBefore/,
+    ],
     [(one) => one.latest(topic, Array(1_001).fill("k")), /an array of up to 1000/],
   ];
   for (const [work, message] of cases) await assert.rejects(log.transaction(work), message);

@@ -203,11 +203,12 @@ export interface PartitionOption {
  */
 export interface Transaction {
     /**
-     * Stages a record without sending a request. If the topic's schema or middleware refuses it, the transaction fails.
+     * Stages a record without sending a request. If the topic's schema or middleware refuses it, the transaction fails. An
+     * `id`, `delay` or `notBefore` takes effect only with the commit, which leaves out a record that repeats an ID.
      *
-     * @throws {TypeError} if the record is invalid or has an `id`, `delay` or `notBefore`, or the transaction has ended
+     * @throws {TypeError} if the record or an option is invalid, or the transaction has ended
      */
-    append<Written>(topic: Topic<Written, unknown>, record: [Written][Written extends unknown ? 0 : never], options?: PartitionOption): void;
+    append<Written>(topic: Topic<Written, unknown>, record: [Written][Written extends unknown ? 0 : never], options?: PartitionOption & RecordOptions): void;
     /**
      * Returns the latest record of each key, from any partitions. The transaction commits only if these keys are then
      * unchanged. For a key that it has staged, the result is the staged record, whose `offset` is -1. A topic that is

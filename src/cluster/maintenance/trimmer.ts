@@ -53,7 +53,9 @@ export class Trimmer {
       retentionAgeMs,
     };
     const expired = await trimByAge(input, ({ nextOffset }) => replica.timeAt(nextOffset - 1));
-    const wanted = Math.min(expired, replica.state.delays.waiting.oldestOffset);
+    // An open record may begin to wait before the trim is proposed.
+    const { delays, stableOffset } = replica.state;
+    const wanted = Math.min(expired, delays.waiting.oldestOffset, stableOffset);
     await this.#remove(topic, reports, wanted, { reason: "retention-age", retentionAgeMs });
   }
 

@@ -1,7 +1,7 @@
 /* Transactions as the service sees them (ADR 75). `transactions.ts` implements this. It authorizes nothing. */
 
 import type { Abortable } from "../../base/abortable.ts";
-import type { UnchangedKeys } from "../../topics/topics.ts";
+import type { RecordOptions, UnchangedKeys } from "../../topics/topics.ts";
 import type {
   Enlistment,
   ProducerEpoch,
@@ -22,6 +22,8 @@ export interface ClusterTransactions {
   /** The ID of the partition, or of the topic with one partition, that has this name. */
   partitionIdOf(name: string): number | undefined;
   partitionNameOf(partitionId: number): string | undefined;
+  /** @throws FEATURE_LEVEL_LOW if the records of a transaction cannot have IDs or delays yet */
+  needRecordOptions(): void;
   /** See `PartitionCalls.call`. */
   call<K extends CallKind>(
     partitionId: number,
@@ -46,6 +48,8 @@ export interface ClusterTransactions {
 export interface TransactionPart {
   readonly partitionId: number;
   readonly records: readonly Uint8Array[];
+  /** Absent if no record has an ID or a delay. */
+  readonly options?: readonly RecordOptions[] | undefined;
   readonly conditions: readonly UnchangedKeys[];
   /** The conditions without the keys of `records`. */
   readonly readOnly: readonly UnchangedKeys[];
@@ -61,6 +65,8 @@ export interface NativeTransaction {
   readonly settlement: TransactionSettlement | undefined;
   /** True at the delegate of a transaction: see `delegation.ts`. */
   readonly isDelegated?: boolean;
+  /** At a delegate, the settlement of the home. */
+  readonly input?: RequestOf<"commitExtended">["input"];
   /** Its failure does not affect the retry of a committed transaction, whose topics may be gone. */
   plan(): Promise<readonly TransactionPart[]>;
 }

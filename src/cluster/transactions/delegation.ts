@@ -2,11 +2,12 @@
  * An open transaction holds up the readers of its partitions until its coordinator answers, so the coordinator should have
  * as many voters as any of them. Every attempt must also find the same coordinator, even if replication factors change
  * in between. A request therefore always goes to its first topic, the *home*. The home may record another partition as
- * the transaction's *delegate*, and then passes every attempt on to it (ADR 82).
+ * the transaction's *delegate*, and then passes every attempt on to it (ADR 82). The home of a transaction that settles
+ * deliveries is their partition. It then takes part like any other, and holds the records for the delegate (ADR 97).
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
-import { DELEGATION_LEVEL } from "../../metadata/feature-levels.ts";
+import { DELEGATION_LEVEL, STAGED_EFFECTS_LEVEL } from "../../metadata/feature-levels.ts";
 import { delegationIdOf } from "../../topics/transactions/decisions.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
@@ -48,8 +49,7 @@ export class Delegation {
         delegateId = partitionId;
     }
     if (delegateId === home.entry.id) return undefined;
-    // A settlement is itself the decision, so only its own partition can make it.
-    if (transaction.settlement !== undefined) {
+    if (transaction.settlement !== undefined && !this.#node.hasLevel(STAGED_EFFECTS_LEVEL)) {
       this.#warnOnce(home, delegateId);
       return undefined;
     }
@@ -72,17 +72,18 @@ export class Delegation {
       await this.#record(home, transaction, delegateId, caller);
     } catch (refusal) {
       if (!(refusal instanceof ProglogError)) throw refusal;
-      return await this.send(delegateId, transaction, undefined).catch((error: unknown) => {
+      return await this.send(home, delegateId, transaction, undefined).catch((error: unknown) => {
         throw isUncommitted(error) ? withOutcome(refusal, "none") : error;
       });
     }
-    return await this.send(delegateId, transaction, parts);
+    return await this.send(home, delegateId, transaction, parts);
   }
 
   /** An error has the outcome `none` only if the delegate has said that no attempt was committed. */
   async send(
+    home: OpenTopic,
     delegateId: number,
-    { firstAttemptMs, id, writer }: NativeTransaction,
+    { firstAttemptMs, id, settlement, writer }: NativeTransaction,
     parts: readonly TransactionPart[] | undefined,
   ): Promise<Committed> {
     const { catalogue, clock } = this.#node;
@@ -91,12 +92,11 @@ export class Delegation {
       const nowMs = clock.monotonicMs();
       const retryAgeMs =
         firstAttemptMs === undefined ? undefined : Math.ceil(nowMs - firstAttemptMs);
-      const ranges = await this.#calls.call(
-        delegateId,
-        "commit",
-        { id, parts, retryAgeMs, writer },
-        nowMs,
-      );
+      const input = settlement && { partitionId: home.entry.id, settlement };
+      const isExtended = input !== undefined || parts?.some(({ options }) => options !== undefined);
+      const request = { id, input, parts, retryAgeMs, writer };
+      const kind = isExtended ? "commitExtended" : "commit";
+      const ranges = await this.#calls.call(delegateId, kind, request, nowMs);
       return ranges && new Map(ranges.map(({ partitionId, ...range }) => [partitionId, range]));
     } catch (error) {
       if (!(error instanceof ProglogError) || isUncommitted(error)) throw error;
@@ -126,7 +126,7 @@ export class Delegation {
       "done",
       caller,
     );
-    if (transaction.firstAttemptMs !== undefined)
+    if (transaction.firstAttemptMs !== undefined && transaction.settlement === undefined)
       await propose(home, { kind: "keep-id", ...record }, "done", caller);
   }
 
@@ -139,15 +139,17 @@ export class Delegation {
     if (this.#warned.has(partition)) return;
     this.#warned.add(partition);
     this.#node.logger.warn(
-      "The input of a transaction has fewer replicas than its output, whose readers may have to wait while the input is unavailable. Raise the replication factor of the input",
+      "The input of a transaction has fewer replicas than its output, whose readers may have to wait while the input is unavailable. Raise the replication factor of the input, or the feature level to 19",
       { input: entry.name, output: this.#node.catalogue.state.byId(outputId)?.name ?? "" },
     );
   }
 }
 
+export type DelegatedRequest = RequestOf<"commit"> & Pick<NativeTransaction, "input">;
+
 /** The transaction that a delegate runs for a request of the home. */
 export function delegatedTransaction(
-  { id, parts, retryAgeMs, writer }: RequestOf<"commit">,
+  { id, input, parts, retryAgeMs, writer }: DelegatedRequest,
   nowMs: number,
 ): NativeTransaction {
   return {
@@ -156,6 +158,7 @@ export function delegatedTransaction(
     firstAttemptMs: retryAgeMs === undefined ? undefined : nowMs - retryAgeMs,
     settlement: undefined,
     isDelegated: true,
+    input,
     async plan() {
       if (parts !== undefined) return parts;
       throw new ProglogError("TRANSACTION_PENDING", "The transaction has not been committed");

@@ -60,10 +60,12 @@ export function reportOldTransactions(node: LocalNode): readonly string[] {
     .map(({ ageMs, firstOffset, owner, topic, transactionalId }) => {
       const kind =
         transactionalId === undefined ? "native" : `transactional ID ${quoted(transactionalId)}`;
+      const input =
+        transactionalId === undefined
+          ? "the records that it settles"
+          : "the offset of a Kafka group";
       const effect =
-        firstOffset === undefined
-          ? "the offset of a Kafka group"
-          : `the records from offset ${firstOffset} on`;
+        firstOffset === undefined ? input : `the records from offset ${firstOffset} on`;
       return visibleLine(
         `A transaction of ${quoted(owner)} (${kind}) has been open in topic ${topic} for ${Math.floor(ageMs / 60_000)} minutes, and holds back ${effect}`,
       );

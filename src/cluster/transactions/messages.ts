@@ -14,8 +14,10 @@ import {
   TEXT,
   wordOf,
 } from "../../base/codec.ts";
+import type { RecordOptions } from "../../topics/topics.ts";
 import {
   PENDING_OFFSET,
+  SETTLEMENT,
   TRANSACTION_KEY,
   TRANSACTIONAL_PRODUCER,
   USED_TOPIC,
@@ -51,25 +53,45 @@ export type TransactionSummary = Decoded<typeof SUMMARY>;
 export type DescribedTransaction = Decoded<typeof DESCRIBED>;
 
 const CONDITIONS = listOf(struct({ since: INTEGER, keys: listOf(BYTES) }));
-const PART = struct({
+const PART = {
   partitionId: INTEGER,
   records: listOf(BYTES),
   conditions: CONDITIONS,
   readOnly: CONDITIONS,
-});
+};
+const OPTIONS: Codec<readonly RecordOptions[]> = listOf(
+  struct({
+    index: INTEGER,
+    id: optional(TEXT),
+    delayMs: optional(INTEGER),
+    notBeforeUs: optional(INTEGER),
+  }),
+);
+const APPEND = {
+  key: TRANSACTION_KEY,
+  writer: optional(TEXT),
+  conditions: CONDITIONS,
+  records: listOf(BYTES),
+};
+const RANGE = { firstOffset: INTEGER, lastOffset: INTEGER };
+const ATTEMPT = { id: TEXT, retryAgeMs: optional(INTEGER), writer: optional(TEXT) };
+const COMMITTED = optional(listOf(struct({ partitionId: INTEGER, ...RANGE })));
 const NOTHING = struct({});
 
 export const TRANSACTION_CALLS = {
   /** Appends the records of a native transaction, if its conditions hold. It must not be repeated. */
-  append: {
-    tag: 1,
-    request: struct({
-      key: TRANSACTION_KEY,
-      writer: optional(TEXT),
-      conditions: CONDITIONS,
-      records: listOf(BYTES),
-    }),
-    response: struct({ firstOffset: INTEGER, lastOffset: INTEGER }),
+  append: { tag: 1, request: struct(APPEND), response: struct(RANGE) },
+  /** As `append`, with IDs and delays. `duplicates` has the indexes of the records that repeat an ID. Of feature level 19. */
+  appendWithOptions: {
+    tag: 51,
+    request: struct({ ...APPEND, options: OPTIONS }),
+    response: struct({ ...RANGE, duplicates: listOf(INTEGER) }),
+  },
+  /** Keeps delivered records in flight until the transaction ends. Of feature level 19. */
+  hold: {
+    tag: 50,
+    request: struct({ key: TRANSACTION_KEY, writer: optional(TEXT), settlement: SETTLEMENT }),
+    response: NOTHING,
   },
   /** Checks conditions, linearizably. */
   validate: { tag: 2, request: struct({ conditions: CONDITIONS }), response: NOTHING },
@@ -98,15 +120,18 @@ export const TRANSACTION_CALLS = {
    */
   commit: {
     tag: 14,
+    request: struct({ ...ATTEMPT, parts: optional(listOf(struct(PART))) }),
+    response: COMMITTED,
+  },
+  /** As `commit`, with IDs, delays and the settlement of the home. Of feature level 19. */
+  commitExtended: {
+    tag: 52,
     request: struct({
-      id: TEXT,
-      retryAgeMs: optional(INTEGER),
-      writer: optional(TEXT),
-      parts: optional(listOf(PART)),
+      ...ATTEMPT,
+      parts: optional(listOf(struct({ ...PART, options: optional(OPTIONS) }))),
+      input: optional(struct({ partitionId: INTEGER, settlement: SETTLEMENT })),
     }),
-    response: optional(
-      listOf(struct({ partitionId: INTEGER, firstOffset: INTEGER, lastOffset: INTEGER })),
-    ),
+    response: COMMITTED,
   },
 
   // The requests of operators.

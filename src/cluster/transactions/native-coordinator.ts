@@ -1,14 +1,14 @@
 /*
  * A native transaction (`TransactionService.Commit`). The partition of its settlement coordinates it, so these
  * transactions have no common bottleneck, and the settlement is itself the decision. Without a settlement, its first topic
- * coordinates it, or delegates it to a partition with more voters (`delegation.ts`).
+ * coordinates it. Either delegates it if an output has more voters (`delegation.ts`).
  *
  * | step | file | what happens |
  * | --- | --- | --- |
  * | 1 | `service/transactions/commit.ts` | The request is authorized, routed to the coordinator's leader, and split by partition. |
  * | 2 | `participant.ts` | Each partition checks its conditions and appends its records, which stay invisible. |
  * | 3 | `participant.ts` | The keys that are only read are checked after all appends. Of two transactions that each write what the other reads, one therefore fails. |
- * | 4 | `topics/transactions/apply.ts` | One command of the coordinator settles the deliveries and records the decision. |
+ * | 4 | `topics/transactions/apply.ts` | One command of the coordinator settles the deliveries and records the decision. A delegate first has their partition hold them, and step 5 settles them. |
  * | 5 | `completer.ts` | The partitions apply the decision, and the caller gets the response. |
  *
  * The coordinator stores nothing before step 4. If its leader fails earlier, the partitions ask the next leader, which does
@@ -21,13 +21,16 @@ import { KEPT_COMMIT_IDS_LEVEL } from "../../metadata/feature-levels.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
 import { findLost } from "../../topics/groups/strict-settlement.ts";
 import type { TransactionKey, TransactionSettlement } from "../../topics/transactions/commands.ts";
+import { refusalOfSettlement } from "../../topics/transactions/effects.ts";
 import { textOf } from "../../topics/transactions/table.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
 import { Delegation } from "./delegation.ts";
 import { EarlyConflicts } from "./early-conflicts.ts";
+import type { RequestOf, ResponseOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
+import { withoutDuplicates } from "./parts.ts";
 import { barrier, leaveToSweep, propose } from "./propose.ts";
 import type { RetryClock } from "./retry-clock.ts";
 
@@ -112,7 +115,7 @@ export class NativeCoordinator {
       });
     }
     if (result !== undefined && "delegateId" in result)
-      return await this.#delegation.send(result.delegateId, transaction, result.parts);
+      return await this.#delegation.send(coordinator, result.delegateId, transaction, result.parts);
     await this.#completer.complete(coordinator, number);
     return result;
   }
@@ -124,12 +127,12 @@ export class NativeCoordinator {
     { key, used }: Attempt,
     caller: Abortable,
   ): Promise<Committed | Delegated> {
-    const { id, settlement, writer } = transaction;
+    const { id, input, settlement, writer } = transaction;
     const { term } = coordinator.partition.raft;
     if (caller.reason !== undefined) throw caller.reason;
     // Records that are still unsettled prove that no earlier attempt was committed.
-    if (settlement === undefined) this.#checkRemembered(coordinator, transaction);
-    else checkHeld(coordinator, settlement);
+    if (settlement !== undefined) checkHeld(coordinator, settlement);
+    else if (input === undefined) this.#checkRemembered(coordinator, transaction);
     const parts = await transaction.plan();
     const delegateId = await this.#delegation.appoint(coordinator, transaction, parts, caller);
     if (delegateId !== undefined) return { delegateId, parts };
@@ -138,19 +141,27 @@ export class NativeCoordinator {
     // Otherwise the available partitions would hold up their readers while the transaction waits for another.
     if (parts.length > 1)
       await Promise.all(parts.map(({ partitionId }) => this.#calls.awaitLeader(partitionId)));
-    const append = async ({ partitionId, conditions, records }: TransactionPart) => {
-      used.push(partitionId);
-      const request = { key, writer, conditions, records };
-      return [partitionId, await this.#calls.call(partitionId, "append", request)] as const;
+    const committed = new Map<number, ResponseOf<"append">>();
+    const append = async (part: TransactionPart) => {
+      assert(!used.includes(part.partitionId), "A transaction appends twice to one partition");
+      used.push(part.partitionId);
+      const { duplicates, ...range } = await this.#append(part, { key, writer });
+      if (duplicates.length < part.records.length) committed.set(part.partitionId, range);
+      return withoutDuplicates(part, duplicates);
     };
-    const committed = new Map(await allEnded(await this.#conflicts.start(parts, append)));
-    assert(committed.size === used.length, "A transaction has appended twice to one partition");
+    const appended = await allEnded(await this.#conflicts.start(parts, append));
+    const unwritten = parts.filter(({ records }) => records.length === 0);
     const validate = ({ partitionId, readOnly }: TransactionPart) =>
       this.#calls.call(partitionId, "validate", { conditions: readOnly });
     // The only append has checked all conditions of its partition at once.
     const isChecked = ({ records, readOnly }: TransactionPart) =>
       readOnly.length === 0 || (used.length === 1 && records.length > 0);
-    await allEnded(parts.filter((part) => !isChecked(part)).map(validate));
+    await allEnded([...appended, ...unwritten].filter((part) => !isChecked(part)).map(validate));
+    // This is last, so that the member can still fail or release its records after any other refusal.
+    if (input !== undefined) {
+      if (!used.includes(input.partitionId)) used.push(input.partitionId);
+      await this.#calls.call(input.partitionId, "hold", { key, writer, ...input });
+    }
 
     this.#retryClock.observe();
     const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(coordinator);
@@ -161,13 +172,25 @@ export class NativeCoordinator {
     return committed;
   }
 
+  async #append(
+    { partitionId, conditions, options, records }: TransactionPart,
+    sender: Pick<RequestOf<"append">, "key" | "writer">,
+  ): Promise<ResponseOf<"appendWithOptions">> {
+    const request = { ...sender, conditions, records };
+    if (options === undefined)
+      return { ...(await this.#calls.call(partitionId, "append", request)), duplicates: [] };
+    // Without retries, two transactions with the same IDs in two partitions cannot wait for each other.
+    const endMs = options.some(({ id }) => id) ? this.#node.clock.monotonicMs() : undefined;
+    return await this.#calls.call(partitionId, "appendWithOptions", { ...request, options }, endMs);
+  }
+
   /** A transaction with a settlement needs no ID, because it cannot commit twice. @throws TRANSACTION_LIMIT */
   async #keepIdOfRetry(
     coordinator: OpenTopic,
-    { firstAttemptMs, id, settlement }: NativeTransaction,
+    { firstAttemptMs, id, input, settlement }: NativeTransaction,
     caller: Abortable,
   ): Promise<void> {
-    if (firstAttemptMs === undefined || settlement !== undefined) return;
+    if (firstAttemptMs === undefined || (settlement ?? input) !== undefined) return;
     if (!this.#node.hasLevel(KEPT_COMMIT_IDS_LEVEL)) return;
     const number = coordinator.partition.machine.state.decisions.numberOf(id);
     const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(coordinator);
@@ -220,17 +243,19 @@ interface Delegated {
 
 interface Attempt {
   readonly key: TransactionKey;
-  /** The partitions that may have its records. */
+  /** The partitions that may have its records, or hold its deliveries. */
   readonly used: number[];
 }
 
-/** Spares the appends of a transaction whose settlement is certain to fail. @throws GROUP_NOT_FOUND, LEASE_LOST */
+/** Spares the appends of a transaction whose settlement is certain to fail. @throws GROUP_NOT_FOUND, LEASE_LOST, TRANSACTION_PENDING */
 function checkHeld({ entry, partition }: OpenTopic, settlement: TransactionSettlement): void {
   const { group } = settlement;
   const state = partition.machine.state.groups.get(group)?.state;
   if (state === undefined) throw refusalError(refuse("GROUP_NOT_FOUND", { group }), entry.name);
   const lost = findLost(state, settlement);
   if (lost !== undefined) throw refusalError(refuse("LEASE_LOST", { group, ...lost }), entry.name);
+  const refusal = refusalOfSettlement(partition.machine.state.staged, settlement);
+  if (refusal !== undefined) throw refusalError(refusal, entry.name);
 }
 
 /** As `Promise.all`, but it also waits after a failure, so that an abort follows the other appends. */

@@ -5,7 +5,7 @@ import { cannotLookBack, refusalError, refuse } from "../../topics/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { checkKeyBelongs } from "../../topics/partitioning.ts";
 import { hashesOf } from "../../topics/topic.ts";
-import type { UnchangedKeys } from "../../topics/topics.ts";
+import type { ProduceBatch, UnchangedKeys } from "../../topics/topics.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Claim, RequestOf, ResponseOf } from "./messages.ts";
@@ -61,17 +61,41 @@ export class Participant {
 
   async append(
     topic: OpenTopic,
-    { key, writer, conditions, records }: RequestOf<"append">,
+    {
+      key,
+      writer,
+      conditions,
+      records,
+      options,
+    }: RequestOf<"append"> & Pick<ProduceBatch, "options">,
     caller: Abortable,
-  ): Promise<ResponseOf<"append">> {
+  ): Promise<ResponseOf<"appendWithOptions">> {
     // Each condition has its own offset. They are checked up to the end now, and from there on when the batch is applied.
     const since = await check(topic, conditions);
     this.#node.kafkaMemory.transactions.admitNative(topic);
     const keys = conditions.flatMap((condition) => condition.keys);
     const unchanged = keys.length === 0 ? undefined : { since, keys };
-    const opening = { owner: writer ?? "", producer: undefined, seenEndedCount: 0 };
-    const batch = { records, unchanged, transaction: { key, opening } };
-    return await topic.handle.produce(batch, { caller, sender: { writer } });
+    const batch = { records, options, unchanged, transaction: nativeEnlistment(key, writer) };
+    const appended = await topic.handle.produce(batch, { caller, sender: { writer } });
+    const { firstOffset, lastOffset, duplicates = [] } = appended;
+    return { firstOffset, lastOffset, duplicates: duplicates.map(({ index }) => index) };
+  }
+
+  hold(topic: OpenTopic, { key, writer, settlement }: RequestOf<"hold">, caller: Abortable) {
+    const command = {
+      kind: "hold",
+      enlistment: nativeEnlistment(key, writer),
+      settlement,
+    } as const;
+    return topic.handle.groups.settleBy(settlement.group, () =>
+      propose(topic, command, "done", caller),
+    );
+  }
+
+  end(topic: OpenTopic, request: RequestOf<"end">, caller: Abortable) {
+    const end = () => propose(topic, { kind: "end", ...request }, "done", caller);
+    const { held } = topic.partition.machine.state.staged.of(request.key) ?? {};
+    return held === undefined ? end() : topic.handle.groups.settleBy(held.group, end);
   }
 
   async validate(
@@ -117,6 +141,10 @@ export class Participant {
     const number = await this.#calls.call(coordinatorId, "join", request);
     return { key: { coordinatorId, number }, opening: { owner, producer, seenEndedCount } };
   }
+}
+
+function nativeEnlistment(key: Enlistment["key"], owner = ""): Enlistment {
+  return { key, opening: { owner, producer: undefined, seenEndedCount: 0 } };
 }
 
 /**

@@ -74,7 +74,8 @@ export class PartitionCalls {
     endMs = this.#node.clock.monotonicMs() + RETRY_MS_MAX,
   ): Promise<ResponseOf<K>> {
     const attempt = () => this.#attempt(partitionId, kind, request);
-    return await this.#retry(partitionId, attempt, kind !== "append", endMs);
+    const isIdempotent = kind !== "append" && kind !== "appendWithOptions";
+    return await this.#retry(partitionId, attempt, isIdempotent, endMs);
   }
 
   /** Resolves when the partition has a leader that is not known to be down. @throws as {@link call} */
@@ -138,7 +139,8 @@ export class PartitionCalls {
     const format = formatOf(kind);
     // A call responds when all of its requests are done. If a whole transaction shared it with steps of others, each
     // transaction would wait for later ones.
-    const key = kind === "commit" ? `${nodeId} ${partitionId}` : nodeId;
+    const isWhole = kind === "commit" || kind === "commitExtended";
+    const key = isWhole ? `${nodeId} ${partitionId}` : nodeId;
     const response = await this.#enqueue(nodeId, key, {
       partitionId,
       tag: format.tag,

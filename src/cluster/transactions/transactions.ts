@@ -1,6 +1,10 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import {
+  needLevel,
+  STAGED_EFFECTS_LEVEL,
+  TRANSACTIONS_LEVEL,
+} from "../../metadata/feature-levels.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import { Cuts } from "../cuts/cuts.ts";
 import { PartitionLeaders } from "../kafka/partition-leaders.ts";
@@ -9,14 +13,14 @@ import { repeat } from "../waiting.ts";
 import { Administration } from "./administration.ts";
 import type { ClusterTransactions, Committed, NativeTransaction } from "./cluster-transactions.ts";
 import { Completer } from "./completer.ts";
-import { delegatedTransaction } from "./delegation.ts";
+import { type DelegatedRequest, delegatedTransaction } from "./delegation.ts";
 import { decisionsOf } from "./deletion.ts";
 import { type GetLayout, KafkaCoordinator } from "./kafka-coordinator.ts";
 import type { Claim } from "./messages.ts";
 import { NativeCoordinator } from "./native-coordinator.ts";
 import { Participant } from "./participant.ts";
 import { PartitionCalls } from "./partition-calls.ts";
-import { barrier, propose } from "./propose.ts";
+import { barrier } from "./propose.ts";
 import { RetryClock } from "./retry-clock.ts";
 import { SWEEP_MS, Sweeper } from "./sweeper.ts";
 
@@ -38,19 +42,19 @@ export class Transactions implements ClusterTransactions {
     const leaders = new PartitionLeaders(node);
     const calls = new PartitionCalls(node, leaders, {
       append: (topic, request, caller) => this.#participant.append(topic, request, caller),
+      appendWithOptions: (topic, request, caller) =>
+        this.#participant.append(topic, request, caller),
+      hold: (topic, request, caller) => this.#participant.hold(topic, request, caller),
       validate: (topic, request, caller) => this.#participant.validate(topic, request, caller),
       stageOffset: (topic, request, caller) =>
         this.#participant.stageOffset(topic, request, caller),
-      end: (topic, request, caller) => propose(topic, { kind: "end", ...request }, "done", caller),
+      end: (topic, request, caller) => this.#participant.end(topic, request, caller),
       isLive: (topic, { number }, caller) => this.#isLive(topic, number, caller),
       join: (_topic, request, caller) => this.kafka.join(request, caller),
       abort: (_topic, request, caller) => this.kafka.abort(request, caller),
       decisions: decisionsOf,
-      commit: async (topic, request, caller) => {
-        const transaction = delegatedTransaction(request, node.clock.monotonicMs());
-        const ranges = await this.#native.commit(topic, transaction, caller);
-        return ranges && Array.from(ranges, ([partitionId, range]) => ({ ...range, partitionId }));
-      },
+      commit: (topic, request, caller) => this.#commitDelegated(topic, request, caller),
+      commitExtended: (topic, request, caller) => this.#commitDelegated(topic, request, caller),
       list: (topic, request) => this.administration.describe(topic, request),
       deleteId: (_topic, { name }, caller) => this.kafka.delete(name, caller).then(() => ({})),
     });
@@ -91,6 +95,10 @@ export class Transactions implements ClusterTransactions {
     return this.#node.catalogue.state.byId(partitionId)?.name;
   }
 
+  needRecordOptions(): void {
+    needLevel(this.#node.hasLevel, STAGED_EFFECTS_LEVEL, "use an ID or a delay in a transaction");
+  }
+
   async enlist<T>(
     partitionId: number,
     claim: Claim,
@@ -114,6 +122,12 @@ export class Transactions implements ClusterTransactions {
     if (topic?.partition.raft.isLeaderReady) return topic;
     const metadata = { topic: topic?.entry.name, outcome: "none" };
     throw new ProglogError("NOT_LEADER", "This server does not lead the partition", { metadata });
+  }
+
+  async #commitDelegated(topic: OpenTopic, request: DelegatedRequest, caller: Abortable) {
+    const transaction = delegatedTransaction(request, this.#node.clock.monotonicMs());
+    const ranges = await this.#native.commit(topic, transaction, caller);
+    return ranges && Array.from(ranges, ([partitionId, range]) => ({ ...range, partitionId }));
   }
 
   async #isLive(coordinator: OpenTopic, number: number, caller: Abortable): Promise<boolean> {

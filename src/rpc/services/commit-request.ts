@@ -8,6 +8,7 @@ import { type CommitRequest, coordinatorOf } from "../../service/transactions/co
 import type { Call } from "../calls/call.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
 import { toMilliseconds } from "../fields.ts";
+import { fromOptionsMessage } from "../log/record-options.ts";
 import { GROUP_DEPTH_MAX, malformed, WireReader } from "../protobuf.ts";
 import { tooManyValues } from "../value-count.ts";
 
@@ -25,9 +26,10 @@ export function decodeCommit(body: Uint8Array, { server }: Call): CommitRequest 
   const request = {
     id,
     firstAttemptMs: retryAge && server.clock.monotonicMs() - toMilliseconds(retryAge, "retry_age"),
-    appends: appends.map(({ topic, topicId }, at) => ({
+    appends: appends.map(({ recordOptions, topic, topicId }, at) => ({
       topic,
       topicId: Number(topicId),
+      options: recordOptions.length === 0 ? undefined : recordOptions.map(fromOptionsMessage),
       ...elementAt(batches, at),
     })),
     conditions: conditions.map(({ keys, topic, topicId, unchangedSince }) => ({

@@ -102,6 +102,8 @@ function memoryOf({ appends, conditions, settlement }: CommitRequest): number {
   // The records of all appends are in the bytes of the request.
   let bytes = RECORD_COPIES * (appends[0]?.records.bytes.length ?? 0);
   for (const { records } of appends) bytes += (records.count + 1) * OBJECT_BYTES;
+  for (const { options = [] } of appends)
+    for (const { id = "" } of options) bytes += RECORD_COPIES * (2 * id.length + OBJECT_BYTES);
   for (const { keys } of conditions)
     for (const key of keys) bytes += RECORD_COPIES * key.length + 2 * OBJECT_BYTES;
   for (const { earlierOffsets, offsets } of settlement?.deliveries ?? [])

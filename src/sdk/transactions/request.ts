@@ -11,9 +11,11 @@ import {
   KEY_CONDITION_TOPIC_ID_TAG,
   KEY_CONDITION_TOPIC_TAG,
   KEY_CONDITION_UNCHANGED_SINCE_TAG,
+  RECORD_OPTIONS_INDEX_TAG,
   SETTLED_DELIVERY_DELIVERY_ID_TAG,
   SETTLED_DELIVERY_EARLIER_OFFSETS_TAG,
   SETTLED_DELIVERY_OFFSETS_TAG,
+  TRANSACTION_APPEND_RECORD_OPTIONS_TAG,
   TRANSACTION_APPEND_RECORDS_TAG,
   TRANSACTION_APPEND_TOPIC_TAG,
   TRANSACTION_SETTLEMENT_DELIVERIES_TAG,
@@ -28,6 +30,8 @@ export interface Output {
   name: string;
   /** An encoded Record, with its length before it. */
   bytes: Uint8Array;
+  /** An encoded RecordOptions message without its index. */
+  options?: Uint8Array | undefined;
 }
 
 /** A key that was read. */
@@ -68,14 +72,20 @@ export function encodeCommit({ outputs, conditions, settlement }: CommitRequest)
 
 /** A record joins the last item of its name, unless a later item may have records of the same partition. */
 function encodeAppends(outputs: readonly Output[]): ByteWriter[] {
-  const items: { topic: string; name: string; writer: ByteWriter }[] = [];
-  for (const { topic, name, bytes } of outputs) {
+  const items: { topic: string; name: string; writer: ByteWriter; count: number }[] = [];
+  for (const { topic, name, bytes, options } of outputs) {
     let item = items.findLast((other) => mayOverlap(other, topic, name));
     if (item?.name !== name) {
-      item = { topic, name, writer: new ByteWriter().u8(TRANSACTION_APPEND_TOPIC_TAG).text(name) };
+      const writer = new ByteWriter().u8(TRANSACTION_APPEND_TOPIC_TAG).text(name);
+      item = { topic, name, writer, count: 0 };
       items.push(item);
     }
     item.writer.u8(TRANSACTION_APPEND_RECORDS_TAG).raw(bytes);
+    if (options?.length) {
+      const message = new ByteWriter().u8(RECORD_OPTIONS_INDEX_TAG).varint(item.count).raw(options);
+      item.writer.u8(TRANSACTION_APPEND_RECORD_OPTIONS_TAG).sized(message.bytes);
+    }
+    item.count += 1;
   }
   return items.map(({ writer }) => writer);
 }

@@ -3,16 +3,29 @@ import { partitionName, partitionOfKey, topicOfName } from "../../base/partition
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
 import { CONSUMED_RECORD_RECORD_TAG } from "../../gen/fields.ts";
-import { NOTHING_APPENDED } from "../append/record-options.ts";
+import { encodeOptions, NOTHING_APPENDED } from "../append/record-options.ts";
 import { toKey } from "../arguments.ts";
 import { checkKnown, invalid, toCount } from "../input.ts";
 import { checkRecords, readSnapshot, type SnapshotCall } from "../keys/keys.ts";
 import type { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
 import type { Session, TopicInternals } from "../session.ts";
-import type { AnyRecord, LogRecord, PartitionOption, Transaction } from "../types.ts";
+import type {
+  AnyRecord,
+  LogRecord,
+  PartitionOption,
+  RecordOptions,
+  Transaction,
+} from "../types.ts";
 import { checkParts } from "../values/schema.ts";
-import { bytesOf, encodeParts, partsOf, Received } from "../values/values.ts";
+import {
+  bytesOf,
+  encodeParts,
+  optionsOf,
+  partsOf,
+  RECORD_OPTIONS,
+  Received,
+} from "../values/values.ts";
 import { commit, isConflict } from "./commit.ts";
 import { type Condition, mayOverlap, type Output, type Settlement } from "./request.ts";
 
@@ -52,15 +65,13 @@ export class Staging implements Transaction {
   /** Keeps the transaction out of the JSON of a delivery. */
   toJSON(): void {}
 
-  append(handle: Handle, record: unknown, options: PartitionOption = {}): void {
-    const { log, schema, topic, name } = this.#resolve(handle, options);
+  append(handle: Handle, record: unknown, options: PartitionOption & RecordOptions = {}): void {
+    const { log, schema, topic, name } = this.#resolve(handle, options, RECORD_OPTIONS);
+    const given = optionsOf(options);
     const output: Staged = { topic, name, key: "", bytes: EMPTY_BYTES };
     const encode = (one: AnyRecord) => {
       const parts = partsOf(one, schema !== undefined);
-      if (parts.options !== undefined)
-        throw new TypeError(
-          "Cannot use id, delay or notBefore in a transaction: append only { key, value, headers }",
-        );
+      output.options = encodeOptions(parts.options, given);
       output.key = bytesOf(parts.key).join();
       output.bytes = encodeParts(parts).subarray(1);
       return schema && checkParts(schema, parts);
@@ -162,13 +173,13 @@ export class Staging implements Transaction {
   }
 
   /** Checks the arguments, and returns the topic or partition that they select. @throws {TypeError} */
-  #resolve(handle: Handle, options: PartitionOption) {
+  #resolve(handle: Handle, options: PartitionOption, otherNames = {}) {
     if (this.#isEnded)
       throw new TypeError("Cannot use a transaction after its handler or function has ended");
     const [log, schema] = (handle as Partial<TopicInternals>)?.internals?.() ?? [];
     if (log === undefined || log.host !== (this.#log ?? log).host)
       throw invalid(handle?.name ?? handle, "a topic", "a handle from the transaction's client");
-    checkKnown(options, { partition: 1 });
+    checkKnown(options, { partition: 1, ...otherNames });
     const { partition } = options;
     const name =
       partition === undefined

@@ -11,24 +11,29 @@ import {
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { TransactionPart } from "../../cluster/transactions/cluster-transactions.ts";
+import { keyOf, readOnlyOf } from "../../cluster/transactions/parts.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
-import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
 import { partitionRequired } from "../../topics/partitioning.ts";
-import type { UnchangedKeys } from "../../topics/topics.ts";
+import type { ProduceBatch, RecordOptions, UnchangedKeys } from "../../topics/topics.ts";
 import { TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
 import type { TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 
+interface PlannedAppend extends TopicRequest, Pick<ProduceBatch, "options"> {
+  readonly records: RecordSpans;
+}
+
 export interface PlannedRequest {
   readonly id: string;
-  readonly appends: readonly (TopicRequest & { readonly records: RecordSpans })[];
+  readonly appends: readonly PlannedAppend[];
   readonly conditions: readonly (TopicRequest & UnchangedKeys)[];
 }
 
 interface Part {
   readonly name: string;
   readonly records: Uint8Array[];
+  options?: RecordOptions[];
   readonly conditions: UnchangedKeys[];
 }
 
@@ -72,11 +77,19 @@ export class CommitPlan {
       const count = this.#view.partitioned(append.topic)?.partitionCount;
       const ofKeyless = count && partitionOfId(id, count);
       const { bytes, starts, ends } = append.records;
+      const optionsAt = append.options && new Map(append.options.map((one) => [one.index, one]));
       for (let at = 0; at < append.records.count; at += 1) {
         const record = bytes.subarray(elementAt(starts, at), elementAt(ends, at));
         const key = keyOf(record);
-        const partition = count && key ? partitionOfKey(key, count) : undefined;
-        this.#partOf(append, partition ?? ofKeyless).records.push(record);
+        const options = optionsAt?.get(at);
+        let partition = ofKeyless;
+        if (count && key) partition = partitionOfKey(key, count);
+        else if (count && options?.id) partition = partitionOfId(options.id, count);
+        const part = this.#partOf(append, partition);
+        const index = part.records.push(record) - 1;
+        if (options === undefined) continue;
+        part.options ??= [];
+        part.options.push({ ...options, index });
       }
     }
     for (const condition of conditions) {
@@ -105,19 +118,4 @@ export class CommitPlan {
       `a transaction may use at most ${TRANSACTION_PARTITIONS_MAX} partitions`,
     );
   }
-}
-
-function readOnlyOf({ conditions, records }: Part): UnchangedKeys[] {
-  if (conditions.length === 0) return [];
-  const textOf = (key: Uint8Array | undefined) => key && Buffer.from(key).toString("latin1");
-  const written = new Set(records.map((record) => textOf(keyOf(record))));
-  return conditions
-    .map(({ since, keys }) => ({ since, keys: keys.filter((key) => !written.has(textOf(key))) }))
-    .filter(({ keys }) => keys.length > 0);
-}
-
-function keyOf(record: Uint8Array): Uint8Array | undefined {
-  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-  const hasKey = findKey(record, 0, record.length, key) && key.end > key.start;
-  return hasKey ? record.subarray(key.start, key.end) : undefined;
 }

@@ -20,7 +20,8 @@ export interface CommitRequest extends TopicRequest, PlannedRequest {
   /** In a retry, when the first attempt began, by this server's monotonic clock. */
   readonly firstAttemptMs: number | undefined;
   /** The records have not been validated yet. */
-  readonly appends: readonly (TopicRequest & Pick<AppendRequest, "records" | "oversize">)[];
+  readonly appends: readonly (TopicRequest &
+    Pick<AppendRequest, "records" | "options" | "oversize">)[];
   readonly settlement: (TopicRequest & TransactionSettlement) | undefined;
 }
 
@@ -72,6 +73,8 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
   async serve(node, request, context) {
     checkRecords(request, context.server.limits);
     checkConditions(request);
+    if (request.appends.some(({ options }) => options !== undefined))
+      node.view.transactions.needRecordOptions();
     const plan = new CommitPlan(node.view, request);
     if (request.appends.length === 0 && request.settlement === undefined) {
       await validateReads(node.view, plan, context);

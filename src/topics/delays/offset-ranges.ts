@@ -11,11 +11,11 @@ interface Range {
   /** The number of members in it. The range is *exact* if every offset is one. */
   count: number;
   /** The number of members in all earlier ranges, including those that were trimmed. */
-  readonly before: number;
+  before: number;
 }
 
 /**
- * A set of offsets that grows at its end, in bounded memory. It is stored as ranges of consecutive offsets. When there
+ * A set of offsets that grows near its end, in bounded memory. It is stored as ranges of consecutive offsets. When there
  * are too many, old ranges are merged: a merged range still knows how many members it has, but not which ones.
  */
 export class OffsetRanges {
@@ -37,6 +37,27 @@ export class OffsetRanges {
     }
     this.#push(offset, offset + 1, 1);
     if (this.#ranges.length > RANGES_MAX) this.#mergeOlderHalf();
+  }
+
+  /** As {@link add}, for any offset that is not a member yet. The cost grows with the number of later ranges. */
+  insert(offset: number): void {
+    const index = this.#indexOf(offset);
+    const ranges = this.#ranges;
+    const [previous, next] = [ranges[index - 1], ranges[index]];
+    if (next === undefined) {
+      this.add(offset);
+      return;
+    }
+    const { before } = next;
+    const isWithin = next.start <= offset;
+    for (let at = isWithin ? index + 1 : index; at < ranges.length; at += 1)
+      elementAt(ranges, at).before += 1;
+    if (isWithin) next.count += 1;
+    else if (previous?.end === offset) {
+      previous.end += 1;
+      previous.count += 1;
+    } else ranges.splice(index, 0, { start: offset, end: offset + 1, count: 1, before });
+    if (ranges.length > RANGES_MAX) this.#mergeOlderHalf();
   }
 
   #push(start: number, end: number, count: number): void {

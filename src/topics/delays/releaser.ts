@@ -100,7 +100,7 @@ export class Releaser implements TopicDelays {
   }
 
   readRecord(offset: number): Promise<StoredRecord | undefined> {
-    // An original belongs to no transaction, but may follow an open one.
+    // A waiting original is committed, but may follow an open transaction.
     const { reader, state, uncommitted } = this.#replica;
     return readRecord(state.delays.waiting.has(offset) ? uncommitted : reader, offset);
   }
@@ -216,12 +216,15 @@ export class Releaser implements TopicDelays {
   }
 
   async #releaseDue(): Promise<void> {
-    const { delays, nextOffset: seenOffset } = this.#replica.state;
+    const { delays, nextOffset: seenOffset, staged } = this.#replica.state;
     const nowMs = this.#nowMs();
     const startMs = this.#clock.monotonicMs();
     if (delays.waiting.soonestMs > nowMs || startMs < this.#pausedUntilMs) return;
     if (startMs >= this.#corruptUntilMs) this.#corrupt.clear();
-    const due = delays.waiting.due(nowMs, RELEASE_RECORDS_MAX, this.#corrupt);
+    // No record overtakes one that is due earlier and still open. Its copy would be behind that transaction anyway.
+    const untilMs = Math.min(nowMs, Math.ceil(staged.soonestDueUs / 1_000) - 1);
+    if (delays.waiting.soonestMs > untilMs) return this.#pause(PAUSE_MS);
+    const due = delays.waiting.due(untilMs, RELEASE_RECORDS_MAX, this.#corrupt);
     const { copies, lost } = await this.#read(due);
     // A trim may have removed some of them during the reads.
     const kept = [...copies].filter(([offset]) => delays.waiting.has(offset));

@@ -34,6 +34,22 @@ class Chunk {
     if (dueMs < this.soonestMs) this.soonestMs = dueMs;
   }
 
+  insert(offset: number, dueMs: number): void {
+    const at = this.indexOf(offset);
+    this.add(offset, dueMs);
+    this.offsets.copyWithin(at + 1, at, this.count - 1)[at] = offset;
+    this.duesMs.copyWithin(at + 1, at, this.count - 1)[at] = dueMs;
+  }
+
+  /** Moves the later half of the records into a new chunk. */
+  split(): Chunk {
+    const [later, half] = [new Chunk(), this.count >> 1];
+    later.absorb(this);
+    later.remove(0, half);
+    this.remove(half, this.count);
+    return later;
+  }
+
   /** The index of the first record at or after `offset`. */
   indexOf(offset: number): number {
     return firstNotBefore(0, this.count, (at) => this.offsets[at]! < offset);
@@ -93,6 +109,19 @@ export class Schedule {
     last.add(offset, dueMs);
     this.#count += 1;
     if (this.#soonestMs !== undefined && dueMs < this.#soonestMs) this.#soonestMs = dueMs;
+  }
+
+  /** As {@link add}, for any offset that does not wait yet. */
+  insert(offset: number, dueMs: number): void {
+    const chunks = this.#chunks;
+    const indexOfChunk = () => Math.max(0, this.#chunkOf(offset));
+    const index = indexOfChunk();
+    const chunk = chunks[index];
+    if (chunk === undefined) chunks.push(new Chunk());
+    else if (chunk.count === CHUNK_RECORDS) chunks.splice(index + 1, 0, chunk.split());
+    elementAt(chunks, indexOfChunk()).insert(offset, dueMs);
+    this.#count += 1;
+    if (this.#soonestMs !== undefined) this.#soonestMs = Math.min(this.#soonestMs, dueMs);
   }
 
   /** Yields the records by rising offset. */

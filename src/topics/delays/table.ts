@@ -16,7 +16,7 @@ const found: FoundCopy = { originalOffset: 0, start: 0 };
 
 /**
  * The delayed records of one topic: a part of `TopicState`, and deterministic like it. `copies.ts` defines originals and
- * copies. Apart from removals, the table follows from the records alone, so a restore and the recovery from a lost
+ * copies. Apart from removals, the table follows from the committed records, so a restore and the recovery from a lost
  * checkpoint build it with {@link note}.
  */
 export class DelayTable {
@@ -52,6 +52,12 @@ export class DelayTable {
   add(offset: number, notBeforeUs: number): void {
     this.waiting.add(offset, Math.ceil(notBeforeUs / 1_000));
     this.originals.add(offset);
+  }
+
+  /** Notes an original whose transaction was committed. Later records may have been noted already. */
+  insert(offset: number, notBeforeUs: number): void {
+    this.waiting.insert(offset, Math.ceil(notBeforeUs / 1_000));
+    this.originals.insert(offset);
   }
 
   /** Notes the stored record in [start, end) if it is an original or a copy. Offsets must rise. */

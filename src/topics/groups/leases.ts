@@ -74,7 +74,7 @@ export class Leases {
     return end;
   }
 
-  /** Calls `takeBack` for each expired delivery, oldest first. It must {@link release} all records of that delivery. */
+  /** Calls `takeBack` for each expired delivery, oldest first. It must {@link release} all of its records, or renew it. */
   expire(nowMs: number, takeBack: (id: number, delivery: Readonly<Delivery>) => void): void {
     for (const [id, delivery] of this.#deliveries) {
       if (delivery.endsMs <= nowMs) takeBack(id, delivery);

@@ -152,7 +152,13 @@ export class GroupTable {
     return to;
   }
 
-  apply(command: GroupCommand, clock: LeaderClock, clockUs: number): GroupOutcome {
+  apply(
+    command: GroupCommand,
+    clock: LeaderClock,
+    clockUs: number,
+    holds?: GroupCounters["holds"],
+  ): GroupOutcome {
+    this.#counters.holds = holds;
     this.#counters.nowMs = this.nowMs(clock);
     this.#clock = clock;
     if (command.hasQueueRules && !this.#counters.hasQueueRules) {

@@ -5,6 +5,7 @@ import { type Refusal, refuse } from "../errors.ts";
 import type { KafkaOffsetVerdict } from "../kafka-offsets.ts";
 import { removableEndOf, type TopicData } from "../topic-data.ts";
 import type { Enlistment, TransactionCommand } from "./commands.ts";
+import { endEffects, hold, refusalOfSettlement } from "./effects.ts";
 import { pending } from "./errors.ts";
 import {
   addPartitions,
@@ -31,6 +32,7 @@ export function applyTransactionCommand(
 ): TransactionOutcome {
   switch (command.kind) {
     case "end":
+      endEffects(data, command);
       for (const offset of data.transactions.end(command.key, command.isCommitted, clockUs)) {
         data.kafkaOffsets.commit(offset, clockUs);
         data.transactions.supersede(offset);
@@ -38,6 +40,8 @@ export function applyTransactionCommand(
       return DONE;
     case "stage-offset":
       return stageOffset(data, command, clockUs);
+    case "hold":
+      return hold(data, command, clockUs) ?? DONE;
     case "erase-aborted":
       return eraseAborted(data, command.endOffset);
     case "forget-aborted":
@@ -125,7 +129,7 @@ function commit(data: TopicData, command: TransactionCommand<"commit">, clockUs:
   if (data.restore?.isDone === false) return refuse("TOPIC_RESTORING", {});
   if (!data.decisions.mayCommit(id, number)) return pending("it was committed already");
   if (settlement !== undefined) {
-    const refusal = data.groups.finish(settlement);
+    const refusal = refusalOfSettlement(data.staged, settlement) ?? data.groups.finish(settlement);
     if (refusal !== undefined) return refusal;
     data.transactions.lastUseUs = clockUs;
   }

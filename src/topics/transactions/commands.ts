@@ -82,7 +82,7 @@ export type UsedTopic = Decoded<typeof USED_TOPIC>;
 const NUMBERS = listOf(INTEGER);
 
 /** See `TransactionSettlement` in transaction_service.proto. */
-const SETTLEMENT = struct({
+export const SETTLEMENT = struct({
   group: TEXT,
   deliveries: listOf(struct({ deliveryId: INTEGER, offsets: NUMBERS, earlierOffsets: NUMBERS })),
 });
@@ -96,6 +96,8 @@ const COMMANDS = {
   /** See `eraser.ts`. */
   "erase-aborted": [3, struct({ endOffset: INTEGER })],
   "forget-aborted": [4, struct({ endOffset: INTEGER })],
+  /** See `effects.ts`. It needs feature level 19. */
+  hold: [50, struct({ enlistment: ENLISTMENT, settlement: SETTLEMENT })],
 
   // The commands of a coordinator.
   /**

@@ -226,6 +226,17 @@ export class TransactionTable {
   limitOfOffset(key: TransactionKey, offset: PendingOffset): Refusal | undefined {
     if (this.#offsetBytes + bytesOfOffsets([offset]) > PENDING_OFFSETS_BYTES_MAX)
       return exceeded("bytes of pending offsets", PENDING_OFFSETS_BYTES_MAX);
+    return this.#limitWithoutRecords(key);
+  }
+
+  /** Opens a transaction that {@link refusalOf} has accepted, without adding anything to it. */
+  join(enlistment: Enlistment, clockUs: number): Refusal | undefined {
+    const limit = this.#limitWithoutRecords(enlistment.key);
+    if (limit === undefined) this.#enlist(enlistment, clockUs);
+    return limit;
+  }
+
+  #limitWithoutRecords(key: TransactionKey): Refusal | undefined {
     if (this.#open.size - this.#writing.size >= OPEN_TRANSACTIONS_MAX && !this.isOpen(key))
       return exceeded("transactions with only offsets in a partition", OPEN_TRANSACTIONS_MAX);
     return undefined;

@@ -5,6 +5,7 @@ import { type TestContext, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { encodeText } from "../../../src/base/bytes.ts";
 import { partitionOfKey } from "../../../src/base/partitions.ts";
+import { Participant } from "../../../src/cluster/transactions/participant.ts";
 import { GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
@@ -233,4 +234,53 @@ test("a transaction that has read a topic before it was recreated appends nothin
   await failsWith(commit({ id: "1", conditions, appends }), "TOPIC_REPLACED");
   await failsWith(commit({ id: "2", conditions }), "TOPIC_REPLACED");
   assert.deepEqual([await keysIn("left"), await keysIn("right")], [[], []]);
+});
+
+test("a record that repeats an ID is left out, in the partition in which an append has put it", async (t) => {
+  const { commit, log, topics } = await begin(t);
+  await topics.createTopic({ topic: "wide", settings: { partitions: 8 } });
+  const recordOptions = [..."abcd"].map((id, index) => ({ id, index }));
+  for (const id of "acd")
+    await log.produce({ topic: "wide", records: recordsOf(""), recordOptions: [{ id }] });
+  const appends = [{ topic: "wide", records: recordsOf("", "", "", ""), recordOptions }];
+  const { ranges } = await commit({ id: "first", appends });
+  assert.deepEqual(
+    ranges.map(({ firstOffset, lastOffset }) => lastOffset - firstOffset),
+    [0n],
+  );
+  assert.deepEqual((await commit({ id: "second", appends })).ranges, []);
+});
+
+test("the key of a record that repeats an ID is validated as one that is only read", async (t) => {
+  const { commit, log, unchanged } = await begin(t);
+  const repeated = { topic: "left", records: recordsOf("a"), recordOptions: [{ id: "1" }] };
+  await log.produce(repeated);
+  const conditions = [await unchanged("left", "a")];
+  const { append } = Participant.prototype;
+  async function overtaken(this: Participant, ...values: Parameters<typeof append>) {
+    const response = await append.apply(this, values);
+    await log.produce({ topic: "left", records: recordsOf("a") });
+    return response;
+  }
+  t.mock.method(Participant.prototype, "append", overtaken);
+  await failsWith(commit({ id: "first", appends: [repeated], conditions }), "KEY_CHANGED");
+});
+
+test("invalid options of a record fail the whole transaction", async (t) => {
+  const { commit, keysIn } = await begin(t);
+  for (const [options, reason] of [
+    [{ index: 1 }, "FIELD_INVALID"],
+    [{ id: "x".repeat(257) }, "FIELD_INVALID"],
+    [{ due: { case: "notBeforeUnixUs", value: -1n } }, "FIELD_INVALID"],
+    [{ due: { case: "delay", value: { seconds: -1n } } }, "FIELD_INVALID"],
+    [{ due: { case: "delay", value: { seconds: 2n ** 35n } } }, "DELAY_TOO_LONG"],
+  ] as const) {
+    const records = recordsOf("a");
+    const appends = [
+      { topic: "left", records },
+      { topic: "right", records, recordOptions: [options] },
+    ];
+    await failsWith(commit({ id: "first", appends }), reason);
+  }
+  assert.deepEqual(await keysIn("left"), []);
 });

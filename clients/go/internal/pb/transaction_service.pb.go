@@ -103,6 +103,7 @@ type TransactionAppend struct {
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Records       []*Record              `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	RecordOptions []*RecordOptions       `protobuf:"bytes,4,rep,name=record_options,json=recordOptions,proto3" json:"record_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,6 +157,13 @@ func (x *TransactionAppend) GetTopicId() uint64 {
 		return x.TopicId
 	}
 	return 0
+}
+
+func (x *TransactionAppend) GetRecordOptions() []*RecordOptions {
+	if x != nil {
+		return x.RecordOptions
+	}
+	return nil
 }
 
 type KeyCondition struct {
@@ -1079,7 +1087,7 @@ var File_proglog_go_transaction_service_proto protoreflect.FileDescriptor
 const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"\n" +
 	"$proglog_go/transaction_service.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x17proglog_go/record.proto\"\x8d\x02\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproglog_go/log_service.proto\x1a\x17proglog_go/record.proto\"\x8d\x02\n" +
 	"\rCommitRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x126\n" +
 	"\tretry_age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bretryAge\x127\n" +
@@ -1089,11 +1097,12 @@ const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"conditions\x12A\n" +
 	"\n" +
 	"settlement\x18\x05 \x01(\v2!.proglog_go.TransactionSettlementR\n" +
-	"settlement\"r\n" +
+	"settlement\"\xb4\x01\n" +
 	"\x11TransactionAppend\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12,\n" +
 	"\arecords\x18\x02 \x03(\v2\x12.proglog_go.RecordR\arecords\x12\x19\n" +
-	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"|\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12@\n" +
+	"\x0erecord_options\x18\x04 \x03(\v2\x19.proglog_go.RecordOptionsR\rrecordOptions\"|\n" +
 	"\fKeyCondition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
@@ -1202,6 +1211,7 @@ var file_proglog_go_transaction_service_proto_goTypes = []any{
 	(*DeleteCoordinatorResponse)(nil),       // 18: proglog_go.DeleteCoordinatorResponse
 	(*durationpb.Duration)(nil),             // 19: google.protobuf.Duration
 	(*Record)(nil),                          // 20: proglog_go.Record
+	(*RecordOptions)(nil),                   // 21: proglog_go.RecordOptions
 }
 var file_proglog_go_transaction_service_proto_depIdxs = []int32{
 	19, // 0: proglog_go.CommitRequest.retry_age:type_name -> google.protobuf.Duration
@@ -1209,29 +1219,30 @@ var file_proglog_go_transaction_service_proto_depIdxs = []int32{
 	2,  // 2: proglog_go.CommitRequest.conditions:type_name -> proglog_go.KeyCondition
 	3,  // 3: proglog_go.CommitRequest.settlement:type_name -> proglog_go.TransactionSettlement
 	20, // 4: proglog_go.TransactionAppend.records:type_name -> proglog_go.Record
-	4,  // 5: proglog_go.TransactionSettlement.deliveries:type_name -> proglog_go.SettledDelivery
-	6,  // 6: proglog_go.CommitResponse.ranges:type_name -> proglog_go.CommittedRange
-	19, // 7: proglog_go.OpenTransaction.age:type_name -> google.protobuf.Duration
-	7,  // 8: proglog_go.TransactionList.transactions:type_name -> proglog_go.OpenTransaction
-	8,  // 9: proglog_go.ListTransactionsResponse.list:type_name -> proglog_go.TransactionList
-	8,  // 10: proglog_go.ListClusterTransactionsResponse.list:type_name -> proglog_go.TransactionList
-	0,  // 11: proglog_go.TransactionService.Commit:input_type -> proglog_go.CommitRequest
-	9,  // 12: proglog_go.TransactionService.ListTransactions:input_type -> proglog_go.ListTransactionsRequest
-	11, // 13: proglog_go.TransactionService.ListClusterTransactions:input_type -> proglog_go.ListClusterTransactionsRequest
-	13, // 14: proglog_go.TransactionService.AbortTransaction:input_type -> proglog_go.AbortTransactionRequest
-	15, // 15: proglog_go.TransactionService.DeleteTransactionalId:input_type -> proglog_go.DeleteTransactionalIdRequest
-	17, // 16: proglog_go.TransactionService.DeleteCoordinator:input_type -> proglog_go.DeleteCoordinatorRequest
-	5,  // 17: proglog_go.TransactionService.Commit:output_type -> proglog_go.CommitResponse
-	10, // 18: proglog_go.TransactionService.ListTransactions:output_type -> proglog_go.ListTransactionsResponse
-	12, // 19: proglog_go.TransactionService.ListClusterTransactions:output_type -> proglog_go.ListClusterTransactionsResponse
-	14, // 20: proglog_go.TransactionService.AbortTransaction:output_type -> proglog_go.AbortTransactionResponse
-	16, // 21: proglog_go.TransactionService.DeleteTransactionalId:output_type -> proglog_go.DeleteTransactionalIdResponse
-	18, // 22: proglog_go.TransactionService.DeleteCoordinator:output_type -> proglog_go.DeleteCoordinatorResponse
-	17, // [17:23] is the sub-list for method output_type
-	11, // [11:17] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	21, // 5: proglog_go.TransactionAppend.record_options:type_name -> proglog_go.RecordOptions
+	4,  // 6: proglog_go.TransactionSettlement.deliveries:type_name -> proglog_go.SettledDelivery
+	6,  // 7: proglog_go.CommitResponse.ranges:type_name -> proglog_go.CommittedRange
+	19, // 8: proglog_go.OpenTransaction.age:type_name -> google.protobuf.Duration
+	7,  // 9: proglog_go.TransactionList.transactions:type_name -> proglog_go.OpenTransaction
+	8,  // 10: proglog_go.ListTransactionsResponse.list:type_name -> proglog_go.TransactionList
+	8,  // 11: proglog_go.ListClusterTransactionsResponse.list:type_name -> proglog_go.TransactionList
+	0,  // 12: proglog_go.TransactionService.Commit:input_type -> proglog_go.CommitRequest
+	9,  // 13: proglog_go.TransactionService.ListTransactions:input_type -> proglog_go.ListTransactionsRequest
+	11, // 14: proglog_go.TransactionService.ListClusterTransactions:input_type -> proglog_go.ListClusterTransactionsRequest
+	13, // 15: proglog_go.TransactionService.AbortTransaction:input_type -> proglog_go.AbortTransactionRequest
+	15, // 16: proglog_go.TransactionService.DeleteTransactionalId:input_type -> proglog_go.DeleteTransactionalIdRequest
+	17, // 17: proglog_go.TransactionService.DeleteCoordinator:input_type -> proglog_go.DeleteCoordinatorRequest
+	5,  // 18: proglog_go.TransactionService.Commit:output_type -> proglog_go.CommitResponse
+	10, // 19: proglog_go.TransactionService.ListTransactions:output_type -> proglog_go.ListTransactionsResponse
+	12, // 20: proglog_go.TransactionService.ListClusterTransactions:output_type -> proglog_go.ListClusterTransactionsResponse
+	14, // 21: proglog_go.TransactionService.AbortTransaction:output_type -> proglog_go.AbortTransactionResponse
+	16, // 22: proglog_go.TransactionService.DeleteTransactionalId:output_type -> proglog_go.DeleteTransactionalIdResponse
+	18, // 23: proglog_go.TransactionService.DeleteCoordinator:output_type -> proglog_go.DeleteCoordinatorResponse
+	18, // [18:24] is the sub-list for method output_type
+	12, // [12:18] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_transaction_service_proto_init() }
@@ -1239,6 +1250,7 @@ func file_proglog_go_transaction_service_proto_init() {
 	if File_proglog_go_transaction_service_proto != nil {
 		return
 	}
+	file_proglog_go_log_service_proto_init()
 	file_proglog_go_record_proto_init()
 	file_proglog_go_transaction_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_proglog_go_transaction_service_proto_msgTypes[7].OneofWrappers = []any{}

@@ -82,8 +82,6 @@ class Staging:
             raise RuntimeError("an append of the transaction was not awaited")
 
     def add(self, output: Output) -> None:
-        if output.record._options is not None:
-            raise ValueError("cannot use id, delay or not_before in a transaction")
         self.check_open()
         self.outputs.append(output)
         # Another thread may have begun the commit meanwhile.
@@ -176,12 +174,14 @@ class Staging:
                 last.append(one)
             else:
                 items.append([one])
+        batches = [encode_batch(one.record for one in item) for item in items]
         return [
             pb.TransactionAppend(
                 topic=_name(item[0].topic, item[0].partition),
-                records=encode_batch(one.record for one in item).records,
+                records=batch.records,
+                record_options=batch.record_options,
             )
-            for item in items
+            for item, batch in zip(items, batches, strict=True)
         ]
 
     async def _send(self, request: pb.CommitRequest) -> None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Coroutine, Iterable
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, overload
 
-from ._arguments import Data, to_keys, to_partition
+from ._arguments import Data, Duration, to_keys, to_partition
 from ._middleware import appending, appending_async
 from ._records import AnyRecord, Headers, Record, typed
 from ._staging import Output, StagedRecord, Staging
@@ -44,6 +45,9 @@ class Transaction:
         *,
         key: Data | None = None,
         headers: Headers | None = None,
+        id: str | None = None,
+        delay: Duration | None = None,
+        not_before: datetime | None = None,
         partition: int | None = None,
     ) -> None: ...
 
@@ -55,6 +59,9 @@ class Transaction:
         *,
         key: Data | None = None,
         headers: Headers | None = None,
+        id: str | None = None,
+        delay: Duration | None = None,
+        not_before: datetime | None = None,
         partition: int | None = None,
     ) -> Coroutine[Any, Any, None]: ...
 
@@ -65,12 +72,21 @@ class Transaction:
         *,
         key: Data | None = None,
         headers: Headers | None = None,
+        id: str | None = None,
+        delay: Duration | None = None,
+        not_before: datetime | None = None,
         partition: int | None = None,
     ) -> Coroutine[Any, Any, None] | None:
-        """Stage a record without sending a request. It cannot have an ID or a delay."""
+        """Stage a record without sending a request.
+
+        An ID or a delay takes effect only with the commit, which leaves out a record that repeats
+        an ID.
+        """
         self._check(topic)
         staging, middleware, chosen = self._staging, topic._root.middleware, to_partition(partition)
-        records = [topic.record(value, key=key, headers=headers)]
+        records = [
+            topic.record(value, key=key, headers=headers, id=id, delay=delay, not_before=not_before)
+        ]
         if not topic._is_async:
             with appending(middleware, topic.name, records) as (record,):
                 staging.add(Output(topic.name, chosen, record))

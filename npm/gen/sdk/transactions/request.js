@@ -17,13 +17,19 @@ export function encodeCommit({ outputs, conditions, settlement }) {
 /** A record joins the last item of its name, unless a later item may have records of the same partition. */
 function encodeAppends(outputs) {
     const items = [];
-    for (const { topic, name, bytes } of outputs) {
+    for (const { topic, name, bytes, options } of outputs) {
         let item = items.findLast((other) => mayOverlap(other, topic, name));
         if (item?.name !== name) {
-            item = { topic, name, writer: new ByteWriter().u8(/* TRANSACTION_APPEND_TOPIC_TAG */ 0x0a).text(name) };
+            const writer = new ByteWriter().u8(/* TRANSACTION_APPEND_TOPIC_TAG */ 0x0a).text(name);
+            item = { topic, name, writer, count: 0 };
             items.push(item);
         }
         item.writer.u8(/* TRANSACTION_APPEND_RECORDS_TAG */ 0x12).raw(bytes);
+        if (options?.length) {
+            const message = new ByteWriter().u8(/* RECORD_OPTIONS_INDEX_TAG */ 0x08).varint(item.count).raw(options);
+            item.writer.u8(/* TRANSACTION_APPEND_RECORD_OPTIONS_TAG */ 0x22).sized(message.bytes);
+        }
+        item.count += 1;
     }
     return items.map(({ writer }) => writer);
 }

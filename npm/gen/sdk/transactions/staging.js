@@ -3,13 +3,13 @@ import { concat, EMPTY_BYTES } from "../../base/bytes.js";
 import { partitionName, partitionOfKey, topicOfName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
-import { NOTHING_APPENDED } from "../append/record-options.js";
+import { encodeOptions, NOTHING_APPENDED } from "../append/record-options.js";
 import { toKey } from "../arguments.js";
 import { checkKnown, invalid, toCount } from "../input.js";
 import { checkRecords, readSnapshot } from "../keys/keys.js";
 import { partitionRequired } from "../partition-errors.js";
 import { checkParts } from "../values/schema.js";
-import { bytesOf, encodeParts, partsOf, Received } from "../values/values.js";
+import { bytesOf, encodeParts, optionsOf, partsOf, RECORD_OPTIONS, Received, } from "../values/values.js";
 import { commit, isConflict } from "./commit.js";
 import { mayOverlap } from "./request.js";
 const KEYS_MAX = 1_000;
@@ -35,12 +35,12 @@ export class Staging {
     /** Keeps the transaction out of the JSON of a delivery. */
     toJSON() { }
     append(handle, record, options = {}) {
-        const { log, schema, topic, name } = this.#resolve(handle, options);
+        const { log, schema, topic, name } = this.#resolve(handle, options, RECORD_OPTIONS);
+        const given = optionsOf(options);
         const output = { topic, name, key: "", bytes: EMPTY_BYTES };
         const encode = (one) => {
             const parts = partsOf(one, schema !== undefined);
-            if (parts.options !== undefined)
-                throw new TypeError("Cannot use id, delay or notBefore in a transaction: append only { key, value, headers }");
+            output.options = encodeOptions(parts.options, given);
             output.key = bytesOf(parts.key).join();
             output.bytes = encodeParts(parts).subarray(1);
             return schema && checkParts(schema, parts);
@@ -136,13 +136,13 @@ export class Staging {
         await commit(this.#log, { outputs, conditions, settlement }, signal);
     }
     /** Checks the arguments, and returns the topic or partition that they select. @throws {TypeError} */
-    #resolve(handle, options) {
+    #resolve(handle, options, otherNames = {}) {
         if (this.#isEnded)
             throw new TypeError("Cannot use a transaction after its handler or function has ended");
         const [log, schema] = handle?.internals?.() ?? [];
         if (log === undefined || log.host !== (this.#log ?? log).host)
             throw invalid(handle?.name ?? handle, "a topic", "a handle from the transaction's client");
-        checkKnown(options, { partition: 1 });
+        checkKnown(options, { partition: 1, ...otherNames });
         const { partition } = options;
         const name = partition === undefined
             ? handle.name

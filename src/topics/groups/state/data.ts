@@ -41,6 +41,8 @@ export interface GroupCounters {
   failures?: FailureContext | undefined;
   /** The number of the topic's partitions times that of its consumer groups. It is set like `failures`. */
   sharerCount?: number;
+  /** Tells which records stay in flight until a transaction ends (ADR 97). It is set like `failures`. */
+  holds?: { isHeld(offset: number, deliveryId: number): boolean } | undefined;
 }
 
 export const NO_SINGLES: SinglePicks = { lanes: [], offsets: [] };
@@ -179,6 +181,10 @@ export class GroupData {
   /** Whether the picker finds a waiting record through {@link timers} or {@link suspects}, and in no other index. */
   isParked(record: OpenRecord): boolean {
     return this.timers.has(record) || this.suspects.isRestricted(record);
+  }
+
+  isInTransaction({ offset, deliveryId }: OpenRecord): boolean {
+    return this.counters.holds?.isHeld(offset, deliveryId) === true;
   }
 
   /** Updates the picker's indexes after a change of the record. */

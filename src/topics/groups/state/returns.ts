@@ -15,7 +15,11 @@ export function endLeases(data: GroupData): void {
   if (nowMs < data.leases.soonestEndMs) return;
   data.leases.expire(nowMs, (id, { singles, countsExpiry }) => {
     for (const offset of singles.offsets) data.openSingle(data.singleAt(offset, id));
-    const records = data.inFlightOf(id);
+    // The lease continues for the lanes that a transaction holds. It ends with the last record that is taken back.
+    data.leases.renew(id, nowMs + data.settings.leaseMs);
+    const records = data
+      .inFlightOf(id)
+      .filter((record) => !data.isInTransaction(record.within?.open[0] ?? record));
     // With one attempt, a record that may have been processed is never delivered again.
     const areSuspects = data.hasQueueRules && !countsExpiry && data.settings.attemptsMax > 1;
     for (const record of records) {

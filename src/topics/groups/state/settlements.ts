@@ -117,6 +117,7 @@ function settleOne(data: GroupData, offset: number, settlement: Settlement): boo
   if (record === undefined || record.deliveryId !== deliveryId) return false;
   const isHeld = record.status === IN_FLIGHT;
   if (outcome === OUTCOME_RENEWED) return isHeld;
+  if (data.isInTransaction(record)) return false;
   const first = record.within?.open[0];
   // While an earlier record of its lane is open, this one must be delivered again after it.
   const isEarly = first !== undefined && first !== record;

@@ -19,6 +19,8 @@ export interface Sent {
 export class Ledger {
   /** Names of topics that `log import` fills. They get records that were sent to other topics. */
   readonly imported = new Set<string>();
+  /** By the ID of a delayed record: the earliest time at which it may be released. */
+  readonly dueUs = new Map<string, number>();
   readonly #sent = new Map<string, Sent>();
   readonly #stored = new Map<string, string>();
   readonly #clock: Clock;

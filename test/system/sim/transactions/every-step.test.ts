@@ -4,6 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/names.ts";
 import { STEP_GROUP } from "../product/transactions/native-client.ts";
 import { runScript, type Stage } from "../product/transactions/stage.ts";
@@ -13,16 +14,19 @@ import { FAIL_OVERS, type Step } from "../product/transactions/steps.ts";
 const FAULT_MS = 3_000;
 
 interface Pipeline {
-  /** The partition that coordinates its transactions. */
-  readonly coordinator: string;
+  /** Places the leaders. @returns those of the coordinator and of a participant */
+  place(stage: Stage): Promise<readonly Machine[]>;
   /** Some of the steps that the test must reach. */
   readonly steps: readonly Step["name"][];
   /** Returns a function that tries to process the new inputs in one transaction, and says whether none was left. */
   start(stage: Stage): Promise<() => Promise<boolean>>;
 }
 
+const coordinatedBy = (coordinator: string) => (stage: Stage) =>
+  Promise.all([coordinator, "left", "right"].map((topic, index) => stage.lead(topic, index)));
+
 const NATIVE: Pipeline = {
-  coordinator: "source",
+  place: coordinatedBy("source"),
   steps: ["proposed append", "response validate", "proposed commit", "applied end"],
   async start({ left, native, outputs, right, source }) {
     await native.createGroup(source.name);
@@ -40,8 +44,25 @@ const NATIVE: Pipeline = {
   },
 };
 
+/** The input has one replica, so the first output coordinates. */
+const DELEGATED: Pipeline = {
+  async place(stage) {
+    const { cluster } = stage.world;
+    const home = cluster.leaderOf("source") ?? assert.fail();
+    const index = (cluster.machines.indexOf(home) + 1) % cluster.machines.length;
+    await stage.lead("right", index);
+    return [await stage.lead("left", index), home];
+  },
+  steps: ["request commitExtended", "proposed hold", "response hold", "applied end"],
+  async start(stage) {
+    assert.ok(await stage.native.setReplicas("source", 1));
+    await stage.world.sleep(10_000);
+    return await NATIVE.start(stage);
+  },
+};
+
 const kafka = (version: 1 | 2): Pipeline => ({
-  coordinator: TRANSACTIONS_TOPIC_NAME,
+  place: coordinatedBy(TRANSACTIONS_TOPIC_NAME),
   steps: [
     "proposed init-producer",
     "response join",
@@ -65,7 +86,12 @@ const kafka = (version: 1 | 2): Pipeline => ({
   },
 });
 
-const PIPELINES = { "a native transaction": NATIVE, "version 1": kafka(1), "version 2": kafka(2) };
+const PIPELINES = {
+  "a native transaction": NATIVE,
+  "a delegated transaction": DELEGATED,
+  "version 1": kafka(1),
+  "version 2": kafka(2),
+};
 
 /** Runs one transaction for each of its steps, and fails a server there. @returns the steps */
 async function failAtEachStep(
@@ -74,16 +100,12 @@ async function failAtEachStep(
   victim: number,
   fail: (typeof FAIL_OVERS)["is cut off"],
 ) {
-  const { left, native, outputs, right, source, world } = stage;
+  const { native, outputs, source, world } = stage;
   const { cluster } = world;
   const process = await pipeline.start(stage);
   const steps: Step["name"][] = [];
   const failAt = async (wanted: number | Step["name"]) => {
-    const leaders = await Promise.all([
-      stage.lead(pipeline.coordinator, 0),
-      stage.lead(left.name, 1),
-      stage.lead(right.name, 2),
-    ]);
+    const leaders = await pipeline.place(stage);
     await native.commit({ appends: [stage.append(source), stage.append(source)] });
     await world.sleep(50);
     let count = 0;

@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
+from . import log_service_pb2 as proglog_dot_v1_dot_log__service__pb2
 from . import record_pb2 as proglog_dot_v1_dot_record__pb2
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n$proglog/v1/transaction_service.proto\x12\nproglog.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x17proglog/v1/record.proto\"\x8d\x02\n\rCommitRequest\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\x12\x36\n\tretry_age\x18\x02 \x01(\x0b\x32\x19.google.protobuf.DurationR\x08retryAge\x12\x37\n\x07\x61ppends\x18\x03 \x03(\x0b\x32\x1d.proglog.v1.TransactionAppendR\x07\x61ppends\x12\x38\n\nconditions\x18\x04 \x03(\x0b\x32\x18.proglog.v1.KeyConditionR\nconditions\x12\x41\n\nsettlement\x18\x05 \x01(\x0b\x32!.proglog.v1.TransactionSettlementR\nsettlement\"r\n\x11TransactionAppend\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12,\n\x07records\x18\x02 \x03(\x0b\x32\x12.proglog.v1.RecordR\x07records\x12\x19\n\x08topic_id\x18\x03 \x01(\x04R\x07topicId\"|\n\x0cKeyCondition\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n\x08topic_id\x18\x02 \x01(\x04R\x07topicId\x12\x12\n\x04keys\x18\x03 \x03(\x0cR\x04keys\x12\'\n\x0funchanged_since\x18\x04 \x01(\x04R\x0eunchangedSince\"\x9b\x01\n\x15TransactionSettlement\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n\x08topic_id\x18\x02 \x01(\x04R\x07topicId\x12\x14\n\x05group\x18\x03 \x01(\tR\x05group\x12;\n\ndeliveries\x18\x04 \x03(\x0b\x32\x1b.proglog.v1.SettledDeliveryR\ndeliveries\"u\n\x0fSettledDelivery\x12\x1f\n\x0b\x64\x65livery_id\x18\x01 \x01(\x04R\ndeliveryId\x12\x18\n\x07offsets\x18\x02 \x03(\x04R\x07offsets\x12\'\n\x0f\x65\x61rlier_offsets\x18\x03 \x03(\x04R\x0e\x65\x61rlierOffsets\"b\n\x0e\x43ommitResponse\x12\x32\n\x06ranges\x18\x01 \x03(\x0b\x32\x1a.proglog.v1.CommittedRangeR\x06ranges\x12\x1c\n\tduplicate\x18\x02 \x01(\x08R\tduplicate\"\x9b\x01\n\x0e\x43ommittedRange\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12!\n\x0c\x66irst_offset\x18\x03 \x01(\x04R\x0b\x66irstOffset\x12\x1f\n\x0blast_offset\x18\x04 \x01(\x04R\nlastOffsetB\x0c\n\n_partition\"\x94\x03\n\x0fOpenTransaction\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12 \n\x0btransaction\x18\x02 \x01(\tR\x0btransaction\x12\x16\n\x06native\x18\x03 \x01(\x08R\x06native\x12\x19\n\x05owner\x18\x04 \x01(\tH\x00R\x05owner\x88\x01\x01\x12.\n\x10transactional_id\x18\x05 \x01(\tH\x01R\x0ftransactionalId\x88\x01\x01\x12%\n\x0b\x63oordinator\x18\x06 \x01(\tH\x02R\x0b\x63oordinator\x88\x01\x01\x12+\n\x03\x61ge\x18\x07 \x01(\x0b\x32\x19.google.protobuf.DurationR\x03\x61ge\x12&\n\x0c\x66irst_offset\x18\x08 \x01(\x04H\x03R\x0b\x66irstOffset\x88\x01\x01\x12*\n\x11held_back_records\x18\t \x01(\x04R\x0fheldBackRecordsB\x08\n\x06_ownerB\x13\n\x11_transactional_idB\x0e\n\x0c_coordinatorB\x0f\n\r_first_offset\"\xec\x01\n\x0fTransactionList\x12?\n\x0ctransactions\x18\x01 \x03(\x0b\x32\x1b.proglog.v1.OpenTransactionR\x0ctransactions\x12\x31\n\x14omitted_transactions\x18\x02 \x01(\rR\x13omittedTransactions\x12\x36\n\x17unknown_partition_count\x18\x03 \x01(\rR\x15unknownPartitionCount\x12-\n\x12unknown_partitions\x18\x04 \x03(\tR\x11unknownPartitions\"Z\n\x17ListTransactionsRequest\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12)\n\x10max_transactions\x18\x02 \x01(\rR\x0fmaxTransactions\"K\n\x18ListTransactionsResponse\x12/\n\x04list\x18\x01 \x01(\x0b\x32\x1b.proglog.v1.TransactionListR\x04list\"K\n\x1eListClusterTransactionsRequest\x12)\n\x10max_transactions\x18\x01 \x01(\rR\x0fmaxTransactions\"R\n\x1fListClusterTransactionsResponse\x12/\n\x04list\x18\x01 \x01(\x0b\x32\x1b.proglog.v1.TransactionListR\x04list\"Q\n\x17\x41\x62ortTransactionRequest\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12 \n\x0btransaction\x18\x02 \x01(\tR\x0btransaction\"\x1a\n\x18\x41\x62ortTransactionResponse\"I\n\x1c\x44\x65leteTransactionalIdRequest\x12)\n\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\"\x1f\n\x1d\x44\x65leteTransactionalIdResponse\"\x1a\n\x18\x44\x65leteCoordinatorRequest\"\x1b\n\x19\x44\x65leteCoordinatorResponse2\xe6\x04\n\x12TransactionService\x12\x44\n\x06\x43ommit\x12\x19.proglog.v1.CommitRequest\x1a\x1a.proglog.v1.CommitResponse\"\x03\x90\x02\x02\x12\x62\n\x10ListTransactions\x12#.proglog.v1.ListTransactionsRequest\x1a$.proglog.v1.ListTransactionsResponse\"\x03\x90\x02\x01\x12w\n\x17ListClusterTransactions\x12*.proglog.v1.ListClusterTransactionsRequest\x1a+.proglog.v1.ListClusterTransactionsResponse\"\x03\x90\x02\x01\x12]\n\x10\x41\x62ortTransaction\x12#.proglog.v1.AbortTransactionRequest\x1a$.proglog.v1.AbortTransactionResponse\x12l\n\x15\x44\x65leteTransactionalId\x12(.proglog.v1.DeleteTransactionalIdRequest\x1a).proglog.v1.DeleteTransactionalIdResponse\x12`\n\x11\x44\x65leteCoordinator\x12$.proglog.v1.DeleteCoordinatorRequest\x1a%.proglog.v1.DeleteCoordinatorResponseB\x02P\x01\x62\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n$proglog/v1/transaction_service.proto\x12\nproglog.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproglog/v1/log_service.proto\x1a\x17proglog/v1/record.proto\"\x8d\x02\n\rCommitRequest\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\x12\x36\n\tretry_age\x18\x02 \x01(\x0b\x32\x19.google.protobuf.DurationR\x08retryAge\x12\x37\n\x07\x61ppends\x18\x03 \x03(\x0b\x32\x1d.proglog.v1.TransactionAppendR\x07\x61ppends\x12\x38\n\nconditions\x18\x04 \x03(\x0b\x32\x18.proglog.v1.KeyConditionR\nconditions\x12\x41\n\nsettlement\x18\x05 \x01(\x0b\x32!.proglog.v1.TransactionSettlementR\nsettlement\"\xb4\x01\n\x11TransactionAppend\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12,\n\x07records\x18\x02 \x03(\x0b\x32\x12.proglog.v1.RecordR\x07records\x12\x19\n\x08topic_id\x18\x03 \x01(\x04R\x07topicId\x12@\n\x0erecord_options\x18\x04 \x03(\x0b\x32\x19.proglog.v1.RecordOptionsR\rrecordOptions\"|\n\x0cKeyCondition\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n\x08topic_id\x18\x02 \x01(\x04R\x07topicId\x12\x12\n\x04keys\x18\x03 \x03(\x0cR\x04keys\x12\'\n\x0funchanged_since\x18\x04 \x01(\x04R\x0eunchangedSince\"\x9b\x01\n\x15TransactionSettlement\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n\x08topic_id\x18\x02 \x01(\x04R\x07topicId\x12\x14\n\x05group\x18\x03 \x01(\tR\x05group\x12;\n\ndeliveries\x18\x04 \x03(\x0b\x32\x1b.proglog.v1.SettledDeliveryR\ndeliveries\"u\n\x0fSettledDelivery\x12\x1f\n\x0b\x64\x65livery_id\x18\x01 \x01(\x04R\ndeliveryId\x12\x18\n\x07offsets\x18\x02 \x03(\x04R\x07offsets\x12\'\n\x0f\x65\x61rlier_offsets\x18\x03 \x03(\x04R\x0e\x65\x61rlierOffsets\"b\n\x0e\x43ommitResponse\x12\x32\n\x06ranges\x18\x01 \x03(\x0b\x32\x1a.proglog.v1.CommittedRangeR\x06ranges\x12\x1c\n\tduplicate\x18\x02 \x01(\x08R\tduplicate\"\x9b\x01\n\x0e\x43ommittedRange\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12!\n\x0c\x66irst_offset\x18\x03 \x01(\x04R\x0b\x66irstOffset\x12\x1f\n\x0blast_offset\x18\x04 \x01(\x04R\nlastOffsetB\x0c\n\n_partition\"\x94\x03\n\x0fOpenTransaction\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12 \n\x0btransaction\x18\x02 \x01(\tR\x0btransaction\x12\x16\n\x06native\x18\x03 \x01(\x08R\x06native\x12\x19\n\x05owner\x18\x04 \x01(\tH\x00R\x05owner\x88\x01\x01\x12.\n\x10transactional_id\x18\x05 \x01(\tH\x01R\x0ftransactionalId\x88\x01\x01\x12%\n\x0b\x63oordinator\x18\x06 \x01(\tH\x02R\x0b\x63oordinator\x88\x01\x01\x12+\n\x03\x61ge\x18\x07 \x01(\x0b\x32\x19.google.protobuf.DurationR\x03\x61ge\x12&\n\x0c\x66irst_offset\x18\x08 \x01(\x04H\x03R\x0b\x66irstOffset\x88\x01\x01\x12*\n\x11held_back_records\x18\t \x01(\x04R\x0fheldBackRecordsB\x08\n\x06_ownerB\x13\n\x11_transactional_idB\x0e\n\x0c_coordinatorB\x0f\n\r_first_offset\"\xec\x01\n\x0fTransactionList\x12?\n\x0ctransactions\x18\x01 \x03(\x0b\x32\x1b.proglog.v1.OpenTransactionR\x0ctransactions\x12\x31\n\x14omitted_transactions\x18\x02 \x01(\rR\x13omittedTransactions\x12\x36\n\x17unknown_partition_count\x18\x03 \x01(\rR\x15unknownPartitionCount\x12-\n\x12unknown_partitions\x18\x04 \x03(\tR\x11unknownPartitions\"Z\n\x17ListTransactionsRequest\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12)\n\x10max_transactions\x18\x02 \x01(\rR\x0fmaxTransactions\"K\n\x18ListTransactionsResponse\x12/\n\x04list\x18\x01 \x01(\x0b\x32\x1b.proglog.v1.TransactionListR\x04list\"K\n\x1eListClusterTransactionsRequest\x12)\n\x10max_transactions\x18\x01 \x01(\rR\x0fmaxTransactions\"R\n\x1fListClusterTransactionsResponse\x12/\n\x04list\x18\x01 \x01(\x0b\x32\x1b.proglog.v1.TransactionListR\x04list\"Q\n\x17\x41\x62ortTransactionRequest\x12\x14\n\x05topic\x18\x01 \x01(\tR\x05topic\x12 \n\x0btransaction\x18\x02 \x01(\tR\x0btransaction\"\x1a\n\x18\x41\x62ortTransactionResponse\"I\n\x1c\x44\x65leteTransactionalIdRequest\x12)\n\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\"\x1f\n\x1d\x44\x65leteTransactionalIdResponse\"\x1a\n\x18\x44\x65leteCoordinatorRequest\"\x1b\n\x19\x44\x65leteCoordinatorResponse2\xe6\x04\n\x12TransactionService\x12\x44\n\x06\x43ommit\x12\x19.proglog.v1.CommitRequest\x1a\x1a.proglog.v1.CommitResponse\"\x03\x90\x02\x02\x12\x62\n\x10ListTransactions\x12#.proglog.v1.ListTransactionsRequest\x1a$.proglog.v1.ListTransactionsResponse\"\x03\x90\x02\x01\x12w\n\x17ListClusterTransactions\x12*.proglog.v1.ListClusterTransactionsRequest\x1a+.proglog.v1.ListClusterTransactionsResponse\"\x03\x90\x02\x01\x12]\n\x10\x41\x62ortTransaction\x12#.proglog.v1.AbortTransactionRequest\x1a$.proglog.v1.AbortTransactionResponse\x12l\n\x15\x44\x65leteTransactionalId\x12(.proglog.v1.DeleteTransactionalIdRequest\x1a).proglog.v1.DeleteTransactionalIdResponse\x12`\n\x11\x44\x65leteCoordinator\x12$.proglog.v1.DeleteCoordinatorRequest\x1a%.proglog.v1.DeleteCoordinatorResponseB\x02P\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,44 +41,44 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TRANSACTIONSERVICE'].methods_by_name['ListTransactions']._serialized_options = b'\220\002\001'
   _globals['_TRANSACTIONSERVICE'].methods_by_name['ListClusterTransactions']._loaded_options = None
   _globals['_TRANSACTIONSERVICE'].methods_by_name['ListClusterTransactions']._serialized_options = b'\220\002\001'
-  _globals['_COMMITREQUEST']._serialized_start=110
-  _globals['_COMMITREQUEST']._serialized_end=379
-  _globals['_TRANSACTIONAPPEND']._serialized_start=381
-  _globals['_TRANSACTIONAPPEND']._serialized_end=495
-  _globals['_KEYCONDITION']._serialized_start=497
-  _globals['_KEYCONDITION']._serialized_end=621
-  _globals['_TRANSACTIONSETTLEMENT']._serialized_start=624
-  _globals['_TRANSACTIONSETTLEMENT']._serialized_end=779
-  _globals['_SETTLEDDELIVERY']._serialized_start=781
-  _globals['_SETTLEDDELIVERY']._serialized_end=898
-  _globals['_COMMITRESPONSE']._serialized_start=900
-  _globals['_COMMITRESPONSE']._serialized_end=998
-  _globals['_COMMITTEDRANGE']._serialized_start=1001
-  _globals['_COMMITTEDRANGE']._serialized_end=1156
-  _globals['_OPENTRANSACTION']._serialized_start=1159
-  _globals['_OPENTRANSACTION']._serialized_end=1563
-  _globals['_TRANSACTIONLIST']._serialized_start=1566
-  _globals['_TRANSACTIONLIST']._serialized_end=1802
-  _globals['_LISTTRANSACTIONSREQUEST']._serialized_start=1804
-  _globals['_LISTTRANSACTIONSREQUEST']._serialized_end=1894
-  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_start=1896
-  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_end=1971
-  _globals['_LISTCLUSTERTRANSACTIONSREQUEST']._serialized_start=1973
-  _globals['_LISTCLUSTERTRANSACTIONSREQUEST']._serialized_end=2048
-  _globals['_LISTCLUSTERTRANSACTIONSRESPONSE']._serialized_start=2050
-  _globals['_LISTCLUSTERTRANSACTIONSRESPONSE']._serialized_end=2132
-  _globals['_ABORTTRANSACTIONREQUEST']._serialized_start=2134
-  _globals['_ABORTTRANSACTIONREQUEST']._serialized_end=2215
-  _globals['_ABORTTRANSACTIONRESPONSE']._serialized_start=2217
-  _globals['_ABORTTRANSACTIONRESPONSE']._serialized_end=2243
-  _globals['_DELETETRANSACTIONALIDREQUEST']._serialized_start=2245
-  _globals['_DELETETRANSACTIONALIDREQUEST']._serialized_end=2318
-  _globals['_DELETETRANSACTIONALIDRESPONSE']._serialized_start=2320
-  _globals['_DELETETRANSACTIONALIDRESPONSE']._serialized_end=2351
-  _globals['_DELETECOORDINATORREQUEST']._serialized_start=2353
-  _globals['_DELETECOORDINATORREQUEST']._serialized_end=2379
-  _globals['_DELETECOORDINATORRESPONSE']._serialized_start=2381
-  _globals['_DELETECOORDINATORRESPONSE']._serialized_end=2408
-  _globals['_TRANSACTIONSERVICE']._serialized_start=2411
-  _globals['_TRANSACTIONSERVICE']._serialized_end=3025
+  _globals['_COMMITREQUEST']._serialized_start=140
+  _globals['_COMMITREQUEST']._serialized_end=409
+  _globals['_TRANSACTIONAPPEND']._serialized_start=412
+  _globals['_TRANSACTIONAPPEND']._serialized_end=592
+  _globals['_KEYCONDITION']._serialized_start=594
+  _globals['_KEYCONDITION']._serialized_end=718
+  _globals['_TRANSACTIONSETTLEMENT']._serialized_start=721
+  _globals['_TRANSACTIONSETTLEMENT']._serialized_end=876
+  _globals['_SETTLEDDELIVERY']._serialized_start=878
+  _globals['_SETTLEDDELIVERY']._serialized_end=995
+  _globals['_COMMITRESPONSE']._serialized_start=997
+  _globals['_COMMITRESPONSE']._serialized_end=1095
+  _globals['_COMMITTEDRANGE']._serialized_start=1098
+  _globals['_COMMITTEDRANGE']._serialized_end=1253
+  _globals['_OPENTRANSACTION']._serialized_start=1256
+  _globals['_OPENTRANSACTION']._serialized_end=1660
+  _globals['_TRANSACTIONLIST']._serialized_start=1663
+  _globals['_TRANSACTIONLIST']._serialized_end=1899
+  _globals['_LISTTRANSACTIONSREQUEST']._serialized_start=1901
+  _globals['_LISTTRANSACTIONSREQUEST']._serialized_end=1991
+  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_start=1993
+  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_end=2068
+  _globals['_LISTCLUSTERTRANSACTIONSREQUEST']._serialized_start=2070
+  _globals['_LISTCLUSTERTRANSACTIONSREQUEST']._serialized_end=2145
+  _globals['_LISTCLUSTERTRANSACTIONSRESPONSE']._serialized_start=2147
+  _globals['_LISTCLUSTERTRANSACTIONSRESPONSE']._serialized_end=2229
+  _globals['_ABORTTRANSACTIONREQUEST']._serialized_start=2231
+  _globals['_ABORTTRANSACTIONREQUEST']._serialized_end=2312
+  _globals['_ABORTTRANSACTIONRESPONSE']._serialized_start=2314
+  _globals['_ABORTTRANSACTIONRESPONSE']._serialized_end=2340
+  _globals['_DELETETRANSACTIONALIDREQUEST']._serialized_start=2342
+  _globals['_DELETETRANSACTIONALIDREQUEST']._serialized_end=2415
+  _globals['_DELETETRANSACTIONALIDRESPONSE']._serialized_start=2417
+  _globals['_DELETETRANSACTIONALIDRESPONSE']._serialized_end=2448
+  _globals['_DELETECOORDINATORREQUEST']._serialized_start=2450
+  _globals['_DELETECOORDINATORREQUEST']._serialized_end=2476
+  _globals['_DELETECOORDINATORRESPONSE']._serialized_start=2478
+  _globals['_DELETECOORDINATORRESPONSE']._serialized_end=2505
+  _globals['_TRANSACTIONSERVICE']._serialized_start=2508
+  _globals['_TRANSACTIONSERVICE']._serialized_end=3122
 # @@protoc_insertion_point(module_scope)

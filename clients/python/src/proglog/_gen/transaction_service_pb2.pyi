@@ -1,4 +1,5 @@
 from google.protobuf import duration_pb2 as _duration_pb2
+from . import log_service_pb2 as _log_service_pb2
 from . import record_pb2 as _record_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -22,14 +23,16 @@ class CommitRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ...) -> None: ...
 
 class TransactionAppend(_message.Message):
-    __slots__ = ("topic", "records", "topic_id")
+    __slots__ = ("topic", "records", "topic_id", "record_options")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    RECORD_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.Record]
     topic_id: int
-    def __init__(self, topic: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+    record_options: _containers.RepeatedCompositeFieldContainer[_log_service_pb2.RecordOptions]
+    def __init__(self, topic: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., topic_id: _Optional[int] = ..., record_options: _Optional[_Iterable[_Union[_log_service_pb2.RecordOptions, _Mapping]]] = ...) -> None: ...
 
 class KeyCondition(_message.Message):
     __slots__ = ("topic", "topic_id", "keys", "unchanged_since")

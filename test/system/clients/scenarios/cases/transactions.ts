@@ -20,6 +20,14 @@ const change = (value: string): Step => ({
 const groupHas = (until: object): Step => ({ admin: "getGroup", args: GROUP, until });
 const FINISHED = groupHas({ lag: 0, inFlightRecords: 0, deadLetters: 0, isIncomplete: false });
 
+const WITH_ID = { topic: "$output", record: { value: "once", id: "1" } };
+const REMINDERS = {
+  stage: [
+    { topic: "$topic", record: { value: "late", id: "1", delayMs: 3_600_000 } },
+    { topic: "$topic", record: { value: "soon", id: "2", delayMs: 50 } },
+  ],
+};
+
 /** An aborted transaction may hold up readers for a moment. */
 const outputs = (...values: string[]): Step => ({
   op: "read",
@@ -51,6 +59,20 @@ const afterFirstPart = (what: string, steps: readonly Step[]): Scenario => ({
 });
 
 export const TRANSACTIONS: readonly Scenario[] = [
+  {
+    name: "transactions: an append with the ID of an open record waits for its outcome",
+    hasLateOutcomes: true,
+    output: {},
+    group: UNTIMED,
+    steps: [
+      { op: "work", start: "worker" },
+      { op: "transaction", start: "write" },
+      ...call("write", {}, { stage: [...stageIn("$topic", "a1").stage, WITH_ID] }),
+      ...call("worker", job("a1")),
+      { op: "append", ...WITH_ID, ok: { offset: 0, isDuplicate: true } },
+      { finish: "write" },
+    ],
+  },
   afterFirstPart("a handler that fails", [
     { reply: "worker", with: read("x") },
     ...call("worker", found("x1"), { fail: "declined", isPermanent: true }),
@@ -162,8 +184,30 @@ export const TRANSACTIONS: readonly Scenario[] = [
       { next: "snapshot", event: found("a2", "b1", null, "d1") },
       change("c1"),
       { reply: "snapshot" },
-      ...call("snapshot", {}, { stage: [{ topic: "$output", record: { value: "", id: "1" } }] }),
-      { finish: "snapshot", error: { kind: "argument", message: { contains: "transaction" } } },
+      ...call(
+        "snapshot",
+        {},
+        { stage: [{ topic: "$output", record: { value: "", id: "1".repeat(257) } }] },
+      ),
+      { finish: "snapshot", error: { kind: "argument", message: { contains: "256" } } },
+    ],
+  },
+  {
+    name: "transactions: delays and IDs take effect only with the commit",
+    output: {},
+    group: UNTIMED,
+    steps: [
+      { op: "work", start: "worker" },
+      { op: "transaction", start: "write" },
+      ...call("write", {}, { ...REMINDERS, ...read("x") }),
+      { next: "write", event: found(null) },
+      change("x1"),
+      { reply: "write" },
+      ...call("write", {}, REMINDERS),
+      { finish: "write" },
+      ...call("worker", job("soon"), REMINDERS),
+      groupHas({ lag: 0, inFlightRecords: 0, delayedRecords: 1 }),
+      { stored: plain("late", "soon") },
     ],
   },
   {

@@ -16,8 +16,7 @@ export const DELAYS: Feature = {
     const { log, groups } = world.cluster
       .addHost("delays")
       .services(world.cluster.administratorToken);
-    /** By ID: the earliest time at which the record may be released. */
-    const dueUs = new Map<string, number>();
+    const { dueUs } = world.ledger;
     /** By ID of each record that was to be canceled: the topics in which that was acknowledged. */
     const cancellations = new Map<string, Set<number>>();
 

@@ -91,9 +91,12 @@ export const NATIVE_PIPELINE: Feature = {
       async prepare() {
         client = new NativeClient(world, host);
         await client.createGroup(INPUT);
+        await client.setReplicas(INPUT, 2);
       },
       async run() {
-        await Promise.all([world.repeat(0, 800, step), world.repeat(0, 800, step)]);
+        // Until then, an output decides each transaction in a cluster.
+        const replicated = world.sleep(10_000, 20_000).then(() => client.setReplicas(INPUT, 3));
+        await Promise.all([world.repeat(0, 800, step), world.repeat(0, 800, step), replicated]);
       },
       async finish() {
         for (const topic of witness.usableNamed(INPUT)) {

@@ -4,7 +4,7 @@ import { FAIL_OVERS } from "../transactions/steps.ts";
 
 /** At any step of a transaction, fails a server, or delays or repeats a call between partitions. */
 export const TRANSACTION_FAULTS: Feature = {
-  counts: ["fail-over at a step", "call delayed", "outcome sent again"]
+  counts: ["fail-over at a step", "call delayed", "outcome sent again", "input held"]
     .map((one) => `transactions: ${one}`)
     .concat(WHOLE_READ),
   create(world) {
@@ -27,8 +27,9 @@ export const TRANSACTION_FAULTS: Feature = {
       async run() {
         cluster.onStep = ({ name, repeat }) => {
           if (world.isEnding) return undefined;
+          if (name === "response hold") world.count("transactions: input held");
           if (world.chance(0.003)) failing ??= failOver(name);
-          if (name === "request end" && world.chance(0.1)) {
+          if ((name === "request end" || name === "request hold") && world.chance(0.1)) {
             world.spawn(world.sleep(0, 3_000).then(repeat));
             world.count("transactions: outcome sent again");
           }

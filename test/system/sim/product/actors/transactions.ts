@@ -17,6 +17,7 @@ export const TRANSACTIONS: Feature = {
     ...["commit in version 1", "commit in version 2", "abort in version 1", "abort in version 2"],
     ...["producer fenced", "commit resumed", "commit repeated after a crash"],
     ...["native commit", "native retry recognized", "refused with KEY_CHANGED"],
+    ...["delay committed", "delay refused"],
   ]
     .map((one) => `transactions: ${one}`)
     .concat(WRITE_CYCLE),
@@ -96,7 +97,15 @@ export const TRANSACTIONS: Feature = {
         await Promise.all(keys.map(({ topic, key }) => client.read(topic, key)))
       ).flat();
       await world.sleep(0, 200);
-      if (appends.length > 0) await client.commit({ appends, reads, ...pickTiming(world) });
+      const delayed = appends
+        .flatMap(({ records }) => records)
+        .filter(({ topic }) => topic !== STREAM_TOPIC && world.chance(0.2));
+      for (const { id } of delayed)
+        world.ledger.dueUs.set(id, world.nowUs + world.pick([5e3, 2e6]));
+      if (appends.length === 0) return;
+      const isCommitted = await client.commit({ appends, reads, ...pickTiming(world) });
+      if (delayed.length > 0)
+        world.count(`transactions: delay ${isCommitted ? "committed" : "refused"}`);
     };
 
     return {

@@ -106,6 +106,7 @@ export class Transactions {
 
   /** Replicas that have applied the same entries must have the same state. @returns a partition whose replicas have not */
   compareReplicas(): string | undefined {
+    this.#checkWaiting();
     let lagging: string | undefined;
     for (const [first, ...others] of Map.groupBy(
       this.#replicas(),
@@ -157,6 +158,16 @@ export class Transactions {
       .find((one) => restored.has(one));
   }
 
+  #checkWaiting(): void {
+    for (const { entry, partition } of this.#replicas()) {
+      const { delays, transactions } = partition.machine.state;
+      for (const { offset } of delays.waiting) {
+        if (transactions.countCommitted(offset, offset + 1) === 0)
+          this.#world.report(`Offset ${offset} of ${entry.name} waits, but is not committed`);
+      }
+    }
+  }
+
   #replicas() {
     const { cluster } = this.#world;
     return cluster.machines.flatMap((machine) => [
@@ -166,8 +177,8 @@ export class Transactions {
 
   #findUnfinished(): string | undefined {
     for (const { entry, partition } of this.#replicas()) {
-      const { decisions, transactionalIds, transactions } = partition.machine.state;
-      if (transactions.openCount + transactionalIds.open.size > 0)
+      const { decisions, staged, transactionalIds, transactions } = partition.machine.state;
+      if (transactions.openCount + transactionalIds.open.size > 0 || !staged.isUnused)
         return `one stays open in ${entry.name}`;
       if (decisions.pending.size > 0) return `${entry.name} keeps a decision`;
     }

@@ -84,6 +84,14 @@ export class NativeClient {
     });
   }
 
+  /** With fewer replicas than its outputs, an input delegates its transactions. @returns whether that was acknowledged */
+  async setReplicas(topic: string, replicationFactor: number): Promise<boolean> {
+    const { topics } = this.#host.services(this.#world.cluster.administratorToken);
+    const updateMask = { paths: ["replication_factor"] };
+    const request = { topic, settings: { replicationFactor }, updateMask };
+    return (await this.#world.attempt(() => topics.updateTopic(request))).failure === undefined;
+  }
+
   async receive(topic: TopicHistory): Promise<Delivery | undefined> {
     this.#receiveCount += 1;
     const member = `worker-${this.#receiveCount}`;
@@ -146,7 +154,7 @@ export class NativeClient {
     const [world, host] = [this.#world, this.#host];
     const { transport } = host.connection(world.pick(host.urls), world.applicationToken);
     const request = {
-      ...requestOf(work),
+      ...requestOf(work, world.ledger.dueUs),
       id: transaction.name,
       ...(ageMs !== undefined && { retryAge: durationFromMs(ageMs) }),
     };
@@ -167,11 +175,16 @@ export class NativeClient {
   }
 }
 
-function requestOf({ appends, delivery, reads = [] }: Work) {
+function requestOf({ appends, delivery, reads = [] }: Work, duesUs: ReadonlyMap<string, number>) {
   return {
     appends: appends.map(({ topic, records }) => ({
       ...addressOf(topic),
       records: records.map(toRecord),
+      // Other records have no ID, because it would hide a transaction that commits twice.
+      recordOptions: records.flatMap(({ id }, index) => {
+        const value = BigInt(Math.ceil(duesUs.get(id) ?? 0));
+        return value === 0n ? [] : { index, id, due: { case: "notBeforeUnixUs", value } as const };
+      }),
     })),
     conditions: reads.map(({ topic, key, readOffset }) => ({
       ...addressOf(topic),
