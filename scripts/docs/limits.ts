@@ -216,7 +216,7 @@ continue. \`proglog group get\` shows the limits in effect.
 | [Kafka's groups](kafka.md) with a committed offset in one partition | ${KAFKA_GROUPS_MAX}, with ${size(KAFKA_OFFSETS_BYTES_MAX)} of group IDs and metadata in total. Further commits are refused; no offset is evicted. |
 | Members of a Kafka group | ${room.GROUP_MEMBERS_MAX} |
 | Subscriptions and assignments of a Kafka group | ${size(room.GROUP_BYTES_MAX)}. Each member counts ${bytes(room.MEMBER_BYTES)} more than its data. With KIP-848, each subscribed partition counts ${bytes(room.PARTITION_BYTES)}. |
-| The same for all Kafka groups | ${size(room.ALL_GROUPS_BYTES_MAX)}. A caller may use as much as it leaves free, so at most ${size(room.ALL_GROUPS_BYTES_MAX / 2)}. |
+| The same for all Kafka groups | ${size(room.ALL_GROUPS_BYTES_MAX)}. For new members, a caller may use as much as it leaves free, so at most ${size(room.ALL_GROUPS_BYTES_MAX / 2)}. |
 | Memory of Kafka's groups, offsets and producers | See [Memory](../operations/memory.md#state-of-kafkas-clients). |
 | Session timeout of a Kafka member | ${range(SESSION_TIMEOUT_MS, time)} in a classic group; always ${time(CONSUMER_SESSION_MS)} with KIP-848 |
 | Protocols of a member of a classic Kafka group | ${PROTOCOLS_MAX} |

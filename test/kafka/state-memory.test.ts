@@ -28,9 +28,9 @@ test("a topic's offsets cannot take the memory of other topics, and existing gro
   }
   assert.deepEqual(await commit(node, "new", "wide", [1], { metadata }), ["GROUP_LIMIT"]);
   assert.deepEqual(await commit(node, "g0", "wide", [2], { metadata }), ["ok"]);
-  assert.deepEqual(await commit(node, "g0", "wide", [3], { metadata: "m".repeat(999) }), [
-    "GROUP_LIMIT",
-  ]);
+  const longest = { metadata: "m".repeat(4_096) };
+  const grown = await commit(node, "g1", "wide", [3, 3, 3, 3], longest);
+  assert.deepEqual([grown[0], grown[3]], ["ok", "GROUP_LIMIT"]);
   await commit(node, "g1", "wide", [null, null, null, null]);
   await clock.advance(300);
   assert.deepEqual(await commit(node, "new", "wide", [1], { metadata }), ["ok"]);

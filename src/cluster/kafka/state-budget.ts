@@ -57,9 +57,12 @@ export class StateBudget {
 
   /** Logs that {@link take} has failed. @returns why */
   refuse(replica: LocalReplica, what: string, remedy: string): string {
+    return this.report(replica, this.describeLimit(what, remedy));
+  }
+
+  describeLimit(what: string, remedy: string): string {
     const { bytesMax } = this.#options;
-    const why = `the topic has used its share of the ${printSize(bytesMax)} of memory for ${what}; ${remedy}, or raise --memory-limit`;
-    return this.report(replica, why);
+    return `the topic has used its share of the ${printSize(bytesMax)} of memory for ${what}; ${remedy}, or raise --memory-limit`;
   }
 
   /** Logs a refusal. @returns `why` */

@@ -26,6 +26,8 @@ export const PRODUCER_IDLE_MS = 15 * 60_000;
 /** Memory is short when producers use more than this part of their budget. */
 const SHORT_PART = 1 / 8;
 
+/** For the longer metadata of a group that has an offset, a topic may use this multiple of what it leaves free. */
+const KNOWN_GROUP_WEIGHT = 3;
 /** When half of their budget is used, the IDs of commits expire after this time, which makes room for other topics. */
 const SHORT_COMMIT_ID_LIFETIME_MS = 60_000;
 const PROPOSAL_BYTES = 256;
@@ -100,7 +102,7 @@ export class KafkaStateMemory {
   admitSchedule(replica: LocalReplica, bytes: number): void {
     needLevel(this.#options.hasLevel, QUEUES_LEVEL, "store a schedule");
     if (this.#schedules.take(replica, bytes)) return;
-    const why = "the topic has used its share of the memory for schedules";
+    const why = this.#schedules.describeLimit("schedules", "delete retired ones");
     throw refusalError(refuse("SCHEDULE_LIMIT", { why }), replica.entry.name);
   }
 
@@ -132,7 +134,9 @@ export class KafkaStateMemory {
   /** A commit that replaces an offset, with no longer metadata, is always admitted. @returns why it is not */
   admitOffset(replica: LocalReplica, group: string, metadata: string): string | undefined {
     const { kafkaOffsets } = replica.partition.machine.state;
-    if (this.#offsets.take(replica, kafkaOffsets.growthBy(group, metadata))) return undefined;
+    const weight = kafkaOffsets.get(group) === undefined ? 1 : KNOWN_GROUP_WEIGHT;
+    if (this.#offsets.take(replica, kafkaOffsets.growthBy(group, metadata), weight))
+      return undefined;
     return this.#offsets.refuse(replica, "the offsets of Kafka's groups", "delete unused groups");
   }
 

@@ -59,7 +59,7 @@ export class TransactionAdmission {
     this.#options = options;
     const records = new StateBudget(options, (replica) => tableOf(replica).memoryBytes);
     this.#budgets = { [RECORDS]: records, [OFFSETS]: offsets };
-    this.#queues = new ReserveQueues(options.clock);
+    this.#queues = new ReserveQueues(options.clock, (number) => this.#isOpen(number));
   }
 
   /** A native transaction is aborted after a refusal, so it never waits while it holds memory. @throws TRANSACTION_LIMIT */
@@ -143,8 +143,12 @@ export class TransactionAdmission {
    * wait only for older transactions, which rules out a cycle between servers.
    */
   #hasBegun(replica: LocalReplica, { number }: TransactionKey): boolean {
+    return this.#isOpen(number) || number < (this.#youngest.get(topicOf(replica).id) ?? 0);
+  }
+
+  #isOpen(number: number): boolean {
     this.#listOpen();
-    return this.#open.has(number) || number < (this.#youngest.get(topicOf(replica).id) ?? 0);
+    return this.#open.has(number);
   }
 
   #listOpen(): void {

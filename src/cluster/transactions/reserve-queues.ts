@@ -12,6 +12,8 @@ const IDLE_MS = 10_000;
 interface Queue {
   /** When each transaction loses its place, by its number. */
   readonly expiriesMs: Map<number, number>;
+  /** The transaction that was admitted last. It keeps its turn, because a divided reserve may be enough for none. */
+  holder?: number;
   admittedMs: number;
   askedMs: number;
 }
@@ -22,9 +24,11 @@ interface Queue {
  */
 export class ReserveQueues {
   readonly #clock: Clock;
+  readonly #isOpen: (number: number) => boolean;
   readonly #queues = new Map<string, Queue>();
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, isOpen: (number: number) => boolean) {
+    this.#isOpen = isOpen;
     this.#clock = clock;
   }
 
@@ -35,20 +39,25 @@ export class ReserveQueues {
   ask(name: string, number: number, take: () => boolean): "admitted" | "wait" | "abort" {
     const nowMs = this.#clock.monotonicMs();
     const queue = this.#queueOf(name, nowMs);
+    const { expiriesMs, holder = -1 } = queue;
+    if (nowMs - queue.admittedMs >= TURN_MS && !this.#isOpen(holder)) expiriesMs.delete(holder);
     let [isOldest, isYoungest] = [true, true];
-    for (const [other, expiryMs] of queue.expiriesMs) {
-      if (expiryMs <= nowMs) queue.expiriesMs.delete(other);
+    for (const [other, expiryMs] of expiriesMs) {
+      if (expiryMs <= nowMs) expiriesMs.delete(other);
       else if (other < number) isOldest = false;
       else if (other > number) isYoungest = false;
     }
-    if (isOldest && take()) {
-      queue.expiriesMs.set(number, nowMs + TURN_MS);
+    const hasTurn = expiriesMs.has(holder) ? number === holder : isOldest;
+    if (hasTurn && take()) {
+      // A client may retry each of its refused batches at another time.
+      expiriesMs.set(number, Math.max(nowMs + TURN_MS, expiriesMs.get(number) ?? 0));
+      queue.holder = number;
       queue.admittedMs = nowMs;
       return "admitted";
     }
     const mustAbort = isYoungest && nowMs - queue.admittedMs >= DEADLOCK_MS;
     // The victim keeps its place for a moment, because its abort may make another one unnecessary.
-    queue.expiriesMs.set(number, nowMs + (mustAbort ? TURN_MS : RETRY_MS));
+    expiriesMs.set(number, nowMs + (mustAbort ? TURN_MS : RETRY_MS));
     return mustAbort ? "abort" : "wait";
   }
 

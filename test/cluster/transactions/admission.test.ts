@@ -3,7 +3,7 @@ import { type TestContext, test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
 import { KafkaError } from "../../../src/base/kafka-errors.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
-import { DEADLOCK_MS } from "../../../src/cluster/transactions/reserve-queues.ts";
+import { DEADLOCK_MS, ReserveQueues } from "../../../src/cluster/transactions/reserve-queues.ts";
 import { exceeded } from "../../../src/topics/transactions/errors.ts";
 import {
   OPEN_TRANSACTIONS_MAX,
@@ -134,4 +134,19 @@ test("an offset for which no transaction makes room fails in the end", async (t)
   }
   await cluster.clock.advance(2 * RETRY_MS);
   assert.equal(await stage(), "full");
+});
+
+test("a transaction keeps the reserve until it has ended, or has had time to retry its refused batches", async () => {
+  const { clock } = new Several();
+  const open = new Set([1, 2, 3]);
+  const queues = new ReserveQueues(clock, (number) => open.has(number));
+  const admitted = async (...numbers: number[]) => {
+    await clock.advance(600);
+    return numbers.filter((number) => queues.ask("t", number, () => true) === "admitted");
+  };
+  assert.deepEqual(await admitted(3, 2, 1, 3), [3, 3]);
+  assert.deepEqual(await admitted(2, 1), [1]);
+  assert.deepEqual(await admitted(2), []);
+  open.delete(1);
+  assert.deepEqual(await admitted(2), [2]);
 });

@@ -43,6 +43,10 @@ export class LocalServer extends TestedServer {
     return new LocalServer(server, dataDir);
   }
 
+  get budgets(): Server["budgets"] {
+    return this.#server.budgets;
+  }
+
   stop(): Promise<void> {
     return this.#server.stop();
   }

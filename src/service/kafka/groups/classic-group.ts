@@ -451,7 +451,7 @@ export class ClassicGroup extends Group<Member> {
     for (const id of this.members.keys()) bytes += byMember.get(id)?.length ?? 0;
     const size = sizeOfAssignments(bytes);
     try {
-      account.check(HEADER_KEY, leader.owner, size);
+      account.check(HEADER_KEY, leader.owner, size, true);
     } catch (error) {
       this.remove(leader);
       throw error;

@@ -77,9 +77,10 @@ class SharedBytes {
     this.bytesMax = bytesMax;
   }
 
-  hasRoom(owner: string, bytes: number): boolean {
+  /** @param weight the caller may use this multiple of what it leaves free */
+  hasRoom(owner: string, bytes: number, weight: number): boolean {
     if (bytes <= 0) return true;
-    return (this.#byOwner.get(owner) ?? 0) + bytes <= this.bytesMax - this.bytes - bytes;
+    return (this.#byOwner.get(owner) ?? 0) + bytes <= weight * (this.bytesMax - this.bytes - bytes);
   }
 
   add(owner: string, bytes: number): void {
@@ -105,13 +106,13 @@ export class Room {
   }
 
   /** @throws GROUP_MAX_SIZE_REACHED */
-  check(owner: string, growth: Size): void {
+  check(owner: string, growth: Size, weight: number): void {
     const share = "The caller has used its share of the";
-    if (!this.#memory.hasRoom(owner, growth.memoryBytes)) {
+    if (!this.#memory.hasRoom(owner, growth.memoryBytes, weight)) {
       const budget = `${printSize(this.#memory.bytesMax)} of memory for Kafka's groups`;
       throw full(`${share} ${budget}; stop unused consumers, or raise --memory-limit`);
     }
-    if (!this.#stored.hasRoom(owner, growth.storedBytes)) {
+    if (!this.#stored.hasRoom(owner, growth.storedBytes, weight)) {
       const limit = `${printSize(ALL_GROUPS_BYTES_MAX)} for the subscriptions and assignments of all groups`;
       throw full(`${share} ${limit}; stop unused consumers`);
     }
@@ -122,6 +123,9 @@ export class Room {
     this.#memory.add(owner, sign * size.memoryBytes);
   }
 }
+
+/** A rebalance enlarges subscriptions and assignments, so members may grow after new ones are refused. */
+const ADMITTED_WEIGHT = 3;
 
 const GROUP_SIZE: Size = { storedBytes: 0, memoryBytes: MEMORY.group };
 
@@ -137,18 +141,23 @@ export class GroupAccount {
     this.#room = room;
   }
 
-  /** Checks that the charge with this key may be replaced. @throws GROUP_MAX_SIZE_REACHED */
-  check(key: string, owner: string, size: Size): void {
+  /**
+   * Checks that the charge with this key may be replaced.
+   * @param isAdmitted it is for members that have joined already
+   * @throws GROUP_MAX_SIZE_REACHED
+   */
+  check(key: string, owner: string, size: Size, isAdmitted = this.#charges.has(key)): void {
     const before = this.#charges.get(key);
     const growth = size.storedBytes - (before?.storedBytes ?? 0);
     if (growth > 0 && this.#storedBytes + growth > GROUP_BYTES_MAX)
       throw full(`The group's subscriptions and assignments would exceed ${GROUP_BYTES_MAX} bytes`);
     const own = before?.owner === owner ? before : NOTHING;
     const groupBytes = this.#founder === undefined ? GROUP_SIZE.memoryBytes : 0;
-    this.#room.check(owner, {
+    const added = {
       storedBytes: size.storedBytes - own.storedBytes,
       memoryBytes: size.memoryBytes - own.memoryBytes + groupBytes,
-    });
+    };
+    this.#room.check(owner, added, isAdmitted ? ADMITTED_WEIGHT : 1);
   }
 
   charge(key: string, owner: string, size: Size): void {
