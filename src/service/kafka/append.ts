@@ -1,7 +1,10 @@
+import { hasReason } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import type { Claim } from "../../cluster/transactions/messages.ts";
+import { refusalError, refuse } from "../../topics/errors.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
 import { ownedId } from "../../topics/producer-owners.ts";
+import type { Acknowledgement, Topic } from "../../topics/topics.ts";
 import { ANY_PART, wideUse } from "../access/topic-use.ts";
 import type { RequestLimits } from "../limits.ts";
 import { type AppendRequest, checkAppend, meterAppend, useOfBatch } from "../log/append.ts";
@@ -72,7 +75,7 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
         : node.view.transactions.enlist(
             topic.info.id,
             { ...claim, owner: ownerOf(context) },
-            (transaction) => topic.produce({ ...request, transaction }, options),
+            (transaction) => appendEnlisted(topic, { ...request, transaction }, options),
           );
     const { appendTimeUs, firstOffset } = await (request.kafkaProducer === undefined
       ? append()
@@ -89,6 +92,26 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
 
   meterRequest: meterAppend,
 };
+
+/**
+ * In version 2 of the protocol, the sequence numbers of each transaction begin at 0. A partition that lacks the earlier
+ * batches, as after its topic was recreated, must not resume the producer: it would commit only a part of the transaction.
+ */
+function appendEnlisted(
+  topic: Topic,
+  batch: KafkaAppendRequest,
+  options: Parameters<Topic["produce"]>[1],
+): Promise<Acknowledgement> {
+  const { claim, kafkaProducer: producer } = batch;
+  if (claim?.mode !== "begin" || producer === undefined || producer.sequence === 0)
+    return topic.produce(batch, options);
+  const kafkaProducer = { ...producer, mayResume: false };
+  return topic.produce({ ...batch, kafkaProducer }, options).catch((thrown: unknown) => {
+    if (!hasReason(thrown, "PRODUCER_UNKNOWN")) throw thrown;
+    const gap = { producerId: producer.id, sequence: producer.sequence, expectedSequence: 0 };
+    throw refusalError(refuse("SEQUENCE_GAP", gap), topic.info.name);
+  });
+}
 
 function kafkaLimits(limits: RequestLimits): RequestLimits {
   return { ...limits, batchRecordsMax: Math.max(limits.batchRecordsMax, BATCH_RECORDS_MIN) };

@@ -17,6 +17,19 @@ test("a transactional producer", async (t) => {
   const { client, connect, createTopic, lines, read } = await startScene(t);
 
   for (const protocol of [1, 2] as const) {
+    await t.test(`cannot continue in a recreated topic in version ${protocol}`, async () => {
+      const topic = await createTopic(`recreated-${protocol}`);
+      const producer = await startProducer(client, topic, protocol);
+      if (protocol === 1) await gets(producer.addPartitions(topic));
+      await gets(producer.produce(topic, ["first"]));
+      await client.call(APIS.DELETE_TOPICS, { topicNames: [topic] }, 5);
+      await createTopic(topic);
+      const refusal = protocol === 1 ? "INVALID_TXN_STATE" : "OUT_OF_ORDER_SEQUENCE_NUMBER";
+      for (const attempt of [producer.copy(), producer])
+        await gets(attempt.produce(topic, ["second"]), refusal);
+      await gets(producer.end(false));
+    });
+
     await t.test(`commits and aborts pipelined batches in version ${protocol}`, async () => {
       const topic = await createTopic(`version-${protocol}`, 2);
       const producer = await startProducer(client, topic, protocol);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import * as messages from "../../../../../src/kafka/gen/messages.ts";
 import { TRANSACTION_COORDINATOR, TRANSACTIONAL } from "../tools/requests.ts";
 import {
+  HIGHEST_TIME,
   LATEST,
   outcome,
   recentBatch,
@@ -22,6 +23,8 @@ export const TRANSACTION_SCENARIOS: readonly Scenario[] = [
     run: (server: ServerUnderTest) => sendLateRequests(server, version),
   })),
   { name: "visibility of transactions", run: observeTransaction },
+  { name: "searches and deletions during transactions", run: searchAndDelete },
+  { name: "topics that are recreated during transactions", run: recreateTopics },
 ];
 
 /** A producer on a single server. Its transactional ID is also the name of its topic and of its group. */
@@ -230,4 +233,49 @@ async function observeTransaction(server: ServerUnderTest): Promise<void> {
     outcome(await server.call(messages.INIT_PRODUCER_ID, claim, 4)),
   );
   server.note("DescribeTransactions for an unknown ID", await stateOf(server, "unknown"));
+}
+
+async function searchAndDelete(server: ServerUnderTest): Promise<void> {
+  const name = await server.create("searched");
+  const noteSearches = async (record: string) => {
+    for (const [isolationLevel, level] of ["read_uncommitted", "read_committed"].entries()) {
+      for (const [what, timestamp] of Object.entries({ a: 1, "the highest": HIGHEST_TIME })) {
+        const topics = [{ name, partitions: [{ partitionIndex: 0, timestamp }] }];
+        const fields = { replicaId: -1, isolationLevel, topics };
+        const found = (await server.call(messages.LIST_OFFSETS, fields, 8)).topics[0]
+          ?.partitions[0];
+        server.note(
+          `A search for ${what} time with \`${level}\`, if the only record is ${record}`,
+          outcome(found, `${found?.offset}`),
+        );
+      }
+    }
+  };
+  const producer = await new WireProducer(server, name, 2).begin();
+  await noteSearches("open");
+  await producer.end(false);
+  await settled("CompleteAbort", () => stateOf(server, name));
+  await noteSearches("aborted");
+
+  for (const offset of [1, LATEST]) {
+    const topic = await server.create(`trimmed${offset}`);
+    await new WireProducer(server, topic, 2).begin();
+    server.note(
+      `DeleteRecords before offset ${offset}, if the only record is open`,
+      await server.deleteRecords(topic, offset),
+    );
+  }
+}
+
+async function recreateTopics(server: ServerUnderTest): Promise<void> {
+  for (const version of [1, 2] as const) {
+    const name = await server.create(`recreated-${version}`);
+    const producer = await new WireProducer(server, name, version).begin();
+    await server.call(messages.DELETE_TOPICS, { topicNames: [name], timeoutMs: 30_000 }, 5);
+    await settled(false, async () => (await server.describe(name)).errorCode === 0);
+    await server.create(name);
+    const when = `after its topic was recreated, in version ${version} of transactions`;
+    server.note(`A batch ${when}`, await producer.produce());
+    server.note(`A commit ${when}`, await producer.end(true));
+  }
 }
