@@ -60,6 +60,10 @@ test("the CLI refuses a key or a group that would not limit the grant", async (t
     [["--may", "work,consume", "--group", "g"], /Cannot limit consume to --group/],
     [["--may", "read", "--key", ""], /--key/],
     [["--may", "work"], /add --group/],
+    [["--may", "produce", "--group", "g"], /Cannot limit produce to --group/],
+    [["--may", "read:"], /empty topic/],
+    [["--may", "admin:a"], /whole cluster/],
+    [["--may", "read:a", "--topic", "b"], /already names its topic/],
     [["--may", "read", "--key", "{sub}/*"], /a token has no claims/],
   ] as const) {
     const { code, stderr } = await create(...flags);
@@ -68,6 +72,22 @@ test("the CLI refuses a key or a group that would not limit the grant", async (t
   }
   const { stderr } = await create("--may", "append,work", "--topic", "jobs", "--group", "a,b*");
   assert.match(stderr, /append on jobs; work on jobs, group a; work on jobs, group b\*/);
+});
+
+test("the token of a transactional worker has each action on its own topic", async (t) => {
+  const { server } = await startServer(t);
+  const flags = ["--may", "work,read:out,produce:out", "--topic", "in", "--group", "g"];
+  const { stderr } = await server.run(["token", "create", "t", ...flags]);
+  assert.match(stderr, /: work on in, group g; read, produce on out\n/);
+});
+
+test("a caller that can only append learns that a transaction needs produce", async (t) => {
+  const { server, url } = await startServer(t);
+  const { stdout } = await server.run(["token", "create", "t", "--may", "append"]);
+  const log = connect(url, { token: stdout.toString().trim() });
+  t.after(() => log.close());
+  const committing = log.transaction((one) => one.append(log.topic("default"), "a"));
+  await assert.rejects(committing, /does not have the "produce" permission/);
 });
 
 test("below feature level 9, narrow actions are neither stored nor used", async (t) => {

@@ -39,13 +39,15 @@ const ACTIONS = {
 
 const SERVER_ACTIONS: readonly Action[] = [Action.MONITOR, Action.ADMIN];
 const KEY_ACTIONS: readonly Action[] = [Action.READ, Action.APPEND];
+/** These can be combined with `--group`, because they give no access to other groups. */
+const WORKER_ACTIONS: readonly Action[] = [...KEY_ACTIONS, Action.WORK, Action.PRODUCE];
 
 type GrantFields = Pick<Grant, "actions" | "topic"> & Partial<Pick<Grant, "key" | "group">>;
 
 const GRANT_FLAGS = [
   flag(
     "--may ACTION,...",
-    "Permissions: `produce`, `consume`, `manage` (topics), `monitor` (cluster status and metrics), or `admin` (everything). Narrower ones: `read` (no consumer groups), `append` (no deleting or fencing), and `work` (in the groups of `--group`).",
+    "Permissions: `produce`, `consume`, `manage` (topics), `monitor` (cluster status and metrics), or `admin` (everything). Narrower ones: `read` (no consumer groups), `append` (no deleting or fencing), and `work` (in the groups of `--group`). `ACTION:TOPIC` applies to that topic instead of those of `--topic`.",
     { isRepeatable: true },
   ),
   flag(
@@ -99,6 +101,8 @@ export const ACCESS_COMMANDS: readonly Command[] = [
         "Create a token that can read and append only the keys that start with user-17/.",
       "proglog token create mailer --may work --topic jobs --group mailers":
         "Create a token for the members of one consumer group.",
+      "proglog token create bank --may work:transfers,read:accounts,produce:accounts --group bank":
+        "Create a token for a worker that updates accounts in transactions.",
     },
     arguments: [
       { name: "NAME", help: "Name of the new token, such as the service that will use it." },
@@ -298,9 +302,43 @@ const KINDS: Readonly<Record<CallerKind, string>> = {
 
 /** Grants each action on the topics; actions on the whole server have none. @throws {UsageError} */
 function readGrants(input: CommandInput): GrantFields[] {
-  const actions = readList(input, "may").map(toAction);
+  const permissions = readList(input, "may").map(toPermission);
   const named = readList(input, "topic");
+  if (permissions.length === 0) return [];
+  const actions = permissions.map(({ action }) => action);
+  const byTopic = Map.groupBy(permissions, ({ topic }) => topic);
+  if (named.length > 0 && !byTopic.has(undefined))
+    throw new UsageError("Cannot use --topic: each action of --may already names its topic");
   const topics = named.length === 0 ? ["*"] : named;
+  const parts = { keys: readKeys(input, actions), groups: readGroups(input, actions) };
+  return [...byTopic].flatMap(([topic, some]) =>
+    grantsOf(
+      some.map(({ action }) => action),
+      topic === undefined ? topics : [topic],
+      parts,
+    ),
+  );
+}
+
+/** Reads `ACTION` or `ACTION:TOPIC`. @throws {UsageError} */
+function toPermission(text: string): { readonly action: Action; readonly topic?: string } {
+  const colon = text.indexOf(":");
+  if (colon < 0) return { action: toAction(text) };
+  const topic = text.slice(colon + 1);
+  if (topic === "") throw new UsageError(`Cannot read --may: "${text}" has an empty topic`);
+  const action = toAction(text.slice(0, colon));
+  if (!SERVER_ACTIONS.includes(action)) return { action, topic };
+  throw new UsageError(
+    `Cannot limit ${nameOf(action)} to a topic: it applies to the whole cluster`,
+  );
+}
+
+/** @throws {UsageError} */
+function grantsOf(
+  actions: readonly Action[],
+  topics: readonly string[],
+  { keys, groups }: { readonly keys: readonly string[]; readonly groups: readonly string[] },
+): GrantFields[] {
   const ofTopics = actions.filter((action) => !SERVER_ACTIONS.includes(action));
   const ofServer = actions.filter((action) => SERVER_ACTIONS.includes(action));
   // Beside actions on topics, monitor adds none. But admin allows every action on every topic.
@@ -312,13 +350,13 @@ function readGrants(input: CommandInput): GrantFields[] {
       `Cannot limit ${action} to --topic ${topics.join(",")}: it applies to the whole cluster`,
     );
   }
-  if (actions.length === 0) return [];
-  const keys = readKeys(input, actions);
-  const groups = readGroups(input, actions);
   const ofRecords = ofTopics.filter((action) => action !== Action.WORK);
   const parts = [
     ...(ofRecords.length === 0 ? [] : keys.map((key) => ({ actions: ofRecords, key }))),
-    ...groups.map((group) => ({ actions: [Action.WORK], group })),
+    ...(actions.includes(Action.WORK) ? groups : []).map((group) => ({
+      actions: [Action.WORK],
+      group,
+    })),
   ];
   return [
     ...topics.flatMap((topic) => parts.map((part) => ({ ...part, topic }))),
@@ -347,8 +385,7 @@ function readGroups(input: CommandInput, actions: readonly Action[]): readonly s
       "Cannot use work without a consumer group: add --group NAME, or --group '*'",
     );
   }
-  // Beside work, `read` and `append` are granted too: they give no access to other groups.
-  const other = actions.find((action) => action !== Action.WORK && !KEY_ACTIONS.includes(action));
+  const other = actions.find((action) => !WORKER_ACTIONS.includes(action));
   if (other === undefined && actions.includes(Action.WORK)) return groups;
   throw new UsageError(
     `Cannot limit ${nameOf(other ?? actions[0])} to --group: only work can be limited to consumer groups`,

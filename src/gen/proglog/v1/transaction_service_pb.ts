@@ -117,8 +117,8 @@ export const TransactionAppendSchema: GenMessage<TransactionAppend> = /*@__PURE_
 
 /**
  * Keys of one partition that have no record at or after an offset. Records of open and
- * aborted transactions count too. The caller needs the `produce` or `consume` permission on
- * the topic.
+ * aborted transactions count too. The caller needs the `produce` or `read` permission on
+ * the whole topic. Servers before 0.16.0 require `consume` instead of `read`.
  *
  * There is one moment at which all conditions of a committed transaction held, and its own
  * records were already appended. Transactions are therefore serializable, also across
