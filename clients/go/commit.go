@@ -25,7 +25,7 @@ func (b *backoff) afterConflict() time.Duration {
 // commit sends a transaction that has ended. settlement may be nil.
 func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) *Error {
 	appends := tx.appends()
-	// A single read is linearizable, and checking it would need more than the read permission.
+	// A single read is linearizable, and checking it would need more than a grant on its keys.
 	if len(appends) == 0 && settlement == nil && tx.snapshotCount < 2 {
 		return nil
 	}

@@ -50,12 +50,14 @@ type readKey struct {
 // Transaction calls work, and commits what it has staged. If a key that it has read has changed, work is called again
 // until ctx ends, so it should have no side effects. If it returns an error, nothing is appended and Transaction
 // returns that error. After an [*Error] with MayBeDone, the transaction may have been committed.
+// If an open transaction blocks a key for longer than the client's timeout, the error has [ReasonTransactionPending].
 func (c *Client) Transaction(ctx context.Context, work func(tx *Tx) error) error {
 	if work == nil {
 		return invalid("the function of the transaction is nil")
 	}
 	ctx, done := until(ctx, c.handling)
 	defer done()
+	conflicts := conflictTimeout{}
 	for delays := new(backoff); ctx.Err() == nil; sleep(ctx, delays.afterConflict()) {
 		tx := &Tx{client: c}
 		workErr := work(tx)
@@ -63,12 +65,16 @@ func (c *Client) Transaction(ctx context.Context, work func(tx *Tx) error) error
 		if workErr == nil {
 			workErr = tx.err
 		}
+		var err *Error
 		if workErr != nil {
-			if !isConflict(tx.checkReads(ctx)) {
+			if err = tx.checkReads(ctx); !isConflict(err) {
 				return workErr
 			}
-		} else if err := tx.commit(ctx, nil); !isConflict(err) {
+		} else if err = tx.commit(ctx, nil); !isConflict(err) {
 			return err.orNil()
+		}
+		if err := conflicts.note(err, c.timeout); err != nil {
+			return err
 		}
 	}
 	return contextError(ctx, false)

@@ -18,6 +18,7 @@ import { CALL_OPTIONS, type Change, inMiddleware, type TopicCall } from "../sess
 import type { AppendedAll, Decision, LogRecord, Schema } from "../types.ts";
 import { addData, checked } from "../values/schema.ts";
 import { encodeParts, partsOf } from "../values/values.ts";
+import { ConflictTimeout } from "./conflict-timeout.ts";
 
 type Decide = (records: readonly (LogRecord | undefined)[]) => Decision | Promise<Decision>;
 
@@ -102,6 +103,7 @@ async function decideAndAppend(
   checkRecordOptions(options);
   warnUnknown("transact", options, CALL_OPTIONS);
   if (keys.length === 0) throw new TypeError("Cannot run transact: expected at least one key");
+  const timeout = new ConflictTimeout(sender.calls.clock, sender.timeoutMs);
   for (;;) {
     const found = await readSnapshot(call, keys).catch((error: LogError) => {
       if (error?.reason !== "PARTITION_REQUIRED") throw error;
@@ -135,6 +137,7 @@ async function decideAndAppend(
       return { ...result, partitions: [{ partition, count, firstOffset, lastOffset }] };
     } catch (thrown) {
       if (!FAILED_CONDITIONS.includes((thrown as LogError).reason)) throw thrown;
+      timeout.note(thrown as LogError);
     }
   }
 }

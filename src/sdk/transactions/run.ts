@@ -1,6 +1,7 @@
 import { pauseUnlessAborted } from "../../base/pause.ts";
 import { checkKnown, invalid } from "../input.ts";
-import { canceled } from "../log-error.ts";
+import { ConflictTimeout } from "../keys/conflict-timeout.ts";
+import { canceled, type LogError } from "../log-error.ts";
 import type { Session } from "../session.ts";
 import type { Log } from "../types.ts";
 import { conflictBackoff, isConflict } from "./commit.ts";
@@ -18,6 +19,7 @@ export async function run(
   const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
   const backoff = conflictBackoff(log.calls.random);
   const backOff = () => pauseUnlessAborted(log.calls.clock, backoff.nextDelayMs(), signal);
+  const timeout = new ConflictTimeout(log.calls.clock, log.timeoutMs);
   for (; !signal.aborted; await backOff()) {
     const staging = new Staging(log, signal);
     let result: unknown;
@@ -27,8 +29,10 @@ export async function run(
       await staging.outputs();
     } catch (thrown) {
       staging.end();
-      if (isConflict(await staging.checkReads(signal))) continue;
-      throw thrown;
+      const error = await staging.checkReads(signal);
+      if (!isConflict(error)) throw thrown;
+      timeout.note(error as LogError);
+      continue;
     }
     if (signal.aborted) break;
     // `close` waits for a commit, because canceling it would leave its outcome unknown.
@@ -39,6 +43,7 @@ export async function run(
       return result;
     } catch (thrown) {
       if (!isConflict(thrown)) throw thrown;
+      timeout.note(thrown as LogError);
     } finally {
       log.commits?.delete(committing);
     }

@@ -138,7 +138,7 @@ export class Staging implements Transaction {
   /** @throws {LogError} */
   async commit(signal: AbortSignal | undefined, settlement?: Settlement): Promise<void> {
     const outputs = this.#outputs;
-    // A single read is linearizable, and checking it would need more than the read permission.
+    // A single read is linearizable, and checking it would need more than a grant on its keys.
     if (outputs.length === 0 && settlement === undefined && this.#snapshotCount < 2) return;
     try {
       await this.#send(outputs, signal, settlement);

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
 
+from ._conflict_timeout import ConflictTimeout
 from ._errors import LogError, in_partition
 from ._gen.log_service_pb2 import GetLatestRequest, GetLatestResponse
 from ._partitions import Layout, call_partition, has_grown, partition_name
@@ -53,7 +54,9 @@ class Keys:
         except LogError as error:
             raise Layout.of(self._topic, error).required(what) from None
 
-    async def commit(self, read: Snapshot, records: Sequence[NewRecord]) -> AppendedAll | None:
+    async def commit(
+        self, read: Snapshot, records: Sequence[NewRecord], timeout: ConflictTimeout | None = None
+    ) -> AppendedAll | None:
         """Return None after a conflict."""
         if not records:
             return AppendedAll(0, 0, {})
@@ -69,6 +72,8 @@ class Keys:
             response = await self._producer_of(name).send(request, deadline)
         except LogError as error:
             if error.reason in IS_FAILED_CONDITION:
+                if timeout is not None:
+                    timeout.note(error)
                 return None
             if error.reason == "WRONG_PARTITION" and not read.is_named:
                 raise self._spanning() from error

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from time import monotonic
 from typing import NamedTuple
 
+from ._conflict_timeout import ConflictTimeout
 from ._errors import LogError, to_report, with_outcome
 from ._gen import transaction_service_pb2 as pb
 from ._gen.record_pb2 import ConsumedRecord
@@ -122,7 +123,7 @@ class Staging:
 
     async def commit(self, settlement: pb.TransactionSettlement | None = None) -> None:
         appends = self._appends()
-        # A single read is linearizable, and checking it would need more than the read permission.
+        # A single read is linearizable, and checking it would need more than a grant on its keys.
         if not appends and settlement is None and self._snapshot_count < 2:
             return None
         while True:
@@ -137,20 +138,24 @@ class Staging:
                 for item in misnamed:
                     item.topic = name.removesuffix("~0")
 
-    async def try_commit(self) -> bool:
+    async def try_commit(self, timeout: ConflictTimeout) -> bool:
         """Return False after a conflict."""
         try:
             await self.commit()
         except LogError as error:
             if is_conflict(error):
+                timeout.note(error)
                 return False
             raise
         return True
 
-    async def was_inconsistent(self) -> bool:
+    async def was_inconsistent(self, timeout: ConflictTimeout) -> bool:
         """Whether the reads may have seen a state that never existed, and so caused an error."""
         error = await self.check_reads()
-        return error is not None and is_conflict(error)
+        if error is None or not is_conflict(error):
+            return False
+        timeout.note(error)
+        return True
 
     async def check_reads(self) -> LogError | None:
         """Return a conflict among the reads, or a retryable error if a key is unavailable."""

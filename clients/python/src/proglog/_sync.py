@@ -19,6 +19,7 @@ from ._arguments import (
     to_keys,
     to_partition,
 )
+from ._conflict_timeout import ConflictTimeout
 from ._connections import TLS
 from ._cron import Cron
 from ._errors import LogError
@@ -169,6 +170,7 @@ class Log(Handle):
         check_function(work, "work", 1)
         check_synchronous(work, "work")
         client, backoff = self._client, conflict_backoff()
+        timeout = ConflictTimeout(client.transport.timeout)
         while True:
             staging = Staging(client.transport)
             try:
@@ -178,10 +180,10 @@ class Log(Handle):
                 finally:
                     staging.is_ended = True
             except Exception:
-                if not client.call(staging.was_inconsistent()).result():
+                if not client.call(staging.was_inconsistent(timeout)).result():
                     raise
             else:
-                if client.call(staging.try_commit()).result():
+                if client.call(staging.try_commit(timeout)).result():
                     return result
             sleep(backoff.next())
 
@@ -386,12 +388,15 @@ class Topic(TopicHandle[V]):
         check_function(decide, "decide", 1)
         check_synchronous(decide, "decide")
         checked, partition = to_keys(keys, 1), to_partition(partition)
+        timeout = ConflictTimeout(self._client.transport.timeout)
         while True:
             read = self._client.call(self._appender.keys.begin(checked, partition)).result()
             records = self._to_records(decide(typed(read.records, self._codec)))
             middleware = self._root.middleware if records else ()
             with appending(middleware, self.name, records) as records:
-                result = self._client.call(self._appender.keys.commit(read, records)).result()
+                result = self._client.call(
+                    self._appender.keys.commit(read, records, timeout)
+                ).result()
             if result is not None:
                 return result
 

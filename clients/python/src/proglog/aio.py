@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._aio_group import Group
 from ._arguments import Data, Duration, Start, check_function, to_keys, to_partition
+from ._conflict_timeout import ConflictTimeout
 from ._connections import TLS
 from ._cron import Cron
 from ._delivery import Delivery
@@ -162,6 +163,7 @@ class Log(Handle):
         """Await `work` and commit what it has staged. If canceled, it may still be committed."""
         check_function(work, "work", 1)
         client, backoff = self._client, conflict_backoff()
+        timeout = ConflictTimeout(client.transport.timeout)
         while True:
             staging = Staging(client.transport)
             try:
@@ -172,10 +174,10 @@ class Log(Handle):
                 finally:
                     staging.is_ended = True
             except Exception:
-                if not await client.call_async(staging.was_inconsistent()):
+                if not await client.call_async(staging.was_inconsistent(timeout)):
                     raise
             else:
-                if await client.call_async(staging.try_commit()):
+                if await client.call_async(staging.try_commit(timeout)):
                     return result
             await asyncio.sleep(backoff.next())
 
@@ -379,13 +381,16 @@ class Topic(TopicHandle[V]):
         """Pass the latest records of the keys to `decide`, and append its result atomically."""
         check_function(decide, "decide", 1)
         checked, partition = to_keys(keys, 1), to_partition(partition)
+        timeout = ConflictTimeout(self._client.transport.timeout)
         while True:
             read = await self._client.call_async(self._appender.keys.begin(checked, partition))
             decided = decide(typed(read.records, self._codec))
             records = self._to_records(await decided if isinstance(decided, Awaitable) else decided)
             middleware = self._root.middleware if records else ()
             async with appending_async(middleware, self.name, records) as records:
-                result = await self._client.call_async(self._appender.keys.commit(read, records))
+                result = await self._client.call_async(
+                    self._appender.keys.commit(read, records, timeout)
+                )
             if result is not None:
                 return result
 

@@ -11,6 +11,7 @@ import { readLatest } from "../read/read-latest.js";
 import { CALL_OPTIONS, inMiddleware } from "../session.js";
 import { addData, checked } from "../values/schema.js";
 import { encodeParts, partsOf } from "../values/values.js";
+import { ConflictTimeout } from "./conflict-timeout.js";
 const loadPartitions = () => import("./partitioned-keys.js");
 /** @throws {LogError} @throws {SchemaError} */
 export async function latest(call, keys) {
@@ -72,6 +73,7 @@ async function decideAndAppend(call, keys, decide, change) {
     warnUnknown("transact", options, CALL_OPTIONS);
     if (keys.length === 0)
         throw new TypeError("Cannot run transact: expected at least one key");
+    const timeout = new ConflictTimeout(sender.calls.clock, sender.timeoutMs);
     for (;;) {
         const found = await readSnapshot(call, keys).catch((error) => {
             if (error?.reason !== "PARTITION_REQUIRED")
@@ -109,6 +111,7 @@ async function decideAndAppend(call, keys, decide, change) {
         catch (thrown) {
             if (!FAILED_CONDITIONS.includes(thrown.reason))
                 throw thrown;
+            timeout.note(thrown);
         }
     }
 }

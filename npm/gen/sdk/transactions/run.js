@@ -1,6 +1,7 @@
 // Generated from src/sdk/transactions/run.ts by "npm run generate". Do not edit.
 import { pauseUnlessAborted } from "../../base/pause.js";
 import { checkKnown, invalid } from "../input.js";
+import { ConflictTimeout } from "../keys/conflict-timeout.js";
 import { canceled } from "../log-error.js";
 import { conflictBackoff, isConflict } from "./commit.js";
 import { Staging } from "./staging.js";
@@ -12,6 +13,7 @@ export async function run(log, ...[work, options = {}]) {
     const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
     const backoff = conflictBackoff(log.calls.random);
     const backOff = () => pauseUnlessAborted(log.calls.clock, backoff.nextDelayMs(), signal);
+    const timeout = new ConflictTimeout(log.calls.clock, log.timeoutMs);
     for (; !signal.aborted; await backOff()) {
         const staging = new Staging(log, signal);
         let result;
@@ -22,9 +24,11 @@ export async function run(log, ...[work, options = {}]) {
         }
         catch (thrown) {
             staging.end();
-            if (isConflict(await staging.checkReads(signal)))
-                continue;
-            throw thrown;
+            const error = await staging.checkReads(signal);
+            if (!isConflict(error))
+                throw thrown;
+            timeout.note(error);
+            continue;
         }
         if (signal.aborted)
             break;
@@ -38,6 +42,7 @@ export async function run(log, ...[work, options = {}]) {
         catch (thrown) {
             if (!isConflict(thrown))
                 throw thrown;
+            timeout.note(thrown);
         }
         finally {
             log.commits?.delete(committing);

@@ -102,7 +102,7 @@ export class Staging {
     /** @throws {LogError} */
     async commit(signal, settlement) {
         const outputs = this.#outputs;
-        // A single read is linearizable, and checking it would need more than the read permission.
+        // A single read is linearizable, and checking it would need more than a grant on its keys.
         if (outputs.length === 0 && settlement === undefined && this.#snapshotCount < 2)
             return;
         try {

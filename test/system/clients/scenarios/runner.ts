@@ -166,6 +166,7 @@ class Run {
         await topic.appendAll(step.given.slice(at, at + BATCH_RECORDS_MAX) as readonly AnyRecord[]);
       return;
     }
+    if ("leaveOpen" in step) return await this.#servers.leaveOpen(this.#topic, step.leaveOpen);
     if ("stored" in step) return await this.#checkStored(step.stored);
     if ("storedAtLeast" in step) return await this.#read(step.storedAtLeast);
     if ("admin" in step) {

@@ -95,6 +95,8 @@ export type Step =
   | { readonly handled: readonly NewRecord[]; readonly mayRepeat?: true }
   /** Runs a worker with these fields until the group has no lag. The fatal value kills its process, which is then replaced. */
   | { readonly supervise: Fields; readonly fatalValue: string; readonly crashesMax: number }
+  /** A Kafka producer appends this record in a transaction that stays open. It needs a single server. */
+  | { readonly leaveOpen: { readonly key: string } }
   /** The runner appends these records. */
   | { readonly given: readonly (NewRecord | string)[] }
   /** Waits until the topic has as many records, and compares them in order, or by key if it is partitioned. */

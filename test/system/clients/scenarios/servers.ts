@@ -5,6 +5,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect, type Log } from "proglog";
 import { type Admin, createAdmin } from "proglog/admin";
+import { startProducer } from "../../../kafka/support/transactions.ts";
+import { WireClient } from "../../../kafka/support/wire-client.ts";
 import { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../../support/child-process/cluster-node.ts";
 import {
@@ -78,6 +80,19 @@ export class Servers {
 
   get urls(): string[] {
     return this.addresses.map((address) => `http://${address}`);
+  }
+
+  async leaveOpen(topic: string, record: { readonly key: string }): Promise<void> {
+    const client = await WireClient.connect(this.#first.address);
+    try {
+      await client.authenticate(this.token);
+      const producer = await startProducer(client, topic);
+      await eventually("the open record", () => producer.copy().produce(topic, [record]), {
+        is: "NONE",
+      });
+    } finally {
+      client.close();
+    }
   }
 
   get tlsFiles() {

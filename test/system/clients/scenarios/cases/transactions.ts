@@ -58,6 +58,25 @@ const afterFirstPart = (what: string, steps: readonly Step[]): Scenario => ({
   ],
 });
 
+const TIMEOUT_MS = 3_000;
+const BLOCKED = { reason: "TRANSACTION_PENDING", isRetryable: true, mayBeDone: false };
+const READ_INPUT = { read: { topic: "$topic", keys: ["a"] } };
+
+/** One run of four functions. An open transaction blocks the key of three, and that of `busy` has changed each time. */
+const conflictingRuns = (...beforeReplies: Step[]): Step[] => [
+  ...call("write", {}, READ_INPUT),
+  ...call("fail", {}, READ_INPUT),
+  ...call("busy", {}, read("x")),
+  { next: "transact" },
+  { next: "busy" },
+  change("x1"),
+  ...beforeReplies,
+  ...call("write", {}, stageIn("$topic", "a1")),
+  ...call("fail", {}, { fail: "declined" }),
+  { reply: "transact", with: { records: keyed("a1") } },
+  { reply: "busy", with: stage("x stale") },
+];
+
 export const TRANSACTIONS: readonly Scenario[] = [
   {
     name: "transactions: an append with the ID of an open record waits for its outcome",
@@ -208,6 +227,50 @@ export const TRANSACTIONS: readonly Scenario[] = [
       ...call("worker", job("soon"), REMINDERS),
       groupHas({ lag: 0, inFlightRecords: 0, delayedRecords: 1 }),
       { stored: plain("late", "soon") },
+    ],
+  },
+  {
+    name: "transactions: the timeout ends the retries behind an open transaction, but not those under contention",
+    output: {},
+    connect: { timeoutMs: TIMEOUT_MS },
+    isTimed: true,
+    steps: [
+      { leaveOpen: { key: "a" } },
+      ...["write", "fail", "busy"].map((start) => ({ op: "transaction", start })),
+      { op: "transact", keys: ["a"], start: "transact" },
+      ...conflictingRuns(),
+      ...conflictingRuns({ pauseMs: TIMEOUT_MS + 100 }),
+      ...["write", "fail", "transact"].map((finish) => ({ finish, error: BLOCKED })),
+      ...call("busy", {}),
+      { finish: "busy" },
+    ],
+  },
+  {
+    name: "transactions: a worker needs work, read and produce, and a snapshot only read",
+    output: { partitions: 3 },
+    group: UNTIMED,
+    steps: [
+      {
+        createToken: {
+          grants: [
+            { actions: ["work"], topic: "$topic", group: "workers" },
+            { actions: ["read", "produce"], topic: "$output" },
+          ],
+        },
+        as: "worker",
+      },
+      { createToken: { grants: [{ actions: ["read"], topic: "$output" }] }, as: "reader" },
+      { op: "connect", client: "worker", token: "$worker.secret" },
+      { op: "connect", client: "reader", token: "$reader.secret" },
+      { given: keyed("a1") },
+      { op: "work", client: "worker", start: "worker" },
+      ...call("worker", job("a1"), read("d")),
+      ...call("worker", found(null), stage("d1")),
+      FINISHED,
+      { op: "transaction", client: "reader", start: "snapshot" },
+      ...call("snapshot", {}, read("a", "b", "c", "d")),
+      ...call("snapshot", found(null, null, null, "d1")),
+      { finish: "snapshot" },
     ],
   },
   {
