@@ -1,6 +1,5 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import { concat, varintSize, writeVarint } from "../../base/bytes.ts";
-import { KIB } from "../../base/units.ts";
 import {
   CONSUME_RESPONSE_RECORDS_NUMBER,
   CONSUME_STREAM_RESPONSE_RECORDS_NUMBER,
@@ -67,7 +66,7 @@ import type {
 } from "../method.ts";
 import { ONE, recordsAt } from "../record-count.ts";
 import { ProduceScanner, toAppendRequest } from "./produce-request.ts";
-import { withIds } from "./record-options.ts";
+import { MARKED_RECORD_BYTES, withIds } from "./record-options.ts";
 import type { ResponseExtras } from "./responses.ts";
 import {
   bufferBytesFor,
@@ -95,9 +94,6 @@ export function logService(limits: RequestLimits, service: Pick<Service, "hasRec
     getLatest: GET_LATEST,
   } satisfies Record<string, Method>;
 }
-
-/** The memory that a record with an ID or a delay takes while its headers are added and its ID is looked up. */
-const MARKED_RECORD_BYTES = 2 * KIB;
 
 function produce(
   limits: RequestLimits,

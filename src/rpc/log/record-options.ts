@@ -1,4 +1,5 @@
 import type { ProglogError } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
 import {
   DURATION_NANOS_NUMBER,
   DURATION_SECONDS_NUMBER,
@@ -7,13 +8,15 @@ import {
   RECORD_OPTIONS_INDEX_NUMBER,
   RECORD_OPTIONS_NOT_BEFORE_UNIX_US_NUMBER,
 } from "../../gen/fields.ts";
-import type { RecordOptions as OptionsMessage } from "../../gen/proglog/v1/log_service_pb.ts";
 import type { AppendRequest } from "../../service/log/append.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { idOfRecord } from "../../topics/names.ts";
 import type { RecordOptions } from "../../topics/topics.ts";
-import { toDuration, toMilliseconds, unknownFieldError } from "../fields.ts";
+import { toDuration, unknownFieldError } from "../fields.ts";
 import { GROUP_DEPTH_MAX, type WireReader } from "../protobuf.ts";
+
+/** The memory that a record with an ID or a delay takes while its headers are added and its ID is looked up. */
+export const MARKED_RECORD_BYTES = 2 * KIB;
 
 /** The contents of a RecordOptions message. Only its encoding has been checked. */
 export interface ScannedOptions {
@@ -89,7 +92,9 @@ export function findOptionsFault(options: readonly ScannedOptions[]): ProglogErr
 
 export function toRecordOptions({ index, id, delay, notBeforeUs }: ScannedOptions): RecordOptions {
   // Rounding up keeps a record from being delivered early.
-  const delayMs = delay && delay.seconds * 1_000 + Math.ceil(delay.nanos / 1_000_000);
+  const roundedMs = delay && delay.seconds * 1_000 + Math.ceil(delay.nanos / 1_000_000);
+  // The delay must fit a call between servers. Its topic refuses it if it is too long.
+  const delayMs = roundedMs && Math.min(roundedMs, Number.MAX_SAFE_INTEGER);
   return { index, id: id === "" ? undefined : id, delayMs, notBeforeUs };
 }
 
@@ -103,16 +108,6 @@ export function withIds({ options = [], records }: AppendRequest, key: string): 
   });
   // Options with an invalid index stay as they are, and the service refuses them.
   return next === options.length ? all : [...options];
-}
-
-/** As {@link toRecordOptions}, for a message that the protobuf library has decoded. @throws FIELD_INVALID */
-export function fromOptionsMessage({ index, id, due }: OptionsMessage, at: number): RecordOptions {
-  const options = { index, id: id === "" ? undefined : id };
-  if (due.case === undefined) return options;
-  if (due.case === "notBeforeUnixUs") return { ...options, notBeforeUs: Number(due.value) };
-  // The delay must fit a call between servers. Its topic refuses it if it is too long.
-  const delayMs = toMilliseconds(due.value, `record_options[${at}].delay`);
-  return { ...options, delayMs: Math.min(delayMs, Number.MAX_SAFE_INTEGER) };
 }
 
 /** The fields of a RecordOptions message, for a request that is forwarded. */

@@ -14,6 +14,7 @@ import {
   type CommitResult,
 } from "../../service/transactions/commit.ts";
 import { toDuration } from "../fields.ts";
+import { MARKED_RECORD_BYTES } from "../log/record-options.ts";
 import { encodeMessage, messages } from "../message-method.ts";
 import type { Method, UnaryMethod } from "../method.ts";
 import { decodeCommit } from "./commit-request.ts";
@@ -22,6 +23,9 @@ const { method } = TransactionService;
 
 /** The records are copied this many times on their way to the leaders of other partitions. */
 const RECORD_COPIES = 3;
+
+/** Every kind of caller can get this part of the budget of open calls. */
+const LARGE_PART = 1 / 5;
 
 export function transactionService(limits: RequestLimits): Record<keyof typeof method, Method> {
   return {
@@ -79,7 +83,7 @@ function toListResponse({ omittedCount, transactions, unknown, unknownCount }: S
 
 function commitMethod({ callBytesMax }: RequestLimits): UnaryMethod<CommitRequest, CommitResult> {
   // The budget of open calls could refuse a large transaction every time, so that waits for the budget of items instead.
-  const isLarge = (request: CommitRequest) => memoryOf(request) > callBytesMax / 2;
+  const isLarge = (request: CommitRequest) => memoryOf(request) > LARGE_PART * callBytesMax;
   return {
     kind: "unary",
     operation: COMMIT,
@@ -102,8 +106,7 @@ function memoryOf({ appends, conditions, settlement }: CommitRequest): number {
   // The records of all appends are in the bytes of the request.
   let bytes = RECORD_COPIES * (appends[0]?.records.bytes.length ?? 0);
   for (const { records } of appends) bytes += (records.count + 1) * OBJECT_BYTES;
-  for (const { options = [] } of appends)
-    for (const { id = "" } of options) bytes += RECORD_COPIES * (2 * id.length + OBJECT_BYTES);
+  for (const { options = [] } of appends) bytes += options.length * MARKED_RECORD_BYTES;
   for (const { keys } of conditions)
     for (const key of keys) bytes += RECORD_COPIES * key.length + 2 * OBJECT_BYTES;
   for (const { earlierOffsets, offsets } of settlement?.deliveries ?? [])

@@ -184,6 +184,15 @@ test("a transaction accepts the batches that an append accepts", async (t) => {
   }
   const json = JSON.stringify({ id: "json", appends: [{ topic: "left", records: many }] });
   assert.match(await post(api.port, "json", json), /"lastOffset":"3001"/);
+  const due = { case: "delay", value: { seconds: 60n } } as const;
+  const recordOptions = Array.from({ length: 7_000 }, (_, index) => ({
+    index,
+    id: `${index}`,
+    due,
+  }));
+  const records = recordOptions.map(() => ({}));
+  await log.produce({ topic: "left", records, recordOptions });
+  await commit({ id: "options", appends: [{ topic: "right", records, recordOptions }] });
 });
 
 test("a malformed append is refused", async (t) => {
@@ -195,6 +204,8 @@ test("a malformed append is refused", async (t) => {
     [`1a08${topic}12020a00`, /premature EOF/],
     [`1a0a${topic}12020a05`, /RECORD_INVALID/],
     [`1a0a${topic}12007800`, /FIELD_UNKNOWN/],
+    [`1a0c${topic}120022027800`, /FIELD_UNKNOWN/],
+    [`1a0a${topic}12002000`, /wrong wire type/],
     ["1a00".repeat(40_000), /fields and list items/],
   ] as const)
     assert.match(await post(api.port, "proto", Buffer.from(`0a0131${append}`, "hex")), cause);
