@@ -195,7 +195,7 @@ continue. \`proglog group get\` shows the limits in effect.
 | Records of a native transaction | Together, they have the limits of one batch. |
 | Keys in the conditions of a native transaction | ${calls.UNCHANGED_KEYS_MAX} |
 | Native transactions whose retries a partition recognizes | The last ${COMMIT_IDS_MAX} that it has coordinated, for ${time(COMMIT_ID_LIFETIME_MS)} |
-| Transactional IDs in a cluster | ${ids.TRANSACTIONAL_IDS_MAX}, each of up to ${ids.TRANSACTIONAL_ID_LENGTH_MAX} characters. An ID expires after ${time(ids.TRANSACTIONAL_ID_LIFETIME_MS)} without use. |
+| Transactional IDs in a cluster | As many as fit into [their memory](../operations/memory.md#state-of-transactions), each of up to ${ids.TRANSACTIONAL_ID_LENGTH_MAX} characters. An ID expires after ${time(ids.TRANSACTIONAL_ID_LIFETIME_MS)} without use. |
 | Timeout of a Kafka transaction | At most ${time(ids.TRANSACTION_TIMEOUT_MS_MAX)} |
 | Items in a list of open transactions | ${adjustable(LISTED_TRANSACTIONS)} |
 | Memory of transactions | See [Memory](../operations/memory.md#state-of-transactions). It can lower the numbers above. |

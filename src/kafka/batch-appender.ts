@@ -116,6 +116,7 @@ export class BatchAppender {
       records,
       hasNullKey,
       kafkaProducer,
+      clientId: call.clientId,
       claim,
     });
     // The proposal of a batch that has failed may still hold its records.

@@ -133,6 +133,8 @@ export const DELEGATION_LEVEL = 17;
 export const QUEUES_LEVEL = 18;
 /** A transaction that has begun can exceed the limits of a partition, and changes of jobs have a memory budget. */
 export const BUDGETS_LEVEL = 19;
+/** Finished transactional producers and idle transactional IDs count with their packed sizes. */
+export const PACKED_PRODUCERS_LEVEL = 19;
 /** Partitions replicate the epochs that give backups a consistent cut. */
 export const CUTS_LEVEL = 19;
 /** The records of a native transaction can have IDs and delays, and one that settles deliveries can be delegated. */

@@ -3,6 +3,7 @@ import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../base/codec
 import { assert } from "../base/errors.ts";
 import { TRANSACTIONAL_SUFFIX } from "../storage/batches/kafka-format.ts";
 import { type Refusal, refuse } from "./errors.ts";
+import { FinishedProducers, type ProducerPosition, SEQUENCE_END } from "./finished-producers.ts";
 import { clientIdOf, ownerOf } from "./producer-owners.ts";
 import { PRODUCERS_MAX, ProducerSlots } from "./producer-slots.ts";
 import type { AppendedBatch, Verdict } from "./producers.ts";
@@ -19,9 +20,6 @@ export const KAFKA_PRODUCER_BYTES = 1_088;
 export const RETRY_MS = 5 * 60_000;
 /** An owner gets new producers until it has this multiple of the free slots. */
 const OWNER_WEIGHT = 7;
-
-/** Sequence numbers wrap around to 0 here. */
-const SEQUENCE_END = 2 ** 31;
 
 const PRODUCER = struct({
   epoch: INTEGER,
@@ -43,13 +41,11 @@ const RESTORE_SEPARATOR = "@";
 
 const PRODUCERS = listOf(struct({ id: TEXT, producer: PRODUCER }));
 
-export interface KafkaProducerStatus {
+type Producer = Decoded<typeof PRODUCER>;
+
+export interface KafkaProducerStatus extends ProducerPosition {
   readonly producerId: number;
-  readonly epoch: number;
   readonly isTransactional: boolean;
-  /** The sequence number and the time of its last record. */
-  readonly lastSequence: number;
-  readonly appendTimeUs: number;
   /** The first offset of its open transaction. */
   readonly openOffset: number | undefined;
 }
@@ -60,14 +56,31 @@ export interface KafkaProducerStatus {
  * of such a client takes a new ID, and would evict our producers.
  */
 export class KafkaProducerTable {
-  readonly #slots = new ProducerSlots<Decoded<typeof PRODUCER>>();
+  readonly #slots = new ProducerSlots<Producer>();
+  /** The IDs in the slots that {@link pack} takes when they have no open transaction, in the same order. */
+  readonly #packable = new Set<string>();
+  /** It exists from the first {@link pack} on. Transactional producers then neither evict others nor are evicted by them. */
+  #packed: FinishedProducers | undefined;
 
   get isEmpty(): boolean {
-    return this.#slots.all.size === 0;
+    return this.unpackedCount === 0 && this.#packed === undefined;
   }
 
   get count(): number {
+    return this.unpackedCount + this.packedCount;
+  }
+
+  get unpackedCount(): number {
     return this.#slots.all.size;
+  }
+
+  /** The transactional ones among {@link unpackedCount}. */
+  get packableCount(): number {
+    return this.#packable.size;
+  }
+
+  get packedCount(): number {
+    return this.#packed?.count ?? 0;
   }
 
   /** Producers with an owner are not evicted, so the idle ones must be forgotten in time. */
@@ -92,7 +105,8 @@ export class KafkaProducerTable {
         owned.countOf(owner) + pendingCount <
         OWNER_WEIGHT * (PRODUCERS_MAX - owned.total - pendingCount)
       );
-    const isPinned = pinnedBy(transactions);
+    if (this.#packed !== undefined && isTransactional(id)) return true;
+    const isPinned = this.#pinnedAgainst(id, transactions);
     let missing = all.size - owned.total + pendingCount + 1 - PRODUCERS_MAX;
     for (const [other, producer] of all) {
       if (missing <= 0) break;
@@ -107,6 +121,7 @@ export class KafkaProducerTable {
 
   /** Whether {@link forgetIdle} would remove a producer. */
   hasIdle(beforeUs: number, transactions?: TransactionTable): boolean {
+    if (this.#packed?.hasIdle(beforeUs)) return true;
     const isPinned = pinnedBy(transactions);
     for (const [id, producer] of this.#slots.all)
       if (!isPinned?.(id, producer)) return isIdle(producer, beforeUs);
@@ -117,28 +132,60 @@ export class KafkaProducerTable {
   forgetIdle(beforeUs: number, transactions?: TransactionTable): void {
     const isPinned = pinnedBy(transactions);
     for (const [id, producer] of this.#slots.all)
-      if (isIdle(producer, beforeUs) && !isPinned?.(id, producer)) this.#slots.delete(id);
+      if (isIdle(producer, beforeUs) && !isPinned?.(id, producer)) this.#delete(id);
+    this.#packed?.forgetIdle(beforeUs);
+  }
+
+  /** Whether {@link pack} would take `countMin` producers, evict some, or let transactions pass a table that fills up. */
+  needsPacking(countMin: number, countMax: number, transactions: TransactionTable): boolean {
+    if (this.#packed === undefined && this.unpackedCount > PRODUCERS_MAX / 2) return true;
+    if (this.packedCount > countMax) return true;
+    return this.packableCount >= countMin && this.#finished(transactions).length >= countMin;
+  }
+
+  /** Reduces the transactional producers without an open transaction to their positions, and keeps `countMax` of those. */
+  pack(countMax: number, transactions: TransactionTable): void {
+    this.#packed ??= new FinishedProducers();
+    for (const id of this.#finished(transactions)) {
+      const producer = this.#slots.all.get(id);
+      assert(producer !== undefined, "A producer that was removed is still indexed");
+      this.#packed.add(producerNumberOf(id), positionOf(producer));
+      this.#delete(id);
+    }
+    this.#packed.evictBeyond(countMax);
   }
 
   /**
    * Judges a batch and changes nothing. Only a leader of version 0.6.0 proposes batches under the ID of a restored
    * producer: see {@link idAfterRestore}.
    */
-  judge({ id, epoch, sequence, mayResume }: KafkaProducerBatch, recordCount: number): Verdict {
+  judge(
+    { id, epoch, sequence, mayResume }: KafkaProducerBatch,
+    recordCount: number,
+    clockUs = 0,
+  ): Verdict {
     const producer = this.#slots.all.get(id);
+    const packed = isPackable(id) ? this.#packed : undefined;
+    const last = producer ? positionOf(producer) : packed?.get(producerNumberOf(id));
     const producerId = clientIdOf(id);
-    if (producer !== undefined && epoch < producer.epoch) {
-      const currentEpoch = producer.epoch;
-      return { refusal: refuse("PRODUCER_FENCED", { producerId, epoch, currentEpoch }) };
+    if (last === undefined) {
+      // The batch may be a delayed copy of the first one of an evicted producer. Only a live client would send it again.
+      const mayBeCopy =
+        packed?.evictedUs && Math.abs(clockUs - packed.evictedUs) < RETRY_MS * 1_000;
+      const isFirst = sequence === 0 && !mayBeCopy;
+      return isFirst || mayResume ? {} : { refusal: refuse("PRODUCER_UNKNOWN", { producerId }) };
     }
+    if (epoch < last.epoch)
+      return {
+        refusal: refuse("PRODUCER_FENCED", { producerId, epoch, currentEpoch: last.epoch }),
+      };
     const batches = epoch === producer?.epoch ? producer.batches : [];
     const answer = answerAmong(batches, sequence, recordCount);
     if (answer !== undefined) return { answer };
-    const last = batches.at(-1);
-    const expectedSequence = last ? (last.sequence + last.recordCount) % SEQUENCE_END : 0;
+    const expectedSequence = epoch === last.epoch ? (last.lastSequence + 1) % SEQUENCE_END : 0;
     if (sequence === expectedSequence) return {};
     const isAhead = (sequence - expectedSequence + SEQUENCE_END) % SEQUENCE_END < SEQUENCE_END / 2;
-    if (producer === undefined || (producer.isRestored && isAhead))
+    if (producer?.isRestored && isAhead)
       return mayResume ? {} : { refusal: refuse("PRODUCER_UNKNOWN", { producerId }) };
     return { refusal: refuse("SEQUENCE_GAP", { producerId, sequence, expectedSequence }) };
   }
@@ -153,25 +200,28 @@ export class KafkaProducerTable {
     assert(epoch >= (producer?.epoch ?? 0), "A fenced Kafka producer has appended a batch");
     const earlier = epoch === producer?.epoch ? producer.batches.slice(1 - BATCHES_KEPT) : [];
     const batches = [...earlier, { sequence, ...answer }];
-    const isPinned = producer === undefined ? pinnedBy(transactions) : undefined;
-    this.#slots.use(id, { epoch, isRestored: false, batches }, isPinned);
+    const isPinned = producer === undefined ? this.#pinnedAgainst(id, transactions) : undefined;
+    if (producer === undefined && isPackable(id)) this.#packed?.delete(producerNumberOf(id));
+    this.#use(id, { epoch, isRestored: false, batches }, isPinned);
   }
 
   /** Leaves out the producers from before a restore. */
   describe(transactions: TransactionTable): KafkaProducerStatus[] {
-    return [...this.#slots.all].flatMap(([id, { batches, epoch, isRestored }]) => {
-      const last = batches.at(-1);
-      if (isRestored || last === undefined) return [];
+    const unpacked = [...this.#slots.all].flatMap(([id, producer]) => {
+      if (producer.isRestored) return [];
       const openOffset = openOf(id, transactions)?.records.nextFrom(0);
       return {
         producerId: producerNumberOf(id),
-        epoch,
+        ...positionOf(producer),
         isTransactional: isTransactional(id),
-        lastSequence: (last.sequence + last.recordCount - 1) % SEQUENCE_END,
-        appendTimeUs: last.appendTimeUs,
         openOffset: Number.isFinite(openOffset) ? openOffset : undefined,
       };
     });
+    const packed = this.#packed?.list() ?? [];
+    return [
+      ...packed.map((one) => ({ ...one, isTransactional: true, openOffset: undefined })),
+      ...unpacked,
+    ];
   }
 
   /**
@@ -185,6 +235,7 @@ export class KafkaProducerTable {
     return isRestored ? newId : id;
   }
 
+  /** Whether the producer has a slot. A packed one has none. */
   has(id: string): boolean {
     return this.#slots.all.has(id);
   }
@@ -213,8 +264,13 @@ export class KafkaProducerTable {
     return table;
   }
 
-  /** Bytes: see {@link PRODUCERS}. The producer that was idle for longest comes first. */
   encode(writer: ByteWriter): void {
+    this.encodeUnpacked(writer);
+    this.#packed?.encode(writer);
+  }
+
+  /** Bytes: see {@link PRODUCERS}. The producer that was idle for longest comes first. A backup needs no more. */
+  encodeUnpacked(writer: ByteWriter): void {
     PRODUCERS.write(
       writer,
       Array.from(this.#slots.all, ([id, producer]) => ({ id, producer })),
@@ -223,8 +279,35 @@ export class KafkaProducerTable {
 
   static decode(reader: ByteReader): KafkaProducerTable {
     const table = new KafkaProducerTable();
-    for (const { id, producer } of PRODUCERS.read(reader)) table.#slots.use(id, producer);
+    for (const { id, producer } of PRODUCERS.read(reader)) table.#use(id, producer, () => true);
+    if (reader.remaining > 0) table.#packed = FinishedProducers.decode(reader);
     return table;
+  }
+
+  #finished(transactions: TransactionTable): string[] {
+    return [...this.#packable].filter((id) => openOf(id, transactions) === undefined);
+  }
+
+  /** Selects the producers that the new one must not evict. */
+  #pinnedAgainst(newId: string, transactions: TransactionTable | undefined) {
+    const isOpen = pinnedBy(transactions);
+    if (this.#packed === undefined) return isOpen;
+    if (isTransactional(newId)) return () => true;
+    return (id: string, producer: Producer) =>
+      this.#packable.has(id) || isOpen?.(id, producer) === true;
+  }
+
+  #use(id: string, producer: Producer, isPinned: ReturnType<typeof pinnedBy>): void {
+    const victim = this.#slots.use(id, producer, isPinned);
+    if (victim !== undefined) this.#packable.delete(victim);
+    if (producer.isRestored || !isPackable(id)) return;
+    this.#packable.delete(id);
+    this.#packable.add(id);
+  }
+
+  #delete(id: string): void {
+    this.#slots.delete(id);
+    this.#packable.delete(id);
   }
 }
 
@@ -246,7 +329,21 @@ export function refusalOfPlainBatch(
   return refuse("TRANSACTION_STATE_INVALID", { transactionalId: "", why });
 }
 
-function isTransactional(storedId: string): boolean {
+/** A transactional producer that its number identifies, unlike one that was renamed after a restore. */
+function isPackable(storedId: string): boolean {
+  return (
+    storedId.endsWith(TRANSACTIONAL_SUFFIX) &&
+    ownerOf(storedId) === undefined &&
+    Number.isSafeInteger(producerNumberOf(storedId))
+  );
+}
+
+function positionOf({ batches, epoch }: Producer): ProducerPosition {
+  const { sequence = 0, recordCount = 0, appendTimeUs = 0 } = batches.at(-1) ?? {};
+  return { epoch, lastSequence: (sequence + recordCount - 1) % SEQUENCE_END, appendTimeUs };
+}
+
+export function isTransactional(storedId: string): boolean {
   return clientIdOf(storedId).includes(TRANSACTIONAL_SUFFIX);
 }
 
@@ -257,16 +354,16 @@ function openOf(storedId: string, transactions: TransactionTable) {
 /** A retry of a forgotten producer would be appended again, and its transaction would commit both copies. */
 function pinnedBy(transactions: TransactionTable | undefined) {
   if (!transactions?.openCount) return undefined;
-  return (id: string, { isRestored }: Decoded<typeof PRODUCER>) =>
+  return (id: string, { isRestored }: Producer) =>
     !isRestored && openOf(id, transactions) !== undefined;
 }
 
-function isIdle({ batches }: Decoded<typeof PRODUCER>, beforeUs: number): boolean {
+function isIdle({ batches }: Producer, beforeUs: number): boolean {
   return (batches.at(-1)?.appendTimeUs ?? 0) < beforeUs;
 }
 
 function answerAmong(
-  batches: Decoded<typeof PRODUCER>["batches"],
+  batches: Producer["batches"],
   sequence: number,
   recordCount: number,
 ): AppendedBatch | undefined {

@@ -24,15 +24,18 @@ export class ProducerSlots<Producer> {
 
   /**
    * Adds or replaces a producer, as the one that was used last.
-   * @param isPinned selects producers without an owner that must stay. They must be fewer than {@link PRODUCERS_MAX}
+   * @param isPinned selects producers without an owner that must stay. If all must, the table exceeds its limit
+   * @returns the ID of the producer that it has evicted
    */
-  use(id: string, producer: Producer, isPinned?: IsPinned<Producer>): void {
+  use(id: string, producer: Producer, isPinned?: IsPinned<Producer>): string | undefined {
+    let victim: string | undefined;
     if (!this.#producers.delete(id)) {
-      const victim = this.#victimFor(id, isPinned);
+      victim = this.#victimFor(id, isPinned);
       if (victim !== undefined) this.delete(victim);
       this.#owned.change(id, 1);
     }
     this.#producers.set(id, producer);
+    return victim;
   }
 
   delete(id: string): void {

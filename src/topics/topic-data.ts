@@ -215,6 +215,7 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   kafkaProducers: {
     tag: 8,
     codec: codecOf(KafkaProducerTable),
+    writeBackup: (writer, table) => table.encodeUnpacked(writer),
     isUsed: (table) => !table.isEmpty,
     isLarge: true,
   },

@@ -503,7 +503,11 @@ export class TopicState {
       : kafkaProducer && refusalOfPlainBatch(kafkaProducer, data.transactions);
     if (ofTransaction !== undefined) return ofTransaction;
     if (kafkaProducer !== undefined) {
-      const { answer, refusal } = data.kafkaProducers.judge(kafkaProducer, recordCount);
+      const { answer, refusal } = data.kafkaProducers.judge(
+        kafkaProducer,
+        recordCount,
+        command.clockUs,
+      );
       if (answer !== undefined) return { kind: "appended", ...answer, duplicate: true };
       if (refusal !== undefined) return refusal;
     }

@@ -4,12 +4,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
 import { KIB } from "../../src/base/units.ts";
-import { PRODUCER_IDLE_MS } from "../../src/cluster/kafka/state-memory.ts";
+import { PRODUCER_IDLE_MS } from "../../src/cluster/kafka/producer-memory.ts";
 import type { Node } from "../../src/cluster/node.ts";
+import { SWEEP_MS } from "../../src/cluster/transactions/sweeper.ts";
 import { TRANSACTIONAL_SUFFIX } from "../../src/storage/batches/kafka-format.ts";
+import { FINISHED_PRODUCER_BYTES } from "../../src/topics/finished-producers.ts";
 import { KAFKA_PRODUCER_BYTES, RETRY_MS } from "../../src/topics/kafka-producers.ts";
 import { ownedId, ownerFor } from "../../src/topics/producer-owners.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
+import { TopicState } from "../../src/topics/topic-state.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { commit } from "./support/offsets.ts";
 
@@ -37,11 +40,13 @@ test("a topic's offsets cannot take the memory of other topics, and existing gro
   assert.deepEqual(await commit(node, "new", "other", [1], { metadata }), ["ok"]);
 });
 
-function appenderOf(node: Node) {
+/** By default, each producer has a caller of its own. */
+function appenderOf(node: Node, caller?: string, application = "app") {
   return (id: string, sequence = 0, name = "busy") => {
     const topic = node.topics.topic(name);
     const kafkaProducer = { id, epoch: 0, sequence, mayResume: false };
-    return node.cluster.kafka.admitProducer(topic.info.id, id, () =>
+    const producer = { id, caller: caller ?? id, clientId: `${application}-${id}` };
+    return node.cluster.kafka.admitProducer(topic.info.id, producer, () =>
       topic.produce({ records: texts("x"), kafkaProducer }),
     );
   };
@@ -93,3 +98,56 @@ test("new producers wait while memory is used up, until idle ones are forgotten"
   assert.equal((await append("p0", 1)).duplicate, true);
   await assert.rejects(append("p1", 1), { reason: "PRODUCER_UNKNOWN" });
 });
+
+for (const [limit, options] of [
+  [/remembers 4096/, { settings: { journalBytesMax: 4_096 * KIB } }],
+  [/--memory-limit/, { settings }],
+] as const) {
+  test(`at the limit ${limit}, other applications, other callers and transactions get producers`, async () => {
+    const { clock, node } = await startNode(options);
+    await node.topics.create("busy", {});
+    let next = 0;
+    for (const append of [
+      appenderOf(node, "a", "flood"),
+      appenderOf(node, "a"),
+      appenderOf(node),
+    ]) {
+      await append(`${next++}`);
+      await Promise.allSettled(Array.from({ length: PRODUCERS_MAX }, () => append(`${next++}`)));
+      await assert.rejects(append(`${next++}`), limit);
+    }
+    await clock.advance(2 * SWEEP_MS);
+    const append = appenderOf(node, "a", "flood");
+    await append(`1${TRANSACTIONAL_SUFFIX}`);
+    assert.equal((await append("0")).duplicate, true);
+    const state = stateOf(node);
+    assert.equal(
+      TopicState.decode(state.encode()).kafkaProducers.count,
+      state.kafkaProducers.count,
+    );
+  });
+}
+
+test("finished transactional producers stay within their budget, and lock out nobody", async () => {
+  const { clock, node } = await startNode({ settings });
+  await node.topics.create("busy", {});
+  const append = appenderOf(node, "a");
+  const countMax = Math.floor(settings.kafkaStateBytesMax / 2 / FINISHED_PRODUCER_BYTES);
+  await Promise.all(Array.from({ length: 1_000 }, (_, at) => append(at + TRANSACTIONAL_SUFFIX)));
+  await append("a");
+  await clock.advance(3 * SWEEP_MS);
+  const state = stateOf(node);
+  const { packedCount, unpackedCount } = state.kafkaProducers;
+  assert.deepEqual([packedCount, unpackedCount], [countMax, 1]);
+  assert.equal(TopicState.decode(state.encode("backup")).kafkaProducers.count, 1);
+  await assert.rejects(append(`999${TRANSACTIONAL_SUFFIX}`), { reason: "SEQUENCE_GAP" });
+  await assert.rejects(append(`0${TRANSACTIONAL_SUFFIX}`), { reason: "PRODUCER_UNKNOWN" });
+  await clock.advance(PRODUCER_IDLE_MS + 120_000);
+  assert.equal(state.kafkaProducers.count, 0);
+});
+
+function stateOf(node: Node): TopicState {
+  const state = node.cluster.kafka.producerState(node.topics.topic("busy").info.id);
+  assert.ok(state instanceof TopicState);
+  return state;
+}

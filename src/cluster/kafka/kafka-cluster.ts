@@ -7,6 +7,7 @@ import type { EffectiveSettings } from "../../topics/settings.ts";
 import type { TopicState } from "../../topics/topic-state.ts";
 import type { CommittedOffset, CommittedOffsets } from "./committed-offsets.ts";
 import type { MissingTopics } from "./missing-topics.ts";
+import type { SendingProducer } from "./producer-arrivals.ts";
 
 export interface KafkaBroker {
   /** The Raft ID of the server's replica of the catalogue. It is small, never changes, and is never given twice. */
@@ -106,7 +107,11 @@ export interface KafkaCluster {
   /** The feature level allows the topic setting `compression`. */
   readonly hasCompression: boolean;
   /** Calls `append` in the same turn. @throws RATE_LIMITED if the producer is new to the partition, which has no room */
-  admitProducer<T>(partitionId: number, storedId: string, append: () => Promise<T>): Promise<T>;
+  admitProducer<T>(
+    partitionId: number,
+    producer: SendingProducer,
+    append: () => Promise<T>,
+  ): Promise<T>;
   /** The producers and transactions of the replica on this server. They may be outdated. */
   producerState(
     partitionId: number,

@@ -27,6 +27,7 @@ import { MissingTopics } from "./missing-topics.ts";
 import { PartitionLeaders } from "./partition-leaders.ts";
 import { PartitionOffsets } from "./partition-offsets.ts";
 import { callServer } from "./peer-calls.ts";
+import type { SendingProducer } from "./producer-arrivals.ts";
 import { ZoneReplicas } from "./read-replicas.ts";
 
 /**
@@ -166,11 +167,15 @@ export class KafkaView implements KafkaCluster {
     return this.#node.settings.kafkaGroupBytesMax;
   }
 
-  admitProducer<T>(partitionId: number, storedId: string, append: () => Promise<T>): Promise<T> {
+  admitProducer<T>(
+    partitionId: number,
+    producer: SendingProducer,
+    append: () => Promise<T>,
+  ): Promise<T> {
     const replica = this.#node.replicas.topic(partitionId);
     return replica === undefined
       ? append()
-      : this.#node.kafkaMemory.admitProducer(replica, storedId, append);
+      : this.#node.kafkaMemory.producers.admit(replica, producer, append);
   }
 
   producerState(partitionId: number): ReturnType<KafkaCluster["producerState"]> {

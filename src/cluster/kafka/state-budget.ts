@@ -47,12 +47,17 @@ export class StateBudget {
    */
   take(replica: LocalReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
     if (bytes <= 0) return true;
+    if (!this.hasRoom(replica, bytes, weight, countMs)) return false;
+    this.#add(replica, bytes);
+    return true;
+  }
+
+  /** Whether {@link take} would succeed. */
+  hasRoom(replica: LocalReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
     const fits = (usedBytes: number) =>
       (this.#byTopic.get(topicOf(replica).id) ?? 0) + bytes <=
       weight * (this.#options.bytesMax - usedBytes - bytes);
-    if (!fits(this.bytes) && !fits(this.#count(countMs))) return false;
-    this.#add(replica, bytes);
-    return true;
+    return fits(this.bytes) || fits(this.#count(countMs));
   }
 
   /** Logs that {@link take} has failed. @returns why */

@@ -115,7 +115,7 @@ export class Retention {
   async #trimAll(): Promise<void> {
     const topics = this.#node.replicas.topics();
     const reports = new ReplicaReports(this.#node, this.#abort.signal);
-    if (this.#node.clockWatch.isTrusted) void this.#node.kafkaMemory.forgetIdleProducers();
+    if (this.#node.clockWatch.isTrusted) this.#node.kafkaMemory.producers.forgetIdle();
     for (const topic of topics) {
       if (this.#abort.signal.aborted) return;
       if (topic.partition.machine.state.isRestoring) continue;

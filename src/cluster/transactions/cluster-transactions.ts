@@ -77,7 +77,7 @@ export type Committed = ReadonlyMap<number, ResponseOf<"append">> | undefined;
 /** The fields of a command that come from its request. */
 export type Asked<Kind extends TransactionCommand["kind"]> = Omit<
   TransactionCommand<Kind>,
-  "kind" | "revision" | "spareProducerId" | "bytesMax" | "keepsFences" | "number"
+  "kind" | "revision" | "spareProducerId" | "bytesMax" | "keepsFences" | "packsIds" | "number"
 >;
 
 /** Throws if the caller may not use an existing ID. The request is refused if the ID's owner or topics change afterwards. */

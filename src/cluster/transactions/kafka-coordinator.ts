@@ -14,7 +14,12 @@ import type { Abortable } from "../../base/abortable.ts";
 import { assert, hasReason, ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { KEPT_FENCES_LEVEL, needLevel, TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import {
+  KEPT_FENCES_LEVEL,
+  needLevel,
+  PACKED_PRODUCERS_LEVEL,
+  TRANSACTIONS_LEVEL,
+} from "../../metadata/feature-levels.ts";
 import { planTopic } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
@@ -242,6 +247,7 @@ export class KafkaCoordinator implements KafkaTransactions {
       spareProducerId: random.safeInteger(),
       bytesMax: kafkaMemory.transactionalIdBytesMax,
       keepsFences: hasLevel(KEPT_FENCES_LEVEL),
+      packsIds: hasLevel(PACKED_PRODUCERS_LEVEL),
     };
   }
 

@@ -53,6 +53,7 @@ export class Sweeper {
     this.#deadlinesMs = new Map();
     this.#parts.retryClock.observe();
     this.#parts.completer.retry();
+    this.#node.kafkaMemory.producers.packFinished();
     for (const topic of this.#node.replicas.topics()) {
       const { machine, raft } = topic.partition;
       const { decisions, transactionalIds, transactions } = machine.state;

@@ -79,9 +79,9 @@ async function listTransactions(request: ListTransactionsRequest, call: KafkaCal
       unknownStateFilters: request.stateFilters.filter(
         (name) => !TRANSACTION_STATES.some((state) => state === name),
       ),
-      transactionStates: listed.map(({ id, state }) => ({
-        transactionalId: id.name,
-        producerId: id.producerId,
+      transactionStates: listed.map(({ name, producerId, state }) => ({
+        transactionalId: name,
+        producerId,
         transactionState: state,
       })),
     };

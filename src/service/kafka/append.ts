@@ -15,6 +15,8 @@ import { checkProducer } from "./transactions/names.ts";
 export interface KafkaAppendRequest extends AppendRequest {
   /** At least one record has a null key, as opposed to an empty one. */
   readonly hasNullKey: boolean;
+  /** Tells the applications of one caller apart when room for producers is short. */
+  readonly clientId: string;
   /** Set if the batch belongs to a transaction. */
   readonly claim?: Omit<Claim, "owner"> | undefined;
 }
@@ -81,7 +83,11 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
       ? append()
       : node.view.kafka.admitProducer(
           topic.info.id,
-          ownedId(owner, request.kafkaProducer.id),
+          {
+            id: ownedId(owner, request.kafkaProducer.id),
+            caller: ownerOf(context),
+            clientId: request.clientId,
+          },
           append,
         ));
     const appendTimeMs = showsAppendTime(topic.info.settings)
@@ -96,6 +102,7 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
 /**
  * In version 2 of the protocol, the sequence numbers of each transaction begin at 0. A partition that lacks the earlier
  * batches, as after its topic was recreated, must not resume the producer: it would commit only a part of the transaction.
+ * Each transaction also has its own epoch, so a first batch cannot be left over from an earlier one.
  */
 function appendEnlisted(
   topic: Topic,
@@ -103,9 +110,8 @@ function appendEnlisted(
   options: Parameters<Topic["produce"]>[1],
 ): Promise<Acknowledgement> {
   const { claim, kafkaProducer: producer } = batch;
-  if (claim?.mode !== "begin" || producer === undefined || producer.sequence === 0)
-    return topic.produce(batch, options);
-  const kafkaProducer = { ...producer, mayResume: false };
+  if (claim?.mode !== "begin" || producer === undefined) return topic.produce(batch, options);
+  const kafkaProducer = { ...producer, mayResume: producer.sequence === 0 };
   return topic.produce({ ...batch, kafkaProducer }, options).catch((thrown: unknown) => {
     if (!hasReason(thrown, "PRODUCER_UNKNOWN")) throw thrown;
     const gap = { producerId: producer.id, sequence: producer.sequence, expectedSequence: 0 };

@@ -42,6 +42,9 @@ export function applyTransactionCommand(
       return stageOffset(data, command, clockUs);
     case "hold":
       return hold(data, command, clockUs) ?? DONE;
+    case "pack-producers":
+      data.kafkaProducers.pack(command.countMax, data.transactions);
+      return DONE;
     case "erase-aborted":
       return eraseAborted(data, command.endOffset);
     case "forget-aborted":

@@ -98,6 +98,8 @@ const COMMANDS = {
   "forget-aborted": [4, struct({ endOffset: INTEGER })],
   /** See `effects.ts`. It needs feature level 19. */
   hold: [50, struct({ enlistment: ENLISTMENT, settlement: SETTLEMENT })],
+  /** See `KafkaProducerTable.pack`. It needs feature level 19. */
+  "pack-producers": [40, struct({ countMax: INTEGER })],
 
   // The commands of a coordinator.
   /**
@@ -173,21 +175,26 @@ export type TransactionCommand<Kind extends keyof typeof COMMANDS = keyof typeof
 > & {
   /** Transactional IDs are evicted by the rules of ADR 77. It needs feature level 16. */
   readonly keepsFences?: boolean;
+  /** Transactional IDs are counted and evicted by the rules of ADR 95. It needs feature level 19. */
+  readonly packsIds?: boolean;
 };
 
-/** It is added to the tag of a command with `keepsFences`. */
+/** They are added to the tag of a command with `keepsFences` and with `packsIds`. */
 const KEEPS_FENCES = 128;
+const PACKS_IDS = 64;
 
 /** `[tag u8]` and the fields that {@link COMMANDS} lists. */
 export const TRANSACTION_COMMAND: Codec<TransactionCommand> = {
   write(writer, command) {
     const [tag, fields]: readonly [number, Codec<object>] = COMMANDS[command.kind];
-    fields.write(writer.u8(command.keepsFences ? tag | KEEPS_FENCES : tag), command);
+    const flags = (command.keepsFences ? KEEPS_FENCES : 0) | (command.packsIds ? PACKS_IDS : 0);
+    fields.write(writer.u8(tag | flags), command);
   },
   read(reader) {
     const tag = reader.u8();
-    const kind = kindOfTag(COMMANDS, tag & ~KEEPS_FENCES, "A transaction command");
-    const command = { kind, ...COMMANDS[kind][1].read(reader) } as TransactionCommand;
+    const kind = kindOfTag(COMMANDS, tag & ~(KEEPS_FENCES | PACKS_IDS), "A transaction command");
+    let command = { kind, ...COMMANDS[kind][1].read(reader) } as TransactionCommand;
+    if (tag & PACKS_IDS) command = { ...command, packsIds: true };
     return tag & KEEPS_FENCES ? { ...command, keepsFences: true } : command;
   },
 };

@@ -14,7 +14,8 @@ import type {
 } from "./commands.ts";
 import type { DecisionTable } from "./decisions.ts";
 import { pending } from "./errors.ts";
-import type { IdLimits, TransactionalId, TransactionalIdTable } from "./transactional-ids.ts";
+import type { IdLimits } from "./id-limits.ts";
+import type { TransactionalId, TransactionalIdTable } from "./transactional-ids.ts";
 
 /** An epoch has 16 bits with a sign, and clients reserve the highest. After this one, the producer gets a new ID. */
 const EPOCH_MAX = 32_766;

@@ -39,7 +39,7 @@ test("when a topic has used its memory, open transactions can finish, and others
 test("new transactional IDs do not displace one that was used recently", async (t) => {
   const { cluster, node } = await begin(t);
   const first = await cluster.run(startProducer(node, "first"));
-  const flood = Array.from({ length: 60 }, (_, at) => startProducer(node, `${at}`));
+  const flood = Array.from({ length: 400 }, (_, at) => startProducer(node, `${at}`));
   await assert.rejects(cluster.run(Promise.all(flood)), LIMIT);
   await cluster.run(first.append("t"));
   await cluster.run(first.commit());

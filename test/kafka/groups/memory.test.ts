@@ -8,6 +8,10 @@ import { test } from "node:test";
 import { MIB } from "../../../src/base/units.ts";
 import type { Joined, JoinRequest } from "../../../src/service/kafka/groups/classic-group.ts";
 import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/incremental-group.ts";
+import {
+  FINISHED_PRODUCER_BYTES,
+  FinishedProducers,
+} from "../../../src/topics/finished-producers.ts";
 import { KafkaOffsetTable } from "../../../src/topics/kafka-offsets.ts";
 import { KAFKA_PRODUCER_BYTES, KafkaProducerTable } from "../../../src/topics/kafka-producers.ts";
 import { retainedBytes } from "../../support/retained.ts";
@@ -113,8 +117,16 @@ test("offsets and producers count as much memory as they take", async () => {
     }
     return { table, counted: table.count * KAFKA_PRODUCER_BYTES };
   };
+  const finished = () => {
+    const table = new FinishedProducers();
+    for (let at = 0; at < 12_000; at += 1) {
+      table.add(2 ** 50 + at, { epoch: 9, lastSequence: at, appendTimeUs: 2 ** 50 });
+      if (at % 100 === 0) table.evictBeyond(6_000);
+    }
+    return { table, counted: table.count * FINISHED_PRODUCER_BYTES };
+  };
   const kept: unknown[] = [];
-  for (const make of [offsetsWith(""), offsetsWith(`€${"m".repeat(200)}`), producers]) {
+  for (const make of [offsetsWith(""), offsetsWith(`€${"m".repeat(200)}`), producers, finished]) {
     kept.push(make());
     const before = await retainedBytes();
     const tables = Array.from({ length: 16 }, () => make());
@@ -123,7 +135,7 @@ test("offsets and producers count as much memory as they take", async () => {
     const share = ((await retainedBytes()) - before) / counted;
     assert.ok(share <= 1 && share > 0.3, `${share} of ${counted}`);
   }
-  assert.equal(kept.length, 6);
+  assert.equal(kept.length, 8);
 });
 
 test("groups that have ended count nothing", async () => {

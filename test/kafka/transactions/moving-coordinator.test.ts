@@ -30,7 +30,7 @@ test("an open transaction is listed and can commit while its coordinator moves, 
     }) as unknown as RequestContext;
     const node = { view } as unknown as NodeSource;
     const listed = await several.run(LIST_TRANSACTIONAL_IDS.serve(node, ALL, context, "leader"));
-    return listed.map(({ id, state }) => `${id.name} ${state}`).join();
+    return listed.map(({ name, state }) => `${name} ${state}`).join();
   };
   const moveTo = async (name: string) => {
     const { cluster } = (await several.leads(NAME)).node;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EVICTION_IDLE_MS } from "../../../src/topics/transactions/transactional-ids.ts";
+import { EVICTION_IDLE_MS } from "../../../src/topics/transactions/id-limits.ts";
 import { commitOf, initOf, Machine } from "./machine.ts";
 
 const bytesMax = 40_000;
@@ -41,7 +41,7 @@ test("a fenced producer stays fenced after an eviction, until its ID would have 
   flood("a");
   machine.clockUs += EVICTION_IDLE_MS * 1_000;
   assert.equal(flood("b", 30), "ok");
-  assert.equal(machine.state.transactionalIds.all.has("billing"), false);
+  assert.equal(machine.state.transactionalIds.all.get("billing"), undefined);
   assert.equal(init("billing", ZOMBIE), "TRANSACTION_FENCED");
   assert.equal(init("a-0"), "ok");
   machine.run({ kind: "expire-ids", beforeUs: EVICTION_IDLE_MS * 1_000 });

@@ -136,5 +136,5 @@ test("an ID can expire, and can no longer time out, when its transaction has end
 test("a new caller gets room from the caller that has the most IDs", () => {
   const machine = new Machine();
   for (const name of ["a1", "b1", "b2", "c1"]) machine.run(initOf(name, name[0], 2_500));
-  assert.deepEqual([...machine.state.transactionalIds.all.keys()], ["a1", "b2", "c1"]);
+  assert.deepEqual(machine.idNames, ["a1", "b2", "c1"]);
 });

@@ -16,6 +16,10 @@ export class Machine {
     this.#reloads = reloads;
   }
 
+  get idNames(): string[] {
+    return Array.from(this.state.transactionalIds.all.values(), ({ name }) => name);
+  }
+
   /** @returns the reason of a refusal, or "ok" */
   apply(proposed: ProposedCommand, term = 1): string {
     this.#index += 1;

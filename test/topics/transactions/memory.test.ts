@@ -19,6 +19,7 @@ const ADD: Readonly<Record<string, (machine: Machine, at: number) => void>> = {
       state.transactions.appended(open, offset, offset + 1, 1);
   },
   "transactional IDs": (machine, at) => machine.run(initOf(`app-${at}`, `jwt:${at}`)),
+  "transactional IDs of one caller": (machine, at) => machine.run(initOf(`app-${at}`)),
   "IDs of commits": (machine, at) => machine.run(commitOf(`${at}`.padEnd(20, "x"))),
 };
 

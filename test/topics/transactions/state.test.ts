@@ -128,7 +128,7 @@ test("one caller can open transactions with half of the memory for IDs, and thos
     ["ok", "ok", "TRANSACTION_LIMIT", "ok"],
   );
   machine.run({ kind: "expire-ids", beforeUs: 2 ** 52 });
-  assert.deepEqual([...machine.state.transactionalIds.all.keys()], ["1", "2", "4"]);
+  assert.deepEqual(machine.idNames, ["1", "2", "4"]);
 });
 
 test("a pending offset survives a new coordinator, and yields to a later commit", () => {
@@ -183,7 +183,7 @@ test("a caller with too many transactional IDs loses only its own idle ones", ()
     assert.equal(machine.run(initOf(`${at}`, "token:a", bytesMax)), "ok");
   const { all, memoryBytes } = machine.state.transactionalIds;
   assert.deepEqual(
-    ["quiet", "open", "0", "99"].map((name) => all.has(name)),
+    ["quiet", "open", "0", "99"].map((name) => all.get(name) !== undefined),
     [true, true, false, true],
   );
   assert.ok(memoryBytes <= bytesMax);

@@ -54,12 +54,18 @@ export const LIST_TRANSACTIONAL_IDS = operation(
     const expression = request.pattern === "" ? undefined : compilePattern(request.pattern);
     const coordinator = await view.transactions.kafka.readForList(context);
     if (coordinator === undefined) return [];
-    const candidates = select(coordinator, request, clock.wallUs());
-    const listed: typeof candidates = [];
+    const nowUs = clock.wallUs();
+    const listed: { name: string; producerId: number; state: TransactionState }[] = [];
     let steps = 0;
-    for (const candidate of candidates) {
-      const { id } = candidate;
-      if (access.mayUse(id) && expression?.matches(id.name) !== false) listed.push(candidate);
+    for (const id of coordinator.transactionalIds.all.values()) {
+      const { name, producerId } = id;
+      const state = stateOf(coordinator, id);
+      if (
+        isSelected(id, state, request, nowUs) &&
+        access.mayUse(id) &&
+        expression?.matches(name) !== false
+      )
+        listed.push({ name, producerId, state });
       steps +=
         CHECK_STEPS * (1 + id.topics.length) + id.name.length * (expression?.programSize() ?? 0);
       if (steps < TURN_STEPS) continue;
@@ -146,17 +152,19 @@ async function readProducers(node: NodeSource, request: TopicRequest, caller: Re
   return state;
 }
 
-function select(
-  coordinator: CoordinatorState,
+function isSelected(
+  { open, producerId }: TransactionalId,
+  state: TransactionState,
   { openMsMin, producerIds, states }: ListRequest,
   nowUs: number,
-) {
-  const isOldEnough = ({ open }: TransactionalId) =>
+): boolean {
+  const isOldEnough =
     openMsMin < 0 || (open !== undefined && Math.max(0, nowUs - open.beginUs) >= openMsMin * 1_000);
-  return [...coordinator.transactionalIds.all.values()]
-    .filter((id) => isOldEnough(id) && (producerIds.size === 0 || producerIds.has(id.producerId)))
-    .map((id) => ({ id, state: stateOf(coordinator, id) }))
-    .filter(({ state }) => states.size === 0 || states.has(state));
+  return (
+    isOldEnough &&
+    (producerIds.size === 0 || producerIds.has(producerId)) &&
+    (states.size === 0 || states.has(state))
+  );
 }
 
 function stateOf(

@@ -88,11 +88,17 @@ export const KAFKA_ROWS: readonly Row[] = [
       await gets(first.produce("t", ["x"]));
       return {
         async add(index) {
-          const producer = new WireProducer(stage.client, `${index}`.padEnd(500, "x"));
+          const producer = new WireProducer(stage.client, "x".repeat(500) + index);
           return logged(stage, await producer.init(), "COORDINATOR_LOAD_IN_PROGRESS");
         },
-        other: () => transact(stage, (producer) => producer.produce("t", ["x"])),
+        async other() {
+          await transact(stage, (producer) => producer.produce("t", ["x"]));
+          await gets(new WireProducer(stage.client, "application".padEnd(500, "x")).init());
+        },
         async finish() {
+          await eventually("the offset", () => first.commitOffset({ groupId: "g" }, "t", 1), {
+            is: "NONE",
+          });
           await gets(first.produce("other", ["x"]));
           await gets(first.end(true));
         },
@@ -102,19 +108,29 @@ export const KAFKA_ROWS: readonly Row[] = [
   },
   {
     name: "idempotent producers",
-    covers: ["state-memory.ts producers"],
+    covers: ["producer-memory.ts budget"],
     node,
     limit: /idempotent producers.*--memory-limit/,
-    async begin({ client }) {
-      const send = async (topic: string, id: number, sequence = 0) => {
+    async begin(stage) {
+      const begun = await startProducer(stage.client, "begun");
+      await gets(begun.produce("other", ["x"]));
+      const send = async (topic: string, id: number, sequence = 0, client = stage.client) => {
         const batch = batchOf(["x"], { producer: { id, epoch: 0, sequence } });
         const { errorCode, errorMessage } = await produce(client, topic, batch);
         return errorCode === 0 ? undefined : `${errorMessage}`;
       };
       return {
         add: (index) => send("t", index),
-        other: async () => assert.equal(await send("other", 1_000_000), undefined),
-        finish: async () => assert.equal(await send("t", 0, 1), undefined),
+        async other() {
+          const stranger = await stage.connect(await stage.token("other"));
+          assert.equal(await send("t", 1_000_001, 0, stranger), undefined);
+          assert.equal(await send("other", 1_000_000), undefined);
+        },
+        async finish() {
+          assert.equal(await send("t", 0, 1), undefined);
+          await gets(begun.produce("t", ["x"]));
+          await gets(begun.end(true));
+        },
         staysFull: true,
       };
     },

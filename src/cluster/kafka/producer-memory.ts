@@ -1,0 +1,162 @@
+import { ProglogError } from "../../base/errors.ts";
+import {
+  type HasLevel,
+  KAFKA_IDLE_PRODUCERS_LEVEL,
+  PACKED_PRODUCERS_LEVEL,
+} from "../../metadata/feature-levels.ts";
+import type { ProposedCommand } from "../../topics/commands.ts";
+import { FINISHED_PRODUCER_BYTES } from "../../topics/finished-producers.ts";
+import { isTransactional, KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
+import { PRODUCERS_MAX } from "../../topics/producer-slots.ts";
+import type { TopicPartition } from "../replicas/topic-partition.ts";
+import { ProducerArrivals, type SendingProducer } from "./producer-arrivals.ts";
+import { type BudgetOptions, type LocalReplica, StateBudget, topicOf } from "./state-budget.ts";
+
+/** When memory is short, a producer is forgotten after this time without a batch. Clients stop retrying much sooner. */
+export const PRODUCER_IDLE_MS = 15 * 60_000;
+/** Memory is short when producers use more than this part of their budget. */
+const SHORT_PART = 1 / 8;
+/** Packed producers have a budget of their own, of this part of that size. */
+const PACKED_PART = 1 / 2;
+/** Those of one partition. The first batch of a transaction scans them. */
+const PACKED_MAX = 8_192;
+/** Unless memory is short, a partition packs its finished producers only when it has this many. */
+const PACK_COUNT_MIN = 32;
+const PROPOSAL_BYTES = 256;
+
+interface Options extends BudgetOptions {
+  readonly hasLevel: HasLevel;
+}
+
+/**
+ * Bounds the memory of Kafka's producers in the partitions of a node (ADR 95). It refuses new idempotent producers, but not
+ * transactional ones: the budget for open transactions limits those, and they are packed when their transactions have ended.
+ */
+export class ProducerMemory {
+  readonly #options: Options;
+  readonly #budget: StateBudget;
+  readonly #inTopics: ProducerArrivals;
+  readonly #inPartitions: ProducerArrivals;
+  /** The batches that were admitted, and have no result yet. */
+  readonly #pendingBatches = new WeakMap<TopicPartition, { count: number }>();
+  readonly #forgetting = new WeakSet<TopicPartition>();
+  readonly #packing = new WeakSet<TopicPartition>();
+
+  constructor(options: Options) {
+    this.#options = options;
+    this.#inTopics = new ProducerArrivals(options.clock);
+    this.#inPartitions = new ProducerArrivals(options.clock);
+    this.#budget = new StateBudget(options, ({ partition }) => {
+      const { unpackedCount, packableCount } = partition.machine.state.kafkaProducers;
+      return (unpackedCount - (this.#mayPack ? packableCount : 0)) * KAFKA_PRODUCER_BYTES;
+    });
+  }
+
+  /** Calls `append` for a batch of the producer. One that the partition knows is always admitted. @throws RATE_LIMITED */
+  async admit<T>(
+    replica: LocalReplica,
+    producer: SendingProducer,
+    append: () => Promise<T>,
+  ): Promise<T> {
+    const pending = this.#pendingBatches.get(replica.partition) ?? { count: 0 };
+    this.#pendingBatches.set(replica.partition, pending);
+    const why = this.#reserve(replica, producer, pending.count);
+    if (why !== undefined) {
+      const topic = replica.entry.name;
+      const message = `Cannot append to topic "${topic}" with a new producer: ${why}`;
+      throw new ProglogError("RATE_LIMITED", message, { metadata: { topic, outcome: "none" } });
+    }
+    pending.count += 1;
+    try {
+      return await append();
+    } finally {
+      pending.count -= 1;
+    }
+  }
+
+  /** If room is short, makes the partitions that this node leads forget their idle producers. The clock must be right. */
+  forgetIdle(): void {
+    const { bytesMax, clock, hasLevel, replicas } = this.#options;
+    if (!hasLevel(KAFKA_IDLE_PRODUCERS_LEVEL)) return;
+    const isShort = this.#budget.bytes + this.#totals().packedBytes > SHORT_PART * bytesMax;
+    const beforeUs = Math.max(0, clock.wallUs() - PRODUCER_IDLE_MS * 1_000);
+    for (const { partition } of replicas()) {
+      const { kafkaProducers, transactions } = partition.machine.state;
+      if ((isShort || kafkaProducers.isCrowded) && kafkaProducers.hasIdle(beforeUs, transactions))
+        proposeOnce(partition, { kind: "forget-kafka-producers", beforeUs }, this.#forgetting);
+    }
+  }
+
+  /** Makes the partitions that this node leads pack their finished producers. Call it about once a second. */
+  packFinished(): void {
+    if (!this.#mayPack) return;
+    const { bytesMax, replicas } = this.#options;
+    const { packableBytes, packedBytes, packingCount } = this.#totals();
+    const countMin = packableBytes > SHORT_PART * bytesMax ? 1 : PACK_COUNT_MIN;
+    const packedBytesMax = PACKED_PART * bytesMax;
+    const share = Math.floor(packedBytesMax / FINISHED_PRODUCER_BYTES / packingCount);
+    const countMax = packedBytes > packedBytesMax ? Math.min(PACKED_MAX, share) : PACKED_MAX;
+    const command = { kind: "pack-producers", countMax } as const;
+    for (const { partition } of replicas()) {
+      const { kafkaProducers, transactions } = partition.machine.state;
+      if (kafkaProducers.needsPacking(countMin, countMax, transactions))
+        proposeOnce(partition, { kind: "transaction", command }, this.#packing);
+    }
+  }
+
+  get #mayPack(): boolean {
+    return this.#options.hasLevel(PACKED_PRODUCERS_LEVEL);
+  }
+
+  #totals() {
+    const totals = { packableBytes: 0, packedBytes: 0, packingCount: 0 };
+    for (const { partition } of this.#options.replicas()) {
+      const { packableCount, packedCount } = partition.machine.state.kafkaProducers;
+      totals.packableBytes += packableCount * KAFKA_PRODUCER_BYTES;
+      totals.packedBytes += packedCount * FINISHED_PRODUCER_BYTES;
+      if (packedCount > 0) totals.packingCount += 1;
+    }
+    return totals;
+  }
+
+  /** @returns why the producer is not admitted */
+  #reserve(replica: LocalReplica, producer: SendingProducer, pendingCount: number) {
+    const { bytesMax, clock, hasLevel } = this.#options;
+    const { kafkaProducers, restore, transactions } = replica.partition.machine.state;
+    const id =
+      restore === undefined
+        ? producer.id
+        : kafkaProducers.idAfterRestore(producer.id, restore.epochFloor);
+    // Where idle producers cannot be forgotten, a refusal would last for ever.
+    if (kafkaProducers.has(id) || !hasLevel(KAFKA_IDLE_PRODUCERS_LEVEL)) return undefined;
+    const isExempt = this.#mayPack && isTransactional(id);
+    const [partitionId, topicId] = [replica.entry.id, topicOf(replica).id];
+    const slots = isExempt ? 0 : this.#inPartitions.reserveOf(partitionId, producer, PRODUCERS_MAX);
+    if (!kafkaProducers.hasRoomFor(id, pendingCount + slots, clock.wallUs(), transactions)) {
+      const why = `too many idempotent producers have used the partition recently, which remembers ${PRODUCERS_MAX}; reuse producers`;
+      return this.#budget.report(replica, why);
+    }
+    if (isExempt) return undefined;
+    const others = this.#inTopics.reserveOf(topicId, producer, bytesMax / 2 / KAFKA_PRODUCER_BYTES);
+    if (
+      !this.#budget.hasRoom(replica, (others + 1) * KAFKA_PRODUCER_BYTES) ||
+      !this.#budget.take(replica, KAFKA_PRODUCER_BYTES)
+    )
+      return this.#budget.refuse(replica, "Kafka's idempotent producers", "reuse producers");
+    this.#inPartitions.add(partitionId, producer);
+    this.#inTopics.add(topicId, producer);
+    return undefined;
+  }
+}
+
+/** Proposes the command if this node leads the partition, and `busy` does not have it. The next round repeats a failure. */
+function proposeOnce(
+  partition: TopicPartition,
+  command: ProposedCommand,
+  busy: WeakSet<TopicPartition>,
+): void {
+  if (!partition.raft.isLeaderReady || busy.has(partition)) return;
+  busy.add(partition);
+  const done = () => busy.delete(partition);
+  partition.raft.propose(command, { bytes: PROPOSAL_BYTES }).then(done, done);
+}
