@@ -1,7 +1,9 @@
 /** The guide's jobs for Flink and Spark, each in one JVM. */
 import assert from "node:assert/strict";
+import type { Suite } from "../suite.ts";
+import { CHECKPOINTS, checkManyCheckpoints } from "./flink-checkpoints.ts";
 import { buildApplication } from "./java.ts";
-import { type RecipeRun, recipeSuite } from "./recipe-suite.ts";
+import { type RecipeRun, recipeSuite, runRecipe } from "./recipe-suite.ts";
 import { writeRecipe } from "./recipes.ts";
 import { numbered, produceLines, readLines } from "./records.ts";
 import { committedOffsets, createTopic } from "./requests.ts";
@@ -28,7 +30,7 @@ const SPARK_FLAGS = [
 /** In each of two partitions. */
 const WORD_COUNT = 100;
 
-export const FLINK_SUITE = recipeSuite("flink", async (run) => {
+const FLINK_RECIPE = recipeSuite("flink", async (run) => {
   const { dir, proglog, programs } = run;
   const java = await buildApplication("flink", FLINK, [writeRecipe("FlinkJob.java", run)]);
   await capitalize(run, () => programs.start("job", java, [`-Djava.io.tmpdir=${dir}`, "FlinkJob"]));
@@ -39,6 +41,17 @@ export const FLINK_SUITE = recipeSuite("flink", async (run) => {
     ]);
   });
 });
+
+export const FLINK_SUITE: Suite = {
+  sizes: FLINK_RECIPE.sizes,
+  async run(suite) {
+    await FLINK_RECIPE.run(suite);
+    const options = { size: suite.size, flags: ["--memory-limit", "512MiB"] };
+    await suite.check(`${CHECKPOINTS} checkpoints with new transactional IDs`, () =>
+      runRecipe("flink-checkpoints", options, (run) => checkManyCheckpoints(run, FLINK)),
+    );
+  },
+};
 
 export const SPARK_SUITE = recipeSuite("spark", async (run) => {
   const java = await buildApplication("spark", SPARK, [writeRecipe("SparkJob.java", run)]);
