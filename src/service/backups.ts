@@ -56,10 +56,11 @@ export const READ_BLOCK: Operation<BlockRequest, ArchivedBlock> = {
   },
 };
 
-/** The catalogue's leader takes all cuts of callers, so that it can limit their rate. */
+/** It is never forwarded, because only this server knows which topics the caller may consume. */
 export const TAKE_CUT = operation(
-  FROM_CATALOGUE,
+  ANYWHERE,
   async (node, { topics }: { readonly topics: readonly string[] }, context) => {
+    await node.get(context);
     const { caller } = context.access;
     const wanted = new Set(topics);
     const cut = await node.view.transactions.cuts.take({

@@ -6,12 +6,14 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
 import { AccessService } from "../../src/gen/proglog/v1/access_service_pb.ts";
+import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { ACCESS_RULES, type AccessRule } from "../../src/service/access/rules.ts";
 import { fetchFrom } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
+import { takeCutWith } from "../support/cuts.ts";
 import { failsWith } from "../support/in-process/api.ts";
 import { fromTier } from "../support/tier.ts";
 import { ENTRANCES } from "./matrix/entrances.ts";
@@ -33,7 +35,7 @@ const KAFKA_ROWS = KAFKA_CASES.filter(({ name }) =>
 
 /** Requests that succeed without a change that the snapshot of the state could show. */
 const UNCHANGING =
-  /^(?:GET|HEAD) |^grpc\.|\.internal\.|\/(?:Get|List|Find|Read|Capture|Consume|Follow|Who)|\/(?:ChangeSubscriptions|CreateTicket|AddServer|RemoveServer|MoveReplica|TransferLeadership|Rebalance|RaiseFeatureLevel|RestoreState|CheckRestore|AbortTransaction|DeleteTransactionalId|DeleteCoordinator)$/;
+  /^(?:GET|HEAD) |^grpc\.|\.internal\.|\/(?:Get|List|Find|Read|Capture|Consume|Follow|Who)|\/(?:ChangeSubscriptions|CreateTicket|AddServer|RemoveServer|MoveReplica|TransferLeadership|Rebalance|RaiseFeatureLevel|RestoreState|CheckRestore|TakeCut|AbortTransaction|DeleteTransactionalId|DeleteCoordinator)$/;
 
 let matrix: Matrix;
 let kafka: KafkaMatrix;
@@ -100,6 +102,31 @@ test("a grant covers the partitions of exactly the topics that it names", async 
     }
   }
   await assert.rejects(cluster.createToken("part", [{ may: ["consume"], topic: "_Sales~1" }]));
+});
+
+test("a cut shows nothing of the topics that its caller may not consume", async () => {
+  const { cluster } = matrix;
+  const scene = await matrix.newScene();
+  await scene.ensureTransaction();
+  await cluster.admin(TopicService).createTopic({ topic: "plain" });
+  const tokenFor = (name: string, topic: string) =>
+    cluster.createToken(name, [{ may: ["consume"], topic }]);
+  const one = await tokenFor("cut-one", scene.name);
+  const both = await tokenFor("cut-both", "guarded*");
+  const plain = await tokenFor("cut-plain", "plain");
+  for (const server of [0, 1]) {
+    const as = (secret: string) => cluster.client(BackupService, secret, server);
+    const { cut, read } = await takeCutWith(as(one), scene.name);
+    assert.deepEqual([cut.partitions.map(({ name }) => name), cut.hasHidden], [[scene.name], true]);
+    assert.equal((await as(plain).takeCut({ topics: [scene.name] })).cut.length, 0);
+    await failsWith(as(plain).readCut(read), "ACCESS_DENIED");
+    assert.equal((await as(plain).readCut({ ...read, topic: "plain" })).totalBytes, 0n);
+    await failsWith(as(one).readCut({ ...read, position: 2n ** 63n }), "FIELD_INVALID");
+    assert.ok((await as(one).readCut(read)).totalBytes > 0n);
+    // The flag is the same if the hidden topics have no transactions.
+    assert.equal((await takeCutWith(as(both), scene.name)).cut.hasHidden, true);
+  }
+  assert.equal((await takeCutWith(cluster.admin(BackupService), scene.name)).cut.hasHidden, false);
 });
 
 /** Ways to lose the guard of a method. The second one checks the caller but forgets the topic. */

@@ -57,12 +57,12 @@ export class ContinuousCuts {
   /** The last cut stays valid for as long as all of its partitions are quiet. */
   #isDue(surveys: readonly CutSurvey[]): boolean {
     const last = this.#last;
-    if (!surveys.some(({ hasTransactions }) => hasTransactions)) return false;
+    if (!surveys.some(({ used }) => used.some(({ lastUseUs }) => lastUseUs > 0))) return false;
     if (last === undefined) return true;
     const { members, others } = last.stored;
     const ledCount = surveys.reduce((sum, one) => sum + one.ledCount, 0);
-    const isSaved = ({ id, lastUseUs }: CutSurvey["used"][number]) =>
-      lastUseUs === 0 || last.member(id)?.lastUseUs === lastUseUs;
+    const isSaved = ({ id, isLed, lastUseUs }: CutSurvey["used"][number]) =>
+      !isLed || lastUseUs === 0 || last.member(id)?.lastUseUs === lastUseUs;
     return (
       ledCount !== members.length + others.length ||
       members.some(({ id, isQuiet }) => !isQuiet || last.endOffsetOf(id) === undefined) ||

@@ -34,16 +34,21 @@ export class CutParticipant implements CutHandlers {
     const { catalogue, replicas } = this.#node;
     const topics = replicas.topics().filter(({ entry }) => !isServerTopic(entry.name));
     const led = topics.filter(({ partition }) => partition.raft.isLeaderReady);
-    const used = led.flatMap(({ entry: { id }, partition: { machine } }) => {
+    const used = topics.flatMap(({ entry: { id }, partition: { machine, raft } }) => {
       const {
         archived,
         transactions: { lastUseUs },
       } = machine.state;
       if (lastUseUs === 0 && !machine.cutHooks.isInput) return [];
       const isCurrent = archived.generation === catalogue.state.archive.generation;
-      return { id, lastUseUs, archivedEnd: isCurrent ? archived.endOffset : 0 };
+      return {
+        id,
+        isLed: raft.isLeaderReady,
+        lastUseUs,
+        archivedEnd: isCurrent ? archived.endOffset : 0,
+      };
     });
-    return { hasTransactions: topics.some(hasTransactions), ledCount: led.length, used };
+    return { ledCount: led.length, used };
   }
 
   hold({ cutId }: RequestOf<"hold">): ResponseOf<"hold"> {

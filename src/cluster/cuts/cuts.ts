@@ -39,7 +39,7 @@ import {
 const HOLD_CALL_MS_MAX = HOLD_MS_MAX / 2;
 const CALL_MS_MAX = 5_000;
 
-/** After a caller's cut, the next one is refused for this multiple of its duration. Callers thus cannot stall transactions. */
+/** After a caller's cut, the next one is refused for this multiple of its duration for each server. Callers thus cannot stall transactions. */
 const REST_FACTOR = 10;
 
 /** Takes cuts, and takes part in those of other servers. */
@@ -55,9 +55,15 @@ export class Cuts implements ClusterCuts {
   }
 
   async take(request: CutRequest = {}): Promise<TakenCut | undefined> {
-    const { clock } = this.#node;
+    const { catalogue, clock } = this.#node;
+    const { isVisible = () => true } = request;
     const surveys = await this.survey();
-    if (![...surveys.values()].some(({ hasTransactions }) => hasTransactions)) return undefined;
+    // The transactions of other topics must not show, and a caller without any must not pause them.
+    const needsCut = ({ id, lastUseUs }: CutSurvey["used"][number]) => {
+      const entry = catalogue.state.byId(id);
+      return lastUseUs > 0 && entry !== undefined && isVisible(entry.name);
+    };
+    if (![...surveys.values()].some(({ used }) => used.some(needsCut))) return undefined;
     const beginMs = clock.monotonicMs();
     if (beginMs < this.#restEndMs)
       throw new ProglogError(
@@ -69,7 +75,7 @@ export class Cuts implements ClusterCuts {
       return await this.takeOn(surveys.keys(), request);
     } finally {
       const endMs = clock.monotonicMs();
-      this.#restEndMs = endMs + REST_FACTOR * Math.min(endMs - beginMs, HOLD_MS_MAX);
+      this.#restEndMs = endMs + REST_FACTOR * surveys.size * Math.min(endMs - beginMs, HOLD_MS_MAX);
     }
   }
 
@@ -111,7 +117,7 @@ export class Cuts implements ClusterCuts {
       timeUs: Math.max(heldUs, ...Array.from(marks.values(), ({ timeUs }) => timeUs)),
       nextTopicId: Math.max(nextTopicId, ...Array.from(marks.values(), (one) => one.nextTopicId)),
       partitions,
-      hasHidden: all.some(({ lastUseUs, name }) => lastUseUs > 0 && !isVisible(name)),
+      hasHidden: [...all, ...catalogue.state.clientEntries()].some(({ name }) => !isVisible(name)),
     };
   }
 

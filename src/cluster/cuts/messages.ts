@@ -16,12 +16,10 @@ const NUMBERS = listOf(INTEGER);
 const NOTHING = struct({});
 
 const SURVEY = struct({
-  /** Transactions have used a replica on this server. */
-  hasTransactions: FLAG,
-  /** The number of the clients' partitions that it leads. */
+  /** The number of the clients' partitions that this server leads. */
   ledCount: INTEGER,
-  /** Those of them that transactions have used or read. The continuous archive has their records below `archivedEnd`. */
-  used: listOf(struct({ id: INTEGER, lastUseUs: INTEGER, archivedEnd: INTEGER })),
+  /** Its replicas that transactions have used or read. The continuous archive has their records below `archivedEnd`. */
+  used: listOf(struct({ id: INTEGER, isLed: FLAG, lastUseUs: INTEGER, archivedEnd: INTEGER })),
 });
 
 export type CutSurvey = Decoded<typeof SURVEY>;

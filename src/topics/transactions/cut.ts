@@ -34,7 +34,7 @@ export const TAKEN_CUT = struct({
   nextTopicId: INTEGER,
   /** It lacks the unavailable ones that are not known to have had transactions. */
   partitions: listOf(CUT_PARTITION),
-  /** It also lacks partitions with transactions that the caller may not read. */
+  /** It also lacks partitions that the caller may not read. Whether they have transactions is not disclosed. */
   hasHidden: FLAG,
 });
 
@@ -74,7 +74,7 @@ export interface PieceRequest {
 }
 
 export interface ClusterCuts {
-  /** @returns undefined if no transaction has used the cluster, or if it is below feature level 19 */
+  /** @returns undefined if no transaction has used a visible partition, or if the cluster is below feature level 19 */
   take(request?: CutRequest): Promise<TakenCut | undefined>;
   /** The last piece frees the state. @returns undefined if the server no longer has it, or cannot be reached */
   read(request: PieceRequest): Promise<CutPiece | undefined>;

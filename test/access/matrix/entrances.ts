@@ -7,7 +7,16 @@ import { ACCESS_RULES } from "../../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../../src/streams/stream-server.ts";
 import { SERVICES } from "../../support/all-services.ts";
 import { ENCODINGS, GRPC } from "./encodings.ts";
-import { type Fields, HARMLESS_ERRORS, KEY, requestOf, type Scene, SECRET } from "./requests.ts";
+import {
+  type Fields,
+  GROUP,
+  HARMLESS_ERRORS,
+  KEY,
+  NAME_PREFIX,
+  requestOf,
+  type Scene,
+  SECRET,
+} from "./requests.ts";
 import {
   type NarrowRule,
   narrowRuleOf,
@@ -55,7 +64,17 @@ const REFUSALS_WITHIN: Readonly<Record<string, Entrance["refusalIn"]>> = {
     )?.[0],
   // The list omits what the caller may not see.
   ListTopics: ({ body }) => (body.includes("guarded") ? undefined : "omitted"),
+  TakeCut: omittedUnless(NAME_PREFIX),
+  ReadCut: omittedUnless(GROUP),
 };
+
+/** For a response with encoded bytes, which JSON has in base64. */
+function omittedUnless(text: string): Entrance["refusalIn"] {
+  return ({ body }) => {
+    const decoded = `${body}`.split('"').map((part) => Buffer.from(part, "base64"));
+    return [body, ...decoded].some((bytes) => bytes.includes(text)) ? undefined : "omitted";
+  };
+}
 
 function isEnoughOf({ methodKind, name, parent }: DescMethod): IsEnough | undefined {
   if (methodKind !== "server_streaming" || parent.typeName.includes(".internal.")) return undefined;

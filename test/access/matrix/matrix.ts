@@ -5,6 +5,7 @@ import { FORWARDED_HEADER, PARTITION_HEADER } from "../../../src/frontend/http-o
 import { AccessService } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { proveServer } from "../../rpc/peer/prove-server.ts";
+import { eventually } from "../../support/eventually.ts";
 import { isAtLeast } from "../../support/tier.ts";
 import { type Credential, KINDS, type Kind, TOPIC_ACTIONS } from "./callers.ts";
 import { CLUSTER_SECRET, GuardedCluster } from "./cluster.ts";
@@ -338,7 +339,16 @@ export class Matrix {
     const query =
       ticket === undefined ? "" : `${request.path.includes("?") ? "&" : "?"}ticket=${ticket}`;
     const sent = { ...request, path: request.path + query };
-    const response = await this.#sender.send(address, credential, sent, isEnough);
+    const send = () => this.#sender.send(address, credential, sent, isEnough);
+    let response = await send();
+    // The server limits the rate of cuts.
+    const isEarly = () => response.outcome === "TRANSACTION_PENDING";
+    if (!isRefused && isEarly()) {
+      await eventually(`${name} to be served`, async () => {
+        response = await send();
+        return !isEarly();
+      });
+    }
     const within = response.outcome === "ok" ? refusalIn?.(response) : undefined;
     const outcome = within ?? response.outcome;
     const where = `${name} by ${encoding} at server ${server + 1} with ${credential.name}`;

@@ -9,6 +9,8 @@ import { ClusterService } from "../../../src/gen/proglog/v1/cluster_service_pb.t
 import { GroupOrder, GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { TransactionService } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
+import { takeCutWith } from "../../support/cuts.ts";
 import type { GuardedCluster } from "./cluster.ts";
 
 /** The value of every stored record. Its length is a multiple of three, so that its base64 is found too. */
@@ -51,6 +53,7 @@ export class Scene {
   deliveryId = 0n;
   /** The partition that requests name. Undefined: they name the topic. */
   partition: number | undefined;
+  #hasTransaction = false;
 
   private constructor(cluster: GuardedCluster, isPartitioned: boolean) {
     this.cluster = cluster;
@@ -110,6 +113,17 @@ export class Scene {
   async append(key: string): Promise<void> {
     const records = [{ key: encodeText(key), value: encodeText(SECRET) }];
     await this.cluster.admin(LogService).produce({ topic: this.name, records });
+  }
+
+  /** Commits one transaction in the scene's topic and a new one, unless it has done so. */
+  async ensureTransaction(): Promise<void> {
+    if (this.#hasTransaction) return;
+    this.#hasTransaction = true;
+    const coordinator = newName();
+    await this.cluster.admin(TopicService).createTopic({ topic: coordinator });
+    const appends = [coordinator, this.name].map((topic) => ({ topic, records: RECORDS }));
+    await this.cluster.settle();
+    await this.cluster.admin(TransactionService).commit({ id: newName(), appends });
   }
 
   /** The id of the server that has the topic, and that of the other one. */
@@ -258,6 +272,15 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     return { state };
   },
 
+  TakeCut: async (scene) => {
+    await scene.ensureTransaction();
+    return { topics: [scene.name] };
+  },
+  ReadCut: async (scene) => {
+    await scene.ensureTransaction();
+    const { read } = await takeCutWith(scene.cluster.admin(BackupService), scene.logOf(scene.name));
+    return { ...read, topic: scene.topic };
+  },
   BeginRestore: async (scene) => {
     const { request } = await scene.restoreRequest();
     return { ...request, topic: scene.addressOf(request.topic) };

@@ -24,7 +24,7 @@ const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
   [/\.PeerService\/Authenticate$/, "public"],
   [/^proglog\.internal\./, "server"],
   [/\/(?:Produce|ProduceStream|OpenProducer|Commit)$/, "produce"],
-  [/\/(?:Consume|ConsumeStream|Follow|CreateTicket)$/, "consume"],
+  [/\/(?:Consume|ConsumeStream|Follow|CreateTicket|TakeCut|ReadCut)$/, "consume"],
   [/\/(?:CreateGroup|Receive|Settle|MoveGroup|RetryAside|SkipAside|CancelDelayed)$/, "consume"],
   [/\/(?:Reset|Delete)KafkaOffsets$/, "consume"],
   [/\/(?:Cancel|Reschedule)Job$/, "consume"],
@@ -113,6 +113,8 @@ export function partitionRuleOf({ input, name, parent }: DescMethod): PartitionR
   const hasTopic =
     input.fields.some((field) => field.name === "topic") || /^(?:Follow|Commit)$/.test(name);
   if (!hasTopic || !parent.typeName.startsWith("proglog.v1.")) return undefined;
+  // A cut has states only under the names of partitions.
+  if (name === "ReadCut") return { topic: "omitted" };
   return {
     topic: ACCEPT_TOPIC.test(`/${name}`) ? undefined : "PARTITION_REQUIRED",
     partition: REFUSE_PARTITION.find(([pattern]) => pattern.test(`/${name}`))?.[1],

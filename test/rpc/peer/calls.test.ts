@@ -134,6 +134,7 @@ test("the promise of genesis and a proposal take their ways", async (t) => {
   assert.deepEqual([...outcome], [3, 7, 8]);
   const large = Uint8Array.from({ length: 5_000 }, (_, at) => at);
   assert.deepEqual([...(await one.network.peers.callKafka("two", large))], [...large].reverse());
+  assert.deepEqual([...(await one.network.peers.callCuts("two", large))], [...large].reverse());
   const topicIds = Array.from({ length: PARTITION_COUNT_MAX }, (_, at) => 2 ** 40 + at);
   const saved = await one.network.peers.flushArchive("two", { topicIds, timeoutMs: 1 });
   assert.deepEqual(saved, topicIds.slice(1));

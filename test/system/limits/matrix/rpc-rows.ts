@@ -30,6 +30,7 @@ import type { HttpRequest } from "../../../access/matrix/sender.ts";
 import { startProducer } from "../../../kafka/support/transactions.ts";
 import { WireClient } from "../../../kafka/support/wire-client.ts";
 import { SERVICES } from "../../../support/all-services.ts";
+import { takeCutWith } from "../../../support/cuts.ts";
 import type { Row } from "./row.ts";
 import { rpc } from "./rpc-row.ts";
 import { KEY, type Scene } from "./scene.ts";
@@ -633,6 +634,20 @@ function mostCompressedBlock(): Uint8Array {
   return compressBlock(encodeBlock({ ...records, ...places, firstOffset: 1, endOffset: 2 }));
 }
 
+/** A topic that a transaction has used, and whose state has more than one piece. */
+function withLargeState(scene: Scene) {
+  return scene.once("large state", async () => {
+    const topic = await scene.topic();
+    for (let first = 0; first < 850; first += 10) {
+      const schedules = times(10, (at) => largestSchedule(topic, first + at));
+      await Promise.all(schedules.map((one) => scene.admin(GroupService).registerSchedule(one)));
+    }
+    const appends = [topic, await scene.topic()].map((name) => ({ topic: name, records: [{}] }));
+    await scene.admin(TransactionService).commit({ id: "cut", appends });
+    return topic;
+  });
+}
+
 const backup = BackupService.method;
 
 const BACKUP_ROWS = [
@@ -645,6 +660,25 @@ const BACKUP_ROWS = [
   rpc(backup.readBlock, async (scene) => ({ topic: await scene.large(), endOffset: 10n }), {
     count: 7,
   }),
+  rpc(
+    backup.takeCut,
+    async (scene) => {
+      await manyTopics(scene);
+      const others = times(scene.scale.listItems - 1, (at) => `${at}`.padStart(249, "t"));
+      return { topics: [await withLargeState(scene), ...others] };
+    },
+    { count: 35, expected: /^(?:ok|TRANSACTION_PENDING)$/ },
+  ),
+  rpc(
+    backup.readCut,
+    async (scene) => {
+      const { read } = await takeCutWith(scene.admin(BackupService), await withLargeState(scene));
+      const { piece, totalBytes } = await scene.admin(BackupService).readCut(read);
+      assert.ok(piece.length < totalBytes, "the last piece could be read only once");
+      return read;
+    },
+    { count: 14 },
+  ),
   rpc(backup.findDeletedTopics, async (scene) => ({
     clusterId: (await scene.admin(ClusterService).getStatus({})).clusterId,
     topicIds: times(1_000, BigInt),
