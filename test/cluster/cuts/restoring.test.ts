@@ -1,0 +1,85 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { tidyCuts } from "../../../src/archive/cuts/cut-cleanup.ts";
+import { DAY_MS } from "../../../src/base/units.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { commit } from "../transactions/native-commit.ts";
+import { startProducer } from "../transactions/test-producer.ts";
+import { begin, TOPICS } from "./scene.ts";
+
+test("an open transaction is absent from a cut, and delays it only if committed records follow", async (t) => {
+  const { backUp, cluster, restore, saveCut } = await begin(t);
+  await cluster.run(cluster.node("a").cluster.transactions.kafka.find());
+  const { node } = await cluster.leads(TRANSACTIONS_TOPIC_NAME);
+  const producer = await cluster.run(startProducer(node, "long"));
+  await cluster.run(producer.append("left", (await cluster.leads("left")).node));
+  await saveCut();
+  await commit(cluster, "behind", { topics: TOPICS });
+  await saveCut();
+  await backUp();
+  assert.deepEqual(await restore(), [1, "first", "first"]);
+  await cluster.run(producer.commit());
+  await backUp();
+  assert.deepEqual(await restore(), [2, "first behind", "first behind"]);
+  const untilUs = (await saveCut()).stored.timeUs;
+  assert.deepEqual(await restore(TOPICS, untilUs), [3, "first x behind", "first behind"]);
+  assert.equal((await restore(TOPICS, untilUs - 1))[0], 2);
+});
+
+test("a partition is restored beyond the cut, up to its next transaction", async (t) => {
+  const { backUp, cluster, restore, saveCut } = await begin(t);
+  await cluster.clock.advance(2_000);
+  await saveCut();
+  await backUp();
+  await cluster.append("left", "early");
+  const untilUs = cluster.clock.wallUs();
+  await cluster.clock.advance(10);
+  await cluster.append("left", "late");
+  await backUp();
+  await commit(cluster, "half", { topics: TOPICS });
+  await backUp(["left"]);
+  assert.deepEqual(await restore(), [1, "first early late", "first"]);
+  assert.deepEqual(await restore(TOPICS, untilUs), [1, "first early", "first"]);
+});
+
+test("topics whose first transaction follows the cut are restored without it", async (t) => {
+  const { backUp, cluster, restore, saveCut } = await begin(t);
+  await cluster.append("default", "plain");
+  await saveCut();
+  await cluster.create("new");
+  const topics = ["default", "left", "new"] as const;
+  await commit(cluster, "later", { topics });
+  await backUp(topics);
+  assert.deepEqual(await restore(topics), [1, "plain", "first", ""]);
+});
+
+test("a cut is refused if its records were trimmed before their upload, or its state is damaged", async (t) => {
+  const { backUp, cluster, restore, saveCut, store } = await begin(t);
+  await saveCut();
+  await cluster.run((await cluster.leads("left")).node.topics.topic("left").trim(1));
+  await backUp();
+  await assert.rejects(restore(), { reason: "ARCHIVE_INEXACT", message: /cut 1: .*offset 1/ });
+  for (const key of store.objects.keys())
+    if (key.includes("cuts/states")) store.objects.delete(key);
+  await assert.rejects(restore(["right"]), { reason: "ARCHIVE_DAMAGED" });
+});
+
+test("a cleanup keeps the cuts of the last day, the latest usable one, and only their states", async (t) => {
+  const { backUp, cluster, clusterId, restore, saveCut, store } = await begin(t);
+  const count = (kind: string) =>
+    [...store.objects.keys()].filter((key) => key.includes(`cuts/${kind}`)).length;
+  const tidy = async () => {
+    await tidyCuts(store, clusterId, store.nowMs, 0);
+    return [count("heads"), count("states")];
+  };
+  store.nowMs = cluster.clock.wallUs() / 1_000;
+  await saveCut();
+  await backUp();
+  await commit(cluster, "unsaved", { topics: TOPICS });
+  for (let number = 2; number <= 40; number += 1) await saveCut();
+  assert.deepEqual(await tidy(), [40, 80]);
+  store.nowMs += 2 * DAY_MS;
+  await saveCut();
+  assert.deepEqual(await tidy(), [33, 66]);
+  assert.deepEqual(await restore(), [1, "first", "first"]);
+});
