@@ -49,6 +49,8 @@ export class TransactionAdmission {
   readonly #options: Options;
   readonly #budgets: Readonly<Record<Growth["budget"], StateBudget>>;
   readonly #queues: ReserveQueues;
+  /** The bytes of the transactions whose first batch is being replicated, by their numbers. */
+  readonly #opening = new WeakMap<LocalReplica["partition"], Map<number, number>>();
   /** The numbers of Kafka's transactions that were open on this server at `#listedMs`, and the highest of each topic. */
   readonly #open = new Set<number>();
   readonly #youngest = new Map<number, number>();
@@ -57,7 +59,11 @@ export class TransactionAdmission {
   /** @param offsets pending offsets count with the committed ones, so that consumers cannot use the memory of producers */
   constructor(options: Options, offsets: StateBudget) {
     this.#options = options;
-    const records = new StateBudget(options, (replica) => tableOf(replica).memoryBytes);
+    const records = new StateBudget(options, (replica) => {
+      let bytes = tableOf(replica).memoryBytes;
+      for (const more of this.#opening.get(replica.partition)?.values() ?? []) bytes += more;
+      return bytes;
+    });
     this.#budgets = { [RECORDS]: records, [OFFSETS]: offsets };
     this.#queues = new ReserveQueues(options.clock, (number) => this.#isOpen(number));
   }
@@ -68,15 +74,29 @@ export class TransactionAdmission {
     if (!this.#take(growth, NEW_PART)) throw this.#refuse(growth);
   }
 
-  /** Admits a batch of a Kafka producer. @returns the enlistment to propose @throws TRANSACTION_LIMIT */
-  admitBatch(replica: LocalReplica, enlistment: Enlistment): Enlistment {
+  /** Calls `append` at once for a batch of a Kafka producer. @throws TRANSACTION_LIMIT */
+  admitBatch<T>(
+    replica: LocalReplica,
+    enlistment: Enlistment,
+    append: (admitted: Enlistment) => Promise<T>,
+  ): Promise<T> {
+    const { key } = enlistment;
+    const opening = this.#opening.get(replica.partition) ?? new Map<number, number>();
+    const isFirst = !tableOf(replica).hasRecords(key) && !opening.has(key.number);
+    const appended = append(this.#admit(replica, enlistment, isFirst));
+    if (!isFirst) return appended;
+    this.#opening.set(replica.partition, opening.set(key.number, bytesOfOpen(enlistment.opening)));
+    return appended.finally(() => opening.delete(key.number));
+  }
+
+  /** @returns the enlistment to propose */
+  #admit(replica: LocalReplica, enlistment: Enlistment, isFirst: boolean): Enlistment {
     const { key, opening } = enlistment;
     const table = tableOf(replica);
-    const hasRecords = table.hasRecords(key);
-    const bytes = RANGE_BYTES + (hasRecords ? 0 : bytesOfOpen(opening));
+    const bytes = RANGE_BYTES + (isFirst ? bytesOfOpen(opening) : 0);
     const growth = { replica, budget: RECORDS, bytes } as const;
     const limit = table.limitOfRecords(enlistment);
-    if (!hasRecords) {
+    if (isFirst) {
       if (limit === undefined && this.#take(growth, NEW_PART)) return enlistment;
       if (!this.#hasBegun(replica, key)) throw this.#refuse(growth, limit);
     }

@@ -34,7 +34,7 @@ export class Participant {
     append: (enlistment: Enlistment) => Promise<T>,
   ): Promise<T> {
     return this.#enlist(topic, claim, (enlistment) =>
-      append(this.#node.kafkaMemory.transactions.admitBatch(topic, enlistment)),
+      this.#node.kafkaMemory.transactions.admitBatch(topic, enlistment, append),
     );
   }
 

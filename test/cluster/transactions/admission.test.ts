@@ -65,7 +65,7 @@ async function begin(t: TestContext, producerCount: number, bytesMax = 32 * KIB)
     }
     return all.map(({ result }) => result);
   };
-  return { cluster, flush, producers, send, table: tables[0] ?? assert.fail() };
+  return { cluster, flush, node, producers, send, table: tables[0] ?? assert.fail() };
 }
 
 test("transactions that together need twice the memory for their partitions all commit", async (t) => {
@@ -149,4 +149,19 @@ test("a transaction keeps the reserve until it has ended, or has had time to ret
   assert.deepEqual(await admitted(2), []);
   open.delete(1);
   assert.deepEqual(await admitted(2), [2]);
+});
+
+test("a first batch counts while it is being replicated, and no longer if that fails", async (t) => {
+  const { cluster, node, producers, send } = await begin(t, 11);
+  const late = producers.pop();
+  const { promise: replicated, resolve } = Promise.withResolvers<void>();
+  const stalled = [...producers, ...producers].map(({ claim }) =>
+    node.cluster.transactions.enlist(node.topics.topic("t~0").info.id, claim, () => replicated),
+  );
+  await cluster.clock.advance(RETRY_MS);
+  assert.equal(await send(late, "t~1"), "wait");
+  resolve();
+  await Promise.all(stalled);
+  await cluster.clock.advance(RETRY_MS);
+  assert.equal(await send(late, "t~1"), "ok");
 });
