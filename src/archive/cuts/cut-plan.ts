@@ -1,11 +1,16 @@
 /* Plans the restore of one partition to a consistent cut. */
 import { assert, hasReason, ProglogError } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { printTime } from "../../base/units.ts";
 import type { ArchivedState } from "../heads.ts";
-import type { RestorePlan, RestorePlanner } from "../restore-plan.ts";
+import { CONCURRENT_PARTITIONS_MAX } from "../partitioned-topics.ts";
+import { type RestorePlan, RestorePlanner } from "../restore-plan.ts";
 import { withCutNumber } from "../restore-source.ts";
+import type { ArchiveStore } from "../store.ts";
+import { type ArchivedTopic, TopicArchive } from "../topic-archive.ts";
 import { AT_CUT, NOTHING_RESTORED } from "../transaction-cuts.ts";
 import type { ArchivedCut } from "./archived-cuts.ts";
+import { isTransactional } from "./cut-choice.ts";
 
 interface PlanOptions {
   readonly untilUs?: number | undefined;
@@ -35,6 +40,33 @@ export async function planAtCut(
   });
   if (plan.flaw !== undefined && !options.mayBeInexact) throw refusal("ARCHIVE_INEXACT", plan.flaw);
   return { ...plan, source: withCutNumber(plan.source, cut.number) };
+}
+
+/**
+ * A trim or compaction may have removed records of a cut before they were saved.
+ * @returns why one of the partitions cannot be restored to the cut exactly
+ * @throws ARCHIVE_DAMAGED, and what the store throws
+ */
+export async function findInexact(
+  store: ArchiveStore,
+  cut: ArchivedCut,
+  partitions: readonly ArchivedTopic[],
+  untilUs?: number,
+): Promise<string | undefined> {
+  let why: string | undefined;
+  await forEachOf(partitions, CONCURRENT_PARTITIONS_MAX, async (partition) => {
+    if (why !== undefined || !isTransactional(cut, partition)) return;
+    const archive = await TopicArchive.openToRestore(store, partition.clusterId, partition.topicId);
+    const planner = RestorePlanner.of(archive);
+    try {
+      if (planner !== undefined)
+        await planAtCut(planner, cut, { untilUs }, () => planner.plan(untilUs));
+    } catch (error) {
+      if (!hasReason(error, "ARCHIVE_INEXACT")) throw error;
+      why ??= error.message;
+    }
+  });
+  return why;
 }
 
 async function choosePlan(

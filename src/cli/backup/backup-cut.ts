@@ -2,15 +2,13 @@
 import { Code } from "@connectrpc/connect";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import { findUncovered, hasTransactions } from "../../archive/cuts/cut-choice.ts";
-import { planAtCut } from "../../archive/cuts/cut-plan.ts";
+import { findInexact } from "../../archive/cuts/cut-plan.ts";
 import { CutWriter } from "../../archive/cuts/cut-writer.ts";
 import { CONCURRENT_PARTITIONS_MAX } from "../../archive/partitioned-topics.ts";
-import { RestorePlanner } from "../../archive/restore-plan.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { type ArchivedTopic, TopicArchive } from "../../archive/topic-archive.ts";
 import { type BackedUpTopic, backUpTopic } from "../../archive/upload.ts";
 import { decodeWith } from "../../base/codec.ts";
-import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
@@ -176,24 +174,14 @@ export class BackupCut {
     return held;
   }
 
-  /** A trim or compaction may have removed records of the cut before they were saved. */
   async #findFlaw(
     cut: ArchivedCut,
     partitions: readonly ArchivedTopic[],
   ): Promise<string | undefined> {
-    for (const { clusterId, topicId, name } of partitions.filter(hasTransactions)) {
-      if (cut.member(topicId)?.objects === undefined)
-        return `Transactions began to use ${name} after the cut`;
-      const planner = RestorePlanner.of(
-        await TopicArchive.openToRestore(this.#store, clusterId, topicId),
-      );
-      try {
-        if (planner !== undefined) await planAtCut(planner, cut, {}, () => planner.plan(undefined));
-      } catch (error) {
-        if (!hasReason(error, "ARCHIVE_INEXACT")) throw error;
-        return error.message;
-      }
-    }
-    return undefined;
+    const late = partitions
+      .filter(hasTransactions)
+      .find(({ topicId }) => cut.member(topicId)?.objects === undefined);
+    if (late !== undefined) return `Transactions began to use ${late.name} after the cut`;
+    return await findInexact(this.#store, cut, partitions);
   }
 }

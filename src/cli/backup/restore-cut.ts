@@ -2,19 +2,25 @@
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import {
   CutChoice,
+  type CutQuery,
   findUncovered,
   hasTransactions,
   isTransactional,
 } from "../../archive/cuts/cut-choice.ts";
+import { findInexact } from "../../archive/cuts/cut-plan.ts";
 import type { WholeTopic } from "../../archive/partitioned-topics.ts";
 import type { RestoredTopic } from "../../archive/restore.ts";
 import type { RestoreSource } from "../../archive/restore-source.ts";
 import type { ArchivedTopic } from "../../archive/topic-archive.ts";
+import { hasReason } from "../../base/errors.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT } from "../errors.ts";
 import { printTime } from "../time.ts";
 import { type ClusterRequest, findTarget, isDeleted, renamed } from "./restore-choice.ts";
 import { describeSplit, printNames } from "./restore-report.ts";
+
+/** One backup can leave several inexact cuts. If records have expired, all earlier cuts are inexact too. */
+const TRIED_CUTS_MAX = 20;
 
 /** An archived topic, and those of its partitions that a command restores. */
 export interface WantedTopic {
@@ -50,7 +56,7 @@ export async function chooseCut(
   const begun = await findBegun(transactional, request);
   const cut =
     begun === undefined
-      ? await choice.findLatest({ partitions, untilUs, lastId })
+      ? await findExact(choice, { partitions, untilUs, lastId }, request, context)
       : await choice.load(begun.cutNumber ?? 0);
   if (choice.damage !== undefined)
     context.say(`A consistent cut cannot be used. ${choice.damage.message}`);
@@ -69,6 +75,31 @@ export async function chooseCut(
     `Restoring ${printNames(topics.map(({ topic }) => topic))} to the consistent cut ${cut.number} of ${printTime(cut.stored.timeUs)}`,
   );
   return { cut, partitions, topicIds: new Set(topics.map(({ topic }) => topic.topicId)) };
+}
+
+/** Passes over inexact cuts, such as that of an interrupted backup. If none is exact, the restore refuses the latest one. */
+async function findExact(
+  choice: CutChoice,
+  query: CutQuery,
+  { store, mayBeInexact }: ClusterRequest,
+  context: CommandContext,
+): Promise<ArchivedCut | undefined> {
+  const latest = await choice.findLatest(query);
+  let cut = mayBeInexact ? undefined : latest;
+  let firstFlaw: string | undefined;
+  for (let count = 0; cut !== undefined && count < TRIED_CUTS_MAX; count += 1) {
+    const flaw = await findInexact(store, cut, query.partitions, query.untilUs).catch((error) => {
+      // The restore of that topic reports the damage, with its remedies.
+      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+    });
+    if (flaw === undefined) {
+      if (firstFlaw !== undefined) context.say(`${firstFlaw}. An earlier cut is used instead`);
+      return cut;
+    }
+    firstFlaw ??= flaw;
+    cut = await choice.findLatest({ ...query, untilUs: cut.stored.timeUs - 1 });
+  }
+  return latest;
 }
 
 /** The source that an earlier run of this restore has recorded in the target. The rest must come from the same cut. */
