@@ -6,6 +6,7 @@ import { failureOf } from "../../../../src/cli/client/failure.ts";
 import type { CallFailure } from "../../../../src/client-core/servers.ts";
 import { integerFrom } from "../../../../src/testing/random.ts";
 import type { Cluster } from "./cluster.ts";
+import type { Pipeline } from "./cuts/drill.ts";
 import type { TopicHistory } from "./history.ts";
 import { Ledger } from "./ledger.ts";
 import { Transactions } from "./transactions/checker.ts";
@@ -66,6 +67,8 @@ export class ActorContext {
   readonly operators = new Serial();
   /** What the archives are known to contain. */
   readonly saved: Saved[] = [];
+  /** The exactly-once pipelines, which must be able to continue after a restore. */
+  readonly pipelines: Pipeline[] = [];
   /** The token of applications: it may produce to and consume from the standing topics and their copies. */
   applicationToken = "";
   applicationName = "";

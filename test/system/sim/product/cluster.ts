@@ -22,7 +22,7 @@ import { SimPort } from "../../../../src/testing/sim-port.ts";
 import { ARCHIVE_DIR, Archives } from "./archives.ts";
 import { grpcTransport } from "./grpc.ts";
 import { SimSocket, type SocketFault } from "./kafka/socket.ts";
-import { OUTDATED_VERSION } from "./process.ts";
+import { OUTDATED_VERSION, replace } from "./process.ts";
 import type { OnStep } from "./transactions/steps.ts";
 
 export const ARCHIVE_INTERVAL_MS = 3_000;
@@ -73,6 +73,8 @@ export class Cluster {
   socketFault: SocketFault = () => undefined;
   /** Called at each step that a server takes in a transaction. */
   onStep: OnStep = () => undefined;
+  /** Called when a server sends a call for a consistent cut to another one. The call is held until the result resolves. */
+  onCutCall = (_tag: number | undefined, _nodeId: string): Promise<void> | undefined => undefined;
   readonly #kafkaListeners = new WeakMap<object, (socket: SimSocket) => void>();
   /** The times for which servers were cut off from their peers. */
   readonly #isolations: { readonly address: string; untilUs: number }[] = [];
@@ -257,6 +259,14 @@ export class Cluster {
       }),
       kafka: (accept) => this.#kafkaListeners.set(port, accept),
       access: (node) => this.accessOf(parts, node),
+    });
+    const { peers } = server.node.work;
+    const callCuts = peers.callCuts.bind(peers);
+    replace(peers, {
+      callCuts: async (...[nodeId, request, options]: Parameters<typeof callCuts>) => {
+        await this.onCutCall(request[0], nodeId);
+        return await callCuts(nodeId, request, options);
+      },
     });
     const stopping = { ...server, close: () => server.node.handOver().then(server.close) };
     this.#nodes.set(stopping, server.node);

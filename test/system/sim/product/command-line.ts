@@ -18,6 +18,8 @@ interface CommandOptions {
   readonly token?: string;
   /** Called when the command connects to a server. */
   readonly onConnect?: () => void;
+  /** Called with each text for standard error, while the command runs. */
+  readonly onMessage?: (text: string) => void;
   /** Aborting it is Ctrl-C. */
   readonly interrupted?: AbortSignal;
 }
@@ -26,6 +28,7 @@ interface CommandOptions {
 class SimulatedContext extends CommandContext {
   readonly printed: Record<string, string>[] = [];
   messages = "";
+  onMessage: CommandOptions["onMessage"];
   override readonly connect: CommandContext["connect"];
 
   constructor(host: Host, token: string, onConnect: () => void, interrupted: AbortSignal) {
@@ -44,6 +47,7 @@ class SimulatedContext extends CommandContext {
   override sayRaw(text: string): void {
     // The simulated network has no TLS, and each command warns of that.
     if (!text.includes("in plain text")) this.messages += text;
+    this.onMessage?.(text);
   }
 }
 
@@ -55,6 +59,7 @@ export async function proglog(
   {
     token = world.cluster.administratorToken,
     onConnect = () => {},
+    onMessage,
     interrupted = new AbortController().signal,
   }: CommandOptions = {},
 ): Promise<CommandResult> {
@@ -65,6 +70,7 @@ export async function proglog(
   if (request.kind !== "run") throw new Error(`"${line}" runs no command`);
   const context = new SimulatedContext(host, token, onConnect, interrupted);
   context.isJson = words.includes("--output=json");
+  context.onMessage = onMessage;
   world.trace(line);
   try {
     await request.command.run(request.input, context);

@@ -3,6 +3,7 @@ import { archiveAttacks } from "./actors/archive-attacks.ts";
 import { BACKUPS } from "./actors/backups.ts";
 import { CHARTS } from "./actors/charts.ts";
 import { CONDITIONS } from "./actors/conditions.ts";
+import { CUTS } from "./actors/cuts.ts";
 import { DELAYS } from "./actors/delays.ts";
 import { EXPIRY } from "./actors/expiry.ts";
 import { FAULTS } from "./actors/faults.ts";
@@ -77,7 +78,7 @@ export const TRANSACTION_FEATURES: readonly Feature[] = [
   ...[FAULTS, LEADERSHIP, TRANSACTION_FAULTS, FIXED_TOPICS],
   ...[TRANSACTIONS, KAFKA_PIPELINE, NATIVE_PIPELINE, CONDITIONS, STREAMS, DELAYS],
   ...[groups({ hasShareMember: true }), READERS, TAILS, KAFKA_CONSUMERS],
-  ...[BACKUPS, restores({ replacesTopics: false })],
+  ...[BACKUPS, restores({ replacesTopics: false }), CUTS],
 ];
 
 /** The features of a run with bad jobs. Its checks need a topic that is never replaced. */

@@ -22,6 +22,8 @@ export interface Entry {
   readonly isCancellation?: boolean;
   /** A restore lacks this copy, which was made and compacted after the restored state. Its record may be released again. */
   readonly isUnrestored?: boolean;
+  /** When its partition committed it, if it had been open before. */
+  readonly committedUs?: number;
 }
 
 /** The state of a topic besides its records. */
@@ -132,6 +134,13 @@ export class TopicHistory {
   mayHold(key: string): boolean {
     const { isByKey, partitionCount } = this.whole;
     return !isByKey || partitionOfKey(Buffer.from(key), partitionCount) === (this.partition ?? 0);
+  }
+
+  /** The records of this history, as if the transactions of some had been aborted. */
+  without(offsets: ReadonlySet<number>): TopicHistory {
+    const copy = new TopicHistory(this.whole, this.partition, this.siblings, this.createdUs);
+    const entries = this.entries.map((entry, at) => (offsets.has(at) ? undefined : entry));
+    return Object.assign(copy, this, { entries });
   }
 
   /** The record at an offset, whether or not it is committed. */

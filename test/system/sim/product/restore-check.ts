@@ -1,5 +1,6 @@
 import type { Saved } from "./actor-context.ts";
 import { findDifference } from "./compare.ts";
+import { HOLD_US_MAX, withoutOmitted } from "./cuts/cut-check.ts";
 import type { Entry, Layout, TopicHistory } from "./history.ts";
 
 /** What an operator has asked `proglog restore` for. */
@@ -11,6 +12,8 @@ export interface RestoreRequest {
   readonly keepsRecords: boolean;
   /** What the archive was known to contain when the command began. */
   readonly saved: readonly Saved[];
+  /** The time of the consistent cut that the command has named for this topic. */
+  readonly cutUs?: number | undefined;
 }
 
 export interface RestoreVerdict {
@@ -18,6 +21,8 @@ export interface RestoreVerdict {
   readonly source: TopicHistory | undefined;
   /** The restored topic has the history of the source below this offset. */
   readonly endOffset: number;
+  /** That history, without the transactions that a consistent cut has omitted. */
+  readonly entries?: TopicHistory["entries"];
   /** How it differs from the state that was asked for. */
   readonly difference: string | undefined;
   /** It is a partition that ends at its own snapshot, before the requested time. The command must say so. */
@@ -75,11 +80,14 @@ function sourcesOf(
 function compare(
   restored: TopicHistory,
   records: readonly Entry[],
-  { untilUs, keepsRecords, saved: all }: RestoreRequest,
+  { untilUs, keepsRecords, saved: all, cutUs }: RestoreRequest,
   source: TopicHistory,
 ): RestoreVerdict {
   const { firstOffset, nextOffset, groups } = restored.now;
-  const saved = all.filter(({ topic }) => topic === source);
+  // A cut takes precedence over later backups.
+  const heldUs = (cutUs ?? Number.POSITIVE_INFINITY) - HOLD_US_MAX;
+  const saved = all.filter(({ topic, byUs }) => topic === source && byUs <= heldUs);
+  const expected = withoutOmitted(source, records, heldUs);
   const lastUs = (backups: readonly Saved[]) => Math.max(0, ...backups.map(({ fromUs }) => fromUs));
   const savedByThen = saved.filter(({ byUs }) => byUs <= untilUs);
   // The restore has the start and the groups of the last backup by its time, or else of the first backup.
@@ -93,7 +101,7 @@ function compare(
   const isAtBackup =
     source.isCompacted && saved.some(({ fromUs, byUs }) => fromUs === byUs && byUs === untilUs);
   const savedUs = isAtBackup ? untilUs : lastUs(saved);
-  const savedEnd = saved.length > 0 ? source.before(savedUs).nextOffset : 0;
+  const savedEnd = source.before(cutUs === undefined ? savedUs : heldUs).nextOffset;
   const endOffset = Math.min(nextOffset, endThen);
   // A restore may end before aborted records, and at a transaction that was open at its time.
   const isOpenThen = then.nextOffset < then.logEndOffset && nextOffset === then.nextOffset;
@@ -104,12 +112,13 @@ function compare(
     );
   const isEarlier =
     isShort &&
+    cutUs === undefined &&
     restored.partition !== undefined &&
     Number.isFinite(untilUs) &&
     nextOffset >= (earliest?.nextOffset ?? 0);
 
   const findProblem = (): string | undefined => {
-    const difference = findDifference(source, records, { firstOffset, endOffset });
+    const difference = findDifference(expected, records, { firstOffset, endOffset });
     if (difference !== undefined) {
       return earliest
         ? `${difference}; a backup by that time had the offsets below ${earliest.nextOffset}`
@@ -140,5 +149,13 @@ function compare(
     }
     return undefined;
   };
-  return { source, endOffset, isEarlier, savedUs: lastUs(savedByThen), difference: findProblem() };
+  const entries = expected.entries.slice(0, endOffset);
+  return {
+    source,
+    endOffset,
+    entries,
+    isEarlier,
+    savedUs: lastUs(savedByThen),
+    difference: findProblem(),
+  };
 }

@@ -208,7 +208,7 @@ function decide(
   topic: TopicHistory,
   written: readonly Entry[],
   hidden: Hidden,
-  { firstOffset }: Moment,
+  { firstOffset, timeUs }: Moment,
 ): Entry[] {
   const committed: Entry[] = [];
   for (const entry of written) topic.undecided.set(entry.offset, entry);
@@ -216,7 +216,8 @@ function decide(
     if (offset < firstOffset || hidden.get(offset) === "open") continue;
     topic.undecided.delete(offset);
     if (hidden.has(offset)) topic.aborted.set(offset, entry);
-    else committed.push(entry);
+    else
+      committed.push(offset < topic.now.logEndOffset ? { ...entry, committedUs: timeUs } : entry);
   }
   for (const entry of committed) topic.entries[entry.offset] = entry;
   return committed;

@@ -23,6 +23,7 @@ export const KAFKA_PIPELINE: Feature = {
     const host = world.cluster.addHost("kafka-pipeline-producer");
     const outputs = new Outputs(world);
     const [plans, members, isClassic] = [new Plans(), new Set<ConsumerMember>(), world.chance(0.5)];
+    world.pipelines.push({ topic: INPUT, group: "pipeline", isKafka: true, outputs });
     let producerCount = 0;
     const actor = groupActor(
       world,
@@ -70,6 +71,7 @@ export const NATIVE_PIPELINE: Feature = {
     const { witness } = world;
     const host = world.cluster.addHost("native-pipeline");
     const outputs = new Outputs(world);
+    world.pipelines.push({ topic: INPUT, group: STEP_GROUP, isKafka: false, outputs });
     let client: NativeClient;
 
     const step = async (input = world.pick(witness.usableNamed(INPUT))) => {

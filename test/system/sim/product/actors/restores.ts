@@ -4,6 +4,7 @@ import { printTime } from "../../../../../src/cli/time.ts";
 import type { Feature, Saved } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { type CommandResult, restoreNewest } from "../command-line.ts";
+import { findCutUs, findSplit, type RestoredPart } from "../cuts/cut-check.ts";
 import type { Layout, TopicHistory } from "../history.ts";
 import { judgeRestore, type RestoreRequest, type RestoreVerdict } from "../restore-check.ts";
 import { deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
@@ -18,6 +19,8 @@ interface Plan {
   /** The name for `--as`; undefined: the restore replaces the topics, which are deleted first. */
   readonly copy: string | undefined;
   readonly untilUs: number;
+  /** The restore must use the backup of that time, and no earlier cut. */
+  readonly usesBackup?: boolean;
 }
 
 /** Runs `proglog restore`. Each restored topic must equal its source at the requested time. */
@@ -33,6 +36,8 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
       "restore of a compacted topic",
       "restore of a compacted topic --until",
       "restore of a group",
+      "restore to a consistent cut",
+      "restore --ignore-cuts",
       "restore of a partitioned topic",
       "restore of a partitioned topic --until",
       "restore refused as inexact",
@@ -95,12 +100,15 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
 
     /** @returns why nothing was restored */
     const restore = async (plan: Plan): Promise<string | undefined> => {
-      const { dir, name, copy, untilUs } = plan;
+      const { dir, name, copy, untilUs, usesBackup } = plan;
       const keepsRecords = world.chance(0.2);
       const words = ["restore", dir, ...(name === undefined ? [] : [name])];
       if (copy !== undefined) words.push(`--as=${copy}`);
       if (Number.isFinite(untilUs)) words.push(`--until=${printTime(untilUs)}`);
       if (keepsRecords) words.push("--keep-records");
+      // The topics have transactions, so only this flag leads to the rules for topics without them.
+      const ignoresCuts = usesBackup || world.chance(0.4);
+      if (ignoresCuts) words.push("--ignore-cuts");
       const line = `proglog ${words.join(" ")}`;
 
       for (const topic of copy === undefined ? world.witness.usable : []) {
@@ -113,15 +121,21 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
       const verdicts = new Map<TopicHistory, RestoreVerdict>();
       /** By restored topic. All of its partitions must come from one source. */
       const excluded = new Map<Layout, Set<Layout>>();
+      const parts: RestoredPart[] = [];
+      let messages = "";
+      const onMessage = (text: string) => {
+        messages += text;
+      };
       world.witness.onRestored = (topic, records) => {
         // Nobody appends to this topic, and it cannot be deleted, so it is restored into itself.
         if (topic.name === "default" && topic.now.nextOffset === 0) return;
         const others = excluded.get(topic.whole) ?? new Set();
         excluded.set(topic.whole, others);
+        const cutUs = findCutUs(messages, name ?? topic.whole.name);
         const verdict = judgeRestore(
           topic,
           records,
-          request,
+          { ...request, cutUs },
           world.witness.named(name ?? topic.whole.name),
           others,
         );
@@ -129,7 +143,8 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
         verdicts.set(topic, verdict);
         world.trace(`restored ${topic} from ${source}`);
         if (difference === undefined) {
-          topic.entries = source?.entries.slice(0, endOffset) ?? [];
+          topic.entries = verdict.entries ?? [];
+          if (source !== undefined) parts.push({ ...topic.now, source, records, cutUs });
           topic.origin = source && { source, savedUs };
           const stateEnd = source?.isCompacted ? source.before(savedUs).nextOffset : endOffset;
           topic.copies = (source?.copies.slice(0, endOffset) ?? []).map((one, at) =>
@@ -144,10 +159,9 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
       const isInterrupted = () =>
         results.at(-1)?.exitCode === EXIT.unavailable ||
         world.witness.topics.some(({ isRestoring, isDeleted }) => isRestoring && !isDeleted);
-      do results.push(await restoreNewest(world, host, words));
+      do results.push(await restoreNewest(world, host, words, { onMessage }));
       while (results.length < ATTEMPTS_MAX && isInterrupted());
 
-      const messages = results.map((result) => result.messages).join("");
       const restored = new Set(Array.from(verdicts.keys(), (topic) => topic.name)).add("default");
       for (const { topic: whole = "", partition } of results.flatMap(({ rows }) => rows)) {
         const topic = partition === undefined ? whole : partitionName(whole, Number(partition));
@@ -167,9 +181,12 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
         const problem = findPartitionProblem(topic, verdict, messages);
         if (problem !== undefined) world.report(`${line} has restored ${topic} ${problem}`);
       }
-      const split = isClean && world.transactions.findSplit([...verdicts.values()]);
-      if (split && !messages.includes("restored only in part"))
-        world.report(`${line} has restored a part of ${split.name}, and has not said so`);
+      const atCut = parts.filter(({ cutUs }) => cutUs !== undefined);
+      const isWarned = !isClean || messages.includes("restored only in part");
+      const split = findSplit(world, isWarned ? atCut : parts);
+      if (split !== undefined) world.report(`${line} ${split}`);
+      if (atCut.length > 0) world.count("restore to a consistent cut");
+      if (ignoresCuts && isClean) world.count("restore --ignore-cuts");
       for (const [topic, { source }] of verdicts) {
         if (source !== undefined) count(plan, topic, source);
         await world.inspect(topic);
@@ -189,7 +206,13 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
         const compacted = backups.filter(({ topic }) => topic.isCompacted);
         for (const some of [backups, deleted, compacted].filter(({ length }) => length > 0)) {
           const { dir, topic, byUs: untilUs } = world.pick(some);
-          const why = await restore({ dir, name: topic.whole.name, copy: newCopy(), untilUs });
+          const why = await restore({
+            dir,
+            name: topic.whole.name,
+            copy: newCopy(),
+            untilUs,
+            usesBackup: true,
+          });
           if (why === undefined) world.count("restore at the end of the retention");
           else
             world.report(

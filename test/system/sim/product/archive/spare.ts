@@ -1,4 +1,5 @@
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
+import { Outcome } from "../../../../../src/gen/proglog/v1/group_service_pb.ts";
 import { openSimulatedServer } from "../../../../../src/testing/open-server.ts";
 import { PassingCore } from "../../../../../src/testing/passing-core.ts";
 import { isRunning, Machine } from "../../../../../src/testing/sim-machine.ts";
@@ -85,6 +86,39 @@ export class Spare {
       found.set(name, logs);
     }
     return found;
+  }
+
+  async kafkaOffsetOf(topic: string, group: string): Promise<number> {
+    const { groups } = await this.#admin.groups.listKafkaGroups({ topic });
+    if (!groups.some(({ name }) => name === group)) return 0;
+    const { partitions } = await this.#admin.groups.getKafkaGroup({ topic, group });
+    return Number(partitions[0]?.status?.committedOffset ?? 0);
+  }
+
+  /** Finishes the work of a group in one partition. @returns the IDs of the records that it still had to process */
+  async drain(topic: string, group: string, endOffset: number): Promise<Set<string>> {
+    const { groups } = this.#admin;
+    const call = { topic, group, member: "after-restore" };
+    const ids = new Set<string>();
+    let sequence = 0n;
+    const step = async () => {
+      sequence += 2n;
+      const { records, deliveryId } = await groups.receive({
+        ...call,
+        sequence: sequence - 1n,
+        maxRecords: 1_000,
+      });
+      for (const { record } of records) ids.add(fromWire(0, 0, record?.record).content);
+      const offsets = records.flatMap(({ record }) => record?.offset ?? []);
+      const settlements =
+        records.length > 0 ? [{ deliveryId, offsets, outcome: Outcome.DONE }] : [];
+      await groups.settle({ ...call, sequence, settlements });
+      const { status } = (await groups.getGroup({ topic, group })).group ?? {};
+      const offset = Number(status?.oldestOpenOffset);
+      return offset >= endOffset ? undefined : `it is at ${offset} of ${endOffset}`;
+    };
+    await this.#world.insist(`finish the restored group ${group} in ${topic}`, step, true);
+    return ids;
   }
 
   async #read(topic: string): Promise<Omit<RestoredLog, "protectedCount">> {

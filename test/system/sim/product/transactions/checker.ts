@@ -1,7 +1,6 @@
 import type { ActorContext } from "../actor-context.ts";
 import { describe, type Entry, type TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";
-import type { RestoreVerdict } from "../restore-check.ts";
 
 /** A key that a native transaction has read, and on which it has a condition. */
 export interface Read {
@@ -142,20 +141,8 @@ export class Transactions {
     );
   }
 
-  /** A committed transaction with records both before and after the offsets at which a restore has ended. */
-  findSplit(cuts: readonly RestoreVerdict[]): Transaction | undefined {
-    const ownersOf = (entries: readonly Entry[] = []) =>
-      entries.flatMap(({ content }) => this.#byRecord.get(content) ?? []);
-    const restored = new Set(
-      cuts.flatMap(({ source, endOffset }) =>
-        source?.origin ? [] : ownersOf(source?.between(0, endOffset)),
-      ),
-    );
-    return cuts
-      .flatMap(({ source, endOffset }) =>
-        ownersOf(source?.between(endOffset, source.now.logEndOffset)),
-      )
-      .find((one) => restored.has(one));
+  ownerOf({ content }: Entry): Transaction | undefined {
+    return this.#byRecord.get(content);
   }
 
   #checkWaiting(): void {

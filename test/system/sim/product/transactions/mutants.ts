@@ -1,4 +1,6 @@
 import type { TestContext } from "node:test";
+import { RestorePlanner } from "../../../../../src/archive/restore-plan.ts";
+import { CutParticipant } from "../../../../../src/cluster/cuts/cut-participant.ts";
 import { KafkaCoordinator } from "../../../../../src/cluster/transactions/kafka-coordinator.ts";
 import { Participant } from "../../../../../src/cluster/transactions/participant.ts";
 import { PartitionCalls } from "../../../../../src/cluster/transactions/partition-calls.ts";
@@ -216,6 +218,45 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
     violation: /which duplicates/,
     introduce: (mock) => mock.method(TransactionTable.prototype, "hasPendingOffset", () => false),
   },
+  "a cut does not hold transactions back": {
+    race: "a transaction runs between the marks of a cut",
+    violation: /has restored a part of transaction/,
+    introduce: withoutHold,
+  },
+  "a cut has a settlement without its output": {
+    race: "a worker settles between the marks of a cut",
+    violation: /Lost input/,
+    introduce: withoutHold,
+  },
+  "a cut has an output without its Kafka offset": {
+    race: "a Kafka pipeline commits between the marks of a cut",
+    violation: /Repeated input/,
+    introduce: withoutHold,
+  },
+  "a restore keeps the records that its cut omits": {
+    race: "a cut has a committed record behind an open one",
+    violation: /has restored a part of transaction/,
+    introduce: (mock) =>
+      wrap(
+        mock,
+        RestorePlanner.prototype,
+        "planTo",
+        (planTo) =>
+          (end, ...rest) =>
+            planTo({ ...end, omitted: undefined }, ...rest),
+      ),
+  },
+  "a cut ignores the decisions of coordinators": {
+    race: "a cut is taken when only one partition has the outcome",
+    violation: /has restored a part of transaction/,
+    introduce: (mock) =>
+      wrap(
+        mock,
+        CutParticipant.prototype,
+        "resolve",
+        (resolve) => (request) => resolve({ ...request, committed: [] }),
+      ),
+  },
 };
 
 /** The signature of a method, without its type parameters. */
@@ -234,6 +275,15 @@ function wrap<T extends object, K extends keyof T>(
   const original = methods[name as string];
   mock.method(methods, name as string, function (this: T, ...values: unknown[]) {
     return replacement(original?.bind(this) as Plain<T[K]>, this)(...values);
+  });
+}
+
+function withoutHold(mock: Mock): void {
+  const { hold } = CutParticipant.prototype;
+  mock.method(CutParticipant.prototype, "hold", () => ({}));
+  wrap(mock, CutParticipant.prototype, "mark", (mark, participant) => (request) => {
+    hold.call(participant, request);
+    return mark(request);
   });
 }
 

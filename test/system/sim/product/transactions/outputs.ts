@@ -23,6 +23,11 @@ export class Outputs {
     return sent;
   }
 
+  /** The ID of the committed output of an input. */
+  of({ content }: Entry): string | undefined {
+    return this.#committed.get(content);
+  }
+
   /** The pipeline's group has finished these inputs. */
   verify(topic: TopicHistory, inputs: readonly Entry[]): void {
     const lost = inputs.find(({ content }) => !this.#committed.has(content));

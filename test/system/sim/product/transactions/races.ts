@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { END_TXN } from "../../../../../src/kafka/gen/messages.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../../../src/topics/names.ts";
+import { CUT_RACES } from "../cuts/races.ts";
 import { ClassicMember, Plans } from "../kafka/classic-member.ts";
 import type { Processor } from "../kafka/processor.ts";
 import { API_VERSIONS } from "../kafka/transactional-producer.ts";
@@ -148,6 +149,7 @@ export const RACES = {
 
   "a member is replaced before it sends its offsets": replacedMember("offsets"),
   "a member is replaced before it commits": replacedMember("commit"),
+  ...CUT_RACES,
 } satisfies Record<string, Script>;
 
 /** KAFKA-17754. The first attempt of a commit hangs in a connection that its producer has given up. */

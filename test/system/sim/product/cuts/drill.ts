@@ -1,0 +1,130 @@
+import { printTime } from "../../../../../src/cli/time.ts";
+import type { ActorContext } from "../actor-context.ts";
+import { Spare } from "../archive/spare.ts";
+import { proglog } from "../command-line.ts";
+import { findDifference } from "../compare.ts";
+import { describe } from "../history.ts";
+import type { Outputs } from "../transactions/outputs.ts";
+import {
+  findCutUs,
+  findPresence,
+  findSplit,
+  HOLD_US_MAX,
+  type RestoredPart,
+  withoutOmitted,
+} from "./cut-check.ts";
+
+/** A group that commits one output for each record of a topic. */
+export interface Pipeline {
+  readonly topic: string;
+  readonly group: string;
+  readonly isKafka: boolean;
+  readonly outputs: Outputs;
+}
+
+/** Faults do not affect this copy of an archive. */
+const COPY_DIR = "/cut-drill";
+
+/** Restores topics that are never replaced to a new cluster, one restore at a time, and checks their transactions. */
+export class CutDrill {
+  readonly #world: ActorContext;
+  readonly #topics: readonly string[];
+  /** By archive: the time of the earliest cut that was restored. */
+  readonly #exactUs = new Map<string, number>();
+  #count = 0;
+
+  constructor(world: ActorContext, topics: readonly string[]) {
+    this.#world = world;
+    this.#topics = topics;
+  }
+
+  /** Restores an archive as it is now. @returns the time of the cut; undefined if the command has not restored one */
+  async run(dir: string, untilUs?: number): Promise<number | undefined> {
+    const world = this.#world;
+    world.cluster.archives.copy(dir, COPY_DIR);
+    this.#count += 1;
+    const spare = new Spare(world, `cut-spare-${this.#count}`);
+    await spare.start();
+    const until = untilUs === undefined ? [] : [`--until=${printTime(untilUs)}`];
+    const words = ["restore", COPY_DIR, ...this.#topics, "--keep-records", ...until];
+    const { exitCode, messages } = await proglog(world, spare.host, words);
+    const cutUs = this.#topics.map((name) => findCutUs(messages, name)).find(Boolean);
+    const report = (problem: string | undefined) => {
+      if (problem !== undefined)
+        world.report(`The restore of ${[dir, ...until].join(" ")} ${problem}`);
+    };
+    const exactUs = this.#exactUs.get(dir) ?? Number.POSITIVE_INFINITY;
+    if (exitCode === 0 && cutUs !== undefined) this.#exactUs.set(dir, Math.min(exactUs, cutUs));
+    else if (exactUs <= (untilUs ?? world.nowUs))
+      report(`has restored no cut, although an earlier one has: ${messages}`);
+    if (cutUs !== undefined && cutUs > (untilUs ?? cutUs)) report("has used a later cut");
+    if (exitCode === 0 && (cutUs !== undefined || !messages.includes("only in part")))
+      report(await this.#findProblem(spare, cutUs));
+    spare.close();
+    return exitCode === 0 ? cutUs : undefined;
+  }
+
+  async #findProblem(spare: Spare, cutUs: number | undefined): Promise<string | undefined> {
+    const world = this.#world;
+    const logs = await spare.readAll();
+    const parts: RestoredPart[] = [];
+    for (const source of this.#topics.flatMap((name) => world.witness.usableNamed(name))) {
+      const log = logs.get(source.whole.name)?.[source.partition ?? 0];
+      if (log === undefined) return `lacks ${source}`;
+      // The new cluster appends the copies of delayed records at once.
+      const nextOffset = (log.records.at(-1)?.offset ?? log.firstOffset - 1) + 1;
+      const part = {
+        ...log,
+        nextOffset: source.isCompacted ? log.nextOffset : nextOffset,
+        source,
+        cutUs,
+      };
+      const expected = withoutOmitted(
+        source,
+        log.records,
+        (cutUs ?? Number.POSITIVE_INFINITY) - HOLD_US_MAX,
+      );
+      const range = { firstOffset: log.firstOffset, endOffset: nextOffset };
+      const difference = source.isCompacted
+        ? undefined
+        : findDifference(expected, log.records, range);
+      if (difference !== undefined) return `differs from ${source}: ${difference}`;
+      parts.push(part);
+    }
+    let problem = findSplit(world, parts);
+    const presence = findPresence(parts);
+    for (const pipeline of world.pipelines)
+      for (const part of parts.filter(({ source }) => source.whole.name === pipeline.topic))
+        problem ??= await this.#findWrongInput(spare, pipeline, part, presence);
+    return problem;
+  }
+
+  /** The restore must have the output of an input if, and only if, it has the input and its group will not get it again. */
+  async #findWrongInput(
+    spare: Spare,
+    { group, isKafka, outputs }: Pipeline,
+    { source, records, nextOffset }: RestoredPart,
+    presence: ReadonlyMap<string, boolean>,
+  ): Promise<string | undefined> {
+    const position = isKafka ? await spare.kafkaOffsetOf(source.name, group) : 0;
+    const unfinished = isKafka
+      ? new Set(records.filter(({ offset }) => offset >= position).map(({ content }) => content))
+      : await spare.drain(source.name, group, nextOffset);
+    for (const input of source.between(0, source.now.logEndOffset)) {
+      const output = outputs.of(input);
+      const hasOutput = output === undefined ? false : presence.get(output);
+      const wrong = (what: string) =>
+        `breaks group ${group}. ${what}: ${describe(input)} of ${source}, with the output ${output}`;
+      if (!presence.get(input.content)) {
+        if (hasOutput) return wrong("Output without its input");
+      } else if (unfinished.has(input.content)) {
+        if (hasOutput) return wrong("Repeated input");
+      } else if (hasOutput === false && (isKafka || !input.isDelayed)) return wrong("Lost input");
+      else if (hasOutput)
+        this.#world.count(
+          `transactions: ${isKafka ? "offset" : "settlement"} restored with its output`,
+        );
+    }
+    return undefined;
+  }
+}
