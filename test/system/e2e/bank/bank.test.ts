@@ -13,13 +13,13 @@ import { eventually } from "../../../support/eventually.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../../support/prng.ts";
 import { confluentPackages } from "../../clients/kafka/clients.ts";
 import { Bookkeeper } from "./bookkeeper.ts";
+import { createBank, PARTITIONS, TOPICS } from "./books.ts";
 import { Links } from "./links.ts";
-import { GROUP, TOPICS, WAIT_MS_MAX, Workload } from "./workload.ts";
+import { WAIT_MS_MAX, Workload } from "./workload.ts";
 
 /** The faults are repeated for this long. Each happens at least once. */
 const MINUTES = Number(process.env["MINUTES"] ?? 0);
 const [SEED = 1] = seedsFromEnv([1]);
-const PARTITIONS = 3;
 
 /** Small, so that faults also meet checkpoints and snapshots. */
 const FLAGS = ["--journal-file-bytes", "2MiB", "--checkpoint-bytes", "4MiB"];
@@ -88,16 +88,7 @@ test("a bank makes and books each transfer exactly once under kill -9 and networ
   const cluster = await ClusterProcesses.start({ dir, flags: FLAGS, flagsOf });
   const parts: { close(): Promise<void> }[] = [];
   try {
-    const { groups, topics } = cluster.nodes[0]?.calls ?? assert.fail();
-    for (const topic of TOPICS)
-      await topics.createTopic({ topic, settings: { partitions: PARTITIONS } });
-    const settings = { lease: { seconds: 5n }, maxAttempts: 100 };
-    await groups.createGroup({
-      topic: "requests",
-      group: GROUP,
-      settings,
-      includePartitions: true,
-    });
+    await createBank(cluster.nodes[0]?.calls ?? assert.fail());
     const servers = cluster.nodes.map(({ address }) => address);
     const keepers = ["one", "two"].map(
       (name) => new Bookkeeper({ name, servers, dir, env, count }),

@@ -1,51 +1,48 @@
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
-import { connect, type Log, LogError, type Transaction } from "proglog";
+import { connect, type Log, LogError } from "proglog";
 import { eventually } from "../../../support/eventually.ts";
 import { integerFrom } from "../../../support/prng.ts";
+import {
+  ACCOUNTS_OF_BRANCH,
+  audit,
+  BOOKS,
+  BRANCHES,
+  runTeller,
+  type Transfer,
+  verifyBooks,
+} from "./books.ts";
 
-const ACCOUNT_TOPICS = ["checking", "savings"];
-/** Each of these must get exactly one record for each transfer. */
-const BOOKS = ["journal", "debits", "credits"];
-export const TOPICS = ["requests", ...ACCOUNT_TOPICS, ...BOOKS];
-export const GROUP = "tellers";
-
-/** Money moves only within a branch, so that an audit of one has a chance to meet no conflict. */
-const BRANCHES = 12;
-const ACCOUNTS_OF_BRANCH = 4;
 const REQUEST_PAUSE_MS = 100;
 const AUDIT_PAUSE_MS = 500;
-/** Customers wait while this many transfers are not booked, so that the rate suits the machine. */
-const BACKLOG_MAX = 60;
 /** Only turns a hang into a failure. */
 export const WAIT_MS_MAX = 300_000;
 
-interface Transfer {
-  readonly from: number;
-  readonly to: number;
-  readonly amount: number;
-}
-
-/**
- * Customers request transfers. For each, a teller settles the request, changes two balances and writes to the journal in
- * one native transaction. Balances begin at 0, so those of a branch must always add up to 0.
- */
+/** Customers request transfers, tellers make them, and auditors and tails check the results meanwhile. */
 export class Workload {
   readonly #logs: readonly Log[];
   readonly #random: () => number;
   readonly #count: (what: string) => void;
-  readonly #requested: Transfer[] = [];
+  readonly requested: Transfer[] = [];
   /** The numbers of the transfers that a tail of each book has seen. */
   readonly #followed = new Map(BOOKS.map((book) => [book, new Set<number>()]));
   readonly #failures: unknown[] = [];
+  readonly #backlogMax: number;
   #isRequesting = true;
   #isClosed = false;
 
-  constructor(urls: readonly string[], random: () => number, count: (what: string) => void) {
+  /** @param backlogMax customers wait while this many transfers are not booked, so that the rate suits the machine */
+  constructor(
+    urls: readonly string[],
+    random: () => number,
+    count: (what: string) => void,
+    backlogMax = 60,
+  ) {
     // Each client prefers another server.
     this.#logs = urls.map((_, at) => connect([...urls.slice(at), ...urls.slice(0, at)]));
     this.#random = random;
     this.#count = count;
+    this.#backlogMax = backlogMax;
     const loops = this.#logs.flatMap((log, at) => [
       this.#work(log),
       this.#follow(log, BOOKS[at] ?? ""),
@@ -54,34 +51,16 @@ export class Workload {
       loop.catch((error: unknown) => this.#failures.push(error));
   }
 
-  /** Waits until all books have grown. */
-  async whenProgressing(): Promise<void> {
-    await this.#whenBooked(this.#bookedCount + 1);
+  /** Waits until all books have grown by `count` transfers. */
+  async whenProgressing(count = 1): Promise<void> {
+    await this.#whenBooked(this.bookedCount + count);
   }
 
   /** Ends the requests, and compares all books and balances with them. */
   async verify(): Promise<void> {
     this.#isRequesting = false;
-    await this.#whenBooked(this.#requested.length);
-    for (const book of BOOKS) {
-      const numbers: number[] = [];
-      for await (const record of this.#log.topic(book).read({ from: "start" }))
-        numbers.push(Number(record.text()));
-      assert.deepEqual(
-        numbers.sort((left, right) => left - right),
-        [...this.#requested.keys()],
-        book,
-      );
-    }
-    for (let account = 0; account < BRANCHES * ACCOUNTS_OF_BRANCH; account += 1) {
-      const expected = this.#requested.reduce(
-        (sum, { from, to, amount }) =>
-          sum + amount * (Number(to === account) - Number(from === account)),
-        0,
-      );
-      const [record] = await topicOf(this.#log, account).latest([`${account}`]);
-      assert.equal(Number(record?.text() ?? 0), expected, `The balance of account ${account}`);
-    }
+    await this.#whenBooked(this.requested.length);
+    await verifyBooks(this.#log, this.requested, [...this.requested.keys()]);
     assert.deepEqual(this.#failures, []);
   }
 
@@ -95,7 +74,7 @@ export class Workload {
     return this.#logs[this.#below(this.#logs.length)] ?? assert.fail();
   }
 
-  get #bookedCount(): number {
+  get bookedCount(): number {
     return Math.min(...Array.from(this.#followed.values(), ({ size }) => size));
   }
 
@@ -104,64 +83,38 @@ export class Workload {
   }
 
   async #whenBooked(count: number): Promise<void> {
-    const check = async () => this.#failures.length > 0 || this.#bookedCount >= count;
+    const check = async () => this.#failures.length > 0 || this.bookedCount >= count;
     await eventually(`${count} transfers in all books`, check, { deadlineMs: WAIT_MS_MAX });
     assert.deepEqual(this.#failures, []);
   }
 
   async #request(): Promise<void> {
     for (; this.#isRequesting; await pause(REQUEST_PAUSE_MS)) {
-      if (this.#requested.length >= this.#bookedCount + BACKLOG_MAX) continue;
+      if (this.requested.length >= this.bookedCount + this.#backlogMax) continue;
       const [first, from] = [
         this.#below(BRANCHES) * ACCOUNTS_OF_BRANCH,
         this.#below(ACCOUNTS_OF_BRANCH),
       ];
       const to = (from + 1 + this.#below(ACCOUNTS_OF_BRANCH - 1)) % ACCOUNTS_OF_BRANCH;
-      const id = `${this.#requested.length}`;
-      this.#requested.push({ from: first + from, to: first + to, amount: 1 + this.#below(100) });
+      const id = `${this.requested.length}`;
+      this.requested.push({ from: first + from, to: first + to, amount: 1 + this.#below(100) });
       await this.#insist(() => this.#log.topic("requests").append({ id, key: id, value: id }));
       this.#count("transfers");
     }
   }
 
   #work(log: Log): Promise<void> {
-    const transfer = async (id: string, transaction: Transaction) => {
-      const { from, to, amount } = this.#requested[Number(id)] ?? assert.fail(id);
-      this.#count("attempts of tellers");
-      for (const [account, change] of [
-        [from, -amount],
-        [to, amount],
-      ] as const) {
-        const value = `${(await balanceOf(log, transaction, account)) + change}`;
-        transaction.append(topicOf(log, account), { key: `${account}`, value });
-      }
-      transaction.append(log.topic("journal"), { key: id, value: id });
-    };
-    const group = log.topic("requests").group(GROUP);
     return this.#insist(() =>
-      group.run((record, { transaction }) => transfer(record.text(), transaction), {
-        concurrency: 2,
-      }),
+      runTeller(log, this.requested, () => this.#count("attempts of tellers")),
     );
   }
 
   /** A transaction that only reads must see no transfer in part. */
   async #audit(): Promise<void> {
     for (; this.#isRequesting; await pause(AUDIT_PAUSE_MS)) {
-      const [log, first] = [this.#log, this.#below(BRANCHES) * ACCOUNTS_OF_BRANCH];
+      const [log, branch] = [this.#log, this.#below(BRANCHES)];
       await this.#insist(async () => {
-        const balances = await log.transaction((transaction) =>
-          Promise.all(
-            Array.from({ length: ACCOUNTS_OF_BRANCH }, (_, at) =>
-              balanceOf(log, transaction, first + at),
-            ),
-          ),
-        );
-        assert.equal(
-          balances.reduce((sum, one) => sum + one),
-          0,
-          `The accounts from ${first} on have ${balances}`,
-        );
+        await audit(log, branch);
         this.#count("audits");
       });
     }
@@ -187,13 +140,4 @@ export class Workload {
       }
     }
   }
-}
-
-function topicOf(log: Log, account: number) {
-  return log.topic(ACCOUNT_TOPICS[account % ACCOUNT_TOPICS.length] ?? "");
-}
-
-async function balanceOf(log: Log, transaction: Transaction, account: number): Promise<number> {
-  const [record] = await transaction.latest(topicOf(log, account), [`${account}`]);
-  return Number(record?.text() ?? 0);
 }
