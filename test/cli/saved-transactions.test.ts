@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
+import { propose } from "../../src/cluster/transactions/propose.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { appendAborted, appendOpen } from "../support/simulated/held-transactions.ts";
 import { startNode } from "../support/simulated/node.ts";
@@ -21,7 +22,42 @@ async function writeStopped(dir: string, crashes = false): Promise<string> {
   await clock.advance(10);
   const running = fs.dump();
   await node.close();
-  for (const [path, bytes] of crashes ? running : fs.dump()) {
+  return writeFiles(dir, crashes ? running : fs.dump());
+}
+
+/** Writes the directory of a server that was killed when only `a` had applied a commit, and before a second decision. */
+async function writeDecided(dir: string): Promise<string> {
+  const { node, fs } = await startNode();
+  for (const name of ["a", "b"]) await node.topics.create(name, {});
+  const [a, b] = [node.work.replicas.find("a"), node.work.replicas.find("b")];
+  const keyOf = (number: number) => ({ coordinatorId: a.entry.id, number });
+  const opening = { owner: "", producer: undefined, seenEndedCount: 0 };
+  for (const { handle } of [a, b]) {
+    for (const [at, value] of ["undecided", "committed"].entries()) {
+      const transaction = { key: keyOf(at + 1), opening };
+      await handle.produce({ records: [toBody({ key: "", value })], transaction });
+    }
+  }
+  const decision = {
+    id: "id",
+    number: 2,
+    term: a.partition.raft.term,
+    partitionIds: [a.entry.id, b.entry.id],
+  };
+  await propose(
+    a,
+    { kind: "commit", ...decision, settlement: undefined, replacesOldestId: false },
+    "done",
+  );
+  await propose(a, { kind: "end", key: keyOf(2), isCommitted: true }, "done");
+  assert.equal(b.partition.machine.state.transactions.openCount, 2);
+  writeFiles(dir, fs.dump());
+  await node.close();
+  return dir;
+}
+
+function writeFiles(dir: string, files: Iterable<readonly [string, Uint8Array]>): string {
+  for (const [path, bytes] of files) {
     mkdirSync(dirname(join(dir, path)), { recursive: true });
     writeFileSync(join(dir, path), bytes);
   }
@@ -58,6 +94,23 @@ test("saving a topic with an aborted and an open transaction", async (t) => {
       /to save the records from offset 2 on/,
     );
   });
+
+  await t.test(
+    "a backup of a stopped server ends transactions as their coordinator has decided",
+    async () => {
+      const backup = `backup ${dir}/c --from-dir ${await writeDecided(join(dir, "decided"))}`;
+      await run(`${backup} a`);
+      assert.match(
+        await run(`restore ${dir}/c a --as alone`),
+        /only in part, if they also used b,/,
+      );
+      await run(backup);
+      const output = await run(`restore ${dir}/c a b`);
+      assert.match(output, /to the consistent cut 2 /);
+      assert.doesNotMatch(output, /in part|lacks|newer/);
+      for (const name of ["a", "b"]) assert.equal(await run(`consume ${name}`), "committed\n");
+    },
+  );
 
   await t.test("an import takes undecided records only on request", async () => {
     assert.match(

@@ -1,6 +1,7 @@
 import { realpath } from "node:fs/promises";
 import { dirname, isAbsolute, relative, resolve, sep } from "node:path";
 import { backUpCluster, listedTopics, topicOf } from "../../archive/cluster-archive.ts";
+import { CutWriter } from "../../archive/cuts/cut-writer.ts";
 import { markDeleted } from "../../archive/purge.ts";
 import { archivedTopics } from "../../archive/restore.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
@@ -20,8 +21,10 @@ import { openRaftCore } from "../../server/raft-core.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { type DataFolder, isInUse, openFolder } from "../offline/data-folder.ts";
+import { printTime } from "../time.ts";
 import { printSaved } from "./backup-output.ts";
 import { advise, RestoreLine } from "./remedies.ts";
+import { printNames } from "./restore-report.ts";
 
 const RUNBOOK = "docs/operations/corruption.md";
 
@@ -110,6 +113,7 @@ async function backUpServer(
     for (const done of await backUpPartitions(partitions, save, context))
       saved.set(done.topicId, done.nextOffset);
   }
+  await saveCut(store, server, saved, context);
   if (names.length === 0) {
     for (const { topicId, isDeleted } of server.topics) {
       if (isDeleted && saved.has(topicId)) await markDeleted(store, clusterId, topicId, Date.now());
@@ -138,6 +142,28 @@ async function backUpServer(
   const except = ahead.map(({ name }) => name).join(",");
   if (except === "") context.say(advise("restoreBackup", line.print({ cluster: clusterId })));
   else context.say(advise("restoreRest", line.print({ cluster: clusterId, except })));
+}
+
+/** Saves the cut if it can restore a partition with transactions. One that lacks quarantined records is left out. */
+async function saveCut(
+  store: ArchiveStore,
+  { cut, topics }: StoppedServer,
+  saved: ReadonlyMap<number, number>,
+  context: CommandContext,
+): Promise<void> {
+  const intact = topics.filter((topic) => "source" in topic && topic.quarantined.length === 0);
+  const intactIds = new Set(intact.map(({ topicId }) => topicId));
+  const used =
+    cut?.taken.partitions.filter(({ id, lastUseUs }) => lastUseUs > 0 && saved.has(id)) ?? [];
+  const exact = new Set(used.filter(({ id, nodeId }) => nodeId !== undefined && intactIds.has(id)));
+  if (cut === undefined || exact.size === 0) return;
+  const { number, stored } = await new CutWriter(store, cut).write(cut.taken, (one) =>
+    exact.has(one),
+  );
+  const lacking = used.filter((one) => !exact.has(one));
+  const limit =
+    lacking.length === 0 ? "" : `. It serves only restores without ${printNames(lacking)}`;
+  context.say(`Saved the consistent cut ${number} of ${printTime(stored.timeUs)}${limit}`);
 }
 
 /** Saves one topic, and prints the result. @param partitions the topic itself, if it is not partitioned */

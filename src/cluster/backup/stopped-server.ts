@@ -9,12 +9,14 @@ import { MIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { OverlayFileSystem } from "../../platform/overlay-file-system.ts";
 import type { QuarantinedRange } from "../../storage/quarantine.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { Node } from "../node.ts";
 import type { NodeOptions } from "../node-options.ts";
 import { applyRest, onlyRead } from "../replicas/apply-rest.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { catalogueReplica, refuseLostJournal } from "../replicas/replica-files.ts";
 import { captureTopic, readBlock } from "./backups.ts";
+import { cutStopped, type StoppedCut } from "./stopped-cut.ts";
 
 /** New journal files exist only in memory, and get little more than a term for each replica. */
 const JOURNAL_FILE_BYTES = MIB;
@@ -55,6 +57,8 @@ export interface StoppedServer {
    */
   readonly archiveId: string;
   readonly topics: readonly StoppedTopic[];
+  /** Undefined if the journal may have lost entries that some topics' files have. */
+  readonly cut: StoppedCut | undefined;
   /** Topics with this id or a higher one were created after the server's catalogue ends. */
   readonly nextTopicId: number;
   readonly access: ArchivedCluster["access"];
@@ -99,14 +103,21 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
   const held = new Set(journal.replicas().map(({ partitionId }) => partitionId));
   const deleted = committed.filter(({ id }) => state.byId(id) === undefined && held.has(id));
   const entries = [...deleted, ...state.clientEntries()];
-  await replicas.recover(entries);
+  const coordinators = state.entries().filter(({ name }) => name === TRANSACTIONS_TOPIC_NAME);
+  await replicas.recover([...entries, ...coordinators]);
   // An only voter leads now, and would let leases expire.
   for (const { partition } of replicas.topics()) partition.raft.stop(onlyRead());
   const { endFile, endPosition } = journal.recovery;
   const version = new TextEncoder().encode(`${server.nodeId} ${endFile} ${endPosition}`);
   const archiveId = `${state.clusterId}-${hashOf([version]).slice(0, SUFFIX_DIGITS)}`;
-  const topics: StoppedTopic[] = [];
-  for (const entry of entries) topics.push(await recoverTopic(node, entry, archiveId));
+  const all: StoppedTopic[] = [];
+  for (const entry of [...entries, ...coordinators])
+    all.push(await recoverTopic(node, entry, archiveId));
+  const topics = all.slice(0, entries.length);
+  const applied = all
+    .filter((topic) => "source" in topic && !topic.isDeleted)
+    .flatMap(({ topicId }) => replicas.topic(topicId) ?? []);
+  const cut = unsynced.mayHaveLost ? undefined : cutStopped(node, applied, archiveId);
 
   const doubts: string[] = [];
   if (state.members().some(({ nodeId }) => nodeId !== server.nodeId)) {
@@ -135,7 +146,7 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
   if (state.access.isGuarded) state.access.write(writer);
   const access = Buffer.from(writer.bytes).toString("base64") || undefined;
   const { clusterId, nextTopicId } = state;
-  return { clusterId, archiveId, topics, nextTopicId, access, doubts };
+  return { clusterId, archiveId, topics, cut, nextTopicId, access, doubts };
 }
 
 async function recoverTopic(

@@ -12,6 +12,7 @@ import { MemoryStore } from "../../archive/memory-store.ts";
 import { testCore } from "../../support/raft-core.ts";
 import { readOnly } from "../../support/read-only.ts";
 import { Several } from "../../support/simulated/cluster.ts";
+import { appendCommitted } from "../../support/simulated/held-transactions.ts";
 import { nodeOptions, readAll, startNode, texts } from "../../support/simulated/node.ts";
 
 /** Archives a stopped server, whose disk refuses every write. */
@@ -139,4 +140,28 @@ test("a learner says that it is no voter, and a power cut without syncs is repor
   const { server } = await rescue(cluster, "b");
   assert.match(reportOf(server, "default"), /^this replica was not a voter/);
   assert.match(server.doubts.join("\n"), /--sync none/);
+});
+
+test("the cut has no replicated partition, and none that waits for a replicated coordinator", async () => {
+  const cluster = await Several.three();
+  const names = ["t0", "t1", "t2", "t3"];
+  for (const name of names) await cluster.create(name, { replicationFactor: 1 });
+  for (const name of ["default", ...names])
+    await cluster.run(appendCommitted((await cluster.leads(name)).node, name, texts("x")));
+  const byServer = Map.groupBy(names, (name) => cluster.leader(name));
+  const [waiting = "", ...exact] = [...byServer.values()].find(({ length }) => length > 1) ?? [];
+  const holder = await cluster.leads(waiting);
+  const transaction = {
+    key: { coordinatorId: cluster.topicId("default"), number: 1 },
+    opening: { owner: "", producer: undefined, seenEndedCount: 0 },
+  };
+  await cluster.run(
+    holder.node.topics.topic(waiting).produce({ records: texts("open"), transaction }),
+  );
+  cluster.kill(holder.name);
+  await cluster.closeAll();
+
+  const { taken } = (await rescue(cluster, holder.name)).server.cut ?? assert.fail();
+  const captured = taken.partitions.filter(({ nodeId }) => nodeId !== undefined);
+  assert.deepEqual([captured.map(({ name }) => name), taken.hasHidden], [exact, true]);
 });
