@@ -174,6 +174,20 @@ groups:
         annotations:
           summary: "The archive is {{ $value | humanizeDuration }} behind on {{ $labels.instance }}. Newer records would be lost if all servers were lost."
           description: "The server log gives the cause. Check that the archive is reachable, accepts the credentials and has free space. Retention waits for the archive, so also watch the server's disk space."
+      - alert: ProglogArchiveCutOld
+        expr: proglog_archive_cut_age_seconds > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The archive's latest usable consistent cut is {{ $value | humanizeDuration }} behind on {{ $labels.instance }}. A restore would lack newer transactions."
+          description: "Run `proglog cluster status` to see which partitions delay the next cut. Look for an unavailable partition, a long transaction, or a failing upload."
+      - alert: ProglogArchiveCutMissing
+        expr: proglog_archive_cut_missing > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} finds no usable consistent cut in the archive. A restore could split transactions."
+          description: "Run `proglog cluster status` to see which partitions delay the first cut, and whether the archive can be read."
       - alert: ProglogArchiveMismatch
         expr: proglog_archive_mismatch > 0
         for: 15m

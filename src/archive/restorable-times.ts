@@ -1,7 +1,10 @@
 /* Finds the backups of a topic that can be restored exactly. It reads parts only next to gaps and wrong clocks. */
 
+import { hasReason } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { orderOf } from "./compacted-ranges.ts";
+import type { ArchivedCut } from "./cuts/archived-cuts.ts";
+import { planAtCut } from "./cuts/cut-plan.ts";
 import { unlessDamaged } from "./damaged-objects.ts";
 import { type ArchivedState, stateOf } from "./heads.ts";
 import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
@@ -22,18 +25,24 @@ export interface RestorableSpan {
 export interface RestorableTimes {
   /** The oldest first. */
   readonly spans: readonly RestorableSpan[];
+  /** If set, `spans` apply only to restores without a cut, which may split transactions. */
+  readonly hasTransactions?: true;
   /** A restore without a time is exact. */
   readonly isLatestExact: boolean;
   /** The acknowledged records that the last backup lacks, if there are any. */
   readonly held?: { readonly count: number; readonly description: string };
 }
 
-/** @param damaged keys of objects */
+/**
+ * @param damaged keys of objects
+ * @param cut the one that a restore without a time would use
+ */
 export async function findRestorableTimes(
   store: ArchiveStore,
   clusterId: string,
   topicId: number,
   damaged: ReadonlySet<string>,
+  cut?: ArchivedCut,
 ): Promise<RestorableTimes> {
   const archive = await TopicArchive.openToRestore(cached(store), clusterId, topicId);
   const planner = RestorePlanner.of(archive, "heads");
@@ -45,8 +54,10 @@ export async function findRestorableTimes(
       (state.large?.objects ?? []).every((object) => !damaged.has(archive.states.keyOf(object)))
     );
   };
-  const isExact = async (untilUs: number | undefined, by = planner) => {
-    const plan = await unlessDamaged(by.plan(untilUs));
+  const isExact = async (planning: Promise<RestorePlan>) => {
+    const plan = await unlessDamaged(planning).catch((error) => {
+      if (!hasReason(error, "ARCHIVE_INEXACT")) throw error;
+    });
     return plan !== undefined && plan.flaw === undefined && isIntact(plan);
   };
   const reading = RestorePlanner.of(archive);
@@ -56,20 +67,31 @@ export async function findRestorableTimes(
     const state = head && stateOf(head);
     if (state !== undefined) planners.set(state.timeUs, wasClockBehind(state) ? reading : planner);
   }
-  const spans: RestorableSpan[] = [];
-  let open: RestorableSpan | undefined;
-  for (const timeUs of [...planners.keys()].sort((left, right) => left - right)) {
-    if (await isExact(timeUs, planners.get(timeUs))) {
-      if (open !== undefined) spans.pop();
-      open = { fromUs: open?.fromUs ?? timeUs, toUs: timeUs, backups: (open?.backups ?? 0) + 1 };
-      spans.push(open);
-    } else open = undefined;
-  }
+  const times: (number | undefined)[] = [];
+  for (const timeUs of [...planners.keys()].sort((left, right) => left - right))
+    times.push(
+      (await isExact((planners.get(timeUs) ?? planner).plan(timeUs))) ? timeUs : undefined,
+    );
+  const planLast = () => planner.plan(undefined);
+  const usesCut = cut?.endOffsetOf(topicId) !== undefined;
+  const isLatestExact = await isExact(usesCut ? planAtCut(planner, cut, {}, planLast) : planLast());
   const last = archive.head?.state;
   const count = last?.transactions?.heldCount ?? 0;
   const description = last && describeHeld(last);
   const held = description !== undefined && { held: { count, description } };
-  return { spans, isLatestExact: await isExact(undefined), ...held };
+  const transactional = last?.transactions && { hasTransactions: true as const };
+  return { spans: spansOf(times), isLatestExact, ...held, ...transactional };
+}
+
+/** @param times in order, with undefined for each one that cannot be restored */
+export function spansOf(times: readonly (number | undefined)[]): RestorableSpan[] {
+  const spans: RestorableSpan[] = [];
+  for (const [at, timeUs] of times.entries()) {
+    if (timeUs === undefined) continue;
+    const open = times[at - 1] === undefined ? undefined : spans.pop();
+    spans.push({ fromUs: open?.fromUs ?? timeUs, toUs: timeUs, backups: (open?.backups ?? 0) + 1 });
+  }
+  return spans;
 }
 
 /** Such a backup has the time of its last record. Later records may have that time too, which only they can show. */

@@ -4,6 +4,7 @@ import { ownIdOf, topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { type AccessLack, findAccess } from "./archived-access.ts";
 import { clusterHeadsOf, topicOf } from "./cluster-archive.ts";
+import type { VerifiedCuts } from "./cuts/verify-cuts.ts";
 import { folderOf, padded } from "./heads.ts";
 import { loadVerification, type Verification } from "./read-back.ts";
 import { findRestorableTimes, type RestorableTimes } from "./restorable-times.ts";
@@ -37,6 +38,7 @@ export interface VerifyOptions {
   readonly isFull: boolean;
   /** Topics or partitions; empty: all. */
   readonly names: readonly string[];
+  readonly cuts?: Pick<VerifiedCuts, "latest" | "topicIds">;
   onProgress?(name: string, doneBytes: number, bytes: number): void;
 }
 
@@ -98,7 +100,7 @@ export async function* verifyTopics(
   }
 }
 
-function isNamed(name: string, { names }: VerifyOptions): boolean {
+export function isNamed(name: string, { names }: VerifyOptions): boolean {
   const topic = parsePartitionName(name)?.topic;
   return names.length === 0 || names.some((one) => one === name || one === topic);
 }
@@ -164,7 +166,8 @@ async function verifyTopic(
   const confirmed = await check.confirm([...suspects, ...(last?.damage ?? [])]);
   const damage = [...confirmed, ...cold, ...(await findLostHead(check, last))];
   const keys = new Set(damage.map(({ key }) => key));
-  const times = await findRestorableTimes(store, clusterId, topicId, keys);
+  const cut = options.cuts?.topicIds.has(topicId) ? options.cuts.latest : undefined;
+  const times = await findRestorableTimes(store, clusterId, topicId, keys, cut);
   let condition: Condition = damage.length > 0 ? "damaged" : "ok";
   if (condition === "ok" && head?.state === undefined) {
     condition = (await has("deleted/")) ? "deleted" : "incomplete";

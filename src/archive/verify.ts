@@ -388,6 +388,6 @@ export async function checkClusterLists(
 }
 
 /** The end of the message of `damagedObject`. */
-function whyOf({ message }: Error): string {
+export function whyOf({ message }: Error): string {
   return message.replace(/^.* is corrupt: /s, "");
 }

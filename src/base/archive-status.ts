@@ -1,4 +1,6 @@
-/* How the command line and the console describe the verification of the continuous archive. */
+/* How the command line and the console describe the verification and the cuts of the continuous archive. */
+
+import { printFirst } from "./text.ts";
 
 /** `ArchiveVerification` of the API. */
 interface Verification {
@@ -14,6 +16,19 @@ interface Summary {
   readonly unverifiedPartitions: number;
   readonly oldestVerifyTimeUnixUs?: bigint | undefined;
 }
+
+/** `ArchiveCut` of the API. */
+interface Cut {
+  readonly state: number;
+  readonly number?: bigint | undefined;
+  readonly timeUnixUs?: bigint | undefined;
+  readonly age?: { readonly seconds: bigint } | undefined;
+  readonly delayingPartitions: readonly string[];
+  readonly delayingPartitionCount: number;
+}
+
+/** Values of the API's `CutState`. */
+const CUT_STATE = { unneeded: 1, missing: 2, current: 4 };
 
 type PrintTime = (unixUs: bigint) => string;
 
@@ -60,4 +75,19 @@ export function describeAllVerified(
   const unverified = `never or unknown for ${count} ${count === 1 ? "partition" : "partitions"}`;
   if (oldestUs === undefined) return unverified;
   return count === 0 ? printTime(oldestUs) : `${unverified}, otherwise ${printTime(oldestUs)}`;
+}
+
+/** The latest usable cut, and what delays a later one. */
+export function describeCut(cut: Cut | undefined, printTime: PrintTime): string {
+  if (cut === undefined) return "unknown";
+  const { state, number, timeUnixUs, age, delayingPartitions: names } = cut;
+  if (state === CUT_STATE.unneeded) return "not needed";
+  const count = cut.delayingPartitionCount;
+  const hidden = `${count} ${count === 1 ? "partition" : "partitions"}`;
+  const delay =
+    count === 0 ? "" : `; waiting for ${names.length > 0 ? printFirst(names, count) : hidden}`;
+  if (timeUnixUs === undefined || age === undefined)
+    return `${state === CUT_STATE.missing ? "none" : "unknown"}${delay}`;
+  const lag = state === CUT_STATE.current ? "current" : `${age.seconds || 1}s behind`;
+  return `${number} (${printTime(timeUnixUs)}), ${lag}${delay}`;
 }

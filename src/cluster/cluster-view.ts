@@ -141,6 +141,16 @@ export interface ArchiveReport {
   readonly overdueCount: number;
   /** The damage, as the end of a sentence about the server. */
   readonly damage: string | undefined;
+  /** Only the server that saves the cuts reports it. */
+  readonly cut?: CutReport;
+}
+
+/** The latest usable cut of the continuous archive. `ArchiveCut` of the API describes the fields. */
+export interface CutReport {
+  readonly state: "unknown" | "unneeded" | "missing" | "behind" | "current";
+  readonly latest?: { readonly number: number; readonly timeUs: number; readonly ageMs: number };
+  readonly delaying: readonly string[];
+  readonly delayingCount: number;
 }
 
 /** What the leader of a partition knows about its archive. */

@@ -1,4 +1,4 @@
-import { describeAllVerified } from "../base/archive-status.ts";
+import { describeAllVerified, describeCut } from "../base/archive-status.ts";
 import { describeTolerance } from "../base/failure-tolerance.ts";
 import {
   type Replica,
@@ -45,7 +45,10 @@ export function ClusterPage() {
             ["Metadata leader", value.leader?.address ?? "none"],
             ...(value.archive === undefined
               ? []
-              : [["Archive verified", describeAllVerified(value.archive, ago)] as const]),
+              : [
+                  ["Archive verified", describeAllVerified(value.archive, ago)] as const,
+                  ["Consistent cut", describeCut(value.archive.cut, ago)] as const,
+                ]),
           ]}
         />
       )}

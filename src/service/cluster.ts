@@ -35,19 +35,21 @@ export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, co
       ? { ...problem, message: PUBLIC_MESSAGES[problem.kind] ?? problem.message }
       : problem,
   );
+  const isVisible = (name: string) => caller === undefined || mayKnow(caller, topicOfName(name));
   let { tolerance } = survey;
-  if (tolerance && caller !== undefined && !mayKnow(caller, topicOfName(tolerance.limitedBy)))
-    tolerance = { ...tolerance, limitedBy: "" };
-  return { ...survey, problems, tolerance, missingTopics, archive: archiveOf(survey) };
+  if (tolerance && !isVisible(tolerance.limitedBy)) tolerance = { ...tolerance, limitedBy: "" };
+  return { ...survey, problems, tolerance, missingTopics, archive: archiveOf(survey, isVisible) };
 });
 
 /** Sums up what the leaders know. A partition whose leader has not reported is unverified. */
-function archiveOf({ status, reports }: ClusterSurvey) {
+function archiveOf({ status, reports }: ClusterSurvey, isVisible: (name: string) => boolean) {
   const all = [...reports.values()].flatMap(({ archive }) => archive ?? []);
   if (all.length === 0) return undefined;
   const times = all.flatMap(({ oldestVerifiedUs }) => oldestVerifiedUs ?? []);
   const verifiedCount = all.reduce((sum, one) => sum + one.verifiedCount, 0);
+  const [cut] = all.flatMap((one) => one.cut ?? []);
   return {
+    cut: cut && { ...cut, delaying: cut.delaying.filter(isVisible) },
     unverifiedCount: Math.max(0, status.partitions - verifiedCount),
     oldestVerifiedUs: times.length === 0 ? undefined : Math.min(...times),
     damagedCount: all.reduce((sum, one) => sum + one.damagedCount, 0),

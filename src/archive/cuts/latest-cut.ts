@@ -6,17 +6,25 @@ import type { ArchivedTopic } from "../topic-archive.ts";
 import { TopicChoice } from "../topic-choice.ts";
 import { CutChoice } from "./cut-choice.ts";
 
-/** The cut that a restore of all topics would use now, and the partitions of that restore. */
-export async function findLatestOfAll(store: ArchiveStore, clusterId: string) {
+/**
+ * The cut that a restore of all topics would use now, and the partitions of that restore.
+ * @param isWanted limits the restore to some partitions
+ */
+export async function findLatestOfAll(
+  store: ArchiveStore,
+  clusterId: string,
+  isWanted?: (partition: ArchivedTopic) => boolean,
+) {
   const archived = await archivedTopics(store, clusterId);
   const { cluster } = await findList(store, clusterId);
   const topics = new TopicChoice(store, wholeTopics(archived), cluster, undefined);
   const partitions: ArchivedTopic[] = [];
   for (const name of await topics.names()) {
     const topic = await topics.topicNamed(name, true, true);
-    if (topic !== undefined) partitions.push(...membersOf(topic));
+    if (topic !== undefined) partitions.push(...membersOf(topic).filter(isWanted ?? (() => true)));
   }
   const cuts = new CutChoice(store, clusterId);
-  const cut = await cuts.findLatest({ partitions, lastId: archived.at(-1)?.topicId });
+  const lastId = isWanted === undefined ? archived.at(-1)?.topicId : undefined;
+  const cut = await cuts.findLatest({ partitions, lastId });
   return { cut, partitions, damage: cuts.damage };
 }

@@ -1,19 +1,23 @@
+import { type VerifiedCuts, verifyCuts } from "../../archive/cuts/verify-cuts.ts";
+import type { RestorableSpan } from "../../archive/restorable-times.ts";
 import { archivedClusters } from "../../archive/restore.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { type Damage, describeDamage } from "../../archive/verify.ts";
 import {
+  isNamed,
   type VerifiedTopic,
   type VerifyOptions,
   verifyLists,
   verifyTopics,
 } from "../../archive/verify-archive.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
+import { printFirst } from "../../base/text.ts";
 import { ARCHIVE_HELP, withStore } from "../backup/archive-commands.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT } from "../errors.ts";
 import { type Cell, plural, printSizeRoughly, table } from "../results.ts";
-import { printTime } from "../time.ts";
+import { printRoughly, printTime } from "../time.ts";
 
 /** Damaged objects of one topic that are named in the text. JSON has all of them. */
 const NAMED_MAX = 10;
@@ -47,6 +51,7 @@ export const archiveVerifyCommand: Command = {
   ],
   details: [
     "The command needs no server, and never writes to the archive. Backups and servers can write to it meanwhile.",
+    "If topics have transactions, it also checks the consistent cuts, and shows the age of the one that a restore would use.",
     "It exits with code 1 if an object is damaged or missing, or if a topic has no complete backup. To repair the archive, run `proglog backup --verify`. A server with --archive repairs its archive by itself.",
   ],
   async run(input, context) {
@@ -92,8 +97,16 @@ async function verifyCluster(
     const read = `: ${printSizeRoughly(doneBytes)} of ${printSizeRoughly(bytes)} read`;
     progress = `${rows.length} verified; ${name}${options.isFull ? read : ""}`;
   };
+  let cuts: VerifiedCuts;
+  let hasTransactions = false;
   try {
-    for await (const topic of verifyTopics(store, clusterId, { ...options, onProgress })) {
+    const isWanted = ({ name }: { readonly name: string }) => isNamed(name, options);
+    cuts = await verifyCuts(store, clusterId, {
+      isFull: options.isFull,
+      ...(options.names.length > 0 && { isWanted }),
+    });
+    for await (const topic of verifyTopics(store, clusterId, { ...options, cuts, onProgress })) {
+      hasTransactions ||= topic.hasTransactions === true;
       rows.push(rowOf(topic));
       if (topic.name !== undefined) names.push(topic.name);
       problems.push(...problemsOf(topic));
@@ -106,7 +119,13 @@ async function verifyCluster(
   } finally {
     endProgress();
   }
-  let lists = "";
+  let summary = "";
+  if (hasTransactions || (options.names.length === 0 && cuts.damage.length > 0)) {
+    if (context.isJson)
+      context.print(JSON.stringify({ kind: "cuts", clusterId, mode, ...cutsJson(cuts) }), "");
+    summary = describeCuts(cuts);
+    problems.push(...describeAll("Consistent cuts", cuts.damage));
+  }
   if (options.names.length === 0) {
     const { count, damage, lack, verifiedUs } = await verifyLists(store, clusterId);
     const status = damage.length > 0 ? "damaged" : lack?.isLoss ? "incomplete" : "ok";
@@ -118,12 +137,12 @@ async function verifyCluster(
     const fields = { lists: count, status, verifiedTimeUs: verifiedUs?.toString() };
     const line = { kind: "cluster", clusterId, mode, ...fields, damage: damage.map(damageJson) };
     if (context.isJson) context.print(JSON.stringify(line), "");
-    lists = `Lists of topics: ${count === 0 && status === "ok" ? "none" : `${count}, ${status}`}\n`;
+    summary += `Lists of topics: ${count === 0 && status === "ok" ? "none" : `${count}, ${status}`}\n`;
     problems.push(...describeAll(`Cluster ${clusterId}`, damage));
   }
-  if (!context.isJson && (rows.length > 0 || lists !== "")) {
+  if (!context.isJson && (rows.length > 0 || summary !== "")) {
     const how = options.isFull ? "every byte was read" : "records were not read; use --full";
-    context.print("", `Cluster ${clusterId} (${how})\n${table(HEAD, rows)}${lists}`);
+    context.print("", `Cluster ${clusterId} (${how})\n${table(HEAD, rows)}${summary}`);
   }
   await context.stdout.flush();
   for (const line of [...notes, ...problems]) context.say(line);
@@ -131,14 +150,46 @@ async function verifyCluster(
   return names;
 }
 
-function rowOf({ name, topicId, condition, bytes, verifiedUs, spans }: VerifiedTopic): Cell[] {
+function printSpans(spans: readonly RestorableSpan[]): string {
   const times = spans.map(({ fromUs, toUs, backups }) => {
     return backups === 1
       ? printTime(toUs)
       : `${printTime(fromUs)} to ${printTime(toUs)} (${backups})`;
   });
+  return times.join(", ") || "none";
+}
+
+function describeCuts({
+  isKnown,
+  latest,
+  isCurrent,
+  delaying,
+  spans,
+  damagedNumbers,
+}: VerifiedCuts): string {
+  let text = isKnown
+    ? "none, so a restore may split transactions"
+    : "unknown, because a topic is damaged";
+  if (latest !== undefined) {
+    const { timeUs } = latest.stored;
+    const age = printRoughly(Math.max(0, Date.now() - timeUs / 1_000));
+    text = `${latest.number} (${printTime(timeUs)}), ${age} old; the archive shows ${isCurrent ? "no later transaction" : "later changes"}`;
+  }
+  const listOf = (title: string, items: readonly string[]) =>
+    items.length === 0 ? "" : `${title}: ${printFirst(items.slice(0, NAMED_MAX), items.length)}\n`;
+  return [
+    `Latest consistent cut: ${text}\n`,
+    latest === undefined ? "" : `Usable cuts: ${printSpans(spans)}\n`,
+    listOf("A later cut waits for", delaying),
+    listOf("Damaged cuts", damagedNumbers.map(String)),
+  ].join("");
+}
+
+function rowOf(topic: VerifiedTopic): Cell[] {
+  const { name, topicId, condition, bytes, verifiedUs, spans, hasTransactions } = topic;
+  const times = `${hasTransactions ? "see the cuts; with --ignore-cuts: " : ""}${printSpans(spans)}`;
   const verified = verifiedUs === undefined ? "never" : printTime(verifiedUs);
-  return [name, topicId, condition, printSizeRoughly(bytes), verified, times.join(", ") || "none"];
+  return [name, topicId, condition, printSizeRoughly(bytes), verified, times];
 }
 
 function problemsOf({ name, topicId, condition, damage, isLatestExact }: VerifiedTopic): string[] {
@@ -175,11 +226,38 @@ function jsonOf(topic: VerifiedTopic) {
     verifiedTimeUs: verifiedUs?.toString(),
     latestRestorable: topic.isLatestExact,
     heldRecords: topic.held?.count.toString(),
-    restorable: spans.map(({ fromUs, toUs, backups }) => {
-      return { fromTimeUs: `${fromUs}`, toTimeUs: `${toUs}`, backups };
-    }),
+    hasTransactions: topic.hasTransactions,
+    restorable: spans.map(spanJson),
     damage: damage.map(damageJson),
   };
+}
+
+function cutsJson({
+  isKnown,
+  latest,
+  isCurrent,
+  delaying,
+  spans,
+  damage,
+  damagedNumbers,
+}: VerifiedCuts) {
+  const withoutCut = isKnown ? "missing" : "unknown";
+  return {
+    status: damage.length > 0 ? "damaged" : latest === undefined ? withoutCut : "ok",
+    latest: latest && {
+      number: `${latest.number}`,
+      timeUs: `${latest.stored.timeUs}`,
+      current: isCurrent,
+    },
+    delayingPartitions: delaying,
+    restorable: spans.map(spanJson),
+    damagedCuts: damagedNumbers.map(String),
+    damage: damage.map(damageJson),
+  };
+}
+
+function spanJson({ fromUs, toUs, backups }: RestorableSpan) {
+  return { fromTimeUs: `${fromUs}`, toTimeUs: `${toUs}`, backups };
 }
 
 function damageJson({ kind, key, why, part, isCurrent }: Damage) {

@@ -1,4 +1,4 @@
-import { describeAllVerified } from "../../base/archive-status.ts";
+import { describeAllVerified, describeCut } from "../../base/archive-status.ts";
 import { describeTolerance } from "../../base/failure-tolerance.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
@@ -469,7 +469,10 @@ function describeStatus(
     ["feature level", `${featureLevel}${hint}`],
     ...(answer.archive === undefined
       ? []
-      : [["archive verified", describeAllVerified(answer.archive, (us) => printTime(Number(us)))]]),
+      : [
+          ["archive verified", describeAllVerified(answer.archive, (us) => printTime(Number(us)))],
+          ["consistent cut", describeCut(answer.archive.cut, (us) => printTime(Number(us)))],
+        ]),
   ];
 }
 

@@ -1,7 +1,15 @@
 import { messageOf, shortened } from "../../base/errors.ts";
 
-/** What the archiver does: identify the archive, compare visits, save new data or a cut, delete expired objects, read a compacted topic again, or verify. */
-export type ArchiveTask = "identify" | "visit" | "upload" | "cut" | "tidy" | "renew" | "verify";
+/** What the archiver does: identify the archive, compare visits, save new data or a cut, delete expired objects, find the latest cut, read a compacted topic again, or verify. */
+export type ArchiveTask =
+  | "identify"
+  | "visit"
+  | "upload"
+  | "cut"
+  | "find-cut"
+  | "tidy"
+  | "renew"
+  | "verify";
 
 interface Failure {
   readonly task: ArchiveTask;
@@ -69,7 +77,7 @@ export class ArchiveFailures {
     const visit = this.#oldest("visit");
     if (visit)
       return `cannot check that all servers use the same copy of the archive: ${visit.message}`;
-    const verification = this.#oldest("verify");
+    const verification = this.#oldest("verify") ?? this.#oldest("find-cut");
     return verification && `cannot verify the archive: ${verification.message}`;
   }
 

@@ -110,7 +110,7 @@ export class ArchiveSession {
     } else if (task === "cut") {
       if (isFirst)
         logger.warn("Failed to save a consistent cut in the archive; retrying", fields, error);
-    } else if (task === "verify") {
+    } else if (task === "verify" || task === "find-cut") {
       if (isFirst) logger.warn("Failed to verify the archive; retrying", fields, error);
     } else if (this.failingMs === undefined) {
       logger.warn("Failed to upload to the archive; retrying", fields, error);

@@ -14,6 +14,7 @@ import { HOUR_MS, KIB, MIB } from "../../base/units.ts";
 import type { ArchiveReport, ArchiveStatus } from "../cluster-view.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 import type { ClusterList } from "./cluster-list.ts";
+import type { ContinuousCuts } from "./continuous-cuts.ts";
 import type { LedArchive } from "./led-archive.ts";
 
 /** Of all topics of a server together. */
@@ -54,15 +55,17 @@ interface Subject {
 export class ArchiveVerifier {
   readonly #session: ArchiveSession;
   readonly #list: ClusterList;
+  readonly #cuts: ContinuousCuts;
   #topics = new Map<LedArchive, Subject>();
   /** Undefined while another server saves the lists. */
   #lists: Subject | undefined;
   #isLoading = false;
   #isRunning = false;
 
-  constructor(session: ArchiveSession, list: ClusterList) {
+  constructor(session: ArchiveSession, list: ClusterList, cuts: ContinuousCuts) {
     this.#session = session;
     this.#list = list;
+    this.#cuts = cuts;
   }
 
   /** Starts what is due. It is called in each round of the archiver, and waits for nothing. */
@@ -218,6 +221,7 @@ export class ArchiveVerifier {
         this.#list.distrust();
         await this.#list.flush();
       };
+      await this.#cuts.verify(common);
       subject.verification = await readBackCluster(store, clusterId, { ...common, repair });
     } else {
       // Only a comparison with the topic shows that the newest heads of a quiet topic are gone.

@@ -9,7 +9,7 @@
  * | `archived-offsets.ts` | Replicates how far each topic is archived, and confirms it before retention removes records. |
  * | `cluster-list.ts` | Saves the list of topics, tokens and grants. |
  * | `last-uploads.ts` | Uploads the last interval before a stop or a deletion. |
- * | `continuous-cuts.ts` | Saves a consistent cut in each round while transactions run. |
+ * | `continuous-cuts.ts` | Saves a consistent cut in each round while transactions run. `cut-progress.ts` finds the latest usable one. |
  * | `archive-cleanup.ts` | Deletes what has expired. |
  * | `archive-verifier.ts` | Reads the archive back, and has damage repaired. |
  */
@@ -66,7 +66,7 @@ export class Archiver {
     this.#list = new ClusterList(this.#session);
     this.#cleanup = new ArchiveCleanup(this.#session);
     this.#cuts = new ContinuousCuts(this.#session, cuts);
-    this.#verifier = new ArchiveVerifier(this.#session, this.#list);
+    this.#verifier = new ArchiveVerifier(this.#session, this.#list, this.#cuts);
     this.#membership = new ArchiveMembership(this.#session, options === "off", {
       isLastUploadLost: () => this.#isLastUploadLost(),
       distrust: () => {
@@ -98,6 +98,12 @@ export class Archiver {
     for (const step of steps) void repeat(clock, WATCH_MS, signal, retrying(step));
     if (!isConfigured) return;
     this.#list.start();
+    void repeat(
+      clock,
+      WATCH_MS,
+      signal,
+      retrying(() => this.#watchCuts()),
+    );
     void repeat(clock, this.#session.options.intervalMs, signal, () => this.#round());
   }
 
@@ -170,7 +176,8 @@ export class Archiver {
     const led = this.#node.replicas
       .topics()
       .filter(({ entry, partition }) => partition.raft.isLeaderReady && !isServerTopic(entry.name));
-    return { ...report, unverifiedCount: led.length - report.verifiedCount };
+    const cut = this.#reportsCuts ? this.#cuts.report : undefined;
+    return { ...report, ...(cut && { cut }), unverifiedCount: led.length - report.verifiedCount };
   }
 
   /** Undefined: there is no archive. "unknown": another server leads the topic, or this one cannot read the archive. */
@@ -191,6 +198,10 @@ export class Archiver {
       firstOffset: from,
       endOffset: beforeOffset,
     });
+  }
+
+  get #reportsCuts(): boolean {
+    return this.#membership.isListWriter && this.#membership.hasClusterArchive;
   }
 
   /** True if the archive may lack changes of consumer groups or settings. */
@@ -242,13 +253,17 @@ export class Archiver {
     }
   }
 
+  async #watchCuts(): Promise<void> {
+    if (this.#reportsCuts) await this.#cuts.watch();
+    else if (!this.#membership.isListWriter) this.#cuts.distrust();
+  }
+
   /** Starts the uploads and clean-ups that are due. It waits for none, so a slow topic does not delay the next round. */
   async #round(): Promise<void> {
     if (this.#node.catalogue.state.clusterId === "") return;
     const isIdentified = await this.#membership.check();
     const { isListWriter } = this.#membership;
-    if (!isListWriter) this.#cuts.distrust();
-    else if (isIdentified)
+    if (isListWriter && isIdentified)
       await atMost(
         this.#node.clock,
         CUT_SHARE * this.#session.options.intervalMs,

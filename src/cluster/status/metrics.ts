@@ -174,6 +174,19 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Largest number of records not yet archived in any one topic that this server leads.",
     ({ archiver }) => archiver.lag.records,
   ),
+  proglog_archive_cut_age_seconds: gauge(
+    "Time since the latest usable consistent cut was last known to have all transactions: 0 if none has run after it. Only the server that saves the cuts reports it, and only if it knows such a cut.",
+    ({ verification }) => verification?.cut?.latest && verification.cut.latest.ageMs / 1_000,
+  ),
+  proglog_archive_cut_missing: gauge(
+    "1 if topics have transactions and the archive is not known to have a usable consistent cut, and otherwise 0. Only the server that saves the cuts reports it.",
+    ({ verification }) =>
+      verification?.cut && Number(["missing", "unknown"].includes(verification.cut.state)),
+  ),
+  proglog_archive_cut_delaying_partitions: gauge(
+    "Partitions that keep a later consistent cut from being usable. `proglog cluster status` names them. Only the server that saves the cuts reports it.",
+    ({ verification }) => verification?.cut?.delayingCount,
+  ),
   proglog_archive_mismatch: gauge(
     "1 if this server has no archive or a different one than the cluster, and otherwise 0.",
     ({ archiver }) => Number(archiver.isMismatched),

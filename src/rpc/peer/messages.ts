@@ -44,6 +44,7 @@ import type { RaftEnvelope } from "../../raft/state-machine.ts";
 import { ENVELOPE_HEADER_BYTES, writeHeader } from "../calls/envelope.ts";
 import type { Encoded } from "../method.ts";
 import { decodeRequest, malformed, WireReader, writeVarintField } from "../protobuf.ts";
+import { toCutMessage, toCutReport } from "../services/cut-messages.ts";
 import {
   fromDiskMessage,
   fromLoadMessage,
@@ -591,7 +592,8 @@ function toTolerance({ servers, zones, limitedBy }: FailureTolerance): FailureTo
 function fromArchiveReport(report: ArchiveReport) {
   const { verifiedCount, oldestVerifiedUs = 0, damagedCount, overdueCount, damage = "" } = report;
   const oldest = BigInt(Math.floor(oldestVerifiedUs));
-  return { verifiedCount, oldestVerifiedUs: oldest, damagedCount, overdueCount, damage };
+  const cut = report.cut && { cut: toCutMessage(report.cut) };
+  return { verifiedCount, oldestVerifiedUs: oldest, damagedCount, overdueCount, damage, ...cut };
 }
 
 function toArchiveReport(message: wire.ArchiveReport): ArchiveReport {
@@ -603,6 +605,7 @@ function toArchiveReport(message: wire.ArchiveReport): ArchiveReport {
     damagedCount,
     overdueCount,
     damage: damage || undefined,
+    ...(message.cut && { cut: toCutReport(message.cut) }),
   };
 }
 

@@ -27,6 +27,7 @@ import { fieldError } from "../../service/request-errors.ts";
 import { pageOf, readPage } from "../fields.ts";
 import { messages, toLeaderHint } from "../message-method.ts";
 import type { Method } from "../method.ts";
+import { toCutMessage } from "./cut-messages.ts";
 import { toDiskMessage, toLoadHistoryMessage, toLoadMessage } from "./load-messages.ts";
 
 /** Separates the topic and the server in the key of a page. Neither name contains it. */
@@ -69,6 +70,7 @@ export function clusterService(): Readonly<Record<string, Method>> {
             archive: {
               unverifiedPartitions: archive.unverifiedCount,
               damagedPartitions: archive.damagedCount,
+              ...(archive.cut && { cut: toCutMessage(archive.cut) }),
               ...(archive.oldestVerifiedUs !== undefined && {
                 oldestVerifyTimeUnixUs: BigInt(Math.floor(archive.oldestVerifiedUs)),
               }),

@@ -46,6 +46,12 @@ export const REPORT: ServerReport = {
     oldestVerifiedUs: 3,
     damagedCount: 4,
     overdueCount: 5,
+    cut: {
+      state: "behind",
+      latest: { number: 6, timeUs: 7, ageMs: 8_009 },
+      delaying: ["t~1"],
+      delayingCount: 2,
+    },
     damage: undefined,
   },
   isReady: true,

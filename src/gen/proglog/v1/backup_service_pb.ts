@@ -423,8 +423,8 @@ export const TakeCutRequestSchema: GenMessage<TakeCutRequest> = /*@__PURE__*/
  */
 export type TakeCutResponse = Message<"proglog.v1.TakeCutResponse"> & {
   /**
-   * The cut, in encoded form. It is empty if no transaction has used the cluster, or if the
-   * cluster is below feature level 19.
+   * The cut, in encoded form. It is empty if no transaction has used a topic that the caller
+   * may consume, or if the cluster is below feature level 19.
    *
    * @generated from field: bytes cut = 1;
    */

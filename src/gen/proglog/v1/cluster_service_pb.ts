@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/cluster_service.proto.
  */
 export const file_proglog_v1_cluster_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBwcm9nbG9nL3YxL2NsdXN0ZXJfc2VydmljZS5wcm90bxIKcHJvZ2xvZy52MSK2AgoGU2VydmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRImCgVzdGF0ZRgEIAEoDjIXLnByb2dsb2cudjEuU2VydmVyU3RhdGUSKAoGaGVhbHRoGAUgASgOMhgucHJvZ2xvZy52MS5TZXJ2ZXJIZWFsdGgSDwoHdmVyc2lvbhgGIAEoCRIVCg1mZWF0dXJlX2xldmVsGAcgASgNEiQKBGRpc2sYCSABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSJAoEbG9hZBgKIAEoCzIWLnByb2dsb2cudjEuU2VydmVyTG9hZBI7ChdjZXJ0aWZpY2F0ZV9leHBpcmVfdGltZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiRgoKU2VydmVyRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhMKC3RvdGFsX2J5dGVzGAIgASgEEg8KB2lzX2Z1bGwYAyABKAgi5AEKBVJhdGVzEg8KB2FwcGVuZHMYASABKAESGAoQYXBwZW5kZWRfcmVjb3JkcxgCIAEoARIWCg5hcHBlbmRlZF9ieXRlcxgDIAEoARIUCgxyZWFkX3JlY29yZHMYBCABKAESEgoKcmVhZF9ieXRlcxgFIAEoARIfChJhcHBlbmRfcDUwX3NlY29uZHMYBiABKAFIAIgBARIfChJhcHBlbmRfcDk5X3NlY29uZHMYByABKAFIAYgBAUIVChNfYXBwZW5kX3A1MF9zZWNvbmRzQhUKE19hcHBlbmRfcDk5X3NlY29uZHMihQEKClNlcnZlckxvYWQSGAoQY2FsbHNfcGVyX3NlY29uZBgBIAEoARIgCgVyYXRlcxgCIAEoCzIRLnByb2dsb2cudjEuUmF0ZXMSEwoLbGFnX2VudHJpZXMYAyABKAQSJgoGdG9waWNzGAQgAygLMhYucHJvZ2xvZy52MS5Ub3BpY1JhdGVzIlIKClRvcGljUmF0ZXMSDQoFdG9waWMYASABKAkSIAoFcmF0ZXMYAiABKAsyES5wcm9nbG9nLnYxLlJhdGVzEhMKC2xhZ19lbnRyaWVzGAMgASgEImwKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnByb2dsb2cudjEuUHJvYmxlbUtpbmQSEQoJc2VydmVyX2lkGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSFgoOYmxvY2tzX3Jlc3RhcnQYBCABKAgijgEKB1JlcGxpY2ESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJc2VydmVyX2lkGAMgASgJEiUKBHJvbGUYBCABKA4yFy5wcm9nbG9nLnYxLlJlcGxpY2FSb2xlEhgKC2xhZ19lbnRyaWVzGAUgASgESACIAQFCDgoMX2xhZ19lbnRyaWVzIhIKEEdldFN0YXR1c1JlcXVlc3Qi6QMKEUdldFN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJc2VydmVyX2lkGAIgASgJEiYKBmxlYWRlchgDIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIVCg1mZWF0dXJlX2xldmVsGAQgASgNEg8KB3NlcnZlcnMYBSABKA0SFAoMc2VydmVyc19kb3duGAYgASgNEg4KBnRvcGljcxgHIAEoDRIZChF0b3BpY3NfbGVhZGVybGVzcxgIIAEoDRIfChd0b3BpY3NfdW5kZXJfcmVwbGljYXRlZBgJIAEoDRIlCghwcm9ibGVtcxgKIAMoCzITLnByb2dsb2cudjEuUHJvYmxlbRISCgpwYXJ0aXRpb25zGAsgASgNEh0KFXBhcnRpdGlvbnNfbGVhZGVybGVzcxgMIAEoDRIjChtwYXJ0aXRpb25zX3VuZGVyX3JlcGxpY2F0ZWQYDSABKA0SFgoObWlzc2luZ190b3BpY3MYDiADKAkSKwoHYXJjaGl2ZRgPIAEoCzIaLnByb2dsb2cudjEuQXJjaGl2ZVN1bW1hcnkSNwoRZmFpbHVyZV90b2xlcmFuY2UYECABKAsyHC5wcm9nbG9nLnYxLkZhaWx1cmVUb2xlcmFuY2UiVQoQRmFpbHVyZVRvbGVyYW5jZRIPCgdzZXJ2ZXJzGAEgASgNEhIKBXpvbmVzGAIgASgNSACIAQESEgoKbGltaXRlZF9ieRgDIAEoCUIICgZfem9uZXMikwEKDkFyY2hpdmVTdW1tYXJ5Eh0KFXVudmVyaWZpZWRfcGFydGl0aW9ucxgBIAEoDRInChpvbGRlc3RfdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhoKEmRhbWFnZWRfcGFydGl0aW9ucxgDIAEoDUIdChtfb2xkZXN0X3ZlcmlmeV90aW1lX3VuaXhfdXMiUAoSTGlzdFNlcnZlcnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC2lzX2RldGFpbGVkGAMgASgIIlMKE0xpc3RTZXJ2ZXJzUmVzcG9uc2USIwoHc2VydmVycxgBIAMoCzISLnByb2dsb2cudjEuU2VydmVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJeChNMaXN0UmVwbGljYXNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg0KBXRvcGljGAMgASgJEhEKCXNlcnZlcl9pZBgEIAEoCSJWChRMaXN0UmVwbGljYXNSZXNwb25zZRIlCghyZXBsaWNhcxgBIAMoCzITLnByb2dsb2cudjEuUmVwbGljYRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiJgoVR2V0TG9hZEhpc3RvcnlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIi4KCkxvYWRTYW1wbGUSIAoFcmF0ZXMYASABKAsyES5wcm9nbG9nLnYxLlJhdGVzIm4KFkdldExvYWRIaXN0b3J5UmVzcG9uc2USKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoHc2FtcGxlcxgCIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSIjChBBZGRTZXJ2ZXJSZXF1ZXN0Eg8KB2FkZHJlc3MYASABKAkiNwoRQWRkU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiagoTVXBkYXRlU2VydmVyUmVxdWVzdBIiCgZzZXJ2ZXIYASABKAsyEi5wcm9nbG9nLnYxLlNlcnZlchIvCgt1cGRhdGVfbWFzaxgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2siOgoUVXBkYXRlU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiNwoTUmVtb3ZlU2VydmVyUmVxdWVzdBIRCglzZXJ2ZXJfaWQYASABKAkSDQoFZm9yY2UYAiABKAgiFgoUUmVtb3ZlU2VydmVyUmVzcG9uc2UiPQoZVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzZXJ2ZXJfaWQYAiABKAkiRAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USJgoGbGVhZGVyGAEgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IlcKEk1vdmVSZXBsaWNhUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIYChBzb3VyY2Vfc2VydmVyX2lkGAIgASgJEhgKEHRhcmdldF9zZXJ2ZXJfaWQYAyABKAkiFQoTTW92ZVJlcGxpY2FSZXNwb25zZSIpChBSZWJhbGFuY2VSZXF1ZXN0EhUKDXZhbGlkYXRlX29ubHkYASABKAgifAoRUmViYWxhbmNlUmVzcG9uc2USLQoFbW92ZXMYASADKAsyHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBI4Cgl0cmFuc2ZlcnMYAiADKAsyJS5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QiMQoYUmFpc2VGZWF0dXJlTGV2ZWxSZXF1ZXN0EhUKDWZlYXR1cmVfbGV2ZWwYASABKA0iMgoZUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZRIVCg1mZWF0dXJlX2xldmVsGAEgASgNKl8KC1NlcnZlclN0YXRlEhwKGFNFUlZFUl9TVEFURV9VTlNQRUNJRklFRBAAEhcKE1NFUlZFUl9TVEFURV9BQ1RJVkUQARIZChVTRVJWRVJfU1RBVEVfRFJBSU5JTkcQAipbCgxTZXJ2ZXJIZWFsdGgSHQoZU0VSVkVSX0hFQUxUSF9VTlNQRUNJRklFRBAAEhQKEFNFUlZFUl9IRUFMVEhfVVAQARIWChJTRVJWRVJfSEVBTFRIX0RPV04QAiqZBQoLUHJvYmxlbUtpbmQSHAoYUFJPQkxFTV9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYUFJPQkxFTV9LSU5EX1NFUlZFUl9ET1dOEAESIgoeUFJPQkxFTV9LSU5EX1NFUlZFUlNfU0VQQVJBVEVEEAISIQodUFJPQkxFTV9LSU5EX1NFUlZFUl9OT1RfUkVBRFkQAxIjCh9QUk9CTEVNX0tJTkRfQ0xVU1RFUl9MRUFERVJMRVNTEAQSIgoeUFJPQkxFTV9LSU5EX1RPUElDU19MRUFERVJMRVNTEAUSKAokUFJPQkxFTV9LSU5EX1RPUElDU19VTkRFUl9SRVBMSUNBVEVEEAYSIAocUFJPQkxFTV9LSU5EX1JFUExJQ0FTX0JFSElORBAHEhoKFlBST0JMRU1fS0lORF9ESVNLX0ZVTEwQCBIkCiBQUk9CTEVNX0tJTkRfQ0VSVElGSUNBVEVfRVhQSVJFUxAJEh4KGlBST0JMRU1fS0lORF9HUk9VUF9TVE9QUEVEEAoSIAocUFJPQkxFTV9LSU5EX0FSQ0hJVkVfRkFJTElORxALEiUKIVBST0JMRU1fS0lORF9SRVBMSUNBU19RVUFSQU5USU5FRBAMEiAKHFBST0JMRU1fS0lORF9BUkNISVZFX0RBTUFHRUQQDRIdChlQUk9CTEVNX0tJTkRfUkVDT1JEU19MT1NUEA4SIQodUFJPQkxFTV9LSU5EX1RSQU5TQUNUSU9OX09QRU4QDxIiCh5QUk9CTEVNX0tJTkRfUkVURU5USU9OX0RJRkZFUlMQEBIjCh9QUk9CTEVNX0tJTkRfUkVQTElDQVNfTUlTUExBQ0VEEBQSGgoWUFJPQkxFTV9LSU5EX0RJU0tfU0xPVxAVKnYKC1JlcGxpY2FSb2xlEhwKGFJFUExJQ0FfUk9MRV9VTlNQRUNJRklFRBAAEhgKFFJFUExJQ0FfUk9MRV9MRUFSTkVSEAESFgoSUkVQTElDQV9ST0xFX1ZPVEVSEAISFwoTUkVQTElDQV9ST0xFX0xFQURFUhADMrsHCg5DbHVzdGVyU2VydmljZRJNCglHZXRTdGF0dXMSHC5wcm9nbG9nLnYxLkdldFN0YXR1c1JlcXVlc3QaHS5wcm9nbG9nLnYxLkdldFN0YXR1c1Jlc3BvbnNlIgOQAgESUwoLTGlzdFNlcnZlcnMSHi5wcm9nbG9nLnYxLkxpc3RTZXJ2ZXJzUmVxdWVzdBofLnByb2dsb2cudjEuTGlzdFNlcnZlcnNSZXNwb25zZSIDkAIBElYKDExpc3RSZXBsaWNhcxIfLnByb2dsb2cudjEuTGlzdFJlcGxpY2FzUmVxdWVzdBogLnByb2dsb2cudjEuTGlzdFJlcGxpY2FzUmVzcG9uc2UiA5ACARJcCg5HZXRMb2FkSGlzdG9yeRIhLnByb2dsb2cudjEuR2V0TG9hZEhpc3RvcnlSZXF1ZXN0GiIucHJvZ2xvZy52MS5HZXRMb2FkSGlzdG9yeVJlc3BvbnNlIgOQAgESSAoJQWRkU2VydmVyEhwucHJvZ2xvZy52MS5BZGRTZXJ2ZXJSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5BZGRTZXJ2ZXJSZXNwb25zZRJRCgxVcGRhdGVTZXJ2ZXISHy5wcm9nbG9nLnYxLlVwZGF0ZVNlcnZlclJlcXVlc3QaIC5wcm9nbG9nLnYxLlVwZGF0ZVNlcnZlclJlc3BvbnNlElEKDFJlbW92ZVNlcnZlchIfLnByb2dsb2cudjEuUmVtb3ZlU2VydmVyUmVxdWVzdBogLnByb2dsb2cudjEuUmVtb3ZlU2VydmVyUmVzcG9uc2USYwoSVHJhbnNmZXJMZWFkZXJzaGlwEiUucHJvZ2xvZy52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0GiYucHJvZ2xvZy52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRJOCgtNb3ZlUmVwbGljYRIeLnByb2dsb2cudjEuTW92ZVJlcGxpY2FSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5Nb3ZlUmVwbGljYVJlc3BvbnNlEkgKCVJlYmFsYW5jZRIcLnByb2dsb2cudjEuUmViYWxhbmNlUmVxdWVzdBodLnByb2dsb2cudjEuUmViYWxhbmNlUmVzcG9uc2USYAoRUmFpc2VGZWF0dXJlTGV2ZWwSJC5wcm9nbG9nLnYxLlJhaXNlRmVhdHVyZUxldmVsUmVxdWVzdBolLnByb2dsb2cudjEuUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("CiBwcm9nbG9nL3YxL2NsdXN0ZXJfc2VydmljZS5wcm90bxIKcHJvZ2xvZy52MSK2AgoGU2VydmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRImCgVzdGF0ZRgEIAEoDjIXLnByb2dsb2cudjEuU2VydmVyU3RhdGUSKAoGaGVhbHRoGAUgASgOMhgucHJvZ2xvZy52MS5TZXJ2ZXJIZWFsdGgSDwoHdmVyc2lvbhgGIAEoCRIVCg1mZWF0dXJlX2xldmVsGAcgASgNEiQKBGRpc2sYCSABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSJAoEbG9hZBgKIAEoCzIWLnByb2dsb2cudjEuU2VydmVyTG9hZBI7ChdjZXJ0aWZpY2F0ZV9leHBpcmVfdGltZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiRgoKU2VydmVyRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhMKC3RvdGFsX2J5dGVzGAIgASgEEg8KB2lzX2Z1bGwYAyABKAgi5AEKBVJhdGVzEg8KB2FwcGVuZHMYASABKAESGAoQYXBwZW5kZWRfcmVjb3JkcxgCIAEoARIWCg5hcHBlbmRlZF9ieXRlcxgDIAEoARIUCgxyZWFkX3JlY29yZHMYBCABKAESEgoKcmVhZF9ieXRlcxgFIAEoARIfChJhcHBlbmRfcDUwX3NlY29uZHMYBiABKAFIAIgBARIfChJhcHBlbmRfcDk5X3NlY29uZHMYByABKAFIAYgBAUIVChNfYXBwZW5kX3A1MF9zZWNvbmRzQhUKE19hcHBlbmRfcDk5X3NlY29uZHMihQEKClNlcnZlckxvYWQSGAoQY2FsbHNfcGVyX3NlY29uZBgBIAEoARIgCgVyYXRlcxgCIAEoCzIRLnByb2dsb2cudjEuUmF0ZXMSEwoLbGFnX2VudHJpZXMYAyABKAQSJgoGdG9waWNzGAQgAygLMhYucHJvZ2xvZy52MS5Ub3BpY1JhdGVzIlIKClRvcGljUmF0ZXMSDQoFdG9waWMYASABKAkSIAoFcmF0ZXMYAiABKAsyES5wcm9nbG9nLnYxLlJhdGVzEhMKC2xhZ19lbnRyaWVzGAMgASgEImwKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnByb2dsb2cudjEuUHJvYmxlbUtpbmQSEQoJc2VydmVyX2lkGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSFgoOYmxvY2tzX3Jlc3RhcnQYBCABKAgijgEKB1JlcGxpY2ESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJc2VydmVyX2lkGAMgASgJEiUKBHJvbGUYBCABKA4yFy5wcm9nbG9nLnYxLlJlcGxpY2FSb2xlEhgKC2xhZ19lbnRyaWVzGAUgASgESACIAQFCDgoMX2xhZ19lbnRyaWVzIhIKEEdldFN0YXR1c1JlcXVlc3Qi6QMKEUdldFN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJc2VydmVyX2lkGAIgASgJEiYKBmxlYWRlchgDIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIVCg1mZWF0dXJlX2xldmVsGAQgASgNEg8KB3NlcnZlcnMYBSABKA0SFAoMc2VydmVyc19kb3duGAYgASgNEg4KBnRvcGljcxgHIAEoDRIZChF0b3BpY3NfbGVhZGVybGVzcxgIIAEoDRIfChd0b3BpY3NfdW5kZXJfcmVwbGljYXRlZBgJIAEoDRIlCghwcm9ibGVtcxgKIAMoCzITLnByb2dsb2cudjEuUHJvYmxlbRISCgpwYXJ0aXRpb25zGAsgASgNEh0KFXBhcnRpdGlvbnNfbGVhZGVybGVzcxgMIAEoDRIjChtwYXJ0aXRpb25zX3VuZGVyX3JlcGxpY2F0ZWQYDSABKA0SFgoObWlzc2luZ190b3BpY3MYDiADKAkSKwoHYXJjaGl2ZRgPIAEoCzIaLnByb2dsb2cudjEuQXJjaGl2ZVN1bW1hcnkSNwoRZmFpbHVyZV90b2xlcmFuY2UYECABKAsyHC5wcm9nbG9nLnYxLkZhaWx1cmVUb2xlcmFuY2UiVQoQRmFpbHVyZVRvbGVyYW5jZRIPCgdzZXJ2ZXJzGAEgASgNEhIKBXpvbmVzGAIgASgNSACIAQESEgoKbGltaXRlZF9ieRgDIAEoCUIICgZfem9uZXMiuAEKDkFyY2hpdmVTdW1tYXJ5Eh0KFXVudmVyaWZpZWRfcGFydGl0aW9ucxgBIAEoDRInChpvbGRlc3RfdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhoKEmRhbWFnZWRfcGFydGl0aW9ucxgDIAEoDRIjCgNjdXQYBCABKAsyFi5wcm9nbG9nLnYxLkFyY2hpdmVDdXRCHQobX29sZGVzdF92ZXJpZnlfdGltZV91bml4X3VzIuQBCgpBcmNoaXZlQ3V0EiMKBXN0YXRlGAEgASgOMhQucHJvZ2xvZy52MS5DdXRTdGF0ZRITCgZudW1iZXIYAiABKARIAIgBARIZCgx0aW1lX3VuaXhfdXMYAyABKANIAYgBARImCgNhZ2UYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGwoTZGVsYXlpbmdfcGFydGl0aW9ucxgFIAMoCRIgChhkZWxheWluZ19wYXJ0aXRpb25fY291bnQYBiABKA1CCQoHX251bWJlckIPCg1fdGltZV91bml4X3VzIlAKEkxpc3RTZXJ2ZXJzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRITCgtpc19kZXRhaWxlZBgDIAEoCCJTChNMaXN0U2VydmVyc1Jlc3BvbnNlEiMKB3NlcnZlcnMYASADKAsyEi5wcm9nbG9nLnYxLlNlcnZlchIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiXgoTTGlzdFJlcGxpY2FzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRINCgV0b3BpYxgDIAEoCRIRCglzZXJ2ZXJfaWQYBCABKAkiVgoUTGlzdFJlcGxpY2FzUmVzcG9uc2USJQoIcmVwbGljYXMYASADKAsyEy5wcm9nbG9nLnYxLlJlcGxpY2ESFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIiYKFUdldExvYWRIaXN0b3J5UmVxdWVzdBINCgV0b3BpYxgBIAEoCSIuCgpMb2FkU2FtcGxlEiAKBXJhdGVzGAEgASgLMhEucHJvZ2xvZy52MS5SYXRlcyJuChZHZXRMb2FkSGlzdG9yeVJlc3BvbnNlEisKCGludGVydmFsGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEicKB3NhbXBsZXMYAiADKAsyFi5wcm9nbG9nLnYxLkxvYWRTYW1wbGUiIwoQQWRkU2VydmVyUmVxdWVzdBIPCgdhZGRyZXNzGAEgASgJIjcKEUFkZFNlcnZlclJlc3BvbnNlEiIKBnNlcnZlchgBIAEoCzISLnByb2dsb2cudjEuU2VydmVyImoKE1VwZGF0ZVNlcnZlclJlcXVlc3QSIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXISLwoLdXBkYXRlX21hc2sYAiABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrIjoKFFVwZGF0ZVNlcnZlclJlc3BvbnNlEiIKBnNlcnZlchgBIAEoCzISLnByb2dsb2cudjEuU2VydmVyIjcKE1JlbW92ZVNlcnZlclJlcXVlc3QSEQoJc2VydmVyX2lkGAEgASgJEg0KBWZvcmNlGAIgASgIIhYKFFJlbW92ZVNlcnZlclJlc3BvbnNlIj0KGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJc2VydmVyX2lkGAIgASgJIkQKGlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEiYKBmxlYWRlchgBIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludCJXChJNb3ZlUmVwbGljYVJlcXVlc3QSDQoFdG9waWMYASABKAkSGAoQc291cmNlX3NlcnZlcl9pZBgCIAEoCRIYChB0YXJnZXRfc2VydmVyX2lkGAMgASgJIhUKE01vdmVSZXBsaWNhUmVzcG9uc2UiKQoQUmViYWxhbmNlUmVxdWVzdBIVCg12YWxpZGF0ZV9vbmx5GAEgASgIInwKEVJlYmFsYW5jZVJlc3BvbnNlEi0KBW1vdmVzGAEgAygLMh4ucHJvZ2xvZy52MS5Nb3ZlUmVwbGljYVJlcXVlc3QSOAoJdHJhbnNmZXJzGAIgAygLMiUucHJvZ2xvZy52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0IjEKGFJhaXNlRmVhdHVyZUxldmVsUmVxdWVzdBIVCg1mZWF0dXJlX2xldmVsGAEgASgNIjIKGVJhaXNlRmVhdHVyZUxldmVsUmVzcG9uc2USFQoNZmVhdHVyZV9sZXZlbBgBIAEoDSpfCgtTZXJ2ZXJTdGF0ZRIcChhTRVJWRVJfU1RBVEVfVU5TUEVDSUZJRUQQABIXChNTRVJWRVJfU1RBVEVfQUNUSVZFEAESGQoVU0VSVkVSX1NUQVRFX0RSQUlOSU5HEAIqWwoMU2VydmVySGVhbHRoEh0KGVNFUlZFUl9IRUFMVEhfVU5TUEVDSUZJRUQQABIUChBTRVJWRVJfSEVBTFRIX1VQEAESFgoSU0VSVkVSX0hFQUxUSF9ET1dOEAIqmQUKC1Byb2JsZW1LaW5kEhwKGFBST0JMRU1fS0lORF9VTlNQRUNJRklFRBAAEhwKGFBST0JMRU1fS0lORF9TRVJWRVJfRE9XThABEiIKHlBST0JMRU1fS0lORF9TRVJWRVJTX1NFUEFSQVRFRBACEiEKHVBST0JMRU1fS0lORF9TRVJWRVJfTk9UX1JFQURZEAMSIwofUFJPQkxFTV9LSU5EX0NMVVNURVJfTEVBREVSTEVTUxAEEiIKHlBST0JMRU1fS0lORF9UT1BJQ1NfTEVBREVSTEVTUxAFEigKJFBST0JMRU1fS0lORF9UT1BJQ1NfVU5ERVJfUkVQTElDQVRFRBAGEiAKHFBST0JMRU1fS0lORF9SRVBMSUNBU19CRUhJTkQQBxIaChZQUk9CTEVNX0tJTkRfRElTS19GVUxMEAgSJAogUFJPQkxFTV9LSU5EX0NFUlRJRklDQVRFX0VYUElSRVMQCRIeChpQUk9CTEVNX0tJTkRfR1JPVVBfU1RPUFBFRBAKEiAKHFBST0JMRU1fS0lORF9BUkNISVZFX0ZBSUxJTkcQCxIlCiFQUk9CTEVNX0tJTkRfUkVQTElDQVNfUVVBUkFOVElORUQQDBIgChxQUk9CTEVNX0tJTkRfQVJDSElWRV9EQU1BR0VEEA0SHQoZUFJPQkxFTV9LSU5EX1JFQ09SRFNfTE9TVBAOEiEKHVBST0JMRU1fS0lORF9UUkFOU0FDVElPTl9PUEVOEA8SIgoeUFJPQkxFTV9LSU5EX1JFVEVOVElPTl9ESUZGRVJTEBASIwofUFJPQkxFTV9LSU5EX1JFUExJQ0FTX01JU1BMQUNFRBAUEhoKFlBST0JMRU1fS0lORF9ESVNLX1NMT1cQFSp2CgtSZXBsaWNhUm9sZRIcChhSRVBMSUNBX1JPTEVfVU5TUEVDSUZJRUQQABIYChRSRVBMSUNBX1JPTEVfTEVBUk5FUhABEhYKElJFUExJQ0FfUk9MRV9WT1RFUhACEhcKE1JFUExJQ0FfUk9MRV9MRUFERVIQAyqBAQoIQ3V0U3RhdGUSGQoVQ1VUX1NUQVRFX1VOU1BFQ0lGSUVEEAASFgoSQ1VUX1NUQVRFX1VOTkVFREVEEAESFQoRQ1VUX1NUQVRFX01JU1NJTkcQAhIUChBDVVRfU1RBVEVfQkVISU5EEAMSFQoRQ1VUX1NUQVRFX0NVUlJFTlQQBDK7BwoOQ2x1c3RlclNlcnZpY2USTQoJR2V0U3RhdHVzEhwucHJvZ2xvZy52MS5HZXRTdGF0dXNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5HZXRTdGF0dXNSZXNwb25zZSIDkAIBElMKC0xpc3RTZXJ2ZXJzEh4ucHJvZ2xvZy52MS5MaXN0U2VydmVyc1JlcXVlc3QaHy5wcm9nbG9nLnYxLkxpc3RTZXJ2ZXJzUmVzcG9uc2UiA5ACARJWCgxMaXN0UmVwbGljYXMSHy5wcm9nbG9nLnYxLkxpc3RSZXBsaWNhc1JlcXVlc3QaIC5wcm9nbG9nLnYxLkxpc3RSZXBsaWNhc1Jlc3BvbnNlIgOQAgESXAoOR2V0TG9hZEhpc3RvcnkSIS5wcm9nbG9nLnYxLkdldExvYWRIaXN0b3J5UmVxdWVzdBoiLnByb2dsb2cudjEuR2V0TG9hZEhpc3RvcnlSZXNwb25zZSIDkAIBEkgKCUFkZFNlcnZlchIcLnByb2dsb2cudjEuQWRkU2VydmVyUmVxdWVzdBodLnByb2dsb2cudjEuQWRkU2VydmVyUmVzcG9uc2USUQoMVXBkYXRlU2VydmVyEh8ucHJvZ2xvZy52MS5VcGRhdGVTZXJ2ZXJSZXF1ZXN0GiAucHJvZ2xvZy52MS5VcGRhdGVTZXJ2ZXJSZXNwb25zZRJRCgxSZW1vdmVTZXJ2ZXISHy5wcm9nbG9nLnYxLlJlbW92ZVNlcnZlclJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlbW92ZVNlcnZlclJlc3BvbnNlEmMKElRyYW5zZmVyTGVhZGVyc2hpcBIlLnByb2dsb2cudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBomLnByb2dsb2cudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USTgoLTW92ZVJlcGxpY2ESHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBofLnByb2dsb2cudjEuTW92ZVJlcGxpY2FSZXNwb25zZRJICglSZWJhbGFuY2USHC5wcm9nbG9nLnYxLlJlYmFsYW5jZVJlcXVlc3QaHS5wcm9nbG9nLnYxLlJlYmFsYW5jZVJlc3BvbnNlEmAKEVJhaXNlRmVhdHVyZUxldmVsEiQucHJvZ2xvZy52MS5SYWlzZUZlYXR1cmVMZXZlbFJlcXVlc3QaJS5wcm9nbG9nLnYxLlJhaXNlRmVhdHVyZUxldmVsUmVzcG9uc2VCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Server describes a member of the cluster.
@@ -596,6 +596,14 @@ export type ArchiveSummary = Message<"proglog.v1.ArchiveSummary"> & {
    * @generated from field: uint32 damaged_partitions = 3;
    */
   damagedPartitions: number;
+
+  /**
+   * The latest consistent cut that a restore of all topics can use. Not set if no server has
+   * reported it, or if the cluster is below feature level 19.
+   *
+   * @generated from field: proglog.v1.ArchiveCut cut = 4;
+   */
+  cut?: ArchiveCut | undefined;
 };
 
 /**
@@ -604,6 +612,65 @@ export type ArchiveSummary = Message<"proglog.v1.ArchiveSummary"> & {
  */
 export const ArchiveSummarySchema: GenMessage<ArchiveSummary> = /*@__PURE__*/
   messageDesc(file_proglog_v1_cluster_service, 10);
+
+/**
+ * ArchiveCut describes the latest usable consistent cut of the continuous archive. It can be
+ * up to 10 seconds out of date.
+ *
+ * @generated from message proglog.v1.ArchiveCut
+ */
+export type ArchiveCut = Message<"proglog.v1.ArchiveCut"> & {
+  /**
+   * Whether there is such a cut, and whether it has all transactions.
+   *
+   * @generated from field: proglog.v1.CutState state = 1;
+   */
+  state: CutState;
+
+  /**
+   * Number of the cut. It is set, as are `time_unix_us` and `age`, only in the states BEHIND
+   * and CURRENT.
+   *
+   * @generated from field: optional uint64 number = 2;
+   */
+  number?: bigint | undefined;
+
+  /**
+   * When the cut was taken.
+   *
+   * @generated from field: optional int64 time_unix_us = 3;
+   */
+  timeUnixUs?: bigint | undefined;
+
+  /**
+   * Time since the cut was last known to have all transactions. It is 0 in the state CURRENT.
+   *
+   * @generated from field: google.protobuf.Duration age = 4;
+   */
+  age?: Duration | undefined;
+
+  /**
+   * Up to 10 of the partitions that delay a later cut, without those that the caller may not
+   * see. They or their coordinators are unavailable, or the archive lacks their records.
+   *
+   * @generated from field: repeated string delaying_partitions = 5;
+   */
+  delayingPartitions: string[];
+
+  /**
+   * Number of all partitions that delay a later cut.
+   *
+   * @generated from field: uint32 delaying_partition_count = 6;
+   */
+  delayingPartitionCount: number;
+};
+
+/**
+ * Describes the message proglog.v1.ArchiveCut.
+ * Use `create(ArchiveCutSchema)` to create a new message.
+ */
+export const ArchiveCutSchema: GenMessage<ArchiveCut> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_cluster_service, 11);
 
 /**
  * Request message for ClusterService.ListServers.
@@ -641,7 +708,7 @@ export type ListServersRequest = Message<"proglog.v1.ListServersRequest"> & {
  * Use `create(ListServersRequestSchema)` to create a new message.
  */
 export const ListServersRequestSchema: GenMessage<ListServersRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 11);
+  messageDesc(file_proglog_v1_cluster_service, 12);
 
 /**
  * Response message for ClusterService.ListServers.
@@ -669,7 +736,7 @@ export type ListServersResponse = Message<"proglog.v1.ListServersResponse"> & {
  * Use `create(ListServersResponseSchema)` to create a new message.
  */
 export const ListServersResponseSchema: GenMessage<ListServersResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 12);
+  messageDesc(file_proglog_v1_cluster_service, 13);
 
 /**
  * Request message for ClusterService.ListReplicas.
@@ -714,7 +781,7 @@ export type ListReplicasRequest = Message<"proglog.v1.ListReplicasRequest"> & {
  * Use `create(ListReplicasRequestSchema)` to create a new message.
  */
 export const ListReplicasRequestSchema: GenMessage<ListReplicasRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 13);
+  messageDesc(file_proglog_v1_cluster_service, 14);
 
 /**
  * Response message for ClusterService.ListReplicas.
@@ -742,7 +809,7 @@ export type ListReplicasResponse = Message<"proglog.v1.ListReplicasResponse"> & 
  * Use `create(ListReplicasResponseSchema)` to create a new message.
  */
 export const ListReplicasResponseSchema: GenMessage<ListReplicasResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 14);
+  messageDesc(file_proglog_v1_cluster_service, 15);
 
 /**
  * Request message for ClusterService.GetLoadHistory.
@@ -764,7 +831,7 @@ export type GetLoadHistoryRequest = Message<"proglog.v1.GetLoadHistoryRequest"> 
  * Use `create(GetLoadHistoryRequestSchema)` to create a new message.
  */
 export const GetLoadHistoryRequestSchema: GenMessage<GetLoadHistoryRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 15);
+  messageDesc(file_proglog_v1_cluster_service, 16);
 
 /**
  * LoadSample describes the client load during one interval.
@@ -787,7 +854,7 @@ export type LoadSample = Message<"proglog.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 16);
+  messageDesc(file_proglog_v1_cluster_service, 17);
 
 /**
  * Response message for ClusterService.GetLoadHistory.
@@ -815,7 +882,7 @@ export type GetLoadHistoryResponse = Message<"proglog.v1.GetLoadHistoryResponse"
  * Use `create(GetLoadHistoryResponseSchema)` to create a new message.
  */
 export const GetLoadHistoryResponseSchema: GenMessage<GetLoadHistoryResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 17);
+  messageDesc(file_proglog_v1_cluster_service, 18);
 
 /**
  * Request message for ClusterService.AddServer.
@@ -836,7 +903,7 @@ export type AddServerRequest = Message<"proglog.v1.AddServerRequest"> & {
  * Use `create(AddServerRequestSchema)` to create a new message.
  */
 export const AddServerRequestSchema: GenMessage<AddServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 18);
+  messageDesc(file_proglog_v1_cluster_service, 19);
 
 /**
  * Response message for ClusterService.AddServer.
@@ -857,7 +924,7 @@ export type AddServerResponse = Message<"proglog.v1.AddServerResponse"> & {
  * Use `create(AddServerResponseSchema)` to create a new message.
  */
 export const AddServerResponseSchema: GenMessage<AddServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 19);
+  messageDesc(file_proglog_v1_cluster_service, 20);
 
 /**
  * Request message for ClusterService.UpdateServer.
@@ -886,7 +953,7 @@ export type UpdateServerRequest = Message<"proglog.v1.UpdateServerRequest"> & {
  * Use `create(UpdateServerRequestSchema)` to create a new message.
  */
 export const UpdateServerRequestSchema: GenMessage<UpdateServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 20);
+  messageDesc(file_proglog_v1_cluster_service, 21);
 
 /**
  * Response message for ClusterService.UpdateServer.
@@ -907,7 +974,7 @@ export type UpdateServerResponse = Message<"proglog.v1.UpdateServerResponse"> & 
  * Use `create(UpdateServerResponseSchema)` to create a new message.
  */
 export const UpdateServerResponseSchema: GenMessage<UpdateServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 21);
+  messageDesc(file_proglog_v1_cluster_service, 22);
 
 /**
  * Request message for ClusterService.RemoveServer.
@@ -937,7 +1004,7 @@ export type RemoveServerRequest = Message<"proglog.v1.RemoveServerRequest"> & {
  * Use `create(RemoveServerRequestSchema)` to create a new message.
  */
 export const RemoveServerRequestSchema: GenMessage<RemoveServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 22);
+  messageDesc(file_proglog_v1_cluster_service, 23);
 
 /**
  * Response message for ClusterService.RemoveServer.
@@ -952,7 +1019,7 @@ export type RemoveServerResponse = Message<"proglog.v1.RemoveServerResponse"> & 
  * Use `create(RemoveServerResponseSchema)` to create a new message.
  */
 export const RemoveServerResponseSchema: GenMessage<RemoveServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 23);
+  messageDesc(file_proglog_v1_cluster_service, 24);
 
 /**
  * Request message for ClusterService.TransferLeadership.
@@ -981,7 +1048,7 @@ export type TransferLeadershipRequest = Message<"proglog.v1.TransferLeadershipRe
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 24);
+  messageDesc(file_proglog_v1_cluster_service, 25);
 
 /**
  * Response message for ClusterService.TransferLeadership.
@@ -1002,7 +1069,7 @@ export type TransferLeadershipResponse = Message<"proglog.v1.TransferLeadershipR
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 25);
+  messageDesc(file_proglog_v1_cluster_service, 26);
 
 /**
  * Request message for ClusterService.MoveReplica.
@@ -1037,7 +1104,7 @@ export type MoveReplicaRequest = Message<"proglog.v1.MoveReplicaRequest"> & {
  * Use `create(MoveReplicaRequestSchema)` to create a new message.
  */
 export const MoveReplicaRequestSchema: GenMessage<MoveReplicaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 26);
+  messageDesc(file_proglog_v1_cluster_service, 27);
 
 /**
  * Response message for ClusterService.MoveReplica.
@@ -1052,7 +1119,7 @@ export type MoveReplicaResponse = Message<"proglog.v1.MoveReplicaResponse"> & {
  * Use `create(MoveReplicaResponseSchema)` to create a new message.
  */
 export const MoveReplicaResponseSchema: GenMessage<MoveReplicaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 27);
+  messageDesc(file_proglog_v1_cluster_service, 28);
 
 /**
  * Request message for ClusterService.Rebalance.
@@ -1073,7 +1140,7 @@ export type RebalanceRequest = Message<"proglog.v1.RebalanceRequest"> & {
  * Use `create(RebalanceRequestSchema)` to create a new message.
  */
 export const RebalanceRequestSchema: GenMessage<RebalanceRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 28);
+  messageDesc(file_proglog_v1_cluster_service, 29);
 
 /**
  * Response message for ClusterService.Rebalance.
@@ -1101,7 +1168,7 @@ export type RebalanceResponse = Message<"proglog.v1.RebalanceResponse"> & {
  * Use `create(RebalanceResponseSchema)` to create a new message.
  */
 export const RebalanceResponseSchema: GenMessage<RebalanceResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 29);
+  messageDesc(file_proglog_v1_cluster_service, 30);
 
 /**
  * Request message for ClusterService.RaiseFeatureLevel.
@@ -1123,7 +1190,7 @@ export type RaiseFeatureLevelRequest = Message<"proglog.v1.RaiseFeatureLevelRequ
  * Use `create(RaiseFeatureLevelRequestSchema)` to create a new message.
  */
 export const RaiseFeatureLevelRequestSchema: GenMessage<RaiseFeatureLevelRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 30);
+  messageDesc(file_proglog_v1_cluster_service, 31);
 
 /**
  * Response message for ClusterService.RaiseFeatureLevel.
@@ -1144,7 +1211,7 @@ export type RaiseFeatureLevelResponse = Message<"proglog.v1.RaiseFeatureLevelRes
  * Use `create(RaiseFeatureLevelResponseSchema)` to create a new message.
  */
 export const RaiseFeatureLevelResponseSchema: GenMessage<RaiseFeatureLevelResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 31);
+  messageDesc(file_proglog_v1_cluster_service, 32);
 
 /**
  * ServerState is the desired state of a server.
@@ -1444,6 +1511,61 @@ export type ReplicaRole = (typeof ReplicaRole)[keyof typeof ReplicaRole] | Unkno
  */
 export const ReplicaRoleSchema: GenEnum<ReplicaRole> = /*@__PURE__*/
   enumDesc(file_proglog_v1_cluster_service, 3);
+
+/**
+ * CutState says how much of the cluster's transactions a restore would get.
+ *
+ * @generated from enum proglog.v1.CutState
+ */
+export const CutState = {
+  /**
+   * Unknown, because the archive has not been read.
+   *
+   * @generated from enum value: CUT_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * No topic has had transactions, so a restore needs no cut.
+   *
+   * @generated from enum value: CUT_STATE_UNNEEDED = 1;
+   */
+  UNNEEDED: 1,
+
+  /**
+   * The archive has no usable cut, so a restore may split transactions.
+   *
+   * @generated from enum value: CUT_STATE_MISSING = 2;
+   */
+  MISSING: 2,
+
+  /**
+   * Transactions may have run after the cut.
+   *
+   * @generated from enum value: CUT_STATE_BEHIND = 3;
+   */
+  BEHIND: 3,
+
+  /**
+   * No transaction has run after the cut.
+   *
+   * @generated from enum value: CUT_STATE_CURRENT = 4;
+   */
+  CURRENT: 4,
+} as const;
+
+/**
+ * CutState says how much of the cluster's transactions a restore would get.
+ *
+ * @generated from enum proglog.v1.CutState
+ */
+export type CutState = (typeof CutState)[keyof typeof CutState] | UnknownEnum;
+
+/**
+ * Describes the enum proglog.v1.CutState.
+ */
+export const CutStateSchema: GenEnum<CutState> = /*@__PURE__*/
+  enumDesc(file_proglog_v1_cluster_service, 4);
 
 /**
  * ClusterService reports and changes cluster membership and the placement of replicas. A

@@ -73,6 +73,10 @@ tests:
         values: 1x180
       - series: 'proglog_archive_lost{instance="a"}'
         values: 1x180
+      - series: 'proglog_archive_cut_age_seconds{instance="a"}'
+        values: 0+60x180
+      - series: 'proglog_archive_cut_missing{instance="a"}'
+        values: 1x180
       - series: 'proglog_archive_skipped_records_total{instance="a"}'
         values: 0+1x180
       - series: 'proglog_archive_damaged_partitions{instance="a"}'
@@ -114,6 +118,10 @@ tests:
           - labels: '{alertname="ProglogArchiveMismatch"}'
             value: 1
           - labels: '{alertname="ProglogArchiveLost"}'
+            value: 1
+          - labels: '{alertname="ProglogArchiveCutOld"}'
+            value: 1
+          - labels: '{alertname="ProglogArchiveCutMissing"}'
             value: 1
           - labels: '{alertname="ProglogArchiveSkipped"}'
             value: 1
@@ -227,6 +235,10 @@ tests:
       - series: 'proglog_archive_mismatch{instance="a"}'
         values: 0x180
       - series: 'proglog_archive_lost{instance="a"}'
+        values: 0x180
+      - series: 'proglog_archive_cut_age_seconds{instance="a"}'
+        values: 20x180
+      - series: 'proglog_archive_cut_missing{instance="a"}'
         values: 0x180
       - series: 'proglog_archive_skipped_records_total{instance="a"}'
         values: 7x180
