@@ -120,10 +120,10 @@ const LOG_ROWS = [
   rpc(
     TransactionService.method.commit,
     async (scene) => {
-      const { records, topic, topicId } = await manyRecords(scene);
+      const { recordOptions, records, topic, topicId } = await manyRecords(scene);
       return {
         id: "many",
-        appends: [{ topic, records }],
+        appends: [{ topic, records, recordOptions }],
         conditions: [{ topic, topicId, keys: KEYS }],
       };
     },

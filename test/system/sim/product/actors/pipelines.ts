@@ -97,7 +97,7 @@ export const NATIVE_PIPELINE: Feature = {
       },
       async run() {
         // Until then, an output decides each transaction in a cluster.
-        const replicated = world.sleep(10_000, 20_000).then(() => client.setReplicas(INPUT, 3));
+        const replicated = world.sleep(30_000, 40_000).then(() => client.setReplicas(INPUT, 3));
         await Promise.all([world.repeat(0, 800, step), world.repeat(0, 800, step), replicated]);
       },
       async finish() {
