@@ -89,7 +89,8 @@ for (const release of RELEASES) {
       t.after(() => server.kill());
       const session = new Session(dir, server.address);
       if (checks === RESTORED_CHECKS) await session.cli("restore", "archive");
-      for (const [title, check] of Object.entries({ ...COMMON_CHECKS, ...checks })) {
+      const own = isBackup && "BACKUP_CHECKS" in release ? release.BACKUP_CHECKS : checks;
+      for (const [title, check] of Object.entries({ ...COMMON_CHECKS, ...own })) {
         await t.test(title, async () => {
           const output: (string | readonly string[])[] = [];
           for await (const lines of check(session)) output.push(lines);

@@ -97,3 +97,8 @@ export const OPENED_CHECKS: Checks = {
 export const RESTORED_CHECKS: Checks = {
   "a native transaction continues after the last committed one": commitNative,
 };
+
+/** A backup of the data directory ends the open transactions, so their offsets are not used again. */
+export const BACKUP_CHECKS: Checks = {
+  "the undecided native transaction is aborted": commitNative,
+};
