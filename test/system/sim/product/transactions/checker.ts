@@ -38,6 +38,8 @@ const COMPLETION_US_MAX = 30e6;
 export class Transactions {
   readonly #world: ActorContext;
   readonly #all: Transaction[] = [];
+  /** Acknowledged transactions that {@link verify} must check. */
+  readonly #unchecked: Transaction[] = [];
   readonly #byRecord = new Map<string, Transaction>();
 
   constructor(world: ActorContext) {
@@ -69,7 +71,14 @@ export class Transactions {
   }
 
   /** Every partition must have committed the transaction by now. */
-  acknowledge({ name, records }: Transaction): void {
+  acknowledge(transaction: Transaction): void {
+    // The witness cannot see a server that is still starting, which may already lead a participant.
+    const { machines } = this.#world.cluster;
+    if (machines.some(({ life, server }) => life && !server)) this.#unchecked.push(transaction);
+    else this.#checkCommitted(transaction);
+  }
+
+  #checkCommitted({ name, records }: Transaction): void {
     const lost = records.find((sent) => this.#isMissing(sent));
     if (lost !== undefined)
       this.#world.report(
@@ -91,6 +100,7 @@ export class Transactions {
       async () => this.compareReplicas(),
       true,
     );
+    for (const transaction of this.#unchecked) this.#checkCommitted(transaction);
     const committed = this.#writesAmong(({ entries }) => entries);
     const aborted = this.#writesAmong((topic) => topic.aborted.values());
     for (const transaction of this.#all) {
