@@ -25,6 +25,8 @@ export interface StoredCut extends Pick<TakenCut, "timeUs" | "nextTopicId" | "ha
   readonly members: readonly CutMember[];
   /** The other partitions that were available. */
   readonly others: readonly (readonly [id: number, endOffset: number])[];
+  /** Archived partitions with transactions that had been deleted. Not every backup can remove them from the list of topics. */
+  readonly deletedIds?: readonly number[] | undefined;
 }
 
 /** Bytes are in base64. */
@@ -64,6 +66,10 @@ export class ArchivedCut {
 
   member(id: number): CutMember | undefined {
     return this.#members.get(id);
+  }
+
+  wasDeleted(id: number): boolean {
+    return this.stored.deletedIds?.includes(id) === true;
   }
 
   /** Where a partition ends at the cut; undefined if the cut cannot restore it. */

@@ -1,4 +1,5 @@
 import { elementAt, hasReason, type ProglogError } from "../../base/errors.ts";
+import { topicOfName } from "../../base/partitions.ts";
 import type { ArchiveStore } from "../store.ts";
 import type { ArchivedTopic } from "../topic-archive.ts";
 import { ArchivedCut, cutHeads } from "./archived-cuts.ts";
@@ -9,6 +10,14 @@ export interface CutQuery {
   readonly untilUs?: number | undefined;
   /** For a restore of all topics, the highest archived ID. A cut must not need a partition that has no upload yet. */
   readonly lastId?: number | undefined;
+  /** The topics and partitions that a restore of all topics leaves out. */
+  readonly skipped?: readonly string[];
+}
+
+/** A cut that a restore cannot use, and the partitions that prevent it. */
+interface PassedCut {
+  readonly cut: ArchivedCut;
+  readonly lacking: readonly { readonly name: string }[];
 }
 
 /** Whether the last backup of a partition has had transactions. */
@@ -18,6 +27,7 @@ export function hasTransactions({ state }: Pick<ArchivedTopic, "state">): boolea
 
 /** Whether transactions had used a partition by the time of its last backup or of the cut. */
 export function isTransactional(cut: ArchivedCut, partition: ArchivedTopic): boolean {
+  if (cut.wasDeleted(partition.topicId)) return false;
   return hasTransactions(partition) || (cut.member(partition.topicId)?.lastUseUs ?? 0) > 0;
 }
 
@@ -28,15 +38,30 @@ export function findUncovered(
 ): ArchivedTopic[] {
   return partitions.filter((partition) => {
     const { topicId, state } = partition;
+    if (cut.wasDeleted(topicId)) return false;
     if (!hasTransactions(partition) && cut.member(topicId) === undefined) return false;
     return (cut.endOffsetOf(topicId) ?? Number.POSITIVE_INFINITY) > (state?.nextOffset ?? 0);
   });
+}
+
+function findLacking(cut: ArchivedCut, { partitions, lastId, skipped = [] }: CutQuery) {
+  const isSkipped = (name: string) => skipped.includes(name) || skipped.includes(topicOfName(name));
+  const unarchived = cut.stored.members.filter(
+    ({ id, name, objects }) => objects && id > (lastId ?? id) && !isSkipped(name),
+  );
+  // A deleted topic keeps the others at a cut before its deletion only if the restore names it.
+  const deleted = partitions.filter(
+    ({ topicId }) => lastId === undefined && cut.wasDeleted(topicId),
+  );
+  return [...findUncovered(cut, partitions), ...unarchived, ...deleted];
 }
 
 /** Searches the cuts of one cluster. A damaged one is passed over. */
 export class CutChoice {
   /** The first damage that a search has met. */
   damage: ProglogError | undefined;
+  /** The first cut that a search has passed over, although it could restore some of the partitions. */
+  passed: PassedCut | undefined;
   readonly #store: ArchiveStore;
   readonly #clusterId: string;
 
@@ -58,15 +83,17 @@ export class CutChoice {
   }
 
   /** The latest cut that can restore the partitions; undefined if there is none, or if they have had no transactions. */
-  async findLatest({ partitions, untilUs, lastId }: CutQuery): Promise<ArchivedCut | undefined> {
+  async findLatest(query: CutQuery): Promise<ArchivedCut | undefined> {
+    const { partitions, untilUs } = query;
     if (!partitions.some(hasTransactions)) return undefined;
     for (const number of (await this.#numbersUntil(untilUs)).toReversed()) {
       const cut = await this.load(number);
       if (cut === undefined || cut.stored.timeUs > (untilUs ?? cut.stored.timeUs)) continue;
-      if (cut.stored.members.some(({ id, objects }) => objects && id > (lastId ?? id))) continue;
-      if (findUncovered(cut, partitions).length > 0) continue;
+      const lacking = findLacking(cut, query);
+      const captured = partitions.filter(({ topicId }) => cut.member(topicId)?.objects);
       // A cut before the first transaction of all these partitions says nothing about them.
-      return partitions.some(({ topicId }) => cut.member(topicId)?.objects) ? cut : undefined;
+      if (lacking.length === 0) return captured.length > 0 ? cut : undefined;
+      if (findUncovered(cut, captured).length < captured.length) this.passed ??= { cut, lacking };
     }
     return undefined;
   }

@@ -62,10 +62,10 @@ export class CutWriter {
    * @throws what the store and the source throw
    */
   async write(
-    taken: TakenCut,
+    taken: TakenCut & Pick<StoredCut, "deletedIds">,
     isWanted = (_partition: CutPartition) => true,
   ): Promise<ArchivedCut> {
-    const { clusterId, timeUs, nextTopicId, hasHidden } = taken;
+    const { clusterId, timeUs, nextTopicId, hasHidden, deletedIds } = taken;
     this.#series ??= taken.id;
     const members: CutMember[] = [];
     const others: [number, number][] = [];
@@ -77,7 +77,15 @@ export class CutWriter {
       members.push(needsState ? await this.#withState(taken, member, partition.nodeId) : member);
     });
     members.sort((left, right) => left.id - right.id);
-    const cut = { timeUs, nextTopicId, hasHidden, series: this.#series, members, others };
+    const cut = {
+      timeUs,
+      nextTopicId,
+      hasHidden,
+      series: this.#series,
+      members,
+      others,
+      deletedIds,
+    };
     return new ArchivedCut(this.#store, clusterId, await this.#commit(clusterId, cut), cut);
   }
 

@@ -1,10 +1,11 @@
 /* The consistent cut of `proglog backup` (ADR 94). */
 import { Code } from "@connectrpc/connect";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
-import { findUncovered, hasTransactions } from "../../archive/cuts/cut-choice.ts";
+import { findUncovered, hasTransactions, isTransactional } from "../../archive/cuts/cut-choice.ts";
 import { findInexact } from "../../archive/cuts/cut-plan.ts";
 import { CutWriter } from "../../archive/cuts/cut-writer.ts";
 import { CONCURRENT_PARTITIONS_MAX } from "../../archive/partitioned-topics.ts";
+import { archivedTopicIds } from "../../archive/restore.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { type ArchivedTopic, TopicArchive } from "../../archive/topic-archive.ts";
 import { type BackedUpTopic, backUpTopic } from "../../archive/upload.ts";
@@ -13,7 +14,7 @@ import { forEachOf } from "../../base/for-each.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { SystemClock } from "../../platform/runtime.ts";
-import { type PieceRequest, TAKEN_CUT } from "../../topics/transactions/cut.ts";
+import { type PieceRequest, TAKEN_CUT, type TakenCut } from "../../topics/transactions/cut.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
 import { EXIT, endingOf } from "../errors.ts";
@@ -38,6 +39,9 @@ interface CutOptions {
   /** How long to wait for open transactions that hold back records of the cut. */
   readonly cutTimeoutMs: number;
 }
+
+/** Saves topics. @returns the partitions that it has saved */
+type SaveTopics = (names: readonly string[]) => Promise<readonly BackedUpTopic[]>;
 
 /** Call {@link begin} before the topics are saved, and {@link finish} afterwards. */
 export class BackupCut {
@@ -66,27 +70,35 @@ export class BackupCut {
   }
 
   /** Makes sure that the archive can restore a cut of this backup, and reports the result. */
-  async finish(saved: readonly BackedUpTopic[]): Promise<void> {
+  async finish(saved: readonly BackedUpTopic[], save: SaveTopics): Promise<void> {
     const context = this.#context;
     if (!saved.some(({ transactions }) => transactions !== undefined)) return;
     try {
-      context.say(await this.#complete(saved));
+      context.say(await this.#complete([...saved], save));
     } catch (thrown) {
       if (context.interrupted.aborted) throw thrown;
       context.say(this.#fail(endingOf(thrown).lines.join("\n")));
     }
   }
 
-  async #complete(saved: readonly BackedUpTopic[]): Promise<string> {
+  async #complete(saved: BackedUpTopic[], save: SaveTopics): Promise<string> {
     const endMs = this.#clock.monotonicMs() + this.#options.cutTimeoutMs;
     for (let attempt = 1; ; attempt += 1) {
       const cut = (attempt === 1 && this.#cut) || (await this.#take());
       if (cut === undefined)
         return "The backup has no consistent cut, so a restore may split transactions. Cuts need version 0.16.0 and feature level 19";
+      // The cut may have partitions that were created or deleted during the backup. After a failure, it is not worth more time.
+      const hasFailed = this.#context.exitCode !== EXIT.fine;
+      const names = this.#findUnsaved(cut, saved).map(({ name }) => topicOfName(name));
+      if (!hasFailed) saved.push(...(await save([...new Set(names)])));
+      const unsaved = this.#findUnsaved(cut, saved);
       const partitions = await this.#describe(saved, cut);
-      const unavailable = findUncovered(cut, partitions).filter(
-        ({ topicId }) => cut.endOffsetOf(topicId) === undefined,
-      );
+      const unavailable = [
+        ...findUncovered(cut, partitions).filter(
+          ({ topicId }) => cut.endOffsetOf(topicId) === undefined,
+        ),
+        ...(hasFailed ? [] : unsaved),
+      ];
       let problem: string | undefined =
         `These were unavailable, or wait for an unavailable coordinator: ${printNames(unavailable)}`;
       if (unavailable.length === 0) {
@@ -96,10 +108,15 @@ export class BackupCut {
         problem = await this.#findFlaw(cut, partitions);
       }
       if (problem === undefined)
-        return `Saved the consistent cut ${cut.number} of ${printTime(cut.stored.timeUs)}`;
+        return `Saved the consistent cut ${cut.number} of ${printTime(cut.stored.timeUs)}${hasFailed ? ". A restore that includes a partition that was not saved may need an earlier cut" : ""}`;
       if (attempt === ATTEMPTS_MAX) return this.#fail(problem);
       await pause(this.#clock, RETRY_MS, this.#context.interrupted);
     }
+  }
+
+  #findUnsaved(cut: ArchivedCut, saved: readonly BackedUpTopic[]) {
+    const ids = new Set(saved.map(({ topicId }) => topicId));
+    return cut.stored.members.filter(({ id, objects }) => objects !== undefined && !ids.has(id));
   }
 
   #fail(why: string): string {
@@ -130,13 +147,41 @@ export class BackupCut {
       const { totalBytes, piece } = await repeat((client) => client.readCut(request));
       return totalBytes === 0n ? undefined : { totalBytes: Number(totalBytes), bytes: piece };
     };
-    return await new CutWriter(this.#store, { read }).write(taken, isWanted);
+    const deletedIds = await this.#findDeleted(taken);
+    return await new CutWriter(this.#store, { read }).write({ ...taken, deletedIds }, isWanted);
+  }
+
+  /** See `StoredCut.deletedIds`. A cut also omits the partitions that are unavailable, or that the caller may not read. */
+  async #findDeleted({ clusterId, nextTopicId, partitions }: TakenCut): Promise<number[]> {
+    const present = new Set(partitions.map(({ id }) => id));
+    const archivedIds = await archivedTopicIds(this.#store, clusterId);
+    const absentIds = archivedIds.filter((id) => id < nextTopicId && !present.has(id));
+    const listed = absentIds.length === 0 ? [] : await this.#server.listTopics();
+    const idsByName = new Map(listed.map(({ name, id }) => [name, Number(id)]));
+    const isDeleted = async ({ name, topicId }: ArchivedTopic) => {
+      const topic = topicOfName(name);
+      const listedId = idsByName.get(topic);
+      if (listedId !== undefined) return listedId > topicId;
+      return await this.#server.topics.getTopic({ topic }).then(
+        () => false,
+        (thrown) => failureOf(thrown).reason === "TOPIC_NOT_FOUND",
+      );
+    };
+    const deletedIds: number[] = [];
+    await forEachOf(absentIds, CONCURRENT_PARTITIONS_MAX, async (id) => {
+      const partition = await TopicArchive.describe(this.#store, clusterId, id);
+      if (partition && hasTransactions(partition) && (await isDeleted(partition)))
+        deletedIds.push(id);
+    });
+    return deletedIds;
   }
 
   /** The archived partitions that the cut concerns. */
   async #describe(saved: readonly BackedUpTopic[], cut: ArchivedCut): Promise<ArchivedTopic[]> {
     const partitions: ArchivedTopic[] = [];
-    for (const { clusterId, topicId, transactions } of saved) {
+    for (const { clusterId, topicId, transactions } of new Map(
+      saved.map((one) => [one.topicId, one]),
+    ).values()) {
       if (transactions === undefined && cut.member(topicId) === undefined) continue;
       const partition = await TopicArchive.describe(this.#store, clusterId, topicId);
       if (partition !== undefined) partitions.push(partition);
@@ -179,7 +224,7 @@ export class BackupCut {
     partitions: readonly ArchivedTopic[],
   ): Promise<string | undefined> {
     const late = partitions
-      .filter(hasTransactions)
+      .filter((partition) => isTransactional(cut, partition))
       .find(({ topicId }) => cut.member(topicId)?.objects === undefined);
     if (late !== undefined) return `Transactions began to use ${late.name} after the cut`;
     return await findInexact(this.#store, cut, partitions);

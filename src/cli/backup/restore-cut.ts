@@ -8,7 +8,7 @@ import {
   isTransactional,
 } from "../../archive/cuts/cut-choice.ts";
 import { findInexact } from "../../archive/cuts/cut-plan.ts";
-import type { WholeTopic } from "../../archive/partitioned-topics.ts";
+import { membersOf, type WholeTopic } from "../../archive/partitioned-topics.ts";
 import type { RestoredTopic } from "../../archive/restore.ts";
 import type { RestoreSource } from "../../archive/restore-source.ts";
 import type { ArchivedTopic } from "../../archive/topic-archive.ts";
@@ -32,20 +32,24 @@ export interface RestoreCut {
   readonly cut: ArchivedCut;
   /** The IDs of the topics that are restored to it. The others have no transactions. */
   readonly topicIds: ReadonlySet<number>;
+  /** The partitions with transactions that were unavailable for it, whether the command restores them or not. */
+  readonly unavailable: readonly ArchivedTopic[];
   readonly partitions: readonly ArchivedTopic[];
 }
 
 /**
+ * @param archived all topics of the archive
  * @param lastId see `CutQuery`
  * @returns undefined if the topics need no cut, or the archive has none for them
  */
 export async function chooseCut(
   wanted: readonly WantedTopic[],
+  archived: readonly WholeTopic[],
   lastId: number | undefined,
   request: ClusterRequest,
   context: CommandContext,
 ): Promise<RestoreCut | undefined> {
-  const { store, clusterId, given, untilUs } = request;
+  const { store, clusterId, given, skipped, untilUs } = request;
   const transactional = wanted.filter((one) => one.partitions.some(hasTransactions));
   if (transactional.length === 0) return undefined;
   // A deleted topic that is restored alone gets all records of its last upload.
@@ -56,7 +60,7 @@ export async function chooseCut(
   const begun = await findBegun(transactional, request);
   const cut =
     begun === undefined
-      ? await findExact(choice, { partitions, untilUs, lastId }, request, context)
+      ? await findExact(choice, { partitions, untilUs, lastId, skipped }, request, context)
       : await choice.load(begun.cutNumber ?? 0);
   if (choice.damage !== undefined)
     context.say(`A consistent cut cannot be used. ${choice.damage.message}`);
@@ -74,7 +78,31 @@ export async function chooseCut(
   context.say(
     `Restoring ${printNames(topics.map(({ topic }) => topic))} to the consistent cut ${cut.number} of ${printTime(cut.stored.timeUs)}`,
   );
-  return { cut, partitions, topicIds: new Set(topics.map(({ topic }) => topic.topicId)) };
+  const { passed } = choice;
+  if (passed !== undefined && passed.cut.number > cut.number) {
+    context.say(
+      `The later cut ${passed.cut.number} of ${printTime(passed.cut.stored.timeUs)} lacks ${printNames(passed.lacking)}. To use it for the other partitions, start over and leave these out with --except`,
+    );
+  }
+  const unavailable = await findUnavailable(cut, archived, request);
+  const topicIds = new Set(topics.map(({ topic }) => topic.topicId));
+  return { cut, partitions, topicIds, unavailable };
+}
+
+/** A cut does not even list a partition of which no replica has responded. */
+async function findUnavailable(
+  cut: ArchivedCut,
+  archived: readonly WholeTopic[],
+  { choice }: ClusterRequest,
+): Promise<ArchivedTopic[]> {
+  const unavailable: ArchivedTopic[] = [];
+  for (const topic of archived) {
+    const own = membersOf(topic).filter(
+      (one) => isTransactional(cut, one) && cut.endOffsetOf(one.topicId) === undefined,
+    );
+    if (own.length > 0 && !(await choice.isDeleted(topic))) unavailable.push(...own);
+  }
+  return unavailable;
 }
 
 /** Passes over inexact cuts, such as that of an interrupted backup. If none is exact, the restore refuses the latest one. */
@@ -124,7 +152,7 @@ export function describeTransactions(
   restored: readonly RestoredTopic[],
 ): string[] {
   if (chosen === undefined) return [describeSplit(restored)].filter((line) => line !== undefined);
-  const { cut, partitions } = chosen;
+  const { cut, partitions, unavailable } = chosen;
   const lines: string[] = [];
   const newer = restored.flatMap(({ name, newerOffsets }) =>
     newerOffsets
@@ -142,7 +170,7 @@ export function describeTransactions(
   const doubtful = new Map<number, { readonly name: string }>();
   for (const member of cut.stored.members)
     if (member.lastUseUs > 0 && !exact.has(member.id)) doubtful.set(member.id, member);
-  for (const partition of partitions) {
+  for (const partition of [...partitions, ...unavailable]) {
     const { topicId } = partition;
     if (
       cut.endOffsetOf(topicId) === undefined ||

@@ -40,9 +40,10 @@ async function remediesFor(
   const until = metadata["beforeCutTime"];
   if (until !== undefined)
     partial.push(
-      `To use an earlier cut, delete the restored topics and run the command with --until ${until}. To use none, add --ignore-cuts`,
+      `To use an earlier cut or none, delete the restored topics, and run the command with --until ${until} or with --ignore-cuts`,
     );
-  if (!request.mayBeInexact) partial.push(advise("inexact", line.print({ inexact: true })));
+  const repeated = until === undefined ? line : request.line;
+  if (!request.mayBeInexact) partial.push(advise("inexact", repeated.print({ inexact: true })));
   if (reason === "ARCHIVE_INEXACT") return partial;
   if (typeof topic === "string") return [];
   const hasBackup = topic.state !== undefined;

@@ -133,25 +133,16 @@ async function backUpRunning(
   await cut.begin();
   const topics = given.length === 0 ? await server.listTopics() : [];
   const names = given.length === 0 ? topics.map(({ name }) => name) : given;
-  const all: BackedUpTopic[] = [];
-  await each(names, context, async (topic) => {
-    const byId = new Map<number, BackedUpTopic>();
-    try {
-      await withPartitions(topic, server, context, async (name, topicId) => {
-        const source = remoteTopic(server.transport, name, server.callOptions, topicId);
-        const done = await saveTopic(store, name, source, { ...options, withoutList }, context);
-        byId.set(done.topicId, done);
-      });
-    } catch (thrown) {
-      if (given.length > 0 || !isGone(thrown)) throw thrown;
-      context.say(`Topic ${topic} was deleted during the backup`);
-    } finally {
-      const saved = [...byId.values()].sort((left, right) => left.topicId - right.topicId);
-      all.push(...saved);
-      printSaved(topic, saved, context);
-    }
-  });
-  await cut.finish(all);
+  const save = (some: readonly string[]) =>
+    saveTopics(
+      server,
+      store,
+      some,
+      { ...options, withoutList, isNamed: given.length > 0 },
+      context,
+    );
+  const all = await save(names);
+  await cut.finish(all, save);
   const clusterId = all[0]?.clusterId;
   if (clusterId === undefined) return;
   if (given.length === 0) {
@@ -159,6 +150,35 @@ async function backUpRunning(
     await purge(clusterId, store, server, options.retentionMs, context);
   }
   await tidyCuts(store, clusterId, Date.now(), options.retentionMs);
+}
+
+/** Saves and reports topics of a running cluster. One that is gone is an error only if the arguments name it. */
+async function saveTopics(
+  server: ServerConnection,
+  store: ArchiveStore,
+  names: readonly string[],
+  options: SaveOptions & { readonly isNamed: boolean },
+  context: CommandContext,
+): Promise<BackedUpTopic[]> {
+  const all: BackedUpTopic[] = [];
+  await each(names, context, async (topic) => {
+    const byId = new Map<number, BackedUpTopic>();
+    try {
+      await withPartitions(topic, server, context, async (name, topicId) => {
+        const source = remoteTopic(server.transport, name, server.callOptions, topicId);
+        const done = await saveTopic(store, name, source, options, context);
+        byId.set(done.topicId, done);
+      });
+    } catch (thrown) {
+      if (options.isNamed || !isGone(thrown)) throw thrown;
+      context.say(`Topic ${topic} was deleted during the backup`);
+    } finally {
+      const saved = [...byId.values()].sort((left, right) => left.topicId - right.topicId);
+      all.push(...saved);
+      printSaved(topic, saved, context);
+    }
+  });
+  return all;
 }
 
 /** True if the caller may not read tokens and grants. Any other failure is left to the step that saves them. */

@@ -210,7 +210,7 @@ async function restoreCluster(
   const lastId = isAll ? archived.at(-1)?.topicId : undefined;
   const needsCut = !options.ignoresCuts && archived.some(hasTransactions);
   const chosen = needsCut
-    ? await chooseCut(await findWanted(names, request), lastId, request, context)
+    ? await chooseCut(await findWanted(names, request), topics, lastId, request, context)
     : undefined;
   const restored: RestoredTopic[] = [];
   await each(names, context, async (named) => {

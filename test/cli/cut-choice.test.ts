@@ -1,0 +1,108 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { CutWriter } from "../../src/archive/cuts/cut-writer.ts";
+import { connect } from "../../src/sdk/index.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+
+type Write = CutWriter["write"];
+
+/** The topics `left` and `right` have the transaction "first", and the archive has it in cut 1. */
+async function begin(t: TestContext) {
+  const dir = makeFolder();
+  const source = await LocalServer.start(join(dir, "source"));
+  const target = await LocalServer.start(join(dir, "target"));
+  const log = connect(`http://${source.address}`);
+  const { write } = CutWriter.prototype;
+  t.after(async () => {
+    CutWriter.prototype.write = write;
+    await log.close();
+    await Promise.all([source.stop(), target.stop()]);
+    removeFolder(dir);
+  });
+  const runOn =
+    (server: LocalServer) =>
+    async (line: string, isFailure = false) => {
+      const words = line
+        .split(" ")
+        .map((word) => (word === "ARCHIVE" ? join(dir, "archive") : word));
+      const { code, stdout, stderr } = await server.run(words);
+      assert.equal(code !== 0, isFailure, stderr);
+      return stdout + stderr;
+    };
+  const commit = async (value: string, names = ["left", "right"]) => {
+    for (const name of names) await log.createTopic(name);
+    await log.transaction(async (transaction) => {
+      for (const name of names) transaction.append(log.topic(name), { value });
+    });
+  };
+  /** Intercepts the saving of the next cut. */
+  const atNextCut = (
+    intercept: (write: Write, ...call: Parameters<Write>) => ReturnType<Write>,
+  ) => {
+    CutWriter.prototype.write = function (...call) {
+      CutWriter.prototype.write = write;
+      return intercept(write.bind(this), ...call);
+    };
+  };
+  await commit("first");
+  await runOn(source)("backup ARCHIVE");
+  return { atNextCut, commit, source: runOn(source), target: runOn(target) };
+}
+
+test("a deleted topic that the archive still lists does not keep the others at an old cut", async (t) => {
+  const { commit, source, target } = await begin(t);
+  await source("topic delete right --yes");
+  await commit("second", ["left"]);
+  await source("backup ARCHIVE left");
+  assert.match(
+    await target("restore ARCHIVE"),
+    /cut 2 of.*only in part, if they also used right,/s,
+  );
+  assert.equal(await target("consume left"), "first\nsecond\n");
+  assert.equal(await target("consume right"), "first\n");
+  for (const name of ["left", "right"]) await target(`topic delete ${name} --yes`);
+  assert.match(await target("restore ARCHIVE left right"), /consistent cut 1 of/);
+});
+
+test("a topic that is deleted during a backup does not make its cut unusable", async (t) => {
+  const { atNextCut, commit, source, target } = await begin(t);
+  await commit("second", ["left", "right", "scratch"]);
+  atNextCut((write, ...call) => write(...call).finally(() => source("topic delete scratch --yes")));
+  await source("backup ARCHIVE");
+  await target("restore ARCHIVE");
+  assert.equal(await target("consume left"), "first\nsecond\n");
+});
+
+test("a backup that repeats its cut saves the topics that are new in it", async (t) => {
+  const { atNextCut, commit, source, target } = await begin(t);
+  // The first two cuts have no states.
+  atNextCut((writeFirst, first) => {
+    atNextCut(async (write, taken) => {
+      await commit("second", ["left", "new"]);
+      return await write(taken, () => false);
+    });
+    return writeFirst(first, () => false);
+  });
+  await source("backup ARCHIVE");
+  assert.doesNotMatch(await target("restore ARCHIVE"), /only in part/);
+  assert.equal(await target("consume left"), "first\nsecond\n");
+  assert.equal(await target("consume new"), "second\n");
+});
+
+test("a restore names a partition of which its cut knows nothing, and how to get a later cut", async (t) => {
+  const { atNextCut, commit, source, target } = await begin(t);
+  await commit("second");
+  // As if no replica of the partition had responded.
+  atNextCut((write, taken) =>
+    write({ ...taken, partitions: taken.partitions.filter(({ name }) => name !== "right") }),
+  );
+  await source("backup ARCHIVE left");
+  assert.match(
+    await target("restore ARCHIVE left --as alone"),
+    /cut 2 of.*only in part, if they also used right,/s,
+  );
+  assert.match(await target("restore ARCHIVE"), /later cut 2 of .* lacks right\. .*--except/);
+});
