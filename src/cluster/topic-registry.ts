@@ -153,6 +153,11 @@ export class TopicRegistry implements Topics {
     );
   }
 
+  async beforeTrim(name: string, beforeOffset: number, uploadMsMax: number): Promise<void> {
+    const topic = this.#node.replicas.find(name);
+    await this.#archiver.lastUploads.beforeTrim(topic, beforeOffset, uploadMsMax);
+  }
+
   list(options: TopicFilter): TopicPage {
     const { limit } = options;
     const { state } = this.#node.catalogue;

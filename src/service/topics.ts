@@ -2,6 +2,7 @@ import { mayKnow } from "../access/caller.ts";
 import type { StoredSettingName, TopicSettings } from "../topics/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import { ANY_PART } from "./access/topic-use.ts";
+import type { RequestContext } from "./context.ts";
 import { requirePosition } from "./log/positions.ts";
 import type { StartRequest } from "./log/selection.ts";
 import { placeOf, toOffset } from "./log/selection.ts";
@@ -112,20 +113,24 @@ export const ADD_PARTITIONS = operation(
 
 export const DELETE_TOPIC = operation(
   { ...TOPIC_TO_CATALOGUE, isForWholeTopic: true },
-  (node, { topic, topicId }: TopicRequest, { giveUpMs, server }) => {
-    // The other half of the time is for the deletion itself.
-    const uploadMsMax = Math.max(0, giveUpMs - server.clock.monotonicMs()) / 2;
-    return node.present.delete(topic, topicId || undefined, uploadMsMax);
-  },
+  (node, { topic, topicId }: TopicRequest, context) =>
+    node.present.delete(topic, topicId || undefined, uploadMsMaxOf(context)),
 );
+
+/** The other half of a call's time is for the removal itself. */
+function uploadMsMaxOf({ giveUpMs, server }: RequestContext): number {
+  return Math.max(0, giveUpMs - server.clock.monotonicMs()) / 2;
+}
 
 interface TrimRequest extends TopicRequest {
   readonly beforeOffset: number | bigint;
 }
 
-export const TRIM_TOPIC = operation(TO_LEADER, (node, request: TrimRequest, caller) => {
+export const TRIM_TOPIC = operation(TO_LEADER, async (node, request: TrimRequest, caller) => {
   const topic = node.topicOf(request);
-  return topic.trim(toOffset(topic, request.beforeOffset), { caller });
+  const beforeOffset = toOffset(topic, request.beforeOffset);
+  await node.present.beforeTrim(request.topic, beforeOffset, uploadMsMaxOf(caller));
+  return await topic.trim(beforeOffset, { caller });
 });
 
 export const FIND_OFFSET = operation(

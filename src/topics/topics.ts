@@ -304,6 +304,8 @@ export interface Topics {
    * @throws TOPIC_NAME_INVALID, TOPIC_NOT_FOUND, TOPIC_REPLACED, TOPIC_RESERVED, DRAINING
    */
   delete(name: string, topicId?: number, uploadMsMax?: number): Promise<void>;
+  /** Waits up to `uploadMsMax` for the continuous archive to get the records below the offset, if a consistent cut may need them. */
+  beforeTrim(name: string, beforeOffset: number, uploadMsMax: number): Promise<void>;
   /** Topics in name order, at most `limit`. */
   list(options: TopicFilter): TopicPage;
   /** What backups and restores need of topics. */

@@ -57,6 +57,9 @@ export class FakeTopics implements Topics {
     throw new ProglogError("UNIMPLEMENTED", "Topics in memory have one partition");
   }
 
+  /** There is no archive. */
+  async beforeTrim(): Promise<void> {}
+
   async delete(name: string, topicId?: number): Promise<void> {
     const topic = this.topic(name, topicId);
     if (name === "default") {

@@ -17,6 +17,7 @@ const FLUSH_MS_MAX = 5_000;
 const PEER_SHARE = 0.9;
 
 const CUT_MS_MAX = 2_000;
+const TRIM_MS_MAX = 2_000;
 
 const TOPICS_NAMED_MAX = 10;
 
@@ -30,7 +31,7 @@ interface ArchiverParts {
   readonly ledTopics: () => readonly LedArchive[];
 }
 
-/** Uploads the last interval before a server stops or a topic is deleted. Neither is refused if that fails. */
+/** Uploads the last interval before a server stops, or a topic is deleted or trimmed. None of these is refused if that fails. */
 export class LastUploads {
   readonly #parts: ArchiverParts;
 
@@ -109,6 +110,15 @@ export class LastUploads {
     logger.warn("Failed to upload a topic to the archive before its deletion", {
       topics: namesOf(unsaved),
     });
+  }
+
+  /** Kafka Streams trims its inputs as soon as it has processed them, but an earlier cut still needs them. */
+  async beforeTrim(topic: OpenTopic, beforeOffset: number, timeoutMs: number): Promise<void> {
+    const { session, offsets } = this.#parts;
+    const { startOffset, transactions } = topic.partition.machine.state;
+    if (transactions.lastUseUs === 0 || session.failingMs !== undefined) return;
+    if (beforeOffset <= Math.max(startOffset, offsets.of(topic))) return;
+    await this.flush({ topicIds: [topic.entry.id], timeoutMs: Math.min(timeoutMs, TRIM_MS_MAX) });
   }
 
   /** It precedes the uploads, which make it usable. */

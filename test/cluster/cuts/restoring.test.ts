@@ -83,3 +83,14 @@ test("a cleanup keeps the cuts of the last day, the latest usable one, and only 
   assert.deepEqual(await tidy(), [33, 66]);
   assert.deepEqual(await restore(), [1, "first", "first"]);
 });
+
+test("the continuous archive gets the records of a cut before they are trimmed", async (t) => {
+  const intervalMs = 60_000;
+  const { cluster, restore, saveCut } = await begin(t, intervalMs);
+  const { number, stored } = await saveCut();
+  const { topics } = (await cluster.leads("right")).node;
+  await cluster.run(topics.beforeTrim("right", 1, intervalMs));
+  await cluster.run(topics.topic("right").trim(1));
+  await cluster.clock.advance(intervalMs);
+  assert.deepEqual(await restore(TOPICS, stored.timeUs), [number, "first", "first"]);
+});
