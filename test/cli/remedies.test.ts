@@ -136,19 +136,16 @@ testRemedies("records behind an open transaction", ["exactTime", "inexact"], asy
   const producer = await startProducer(client, "writer");
   assert.equal(await producer.produce("orders", ["open"]), "NONE");
   await site.run("produce orders -m held");
-  await site.run("backup @ orders");
+  assert.match(await site.run("backup @ orders --cut-timeout 0s"), /The next backup completes it/);
   for (const remedy of ["exactTime", "inexact"] as const) {
     await site.follow(
-      await site.run(`restore @ orders --as ${remedy} --until 2100-01-01`, 4),
+      await site.run(`restore @ orders --as ${remedy} --until 2100-01-01 --ignore-cuts`, 4),
       remedy,
     );
     await site.expect(remedy, "first");
   }
   await site.stop();
-  assert.match(
-    await site.run(`backup @ --from-dir ${site.dataDir}`, 1),
-    /start the server and let/,
-  );
+  assert.match(await site.run(`backup @ --from-dir ${site.dataDir}`), /Saved the consistent cut/);
   await site.open();
   const again = await WireClient.connect(site.server.address);
   t.after(() => again.close());
@@ -320,7 +317,6 @@ test("every remedy has a test", () => {
 const PROSE = [
   // The tests above follow these.
   "records were not read; use --full",
-  "start the server and let the transaction end",
   "run the command again with the consume permission",
   "Repair a copy of the directory",
   // These correct a command line.
@@ -330,6 +326,13 @@ const PROSE = [
   // These need another program or a decision of the operator.
   "Stop the server and run the backup again",
   "Run another backup",
+  "start the server and let the transaction end",
+  "To wait longer, raise --cut-timeout",
+  "To use an earlier cut or none",
+  "Delete the restored topics and start over",
+  "leave these out with --except",
+  "to another cluster with --ignore-cuts",
+  "see the cuts; with --ignore-cuts",
   "too many consumer groups. Delete that group",
   "Check the applications that use them",
   "Upgrade the cluster, or reset the setting",
@@ -343,7 +346,10 @@ const ADVICE =
 
 test("no message gives advice that is missing from the table of remedies", () => {
   const src = join(import.meta.dirname, "../../src");
-  const filesIn = (dir: string) => readdirSync(join(src, dir)).map((name) => `${dir}/${name}`);
+  const filesIn = (dir: string) =>
+    readdirSync(join(src, dir), { encoding: "utf8", recursive: true })
+      .filter((name) => name.endsWith(".ts"))
+      .map((name) => `${dir}/${name}`);
   const files = [
     // The stores advise on their settings, which their own tests cover.
     ...filesIn("archive").filter((file) => !/\/(?:s3-.*|folder-store|target)\.ts$/.test(file)),
