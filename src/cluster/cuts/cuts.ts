@@ -57,13 +57,18 @@ export class Cuts implements ClusterCuts {
   async take(request: CutRequest = {}): Promise<TakenCut | undefined> {
     const { catalogue, clock } = this.#node;
     const { isVisible = () => true } = request;
-    const surveys = await this.survey();
     // The transactions of other topics must not show, and a caller without any must not pause them.
     const needsCut = ({ id, lastUseUs }: CutSurvey["used"][number]) => {
       const entry = catalogue.state.byId(id);
       return lastUseUs > 0 && entry !== undefined && isVisible(entry.name);
     };
-    if (![...surveys.values()].some(({ used }) => used.some(needsCut))) return undefined;
+    let surveys = await this.survey();
+    const isNeeded = () => [...surveys.values()].some(({ used }) => used.some(needsCut));
+    const isUnknown = () => !isNeeded() && this.#participantIds().some((id) => !surveys.has(id));
+    if (isUnknown()) surveys = await this.survey(CALL_MS_MAX);
+    if (isUnknown())
+      throw new ProglogError("TRANSACTION_PENDING", "Cannot take a cut: a server does not respond");
+    if (!isNeeded()) return undefined;
     const beginMs = clock.monotonicMs();
     if (beginMs < this.#restEndMs)
       throw new ProglogError(
@@ -80,13 +85,16 @@ export class Cuts implements ClusterCuts {
   }
 
   /** Step 1. @returns the responses by server; none below feature level 19 */
-  async survey(): Promise<ReadonlyMap<string, CutSurvey>> {
+  async survey(timeoutMs = HOLD_CALL_MS_MAX): Promise<ReadonlyMap<string, CutSurvey>> {
+    return await this.#askAll(this.#participantIds(), "survey", {}, timeoutMs);
+  }
+
+  #participantIds(): string[] {
     const { catalogue, directory, hasLevel } = this.#node;
     const nodeIds = hasLevel(CUTS_LEVEL)
       ? catalogue.state.members().map(({ nodeId }) => nodeId)
       : [];
-    const isUp = (nodeId: string) => directory.isUp(nodeId) !== false;
-    return await this.#askAll(nodeIds.filter(isUp), "survey", {}, HOLD_CALL_MS_MAX);
+    return nodeIds.filter((nodeId) => directory.isUp(nodeId) !== false);
   }
 
   /** Steps 2 to 4, with the servers that have responded to a survey. */

@@ -134,3 +134,11 @@ test("the continuous archive has a commit within two intervals, and takes no cut
     "only the changed state is saved",
   );
 });
+
+test("servers that do not respond are not taken to have no transactions", async (t) => {
+  const { cluster, cuts } = await begin(t);
+  const take = () => cluster.run(cuts.take({ isVisible: (name) => name === "default" }));
+  assert.equal(await take(), undefined);
+  t.mock.method(cluster.node("a").work.peers, "callCuts", () => new Promise(() => {}));
+  await assert.rejects(take(), { reason: "TRANSACTION_PENDING", message: /does not respond/ });
+});
