@@ -52,10 +52,13 @@ const DESCRIBED = struct({
 export type TransactionSummary = Decoded<typeof SUMMARY>;
 export type DescribedTransaction = Decoded<typeof DESCRIBED>;
 
+/** As `BYTES`, but without a copy. No budget counts the records of a peer's call, so they must be in memory only once. */
+const VIEW: Codec<Uint8Array> = { write: BYTES.write, read: (reader) => reader.sized() };
+
 const CONDITIONS = listOf(struct({ since: INTEGER, keys: listOf(BYTES) }));
 const PART = {
   partitionId: INTEGER,
-  records: listOf(BYTES),
+  records: listOf(VIEW),
   conditions: CONDITIONS,
   readOnly: CONDITIONS,
 };
@@ -71,7 +74,7 @@ const APPEND = {
   key: TRANSACTION_KEY,
   writer: optional(TEXT),
   conditions: CONDITIONS,
-  records: listOf(BYTES),
+  records: listOf(VIEW),
 };
 const RANGE = { firstOffset: INTEGER, lastOffset: INTEGER };
 const ATTEMPT = { id: TEXT, retryAgeMs: optional(INTEGER), writer: optional(TEXT) };
@@ -158,7 +161,7 @@ export function formatOf<K extends CallKind>(kind: K): CallFormat<K> {
   return TRANSACTION_CALLS[kind] as CallFormat<K>;
 }
 
-export const REQUESTS = listOf(struct({ partitionId: INTEGER, tag: INTEGER, body: BYTES }));
+export const REQUESTS = listOf(struct({ partitionId: INTEGER, tag: INTEGER, body: VIEW }));
 
 /** One for each request. The body of an error is empty. */
 export const RESPONSES = listOf(

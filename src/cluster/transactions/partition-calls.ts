@@ -1,12 +1,19 @@
 /* Both ends of the calls in `messages.ts`. */
 import { type Abortable, AbortSource } from "../../base/abortable.ts";
-import { ByteReader, ByteWriter, EMPTY_BYTES, MalformedBytesError } from "../../base/bytes.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  MalformedBytesError,
+  varintSize,
+} from "../../base/bytes.ts";
 import type { Codec, Decoded } from "../../base/codec.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { isReason, REASONS } from "../../base/reasons.ts";
 import { MIB } from "../../base/units.ts";
 import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import { countAllocation } from "../../platform/allocations.ts";
 import type { PartitionLeaders } from "../kafka/partition-leaders.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import {
@@ -29,6 +36,10 @@ const RETRY_MS = 100;
 /** The limits of a call with several requests. A larger request goes alone, because it may fill the receiver's limit. */
 const CALL_REQUESTS_MAX = 512;
 const CALL_BYTES_MAX = MIB;
+
+/** The room for the fields of a request beside its records: a fixed size, and a factor for conditions and options. */
+const FIELDS_BYTES = 256;
+const CAPACITY_SLACK = 1.1;
 
 /** Serve requests for a partition that this server leads. */
 export type Handlers = {
@@ -86,6 +97,7 @@ export class PartitionCalls {
 
   /** See `PeerHost.callTransactions`. */
   async serve(bytes: Uint8Array): Promise<Uint8Array> {
+    countAllocation(bytes.length);
     const responses = decode(REQUESTS, bytes).map((request) => this.#respond(request));
     return encode(RESPONSES, await Promise.all(responses));
   }
@@ -144,7 +156,7 @@ export class PartitionCalls {
     const response = await this.#enqueue(nodeId, key, {
       partitionId,
       tag: format.tag,
-      body: encode(format.request, request),
+      body: encode(format.request, request, capacityFor(request)),
     });
     if (response?.error === undefined) return decode(format.response, response?.body);
     const { reason, message, metadata: fields } = response.error;
@@ -229,9 +241,19 @@ function noLeader(): ProglogError {
   return new ProglogError("NOT_LEADER", "It has no leader", { metadata: { outcome: "none" } });
 }
 
-function encode<T>(codec: Codec<T>, value: T): Uint8Array {
-  const writer = new ByteWriter();
+/** Estimates the size of a request. A buffer that grows to fit a large batch allocates up to four times its size. */
+function capacityFor(request: RequestOf<CallKind>): number {
+  const parts = "parts" in request ? (request.parts ?? []) : [];
+  let bytes = FIELDS_BYTES;
+  for (const { records } of "records" in request ? [request] : parts)
+    for (const record of records) bytes += varintSize(record.length) + record.length;
+  return Math.ceil(bytes * CAPACITY_SLACK);
+}
+
+function encode<T>(codec: Codec<T>, value: T, capacity?: number): Uint8Array {
+  const writer = new ByteWriter(capacity);
   codec.write(writer, value);
+  countAllocation(writer.size);
   return writer.bytes;
 }
 

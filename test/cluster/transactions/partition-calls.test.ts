@@ -5,6 +5,7 @@ import {
   type Handlers,
   PartitionCalls,
 } from "../../../src/cluster/transactions/partition-calls.ts";
+import { watchAllocations } from "../../../src/platform/allocations.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 
 type Parts = ConstructorParameters<typeof PartitionCalls>;
@@ -105,4 +106,22 @@ test("a large append does not share a call, which could exceed the receiver's li
     calls.call(1, "append", { ...request, records: [new Uint8Array(bytes)] });
   await run(Promise.all([500_000, 2_000_000].map(append)));
   assert.equal(send.mock.callCount(), 2);
+});
+
+test("the receiver does not copy the records of an append, and both ends report their memory", async (t) => {
+  let received: readonly Uint8Array[] = [];
+  const { calls, run, send } = begin({
+    async append(_, { records }) {
+      received = records;
+      return { firstOffset: 0, lastOffset: 1 };
+    },
+  });
+  const reported = mock.fn();
+  t.after(watchAllocations(reported));
+  const records = [1, 2].map((byte) => new Uint8Array(1_000_000).fill(byte));
+  const request = { key: { coordinatorId: 1, number: 1 }, writer: undefined, conditions: [] };
+  await run(calls.call(1, "append", { ...request, records }));
+  assert.deepEqual(received, records);
+  assert.ok(received.every(({ buffer }) => buffer === send.mock.calls[0]?.arguments[1].buffer));
+  assert.ok(reported.mock.callCount() >= 3);
 });
