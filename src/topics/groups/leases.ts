@@ -112,6 +112,21 @@ export class Leases {
     records?.splice(indexOfOffset(records, record.offset), 0, record);
   }
 
+  /** Counts a record in its last delivery again. If that has ended, it begins anew until `endsMs`, without a member. */
+  resume(record: OpenRecord, endsMs: number): void {
+    const id = record.deliveryId;
+    const delivery = this.#deliveries.get(id);
+    if (delivery === undefined) {
+      const held = { singles: { lanes: [], offsets: [] }, records: [record], inFlight: 1 };
+      this.begin(id, { member: "", endsMs, countsExpiry: false, ...held });
+      return;
+    }
+    if (this.recordAt(record.offset, id) === undefined) this.insert(record);
+    delivery.inFlight += 1;
+    const member = this.#members.get(delivery.member);
+    if (member !== undefined) member.inFlight += 1;
+  }
+
   /** Finds a record that is in flight with this delivery, and is not a single. */
   recordAt(offset: number, id: number): OpenRecord | undefined {
     const records = this.#deliveries.get(id)?.records ?? [];

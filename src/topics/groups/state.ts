@@ -15,6 +15,7 @@ import {
   deliveredOf,
   type HeldRecords,
   heldBy,
+  resume,
 } from "./state/deliveries.ts";
 import { cancel, postpone, release } from "./state/interventions.ts";
 import { moveIfIdle, trim } from "./state/positions.ts";
@@ -296,6 +297,11 @@ export class GroupState {
   /** Takes back the records whose leases have expired. It must be called before each command. */
   endLeases(): void {
     endLeases(this.#data);
+  }
+
+  /** Puts those records of a delivery in flight again that have come back. `planHold` must have accepted them. */
+  resume(records: HeldRecords): void {
+    resume(this.#data, records);
   }
 
   /** Applies a call's settlements, unless it is a retry. @returns undefined if the member has made a later call */

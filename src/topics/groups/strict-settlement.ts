@@ -1,6 +1,6 @@
 import type { TransactionSettlement } from "../transactions/commands.ts";
 import { OUTCOME_DONE, type Settlement } from "./commands.ts";
-import type { LaneState } from "./open-record.ts";
+import { ASIDE, type LaneState } from "./open-record.ts";
 import type { GroupState } from "./state.ts";
 
 /** Why a transaction cannot settle a record. */
@@ -45,6 +45,24 @@ export function planSettlement(
       finishedCounts.set(lane, count + 1);
     }
     planned.push({ deliveryId, offsets, outcome: OUTCOME_DONE, delayMs: undefined, reason: "" });
+  }
+  return planned;
+}
+
+/** As {@link planSettlement}, for records that must be in flight until the transaction ends. */
+export function planHold(
+  state: GroupState,
+  settlement: TransactionSettlement,
+): Settlement[] | Obstacle {
+  const planned = planSettlement(state, settlement);
+  if (!Array.isArray(planned)) return planned;
+  for (const { deliveryId, offsets } of planned) {
+    for (const offset of offsets) {
+      const { status, within } = state.recordAt(offset, deliveryId) ?? {};
+      if (status === ASIDE) return { offset, why: "it is a dead letter" };
+      if (within !== undefined && within.open[0]?.deliveryId !== deliveryId)
+        return { offset, why: "an earlier record of its key was delivered again" };
+    }
   }
   return planned;
 }

@@ -10,7 +10,7 @@ import {
   QUEUE_SETTING_NAMES,
 } from "../settings.ts";
 import type { TransactionSettlement } from "../transactions/commands.ts";
-import type { CreateGroupCommand, GroupCommand } from "./commands.ts";
+import type { CreateGroupCommand, GroupCommand, Settlement } from "./commands.ts";
 import { neededFrom } from "./dead-letters/retention.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
@@ -193,6 +193,13 @@ export class GroupTable {
     assert(isWhole, "A transaction has settled only some of its records");
     this.limits.update(this.#groups);
     return undefined;
+  }
+
+  /** See `GroupState.resume`. The groups' clock does not advance. */
+  resume(group: Group, deliveries: readonly Settlement[]): void {
+    for (const records of deliveries) group.state.resume(records);
+    this.#changed(group);
+    this.limits.update(this.#groups);
   }
 
   #apply(command: GroupCommand, clockUs: number): GroupOutcome {

@@ -1,7 +1,6 @@
 /* Stages the effects of a native transaction in a participant, and carries them out at its commit. This is deterministic. */
 import { type Refusal, refuse } from "../errors.ts";
-import { IN_FLIGHT } from "../groups/open-record.ts";
-import { planSettlement } from "../groups/strict-settlement.ts";
+import { planHold } from "../groups/strict-settlement.ts";
 import { type BatchMarks, forEachAppended } from "../marks.ts";
 import { RECORD_IDS_MAX } from "../record-ids.ts";
 import type { TopicData } from "../topic-data.ts";
@@ -71,21 +70,18 @@ export function hold(
   if (data.restore?.isDone === false) return refuse("TOPIC_RESTORING", {});
   if (data.staged.of(enlistment.key)?.held !== undefined) return undefined;
   const { group } = settlement;
-  const state = data.groups.get(group)?.state;
-  if (state === undefined) return refuse("GROUP_NOT_FOUND", { group });
-  const deliveries = planSettlement(state, settlement);
+  const found = data.groups.get(group);
+  if (found === undefined) return refuse("GROUP_NOT_FOUND", { group });
+  const deliveries = planHold(found.state, settlement);
   if (!Array.isArray(deliveries)) return refuse("LEASE_LOST", { group, ...deliveries });
-  for (const { deliveryId, offsets } of deliveries) {
-    const offset = offsets.find((one) => state.recordAt(one, deliveryId)?.status !== IN_FLIGHT);
-    if (offset !== undefined)
-      return refuse("LEASE_LOST", { group, offset, why: "its lease has ended" });
-  }
   const refusal =
     refusalOfSettlement(data.staged, settlement) ??
     data.transactions.refusalOf(enlistment) ??
     data.transactions.join(enlistment, clockUs);
-  if (refusal === undefined) data.staged.stage(enlistment.key, { held: { group, deliveries } });
-  return refusal;
+  if (refusal !== undefined) return refusal;
+  data.groups.resume(found, deliveries);
+  data.staged.stage(enlistment.key, { held: { group, deliveries } });
+  return undefined;
 }
 
 export function endEffects(data: TopicData, { key, isCommitted }: TransactionCommand<"end">): void {

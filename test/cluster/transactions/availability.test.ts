@@ -88,6 +88,15 @@ test("one of several delegated transactions settles a job, and its key continues
   assert.deepEqual(await cluster.run(readAll(other.node, "orders")), ["a"]);
 });
 
+test("a delegated transaction settles a job after its lease, if it was not delivered again", async (t) => {
+  const { cluster, jobs, other, step } = await begin(t, 1_000);
+  await cluster.clock.advance(5_000);
+  await cluster.run(step("a"));
+  await cluster.clock.advance(5_000);
+  assert.deepEqual(await cluster.run(drain(jobs, "g")), []);
+  assert.deepEqual(await cluster.run(readAll(other.node, "orders")), ["a"]);
+});
+
 test("the input decides, and records have no options, while an older server may be a member", async (t) => {
   const { cluster, home, step } = await begin(t);
   const { catalogue, replicas } = home.node.work;

@@ -98,6 +98,32 @@ for (const [outcome, rest] of [
     await clock.advance(10_000);
     assert.deepEqual(await drained(), rest);
   });
+
+  test(`a record whose lease has expired is held until the ${outcome}`, async (t) => {
+    const { clock, deliver, drained, node, reload } = await start(t);
+    const { settlement } = await deliver();
+    await clock.advance(10_000);
+    const end = await holdOpen(node, "t", settlement);
+    assert.deepEqual(await drained(), ["b1"]);
+    reload();
+    await clock.advance(10_000);
+    assert.deepEqual(await drained(), []);
+    await end(outcome);
+    await clock.advance(60_000);
+    assert.deepEqual(await drained(), rest);
+  });
+
+  test(`a held record outlasts a trim, and a seek waits for its ${outcome}`, async (t) => {
+    const { clock, deliver, drained, node, topic } = await start(t);
+    const end = await holdOpen(node, "t", (await deliver()).settlement);
+    await topic.groups.move("g", 0);
+    await withTime(clock, topic.trim(1));
+    await clock.advance(10_000);
+    assert.deepEqual(await drained(), []);
+    await end(outcome);
+    await clock.advance(10_000);
+    assert.deepEqual(await drained(), ["a2", "b1"]);
+  });
 }
 
 test("a held record can neither fail nor be settled by another transaction", async (t) => {
@@ -127,11 +153,39 @@ test("a cut has all staged effects of its committed transactions, and none of th
   }
 });
 
-test("a record whose lease has ended is not held", async (t) => {
-  const { clock, deliver, node } = await start(t);
+test("a record that was delivered again is not held", async (t) => {
+  const { clock, deliver, node, topic } = await start(t);
   const { settlement } = await deliver();
-  await clock.advance(2_000);
+  await clock.advance(10_000);
+  await withTime(clock, receive(topic, "g"));
   await assert.rejects(holdOpen(node, "t", settlement), { reason: "LEASE_LOST" });
+});
+
+test("a dead letter is not held", async (t) => {
+  const { deliver, node, topic } = await start(t);
+  const { result, settlement } = await deliver();
+  await settle(topic, "g", result, { outcome: OUTCOME_SET_ASIDE });
+  await assert.rejects(holdOpen(node, "t", settlement), { reason: "LEASE_LOST" });
+});
+
+test("a record that has come back joins the rest of its delivery when it is held", async (t) => {
+  const { clock, deliver, drained, node, reload, state } = await start(t);
+  const { settlement } = await deliver();
+  const first = await holdOpen(node, "t", settlement);
+  await clock.advance(10_000);
+  const deliveries = settlement.deliveries.map((one) => ({ ...one, offsets: [2] }));
+  const second = await holdOpen(node, "t", { group: "g", deliveries });
+  const counts = () => {
+    const { inFlight, members } = state.groups.get("g")?.state ?? assert.fail();
+    return [inFlight, ...Array.from(members, ([, member]) => member.inFlight)];
+  };
+  assert.deepEqual(counts(), [3, 3]);
+  reload();
+  assert.deepEqual(counts(), [3, 3]);
+  await first("commit");
+  await second("commit");
+  await clock.advance(10_000);
+  assert.deepEqual(await drained(), ["a2"]);
 });
 
 test("a commit settles nothing in a consumer group that has replaced that of its records", async (t) => {

@@ -71,6 +71,15 @@ export function deliver(
   return result;
 }
 
+export function resume(data: GroupData, { deliveryId, offsets }: HeldRecords): void {
+  const endsMs = data.nowMs + data.settings.leaseMs;
+  for (const offset of offsets) {
+    const record = data.kept.get(offset);
+    if (record !== undefined)
+      data.leases.resume(hold(data, offset, record.within, deliveryId), endsMs);
+  }
+}
+
 function beginLease(
   data: GroupData,
   { member: name, sequence, countsExpiry = false }: Recipient,
