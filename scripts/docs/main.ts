@@ -4,7 +4,7 @@
  * fails if a handwritten page states another limit than the code.
  */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { apiPage } from "./api.ts";
+import { apiPages } from "./api.ts";
 import { cliPage } from "./cli.ts";
 import { dashboard } from "./dashboard.ts";
 import { errorsPage } from "./errors.ts";
@@ -13,19 +13,18 @@ import { metricsPage } from "./metrics.ts";
 import { staleQuotes } from "./quoted-limits.ts";
 import { settingsPage } from "./settings.ts";
 
-const GENERATORS: Readonly<Record<string, () => string>> = {
-  "docs/reference/api.md": apiPage,
-  "docs/reference/cli.md": cliPage,
-  "docs/reference/errors.md": errorsPage,
-  "docs/reference/limits.md": limitsPage,
-  "docs/reference/metrics.md": metricsPage,
-  "docs/reference/settings.md": settingsPage,
-  "deploy/grafana/proglog.json": dashboard,
+const FILES: Readonly<Record<string, string>> = {
+  ...apiPages(),
+  "docs/reference/cli.md": cliPage(),
+  "docs/reference/errors.md": errorsPage(),
+  "docs/reference/limits.md": limitsPage(),
+  "docs/reference/metrics.md": metricsPage(),
+  "docs/reference/settings.md": settingsPage(),
+  "deploy/grafana/proglog.json": dashboard(),
 };
 
 const stale: string[] = [];
-for (const [path, generate] of Object.entries(GENERATORS)) {
-  const text = generate();
+for (const [path, text] of Object.entries(FILES)) {
   if (!process.argv.includes("--check")) writeFileSync(path, text);
   else if (!existsSync(path) || readFileSync(path, "utf8") !== text) stale.push(path);
 }

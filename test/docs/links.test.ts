@@ -88,8 +88,13 @@ test("every page that the sources name exists, including its anchor", () => {
 });
 
 test("the index of the manual links to every page", () => {
-  const manual = PAGES.filter((page) => /^docs\/(?!adr\/)/.test(page));
+  const manual = PAGES.filter((page) => /^docs\/(?!adr\/|reference\/api\/)/.test(page));
   assert.deepEqual(notLinkedFrom("docs/README.md", manual), []);
+});
+
+test("the index of the API links to every page of it", () => {
+  const pages = PAGES.filter((page) => page.startsWith("docs/reference/api/"));
+  assert.deepEqual(notLinkedFrom("docs/reference/api.md", pages), []);
 });
 
 test("the index of the architecture decisions links to every ADR", () => {
