@@ -39,7 +39,7 @@ const PARTS = new Map([
 const USAGE = `Usage: npm run bench:compare -- [OPTIONS]
 
 Installs the other systems, builds proglog, measures all of them and prints the tables. A run
-without --parts and --quick also rewrites docs/reference/benchmarks.md, the README's figures, the
+without --parts and --quick also rewrites docs/reference/benchmarks.md, the
 chart and ${RESULTS_PATH}. Every run leaves its raw results in ${LAST_RUN_PATH}.
 
   --systems LIST     default ${DEFAULT_SYSTEMS}; also proglog-stream, etcd, umadb, s2

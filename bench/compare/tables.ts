@@ -115,6 +115,13 @@ export function sectionsOf(results: Results): Record<string, string> {
   };
 }
 
+/** The measured version of a system, without its revision and runtime. */
+export function versionOf({ run }: Results, system: string): string {
+  return (
+    run.systems.find(({ name }) => name === system)?.version?.split(" ")[0] ?? "(unknown version)"
+  );
+}
+
 function summaryOf(results: Results): string {
   const row = (label: string, workload: string, figure: string, unit: string) => {
     const rounds = roundsOf(results, workload, "proglog", figure);
@@ -129,7 +136,7 @@ function summaryOf(results: Results): string {
   );
   return (
     table &&
-    `${table}\n\nThe servers shared one machine with the load generator: ${results.run.machine}.`
+    `${table}\n\nMeasured on proglog ${versionOf(results, "proglog")}.\nThe servers shared one machine with the load generator: ${results.run.machine}.`
   );
 }
 

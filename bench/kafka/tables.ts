@@ -1,6 +1,6 @@
 /** Formats the results as Markdown. A figure is the median of its rounds, and a ratio is that of two such figures. */
 import { formatNumber, type Results, roundsOf } from "../compare/results.ts";
-import { markdownTable, NOT_MEASURED } from "../compare/tables.ts";
+import { markdownTable, NOT_MEASURED, versionOf } from "../compare/tables.ts";
 import { median } from "../rpc/rounds.ts";
 import { CODECS, SERVER_COUNTS, workloadOf } from "./defaults.ts";
 import { steadyLoads, steadyRemarks, steadyWorkloadOf } from "./steady.ts";
@@ -76,8 +76,10 @@ export function summaryOf(defaults: Results, synced: Results): string {
   );
   const workloads = DEFAULTS_ROWS.map(({ workload }) => workload);
   const peak = (system: string) => formatNumber(peakOf(defaults, workloads, system, "peakMb"));
+  const versions = (system: string) =>
+    [...new Set([defaults, synced].map((results) => versionOf(results, system)))].join(" or ");
   return [
-    "Each figure is proglog's value divided by Kafka's:",
+    `Each figure is the value of proglog ${versions("proglog")} divided by that of Kafka ${versions("kafka")}:`,
     table,
     `A server's memory peaked at ${peak("proglog")} MB for proglog, and at ${peak("kafka")} MB for Kafka with its defaults.\n` +
       `The servers shared one machine with the client: ${defaults.run.machine}.`,

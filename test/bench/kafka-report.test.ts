@@ -66,6 +66,7 @@ test("the README has the ratios to both configurations of Kafka, and the chart h
   const files = publishedFiles({ defaults, synced });
   const readme = files.get("README.md") ?? "";
   assert.match(readme, /\| Defaults \| Three servers, zstd \| 0\.50 \| 0\.70 \| 1\.10 \|/);
+  assert.match(readme, /of proglog 1 divided by that of Kafka 1:/);
   assert.match(readme, /\| Synced \|[^|]+\| 2\.00 \| 2\.00 \|/);
   const chart = files.get("docs/images/kafka-benchmarks.svg") ?? "";
   assert.match(chart, /its defaults.*>50<.*>70<.*configured to sync.*>200</s);

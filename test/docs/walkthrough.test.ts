@@ -1,6 +1,6 @@
 // @tiers ci
 // @runtimes node
-// @needs curl jq
+// @needs curl jq kcat
 // @schedule real-timers
 
 import assert from "node:assert/strict";
@@ -13,15 +13,18 @@ import { Walkthrough } from "./walkthrough.ts";
 test("the README's flow and example print what it shows", async (t) => {
   const shell = await Walkthrough.start();
   t.after(() => shell.close());
-  // This replaces `npm start`, which test/system/install/ covers.
-  await shell.run(
-    "export PROGLOG_SERVER=127.0.0.1:8400; proglog serve --listen $PROGLOG_SERVER >log 2>&1 &",
-  );
-  await shell.expect("proglog topic list", ["NAME…", "default…"], true);
   const readme = readFileSync("README.md", "utf8");
-  await shell.follow(readme.replace("```sh\nnpm start", "```sh setup\nnpm start"));
+  await shell.run("export PROGLOG_SERVER=127.0.0.1:8400");
+  // `proglog serve` replaces each `npm start`, which test/system/install/ covers.
+  for (const part of readme.split("```sh\nnpm start").slice(1)) {
+    const flags = /^ -- (.*)/.exec(part)?.[1] ?? "";
+    await shell.run("kill $(jobs -p); wait");
+    await shell.run(`proglog serve --listen $PROGLOG_SERVER ${flags} >log 2>&1 &`);
+    await shell.expect("proglog topic list >/dev/null", [], true);
+    await shell.follow(part.slice(part.indexOf("```") + 3));
+  }
   const printed = await shell.run("node example.mjs");
-  assert.ok(readme.includes(`It prints \`${printed}\`.`), printed);
+  assert.ok(readme.includes(`It prints \`${printed.replaceAll("\n", "`, `")}\`.`), printed);
 });
 
 test("the tutorial works from the first append to the failover", async (t) => {
