@@ -1,6 +1,6 @@
 /**
  * Makes a release in `dist/release/`: an archive for each platform, Debian packages, the npm packages, the Python wheel,
- * `install.sh`, the container file, the SBOM, the changes, and `SHA256SUMS` of them all. The runtimes are
+ * the site, `install.sh`, the container file, the SBOM, the changes, and `SHA256SUMS` of them all. The runtimes are
  * those that npm publishes, of the version in package.json.
  *
  *   npm run release                                for all platforms
@@ -112,6 +112,11 @@ function buildWheel(): void {
   }
 }
 
+async function buildSite(): Promise<void> {
+  execFileSync("node", ["scripts/site/main.ts"], { stdio: ["ignore", "ignore", "inherit"] });
+  await writeArchive("dist/site", join(OUT, `proglog-${VERSION}-site.tar.gz`), { time: FILE_TIME });
+}
+
 /** SHA-256 of all files of the release, by their names. */
 function checksums(): Map<string, string> {
   const sum = (name: string) =>
@@ -140,6 +145,7 @@ copyFileSync(`dist/proglog-${VERSION}.tgz`, join(OUT, `proglog-${VERSION}.tgz`))
 execFileSync("node", ["scripts/build-client.js"], { stdio: ["ignore", "ignore", "inherit"] });
 copyFileSync(`dist/proglog-client-${VERSION}.tgz`, join(OUT, `proglog-client-${VERSION}.tgz`));
 buildWheel();
+if (options.quick !== true) await buildSite();
 copyFileSync("deploy/install.sh", join(OUT, "install.sh"));
 copyFileSync("deploy/Containerfile", join(OUT, "Containerfile"));
 writeFileSync(join(OUT, `proglog-${VERSION}.spdx.json`), `${JSON.stringify(SBOM, undefined, 2)}\n`);

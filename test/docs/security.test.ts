@@ -19,7 +19,11 @@ function summaryOf(entry: string): string {
   return sentence.replace(/ \([^(]*\d+\.\d+\.\d+[^(]*\)$/, "");
 }
 
-const FIXES = sectionsOf(readFileSync("CHANGELOG.md", "utf8"), 2).flatMap((release) =>
+const CHANGELOG = ["CHANGELOG.md", "docs/reference/early-changelog.md"]
+  .map((path) => readFileSync(path, "utf8"))
+  .join("");
+
+const FIXES = sectionsOf(CHANGELOG, 2).flatMap((release) =>
   sectionsOf(release.body, 3)
     .filter(({ title }) => /security/i.test(title))
     .flatMap(({ body }) => body.split(/^- /m).slice(1))

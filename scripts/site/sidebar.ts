@@ -1,0 +1,47 @@
+/** Derives the site's navigation from the indexes of the manual and of the API. */
+import { readFileSync } from "node:fs";
+import { posix } from "node:path";
+import { slugOf } from "./pages.ts";
+
+type Entry =
+  | { label: string; link: string }
+  | { label: string; collapsed: boolean; items: Entry[] };
+
+const INDEX = "docs/README.md";
+const API_INDEX = "docs/reference/api.md";
+
+export function sidebar(): Entry[] {
+  const [, ...sections] = readFileSync(INDEX, "utf8").split(/^## /m);
+  const groups = sections.map((section, index) => ({
+    label: section.slice(0, section.indexOf("\n")),
+    collapsed: index > 0,
+    items: pagesIn(INDEX, section).map(([label, path]) =>
+      path === API_INDEX ? apiGroup(label) : entry(label, path),
+    ),
+  }));
+  return [
+    entry("Overview", "README.md"),
+    ...groups,
+    entry("Changelog", "CHANGELOG.md"),
+    entry("Security policy", "SECURITY.md"),
+    entry("All pages", INDEX),
+  ];
+}
+
+function apiGroup(label: string): Entry {
+  const pages = pagesIn(API_INDEX, readFileSync(API_INDEX, "utf8"))
+    .filter(([, path]) => path.includes("/api/"))
+    .map((page) => entry(...page));
+  return { label, collapsed: true, items: [entry("API overview", API_INDEX), ...pages] };
+}
+
+/** The label and the path of each link to a whole page. */
+function pagesIn(page: string, markdown: string): [string, string][] {
+  return [...markdown.matchAll(/\[([^\]]+)\]\(([^)]+\.md)\)/g)].map(
+    ([, label = "", target = ""]) => [label, posix.join(posix.dirname(page), target)],
+  );
+}
+
+function entry(label: string, path: string): Entry {
+  return { label: label, link: `/${slugOf(path)}` };
+}
