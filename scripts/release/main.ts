@@ -147,7 +147,8 @@ copyFileSync(`dist/proglog-client-${VERSION}.tgz`, join(OUT, `proglog-client-${V
 buildWheel();
 if (options.quick !== true) await buildSite();
 copyFileSync("deploy/install.sh", join(OUT, "install.sh"));
-copyFileSync("deploy/Containerfile", join(OUT, "Containerfile"));
+for (const name of ["Containerfile", "compose.yaml", "compose.cluster.yaml"])
+  copyFileSync(join("deploy", name), join(OUT, name));
 writeFileSync(join(OUT, `proglog-${VERSION}.spdx.json`), `${JSON.stringify(SBOM, undefined, 2)}\n`);
 writeFileSync(join(OUT, "CHANGES.md"), changes());
 if (options.url !== undefined) {

@@ -40,6 +40,7 @@ const TABLE = {
     source: debian("chromium-headless-shell"),
   },
   curl: { source: debian("curl") },
+  "docker-compose": { source: { condaForge: "docker-compose" } },
   dpkg: { source: debian("dpkg") },
   etcd: { source: { condaForge: "etcd=3.4.16" } },
   faketime: {

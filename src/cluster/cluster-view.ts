@@ -275,6 +275,7 @@ export interface Problem {
     | "archiveDamaged"
     | "transactionOpen"
     | "retentionDiffers"
+    | "externalAddressMissing"
     | "archiveFailing";
   /** Empty: it is not one server's. */
   readonly nodeId: string;
@@ -351,6 +352,8 @@ export interface ClusterView {
   openTransactionsOf(partitionId: number): TransactionSummary | undefined;
   readonly kafka: KafkaCluster;
   readonly transactions: ClusterTransactions;
+  /** The advertised address of a server's external listener; empty if none is known. */
+  externalAddressOf(nodeId: string): string;
   /** True if this server has lost contact with that one. */
   isDown(nodeId: string): boolean;
   /** In id order. */

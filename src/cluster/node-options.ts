@@ -146,6 +146,8 @@ export interface ClusterOptions {
   readonly bootstrapExpect: number;
   /** Where others reach this node, `host:port`; empty: they cannot. Asked when it is needed: ports may be chosen late. */
   readonly address: () => string;
+  /** The advertised address of the external listener, if there is one. */
+  readonly externalAddress?: string | undefined;
   /** Where Kafka's clients reach this node, if that is not `address`. */
   readonly kafkaAddress?: string | undefined;
   /** When the certificate that it shows expires, in milliseconds since 1970; undefined: it has none. */

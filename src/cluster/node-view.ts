@@ -199,6 +199,13 @@ export class NodeView implements ClusterView {
       .filter((entry) => this.#isUnderReplicated(entry, layout.factorOf(entry), serverCount));
   }
 
+  externalAddressOf(nodeId: string): string {
+    const { catalogue, server } = this.#node;
+    return nodeId === server.nodeId
+      ? server.externalAddress
+      : catalogue.state.externalAddressOf(nodeId);
+  }
+
   isDown(nodeId: string): boolean {
     return this.#node.directory.isUp(nodeId) === false;
   }

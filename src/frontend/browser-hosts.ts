@@ -6,27 +6,35 @@ const SHOWN_CHARACTERS_MAX = 200;
 /** An IPv4 or a bracketed IPv6 address, as `URL` normalizes them. */
 const IP_ADDRESS = /^(?:\d+\.\d+\.\d+\.\d+|\[.*\])$/;
 
+export interface AllowedHosts {
+  /** Accepted in addition to `localhost` and IP addresses; `*` accepts all. */
+  readonly names: readonly string[];
+  /** Whether the requests of each listener are checked. */
+  readonly checksMain: boolean;
+  readonly checksExternal: boolean;
+}
+
 /**
  * Protects an open server on loopback from DNS rebinding. A web page can make its own host name resolve to 127.0.0.1,
  * and the browser then treats the server as the page's origin. The request still names that host, so requests of
  * browsers are accepted only for names that a stranger cannot control.
  */
 export class BrowserHosts {
+  readonly #allowed: AllowedHosts;
   readonly #names: ReadonlySet<string>;
   readonly #allowsOrigin: (origin: string) => boolean;
 
-  /**
-   * @param names accepted in addition to `localhost` and IP addresses; `*` accepts all
-   * @param allowsOrigin whether pages of an origin may call the server anyway
-   */
-  constructor(names: readonly string[], allowsOrigin: (origin: string) => boolean) {
-    this.#names = new Set(names.map(normalized));
+  /** @param allowsOrigin whether pages of an origin may call the server anyway */
+  constructor(allowed: AllowedHosts, allowsOrigin: (origin: string) => boolean) {
+    this.#allowed = allowed;
+    this.#names = new Set(allowed.names.map(normalized));
     this.#allowsOrigin = allowsOrigin;
   }
 
   /** The error for a browser's request that names an unknown host; undefined for every other request. */
-  refusalOf(headers: HttpHeaders): ProglogError | undefined {
-    if (!isFromBrowser(headers)) return undefined;
+  refusalOf(headers: HttpHeaders, isExternal = false): ProglogError | undefined {
+    const isChecked = isExternal ? this.#allowed.checksExternal : this.#allowed.checksMain;
+    if (!isChecked || !isFromBrowser(headers)) return undefined;
     if (headers.origin !== undefined && this.#allowsOrigin(headers.origin)) return undefined;
     const authority = fieldText(headers, ":authority") ?? headers.host ?? "";
     const name = normalized(URL.parse(`http://${authority}`)?.hostname ?? authority);

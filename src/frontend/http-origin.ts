@@ -112,7 +112,7 @@ export class HttpOrigin implements Origin {
   }
 
   refusalWhileOpen(): ProglogError | undefined {
-    return this.#hosts?.refusalOf(this.headers);
+    return this.#hosts?.refusalOf(this.headers, this.connection.isExternal);
   }
 
   withToken(token: string): Origin {

@@ -11,6 +11,7 @@ import type { Clock } from "../base/environment.ts";
 import { KIB } from "../base/units.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import { ANSWERED_LINGER_MS, IDLE_LINGER_MS } from "./limits.ts";
+import type { HttpConnection } from "./stream.ts";
 import {
   type BodyReader,
   type CloseListener,
@@ -80,7 +81,7 @@ class Connection {
 }
 
 /**
- * The HTTP/1.1 connections of a port. Sockets that are handed to an `http.Server` escape its time-outs (on Node its
+ * The HTTP/1.1 connections of a listener. Sockets that are handed to an `http.Server` escape its time-outs (on Node its
  * check begins with `listen`, and Bun has none), so a scan over the bytes received does their work.
  */
 export class Http1Connections {
@@ -90,7 +91,8 @@ export class Http1Connections {
   /** 0: there is none. See {@link openRelay}. */
   #relayPort = 0;
 
-  constructor(port: PortContext) {
+  /** @param isExternal the connections are those of the external listener */
+  constructor(port: PortContext, isExternal: boolean) {
     const { limits } = port;
     this.#port = port;
     this.#server = createServer(
@@ -102,7 +104,11 @@ export class Http1Connections {
       },
       (request, response) => this.#onRequest(request, response),
     );
-    this.#server.on("connection", (socket) => this.#onConnection(socket));
+    this.#server.on("connection", (socket: HttpConnection) => {
+      // With a relay, this is not the socket that the port has marked.
+      if (isExternal) socket.isExternal = true;
+      this.#onConnection(socket);
+    });
     this.#server.on("clientError", (error: NodeJS.ErrnoException, socket) =>
       this.#onBadBytes(error, socket as Socket),
     );

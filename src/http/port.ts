@@ -8,13 +8,14 @@ import {
 } from "node:tls";
 import type { Clock } from "../base/environment.ts";
 import { pause } from "../base/pause.ts";
+import type { HostPort } from "../base/text.ts";
 import { limitReceiveBuffers } from "../platform/libc.ts";
 import { IS_BUN, IS_DENO } from "../platform/runtime.ts";
 import { resetSocket } from "../platform/socket-reset.ts";
 import { Http1Connections } from "./http1.ts";
 import { Http2Connections } from "./http2/connection.ts";
 import { HTTP_LIMITS, type HttpLimits } from "./limits.ts";
-import type { PortContext } from "./stream.ts";
+import type { HttpConnection, PortContext } from "./stream.ts";
 
 /**
  * The time by which clients are late. It stands still while the process does, because the machine is busy or the process
@@ -98,6 +99,17 @@ const TLS_WANTED =
 
 type Protocol = "http1" | "http2" | "kafka";
 
+/** An address at which a port accepts connections. */
+interface Listener {
+  readonly server: Server;
+  /** The same server, if it uses TLS. */
+  readonly tlsServer: TlsServer | undefined;
+  readonly isExternal: boolean;
+  readonly http1: Http1Connections;
+  /** Sockets with a TLS handshake in progress, by peer: a secure socket does not tell which plain one it uses. */
+  readonly bareSockets: Map<string, Socket>;
+}
+
 /**
  * Opens one port that speaks HTTP/1.1, HTTP/2 and Kafka's protocol. ALPN selects the protocol of a connection, or else
  * its first bytes do.
@@ -113,9 +125,8 @@ export async function openPort(options: PortOptions): Promise<Port> {
 export class Port {
   readonly #options: PortOptions;
   readonly #limits: HttpLimits;
-  readonly #server: Server;
-  readonly #tlsServer: TlsServer | undefined;
-  readonly #http1: Http1Connections;
+  readonly #context: PortContext;
+  readonly #listeners: Listener[] = [];
   readonly #http2: Http2Connections;
   /** All connections, with promises that resolve when they are closed. */
   readonly #sockets = new Map<Socket, Promise<void>>();
@@ -128,8 +139,6 @@ export class Port {
   /** The connections that had valid credentials. Those can expire or be revoked, so they are checked again. */
   readonly #verified = new Map<Socket, Socket>();
   #verifiedMs = Number.NEGATIVE_INFINITY;
-  /** Sockets with a TLS handshake in progress, by peer: a secure socket does not tell which plain one it uses. */
-  readonly #bareSockets = new Map<string, Socket>();
   /** The port that was bound, also if 0 was asked for. */
   port = 0;
   /** Connections that were refused, since as many were open as may be. */
@@ -142,24 +151,8 @@ export class Port {
     this.#options = options;
     this.#limits = { ...HTTP_LIMITS, ...options.limits };
     this.#clock = new ScanClock(options.clock, this.#limits.scanIntervalMs);
-    const context: PortContext = { ...options, limits: this.#limits, clock: this.#clock };
-    this.#http1 = new Http1Connections(context);
-    this.#http2 = new Http2Connections(context);
-    if (options.tls === undefined) {
-      this.#server = createServer({ noDelay: true });
-      this.#server.on("connection", (socket: Socket) => this.#acceptPlain(socket));
-    } else {
-      this.#tlsServer = createTlsServer({
-        ...tlsOptions(options.tls),
-        ALPNProtocols: ["h2", "http/1.1"],
-        handshakeTimeout: this.#limits.headerTimeoutMs,
-        noDelay: true,
-      });
-      this.#server = this.#tlsServer;
-      this.#tlsServer.on("connection", (socket: Socket) => this.#acceptTls(socket));
-      this.#tlsServer.on("secureConnection", (socket) => this.#acceptSecure(socket));
-      this.#tlsServer.on("tlsClientError", (error, socket) => this.#endHandshake(error, socket));
-    }
+    this.#context = { ...options, limits: this.#limits, clock: this.#clock };
+    this.#http2 = new Http2Connections(this.#context);
   }
 
   get connectionCount(): number {
@@ -168,14 +161,49 @@ export class Port {
 
   /** Call it once, see {@link openPort}. */
   async open(): Promise<void> {
-    const { host, port, tls } = this.#options;
-    if (IS_DENO && tls === undefined) await this.#http1.openRelay();
-    this.#server.listen({ port, host });
-    await once(this.#server, "listening");
-    this.port = (this.#server.address() as AddressInfo).port;
-    const { receiveBufferBytes } = this.#limits;
-    if (receiveBufferBytes > 0) await limitReceiveBuffers(this.#server, receiveBufferBytes);
+    this.port = await this.#listen(this.#options, false);
     this.#scheduleScan();
+  }
+
+  /**
+   * Also accepts connections at a second address, and marks them as external. They share all limits with the others.
+   * Call it before {@link reloadTls}.
+   * @returns the port that was bound
+   * @throws the platform's error when it cannot be bound
+   */
+  openExternal(address: HostPort): Promise<number> {
+    return this.#listen(address, true);
+  }
+
+  async #listen({ host, port }: HostPort, isExternal: boolean): Promise<number> {
+    const { tls } = this.#options;
+    const { headerTimeoutMs, receiveBufferBytes } = this.#limits;
+    const tlsServer =
+      tls &&
+      createTlsServer({
+        ...tlsOptions(tls),
+        ALPNProtocols: ["h2", "http/1.1"],
+        handshakeTimeout: headerTimeoutMs,
+        noDelay: true,
+      });
+    const server: Server = tlsServer ?? createServer({ noDelay: true });
+    const http1 = new Http1Connections(this.#context, isExternal);
+    const listener: Listener = { server, tlsServer, http1, isExternal, bareSockets: new Map() };
+    this.#listeners.push(listener);
+    if (tlsServer === undefined) {
+      server.on("connection", (socket: Socket) => this.#acceptPlain(listener, socket));
+      if (IS_DENO) await http1.openRelay();
+    } else {
+      tlsServer.on("connection", (socket: Socket) => this.#acceptTls(listener, socket));
+      tlsServer.on("secureConnection", (socket) => this.#acceptSecure(listener, socket));
+      tlsServer.on("tlsClientError", (error, socket) =>
+        this.#endHandshake(listener, error, socket),
+      );
+    }
+    server.listen({ port, host });
+    await once(server, "listening");
+    if (receiveBufferBytes > 0) await limitReceiveBuffers(server, receiveBufferBytes);
+    return (server.address() as AddressInfo).port;
   }
 
   /**
@@ -183,9 +211,9 @@ export class Port {
    * @throws {Error} when key and certificate do not fit, or the port is plaintext
    */
   reloadTls(material: TlsMaterial): void {
-    if (this.#tlsServer === undefined)
+    if (this.#options.tls === undefined)
       throw new Error("Cannot reload the TLS certificate: the port does not use TLS");
-    this.#tlsServer.setSecureContext(tlsOptions(material));
+    for (const { tlsServer } of this.#listeners) tlsServer?.setSecureContext(tlsOptions(material));
   }
 
   /**
@@ -200,8 +228,10 @@ export class Port {
     // While calls are in progress, /readyz and health must still answer that the server drains.
     this.#leaveConnections();
     await Promise.race([this.#closed(), force.promise]);
-    this.#server.close();
-    this.#http1.closeRelay();
+    for (const { server, http1 } of this.#listeners) {
+      server.close();
+      http1.closeRelay();
+    }
     this.#leaveConnections();
     const destroyed = force.promise.then(() => this.#destroy());
     while (this.#sockets.size > 0) {
@@ -214,7 +244,7 @@ export class Port {
 
   /** Closes idle connections now, and the others after their responses. */
   #leaveConnections(): void {
-    this.#http1.close();
+    for (const { http1 } of this.#listeners) http1.close();
     this.#http2.close();
     for (const socket of this.#unknown.keys()) socket.destroy();
   }
@@ -232,30 +262,30 @@ export class Port {
     return true;
   }
 
-  #acceptPlain(socket: Socket): void {
+  #acceptPlain(listener: Listener, socket: Socket): void {
     if (!this.#track(socket)) return;
     this.#unknown.set(socket, this.#clock.monotonicMs() + this.#limits.headerTimeoutMs);
-    sniffProtocol(socket, (protocol) => this.#dispatchPaused(socket, socket, protocol));
+    sniffProtocol(socket, (protocol) => this.#dispatchPaused(listener, socket, socket, protocol));
   }
 
-  #acceptTls(socket: Socket): void {
+  #acceptTls(listener: Listener, socket: Socket): void {
     if (!this.#track(socket)) return;
     const dueMs = this.#clock.monotonicMs() + this.#limits.headerTimeoutMs;
     this.#unknown.set(socket, dueMs);
     const peer = peerOf(socket);
-    this.#bareSockets.set(peer, socket);
+    listener.bareSockets.set(peer, socket);
     socket.once("close", () => {
-      if (this.#bareSockets.get(peer) === socket) this.#bareSockets.delete(peer);
+      if (listener.bareSockets.get(peer) === socket) listener.bareSockets.delete(peer);
     });
   }
 
-  #acceptSecure(socket: TLSSocket): void {
+  #acceptSecure(listener: Listener, socket: TLSSocket): void {
     const peer = peerOf(socket);
-    const bare = this.#bareSockets.get(peer);
-    this.#bareSockets.delete(peer);
+    const bare = listener.bareSockets.get(peer);
+    listener.bareSockets.delete(peer);
     socket.on("error", () => {}); // "close" follows
     if (socket.alpnProtocol || this.#options.onKafka === undefined) {
-      this.#dispatch(socket, bare, socket.alpnProtocol === "h2" ? "http2" : "http1");
+      this.#dispatch(listener, socket, bare, socket.alpnProtocol === "h2" ? "http2" : "http1");
       return;
     }
     this.#unknown.set(socket, this.#clock.monotonicMs() + this.#limits.headerTimeoutMs);
@@ -263,20 +293,25 @@ export class Port {
     sniffProtocol(socket, (protocol) => {
       this.#unknown.delete(socket);
       // With TLS, HTTP/2 requires ALPN.
-      this.#dispatchPaused(socket, bare, protocol === "kafka" ? protocol : "http1");
+      this.#dispatchPaused(listener, socket, bare, protocol === "kafka" ? protocol : "http1");
     });
   }
 
-  #dispatchPaused(socket: Socket, bare: Socket | undefined, found: Protocol): void {
+  #dispatchPaused(
+    listener: Listener,
+    socket: Socket,
+    bare: Socket | undefined,
+    found: Protocol,
+  ): void {
     const protocol = found === "kafka" && this.#options.onKafka === undefined ? "http1" : found;
-    this.#dispatch(socket, bare, protocol);
+    this.#dispatch(listener, socket, bare, protocol);
     if (protocol !== "kafka") socket.resume();
   }
 
   /** After a handshake that has failed: nothing else closes the socket. */
-  #endHandshake(error: NodeJS.ErrnoException, socket: TLSSocket): void {
+  #endHandshake(listener: Listener, error: NodeJS.ErrnoException, socket: TLSSocket): void {
     this.#tellHandshake(error, socket);
-    const bare = this.#bareSockets.get(peerOf(socket));
+    const bare = listener.bareSockets.get(peerOf(socket));
     const isHttp = error.code === "ERR_SSL_HTTP_REQUEST";
     // When the client does not close it, the time-out for its first request does.
     if (isHttp && bare?.writable === true) bare.end(TLS_WANTED);
@@ -298,7 +333,13 @@ export class Port {
   }
 
   /** @param bare the socket that was accepted: with TLS another one, which may be closed already */
-  #dispatch(socket: Socket, bare: Socket | undefined, protocol: Protocol): void {
+  #dispatch(
+    listener: Listener,
+    socket: HttpConnection,
+    bare: Socket | undefined,
+    protocol: Protocol,
+  ): void {
+    if (listener.isExternal) socket.isExternal = true;
     if (bare !== undefined) this.#unknown.delete(bare);
     if (bare !== undefined && (this.#unverified.has(bare) || this.#verified.delete(bare)))
       this.#unverified.set(bare, socket);
@@ -307,7 +348,7 @@ export class Port {
       this.#http2.accept(socket, isCandidate ? () => this.#candidates.delete(bare) : undefined);
     } else if (isCandidate) bare.destroy();
     else if (protocol === "kafka") this.#acceptKafka(socket, bare);
-    else this.#http1.accept(socket);
+    else listener.http1.accept(socket);
   }
 
   /** franz-go retries after a reset. It takes an orderly close for wrong TLS settings, and gives up its partitions. */
@@ -398,7 +439,7 @@ export class Port {
     this.#stopScan = this.#clock.schedule(this.#limits.scanIntervalMs, () => {
       const nowMs = this.#clock.scan();
       for (const [socket, dueMs] of this.#unknown) if (nowMs > dueMs) socket.destroy();
-      this.#http1.scan(nowMs);
+      for (const { http1 } of this.#listeners) http1.scan(nowMs);
       this.#http2.scan(nowMs);
       this.#scheduleScan();
     });

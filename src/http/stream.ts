@@ -20,7 +20,10 @@ export function fieldText(headers: HttpHeaders, name: string): string | undefine
 }
 
 /** The connection of a request. With TLS it is a `TLSSocket`, which knows the client's certificate. */
-export type HttpConnection = Socket;
+export interface HttpConnection extends Socket {
+  /** The port sets it if its external listener has accepted the connection. */
+  isExternal?: boolean;
+}
 
 /** Fields to send; one with several values is sent several times. */
 export type Fields = Readonly<Record<string, string | number | readonly string[]>>;

@@ -35,7 +35,8 @@ import {
   TICKETS_LEVEL,
 } from "./feature-levels.ts";
 import { KAFKA_GROUP_CHANGE, STORED_GROUP_LIMITS } from "./kafka-groups.ts";
-import { KAFKA_ADDRESS, KafkaState } from "./kafka-state.ts";
+import { KafkaState } from "./kafka-state.ts";
+import { MEMBER_ADDRESS, MemberAddresses } from "./member-addresses.ts";
 import {
   brokenField,
   changePartition,
@@ -123,7 +124,7 @@ const COMMANDS = {
    */
   skip: [13, struct({ topicsBefore: INTEGER })],
   /** Sets the address at which Kafka's clients reach a member. Of level 10. */
-  kafkaAddress: [15, KAFKA_ADDRESS],
+  kafkaAddress: [15, MEMBER_ADDRESS],
   /** Changes the stored membership of one of Kafka's consumer groups. Of level 10. */
   kafkaGroup: [16, KAFKA_GROUP_CHANGE],
   /** As `access`, from a leader whose clock is in doubt. Expired tokens are forgotten by `earliestUs`. Of level 12. */
@@ -134,6 +135,8 @@ const COMMANDS = {
   retention: [25, SERVER_RETENTION],
   /** As `place`, and the partition is pinned until a `place` changes it. Of level 17. */
   pin: [26, PLACE],
+  /** Sets the advertised address of a member's external listener. Of level 19. */
+  externalAddress: [27, MEMBER_ADDRESS],
 } as const;
 
 /** A command before it has its entry, and with that the leader's clock. */
@@ -155,6 +158,7 @@ export type CatalogueOutcome =
   | { readonly kind: "raised"; readonly featureLevel: number }
   | { readonly kind: "skipped" }
   | { readonly kind: "kafkaChanged" }
+  | { readonly kind: "addressAnnounced" }
   | { readonly kind: "archiveAnnounced" }
   | { readonly kind: "retentionAnnounced" }
   | AccessOutcome
@@ -229,7 +233,8 @@ const SNAPSHOT_VERSION_BEFORE_ARCHIVE = 6;
 const SNAPSHOT_VERSION_BEFORE_GROWTH = 7;
 const SNAPSHOT_VERSION_BEFORE_RETENTION = 8;
 const SNAPSHOT_VERSION_BEFORE_PINS = 9;
-const SNAPSHOT_VERSION = 10;
+const SNAPSHOT_VERSION_BEFORE_EXTERNAL = 10;
+const SNAPSHOT_VERSION = 11;
 const PINNED_IDS = listOf(INTEGER);
 const RETENTIONS = listOf(SERVER_RETENTION);
 const FIRST_REPLICA_ID = CATALOGUE_REPLICA_ID + 1;
@@ -265,6 +270,7 @@ export class CatalogueState {
   /** Who may do what. Empty below {@link ACCESS_LEVEL}. */
   readonly access = new AccessState();
   #kafka = new KafkaState();
+  #externalAddresses = new MemberAddresses();
   #archive = new ArchiveState();
   /** By node ID, of the members that have a default limit. */
   #retentions = new Map<string, ServerRetention>();
@@ -308,6 +314,11 @@ export class CatalogueState {
 
   get archive(): ArchiveState {
     return this.#archive;
+  }
+
+  /** Empty if the member has announced no external listener. */
+  externalAddressOf(nodeId: string): string {
+    return this.#externalAddresses.of(nodeId);
   }
 
   /** A member's default retention. It has no limits until the member has announced them. */
@@ -502,7 +513,9 @@ export class CatalogueState {
       case "skip":
         return this.#skip(command);
       case "kafkaAddress":
-        return this.#setKafkaAddress(command);
+        return this.#setAddress(this.#kafka.addresses, command) ?? { kind: "kafkaChanged" };
+      case "externalAddress":
+        return this.#setAddress(this.#externalAddresses, command) ?? { kind: "addressAnnounced" };
       case "kafkaGroup":
         return this.#changeKafkaGroup(command);
       case "archive":
@@ -594,7 +607,8 @@ export class CatalogueState {
     this.#members.delete(nodeId);
     this.access.forgetServer(nodeId);
     this.#retentions.delete(nodeId);
-    this.#kafka.setAddress(nodeId, "");
+    this.#kafka.addresses.set(nodeId, "");
+    this.#externalAddresses.set(nodeId, "");
     this.#archive.forgetServer(nodeId, this.#members.size);
     this.#membersInOrder = undefined;
     this.#removed.add(nodeId);
@@ -695,11 +709,14 @@ export class CatalogueState {
     return { kind: "skipped" };
   }
 
-  #setKafkaAddress({ nodeId, address }: CommandOf<"kafkaAddress">): CatalogueOutcome {
+  #setAddress(
+    addresses: MemberAddresses,
+    { nodeId, address }: CommandOf<"kafkaAddress" | "externalAddress">,
+  ): Refusal | undefined {
     if (!this.#members.has(nodeId)) return refuse("SERVER_NOT_FOUND", { serverId: nodeId });
     if (!SERVER_TEXTS.address.test(address)) return refuse("FIELD_INVALID", { field: "address" });
-    this.#kafka.setAddress(nodeId, address);
-    return { kind: "kafkaChanged" };
+    addresses.set(nodeId, address);
+    return undefined;
   }
 
   #changeKafkaGroup(change: CommandOf<"kafkaGroup">): CatalogueOutcome {
@@ -771,6 +788,7 @@ export class CatalogueState {
     this.#topics = other.#topics;
     this.access.become(other.access);
     this.#kafka = other.#kafka;
+    this.#externalAddresses = other.#externalAddresses;
     this.#archive = other.#archive;
     this.#retentions = other.#retentions;
     this.#nextTopicId = other.#nextTopicId;
@@ -782,7 +800,7 @@ export class CatalogueState {
   /**
    * The state as a checkpoint holds it:
    *
-   *     [version u8 = 10][feature level varint][next topic id varint][next replica id varint]
+   *     [version u8 = 11][feature level varint][next topic id varint][next replica id varint]
    *     [last time varint]
    *     [cluster id: length varint, UTF-8][placement of _cluster: see PARTITION]
    *     [member count varint] and per member, by id: [server: see SERVER][state u8]
@@ -793,11 +811,13 @@ export class CatalogueState {
    *     [the continuous archive: see ArchiveState.write]
    *     [count varint] and the default retention of members: see SERVER_RETENTION
    *     [count varint] and the IDs of the pinned partitions
+   *     [the external addresses: see MemberAddresses.write]
    *     [the topics that have grown: see TopicTable.writeGenerations]
    *     [topic count varint] and the topics by name: see TOPIC_ENTRY
    *     [skipped topic ids, from feature level 8 on: see writeSkipped]
    *
-   * If no partition is pinned, that list is left out and the version is 9. If no member has a default retention either,
+   * If no member has an external address, those are left out and the version is 10.
+   * If no partition is pinned either, that list is left out and the version is 9. If no member has a default retention either,
    * that list is left out too and the version is 8, or 7 if no topic has grown.
    * At feature levels 10 and 11 the version is 6, and the archive is left out.
    * At level 9 the version is 5, and Kafka's state is left out too. At levels 3 to 8 the version is 4, and the keys
@@ -823,7 +843,9 @@ export class CatalogueState {
       : versionOf(featureLevel);
     const unpinnedVersion = this.#retentions.size > 0 ? SNAPSHOT_VERSION_BEFORE_PINS : olderVersion;
     const pinnedIds = this.#topics.pinnedIds();
-    const version = pinnedIds.length > 0 ? SNAPSHOT_VERSION : unpinnedVersion;
+    const internalVersion =
+      pinnedIds.length > 0 ? SNAPSHOT_VERSION_BEFORE_EXTERNAL : unpinnedVersion;
+    const version = this.#externalAddresses.size > 0 ? SNAPSHOT_VERSION : internalVersion;
     writer.u8(version);
     if (featureLevel >= FIRST_GUARDED_LEVEL) writer.varint(featureLevel);
     writer.varint(this.#nextTopicId).varint(this.#nextReplicaId).varint(this.#lastTimeUs);
@@ -842,6 +864,7 @@ export class CatalogueState {
     if (version > SNAPSHOT_VERSION_BEFORE_RETENTION)
       RETENTIONS.write(writer, [...this.#retentions.values()]);
     if (version > SNAPSHOT_VERSION_BEFORE_PINS) PINNED_IDS.write(writer, pinnedIds);
+    if (version > SNAPSHOT_VERSION_BEFORE_EXTERNAL) this.#externalAddresses.write(writer);
     if (version > SNAPSHOT_VERSION_BEFORE_GROWTH) this.#topics.writeGenerations(writer);
     return writer.varint(this.#topics.size);
   }
@@ -866,6 +889,7 @@ export class CatalogueState {
     if (version > SNAPSHOT_VERSION_BEFORE_RETENTION)
       state.#retentions = new Map(RETENTIONS.read(reader).map((one) => [one.nodeId, one]));
     const pinnedIds = version > SNAPSHOT_VERSION_BEFORE_PINS ? PINNED_IDS.read(reader) : [];
+    if (version > SNAPSHOT_VERSION_BEFORE_EXTERNAL) state.#externalAddresses.read(reader);
     state.#topics.read(reader, version > SNAPSHOT_VERSION_BEFORE_GROWTH);
     for (const id of pinnedIds) state.#topics.setPinned(id, true);
     if (state.featureLevel >= SKIPPED_IDS_LEVEL) state.#skippedIds = readSkipped(reader);

@@ -43,6 +43,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *     level 17 the catalogue: command `pin`, state version 10. Transactions: delegated IDs, and the call `commit`
  *     level 18 consumer groups: isolated failures, more dead letters, pausing, and operations on single jobs
  *     level 19 transactions: consistent cuts for backups, delayed records, and less memory for finished work
+ *              the catalogue: command `externalAddress`, state version 11
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -139,6 +140,8 @@ export const PACKED_PRODUCERS_LEVEL = 19;
 export const CUTS_LEVEL = 19;
 /** The records of a native transaction can have IDs and delays, and one that settles deliveries can be delegated. */
 export const STAGED_EFFECTS_LEVEL = 19;
+/** The catalogue has the addresses of the members' external listeners. */
+export const EXTERNAL_ADDRESS_LEVEL = 19;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

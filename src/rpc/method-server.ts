@@ -1,11 +1,13 @@
 import { onAbort } from "../base/abortable.ts";
 import { assert } from "../base/errors.ts";
 import { FORWARDED_TO_HEADER } from "../base/routing-headers.ts";
+import { leaderForClient } from "../service/client-addresses.ts";
 import type { RequestContext } from "../service/context.ts";
 import type { Attempt, Service } from "../service/service.ts";
 import { Relayed } from "../service/service.ts";
 import type { Call } from "./calls/call.ts";
 import { encodedOf } from "./calls/envelope.ts";
+import { EXTERNAL_RESPONSES } from "./external-responses.ts";
 import type { ForwardingClient } from "./forward/forwarding-client.ts";
 import { RequestStream } from "./forward/forwarding-client.ts";
 import {
@@ -138,7 +140,7 @@ export class MethodServer {
     }
     const encoding =
       outcome instanceof Relayed ? outcome.response : method.encode(outcome, request);
-    const response = encoding instanceof Promise ? await encoding : encoding;
+    const response = forClient(encoding instanceof Promise ? await encoding : encoding, call);
     if (workBytes > 0) call.items.release();
     // Not after a failure: the command of a canceled call may still be queued.
     claimed?.buffer.release();
@@ -159,8 +161,9 @@ export class MethodServer {
       context.whenOver(onAbort(draining, () => context.abort(draining.reason)));
     const response = await this.forwarding.unary(leader, context, context.method, body);
     countRecords(response, context, method.countRelayed);
-    nameLeader(call, leader);
-    return new Relayed(method.addLeader?.(response, leader) ?? encodedOf(response));
+    const named = leaderForClient(leader, call.externalAddresses);
+    nameLeader(call, named);
+    return new Relayed(method.addLeader?.(response, named) ?? encodedOf(response));
   }
 
   /** The first messages of a stream say which topic it is about. */
@@ -189,7 +192,7 @@ export class MethodServer {
       // The leader may append them although the client cancels before any response, so they count before they are sent.
       for (const message of uncounted.splice(0)) onSent(message);
       const responses = await this.forwarding.bidiStream(attempt, call.method, requests, onSent);
-      nameLeader(call, attempt.leader);
+      nameLeader(call, leaderForClient(attempt.leader, call.externalAddresses));
       return new Relayed(responses);
     });
     uncounted.length = 0;
@@ -220,10 +223,18 @@ function decodeCounted<Request>(
   return request;
 }
 
+/** The response with the addresses of the listener by which the client has connected. */
+function forClient(response: Encoded, { externalAddresses, route }: Call): Encoded {
+  if (externalAddresses === undefined) return response;
+  const rewrite = EXTERNAL_RESPONSES.get(route.desc.output.typeName);
+  return rewrite?.(response, externalAddresses) ?? response;
+}
+
 /** Tells the client which server has served a forwarded call, so that it can send the next one there. */
 function nameLeader(call: Call, { nodeId, address, partitionId }: Attempt["leader"]): void {
   // The next call that names this topic may belong to another partition.
   if (partitionId !== undefined) return;
+  if (address === "") return;
   const hint = `${nodeId}@${address}`;
   // A value that no header can hold must not fail a call that has succeeded.
   if (/^[\x21-\x7e]+$/.test(hint)) call.responseHeader.set(FORWARDED_TO_HEADER, hint);

@@ -3,7 +3,7 @@ import type { AccessControl } from "../access/access-control.ts";
 import type { BufferPool } from "../base/buffer-pool.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
 import { restartBlockers } from "../cluster/status/restart-gate.ts";
-import { BrowserHosts } from "../frontend/browser-hosts.ts";
+import { type AllowedHosts, BrowserHosts } from "../frontend/browser-hosts.ts";
 import { FORWARDED_HEADER } from "../frontend/http-origin.ts";
 import { Health } from "../gen/health/v1/health_pb.ts";
 import { Log } from "../gen/log/v1/log_pb.ts";
@@ -83,7 +83,7 @@ export interface ApiServerOptions {
   /** Origins whose web pages may call; `*` for all. Default none. */
   readonly corsOrigins?: readonly string[];
   /** Host names that browsers may use while access is open, beside localhost and IP addresses. Absent: all. */
-  readonly allowedHosts?: readonly string[] | undefined;
+  readonly allowedHosts?: AllowedHosts | undefined;
   /** Default true. */
   readonly reflection?: boolean;
   /** Whether hot calls take the direct path. Default true. */
@@ -173,6 +173,7 @@ export class ApiServer {
       stats,
       errors: this.#errors,
       serverId: () => service.nodeId,
+      externalAddresses: (nodeId) => node.cluster?.externalAddressOf(nodeId) ?? "",
     });
     this.#streams = new StreamServer(
       new StreamLog(service, new GrpcRemoteLog(forwarding)),

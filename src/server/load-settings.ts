@@ -174,11 +174,12 @@ function faultTogether(settings: Settings): string | undefined {
       return `Cannot use ${guard} in a cluster without --cluster-secret-file or --cluster-ca: the servers need one of them to authenticate each other`;
     }
   }
-  if (!settings["allow-insecure-public"] && !isLoopback(listen.host)) {
+  const [exposed] = publicAddresses(settings);
+  if (!settings["allow-insecure-public"] && exposed !== undefined) {
     const open = openness(settings);
     if (open !== undefined) {
       return (
-        `Cannot listen on ${printHostPort(listen)}: other machines can reach this address, and ${open}. ` +
+        `Cannot listen on ${exposed}: other machines can reach this address, and ${open}. ` +
         "To accept the risk instead, add --allow-insecure-public"
       );
     }
@@ -203,7 +204,26 @@ function faultTogether(settings: Settings): string | undefined {
       "set --advertise HOST:PORT"
     );
   }
+  return externalFault(settings);
+}
+
+function externalFault(settings: Settings): string | undefined {
+  const { "external-listen": listen, "external-advertise": advertise } = settings;
+  if (listen === undefined)
+    return advertise && "Cannot use --external-advertise alone: set --external-listen too";
+  const address = printHostPort(listen);
+  if (listen.port !== 0 && address === printHostPort(settings.listen))
+    return `Cannot use ${address} for both --listen and --external-listen: choose another port`;
+  if (advertise === undefined && isWildcard(listen.host))
+    return `Cannot use --external-listen ${address} alone: clients cannot connect to a wildcard address; set --external-advertise HOST:PORT`;
   return undefined;
+}
+
+/** The addresses of the listeners that other machines can reach. */
+export function publicAddresses(settings: Settings): string[] {
+  return [settings.listen, settings["external-listen"]].flatMap((address) =>
+    address === undefined || isLoopback(address.host) ? [] : printHostPort(address),
+  );
 }
 
 /** True when callers need credentials from the start. */

@@ -1,11 +1,10 @@
 import { onAbort } from "../base/abortable.ts";
 import type { Logger } from "../base/environment.ts";
 import { hasReason, platformCode } from "../base/errors.ts";
-import { printHostPort } from "../base/text.ts";
 import { ProcessLogger } from "../observability/logger.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import { enforceQuotas } from "../platform/thread-pool.ts";
-import { isLoopback, type LoadedSettings } from "./load-settings.ts";
+import { type LoadedSettings, publicAddresses } from "./load-settings.ts";
 import { takeLogLevel } from "./log-level-request.ts";
 import { Server } from "./server.ts";
 import type { Settings } from "./settings.ts";
@@ -79,9 +78,8 @@ async function openUnlessStopped(
   }
 }
 
-function warnOfUse({ listen }: Settings, isGuarded: boolean, logger: Logger): void {
-  if (!isLoopback(listen.host) && !isGuarded) {
-    const address = printHostPort(listen);
+function warnOfUse(settings: Settings, isGuarded: boolean, logger: Logger): void {
+  for (const address of isGuarded ? [] : publicAddresses(settings)) {
     logger.warn(
       "Other machines can reach this server and have full access: create a token, or set --access closed",
       { address },

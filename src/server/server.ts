@@ -22,6 +22,7 @@ import {
 } from "../cluster/status/metrics.ts";
 import { OWNER_METRICS, ownerMetrics } from "../cluster/status/transaction-metrics.ts";
 import { atMost } from "../cluster/waiting.ts";
+import type { AllowedHosts } from "../frontend/browser-hosts.ts";
 import { HTTP_LIMITS } from "../http/limits.ts";
 import { openPort, type Port, type PortOptions } from "../http/port.ts";
 import type { StreamHandler } from "../http/stream.ts";
@@ -99,6 +100,7 @@ export class Server {
   readonly #api: ApiServer;
   readonly #opened = Promise.withResolvers<Node>();
   #port: Port | undefined;
+  #externalAddress: string | undefined;
   #probePort: Port | undefined;
   #node: Node | undefined;
   /** Ends the present reason for not being ready. */
@@ -228,6 +230,11 @@ export class Server {
     return printHostPort({ host, port: this.#port?.port ?? port });
   }
 
+  /** The same for the external listener; undefined if there is none. */
+  get externalAddress(): string | undefined {
+    return this.#externalAddress;
+  }
+
   /** What the memory budgets for requests and responses hold now. */
   get budgets(): readonly BudgetUse[] {
     return this.#api.budgets;
@@ -253,6 +260,7 @@ export class Server {
     this.#endTrimming = this.#buffers.trimWhenIdle(this.#clock);
     this.#process.start();
     try {
+      await this.#listenExternally(this.#port);
       if (probeListen !== undefined) {
         // Without client certificates.
         const limits = { connectionsMax: PROBE_CONNECTIONS_MAX };
@@ -275,6 +283,7 @@ export class Server {
     const { version, runtime } = versionInfo();
     this.#logger.info("The server is ready", {
       address: this.address,
+      externalAddress: this.#externalAddress,
       dataDir: resolve(this.#settings["data-dir"]),
       nodeId: this.#node.identity.nodeId,
       sync: this.#settings.sync,
@@ -293,6 +302,16 @@ export class Server {
     const [clock, logger] = [this.#clock, this.#logger];
     try {
       return await openPort({ ...options, ...address, onStream, clock, logger });
+    } catch (cause) {
+      throw new ListenError(address, cause);
+    }
+  }
+
+  async #listenExternally(port: Port): Promise<void> {
+    const address = this.#settings["external-listen"];
+    if (address === undefined) return;
+    try {
+      this.#externalAddress = printHostPort({ ...address, port: await port.openExternal(address) });
     } catch (cause) {
       throw new ListenError(address, cause);
     }
@@ -329,6 +348,9 @@ export class Server {
         join: settings.join.map((seed) => (seed.kind === "srv" ? seed.name : printSeed(seed))),
         bootstrapExpect: settings["bootstrap-expect"],
         address: () => this.#advertisedAddress,
+        externalAddress: settings["external-advertise"]
+          ? printHostPort(settings["external-advertise"])
+          : this.#externalAddress,
         kafkaAddress: settings["kafka-advertise"] && printHostPort(settings["kafka-advertise"]),
         certificateExpireMs: () => certificateExpireMs(this.#access.tls),
         zone: settings.zone,
@@ -457,11 +479,19 @@ function memoryLimitOf(settings: Settings, logger: Logger): number {
   return bytes;
 }
 
-/** Undefined when DNS rebinding is no concern: other machines can reach the port anyway, or TLS checks the name. */
-function allowedHostsOf(settings: Settings): readonly string[] | undefined {
+/** DNS rebinding is no concern if TLS checks the name, or for a listener that other machines can reach anyway. */
+function allowedHostsOf(settings: Settings): AllowedHosts | undefined {
+  if (settings["tls-cert"] !== "") return undefined;
   const { advertise, listen } = settings;
-  if (!isLoopback(listen.host) || settings["tls-cert"] !== "") return undefined;
-  return [...settings["allowed-hosts"], (advertise ?? listen).host];
+  const external = [settings["external-listen"], settings["external-advertise"]].flatMap(
+    (address) => address?.host ?? [],
+  );
+  return {
+    names: [...settings["allowed-hosts"], (advertise ?? listen).host, ...external],
+    checksMain: isLoopback(listen.host),
+    // A container listens on all interfaces even if its port is published only on the host's loopback address.
+    checksExternal: external.some(isLoopback),
+  };
 }
 
 function archiveOf(settings: Settings): ArchiveOptions | "off" | undefined {

@@ -91,6 +91,15 @@ const SETTINGS = {
     "Address that clients and other servers use to reach this server.",
     "Defaults to the listen address.",
   ]),
+  "external-listen": setting("Cluster", OPTIONAL_HOST_PORT, undefined, [
+    "Second address to listen on, for clients in another network, such as the host of a container.",
+    "Its clients are given the `--external-advertise` address of each server, so set it on all servers.",
+    "It serves the same protocols as `--listen`, with the same TLS settings, access control and limits.",
+  ]),
+  "external-advertise": setting("Cluster", DIALLED, undefined, [
+    "Address that clients use to reach the `--external-listen` address of this server.",
+    "Each server needs its own. Defaults to `--external-listen`, unless that is a wildcard address.",
+  ]),
   "bootstrap-expect": setting("Cluster", BOOTSTRAP_COUNT, 0, [
     "Bootstrap a new cluster once this many servers are running.",
     "All of them must be listed in `--join` and have the same settings. One creates the cluster, and the others join it.",
@@ -107,7 +116,7 @@ const SETTINGS = {
   ]),
   "kafka-advertise": setting("Kafka", DIALLED, undefined, [
     "Address that Kafka's clients use to reach this server.",
-    "Set it if they connect through a mapped port, a tunnel or a load balancer. Each server needs its own. Defaults to `--advertise`.",
+    "Set it if they connect through a mapped port, a tunnel or a load balancer. Each server needs its own. Defaults to `--advertise`. It does not apply to the clients of `--external-listen`.",
   ]),
   "kafka-auto-create-partitions": setting(
     "Kafka",

@@ -18,6 +18,7 @@ import { LARGE_MESSAGE_BYTES } from "./admission/intake.ts";
 import type { ItemBudgets } from "./admission/item-budget.ts";
 import { ItemHold } from "./admission/item-hold.ts";
 import type { ResponseShare } from "./admission/response-budget.ts";
+import { type ExternalAddresses, errorForClient } from "./client-addresses.ts";
 import type { Failures } from "./failures.ts";
 import type { RequestLimits } from "./limits.ts";
 import { STREAM_RESERVE_BYTES } from "./limits.ts";
@@ -76,6 +77,7 @@ export interface ServerContext {
   readonly draining: AbortSignal;
   /** Returns the ID of this server; undefined while it is starting. */
   readonly serverId?: (() => string | undefined) | undefined;
+  readonly externalAddresses?: ExternalAddresses | undefined;
   /** Without a guard, every caller may do everything. */
   readonly guard?: Guard | undefined;
 }
@@ -264,6 +266,14 @@ export class RequestContext implements Abortable, Deadlined {
     return origin.forwardedPartitionId;
   }
 
+  /** Undefined if the caller uses the main addresses. Other servers always do, whichever listener they have called. */
+  get externalAddresses(): ExternalAddresses | undefined {
+    const { entrance, origin } = this;
+    if (origin.connection.isExternal !== true || entrance.isPeer || origin.isForwarded)
+      return undefined;
+    return this.server.externalAddresses;
+  }
+
   /** The caller is anonymous or an end user, so all of its responses count in a budget. */
   get isUntrusted(): boolean {
     return this.access.isAnonymous || this.access.endUser !== undefined;
@@ -283,7 +293,8 @@ export class RequestContext implements Abortable, Deadlined {
    * @param partition the one that a failed assertion concerns. Name it if the request serves several at the same time
    */
   toError(thrown: unknown, partition = this.partition): ProglogError {
-    return this.server.errors.toProglogError(thrown, this.method, this.reason, partition);
+    const error = this.server.errors.toProglogError(thrown, this.method, this.reason, partition);
+    return errorForClient(error, this.externalAddresses);
   }
 
   refuse(error: ProglogError): void {

@@ -5,6 +5,8 @@ import type { RpcSystem } from "./stats.ts";
 
 /** The client's end of a network connection. */
 export interface Connection extends ClientConnection {
+  /** The client has connected to the external listener. */
+  readonly isExternal?: boolean;
   readonly bytesRead: number;
   readonly destroyed: boolean;
   destroy(): void;

@@ -8,8 +8,10 @@ import { assertReason, callOn, produceRequest } from "../support/raw-calls.ts";
 
 const CHROME = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 Chrome/156.0.0.0 Safari/537.36";
 
+const CHECKED = { checksMain: true, checksExternal: false };
+
 test("browsers are recognized by any one of their header fields, and programs are not taken for them", () => {
-  const hosts = new BrowserHosts([], () => false);
+  const hosts = new BrowserHosts({ ...CHECKED, names: [] }, () => false);
   const isRefused = (headers: object) =>
     hosts.refusalOf({ host: "other.test", ...headers }) !== undefined;
   const browsers = [
@@ -32,7 +34,10 @@ test("browsers are recognized by any one of their header fields, and programs ar
 });
 
 test("browsers may use localhost, IP addresses, configured names, and origins that CORS allows", () => {
-  const hosts = new BrowserHosts(["Log.Example.com"], (origin) => origin === "https://app.test");
+  const hosts = new BrowserHosts(
+    { ...CHECKED, names: ["Log.Example.com"] },
+    (origin) => origin === "https://app.test",
+  );
   const isRefused = (host: string) => hosts.refusalOf({ host, "user-agent": CHROME }) !== undefined;
   const known = [
     "localhost:8400",
@@ -55,7 +60,10 @@ test("browsers may use localhost, IP addresses, configured names, and origins th
   assert.deepEqual(unknown.filter(isRefused), unknown);
   assert.equal(hosts.refusalOf({ host: "proxy.test", origin: "https://app.test" }), undefined);
   assert.equal(
-    new BrowserHosts(["*"], () => false).refusalOf({ host: "a.test", origin: "null" }),
+    new BrowserHosts({ ...CHECKED, names: ["*"] }, () => false).refusalOf({
+      host: "a.test",
+      origin: "null",
+    }),
     undefined,
   );
 });
@@ -104,4 +112,16 @@ test("an open server on loopback refuses a rebound page at every entrance, and l
   assert.deepEqual(await statusesFor("proxy.test"), [204, 200, 200, 200]);
   // A page has no credentials of the user, so a server that needs them accepts every name.
   assert.deepEqual(await statusesFor("other.test", await token("page")), [204, 200, 200, 200]);
+});
+
+test("each listener is checked by its own rule", () => {
+  for (const checksMain of [true, false]) {
+    const hosts = new BrowserHosts(
+      { names: [], checksMain, checksExternal: !checksMain },
+      () => false,
+    );
+    const isRefused = (isExternal: boolean) =>
+      hosts.refusalOf({ host: "a.test", origin: "null" }, isExternal) !== undefined;
+    assert.deepEqual([false, true].map(isRefused), [checksMain, !checksMain]);
+  }
 });

@@ -260,7 +260,7 @@ test("a snapshot that is cut, longer, or of an unknown version is malformed", ()
     assert.throws(() => CatalogueState.decode(bytes.subarray(0, cut)), MalformedBytesError);
   }
   assert.throws(() => CatalogueState.decode(Uint8Array.of(...bytes, 0)), /trailing bytes/);
-  for (const version of [1, 11]) {
+  for (const version of [1, 12]) {
     const other = Uint8Array.of(version, ...bytes.subarray(1));
     assert.throws(() => CatalogueState.decode(other), new RegExp(`version ${version}`));
   }
@@ -361,4 +361,34 @@ test("a topic that grows keeps the IDs of its partitions, also in a snapshot", (
   assert.ok(!ids.some((id) => copy.wasDeleted(id)));
   copy.apply({ kind: "delete", ...topic, topicId: 2 });
   assert.ok(ids.every((id) => copy.wasDeleted(id)));
+});
+
+test("a member's external address is in the snapshot until it has none or is removed", () => {
+  const state = new CatalogueState();
+  state.apply(found);
+  const { nodeId } = found.server;
+  for (const id of [nodeId, "n2"])
+    state.apply({ kind: "addServer", clockUs: 0, server: { ...serverOf(id), featureLevel: 19 } });
+  state.apply({ kind: "raise", clockUs: 0, featureLevel: 19 });
+  const announce = (id: string, address: string) =>
+    state.apply({ kind: "externalAddress", clockUs: 0, nodeId: id, address }).kind;
+  assert.deepEqual(
+    [
+      announce(nodeId, "a:1"),
+      announce("n2", "b:2"),
+      announce("n2", "b\n:2"),
+      announce("n3", "c:3"),
+    ],
+    ["addressAnnounced", "addressAnnounced", "refused", "refused"],
+  );
+  const copy = new CatalogueState();
+  copy.become(CatalogueState.decode(state.encode()));
+  assert.deepEqual(
+    [nodeId, "n2", "n3"].map((id) => copy.externalAddressOf(id)),
+    ["a:1", "b:2", ""],
+  );
+  announce(nodeId, "");
+  assert.equal(state.encode()[0], 11);
+  state.apply({ kind: "removeServer", clockUs: 0, nodeId: "n2", force: false });
+  assert.equal(state.encode()[0], 7);
 });

@@ -641,3 +641,17 @@ test("a number without a unit is answered with values that the setting takes", (
   assert.match(fault("drain-timeout", "90"), /"90" has no unit; use 90s or 90ms$/);
   assert.match(fault("drain-timeout", "99999999"), /has no unit; use 0 to 1h$/);
 });
+
+test("the external listener needs its own port, a usable address, and protection if it is public", () => {
+  const refusal = (flags: Record<string, string>) =>
+    failure(() => resolveSettings({ ...NONE, flags }));
+  const [listen, advertise] = [
+    { "external-listen": "0.0.0.0:9400" },
+    { "external-advertise": "a.test:1" },
+  ];
+  assert.match(refusal(advertise), /set --external-listen too/);
+  assert.match(refusal({ "external-listen": "127.0.0.1:8400" }), /choose another port/);
+  assert.match(refusal({ ...listen, ...advertise }), /0.0.0.0:9400: other machines can reach/);
+  assert.match(refusal({ ...listen, ...advertise, access: "closed" }), /not be encrypted/);
+  assert.match(refusal({ ...listen, "allow-insecure-public": "on" }), /set --external-advertise/);
+});

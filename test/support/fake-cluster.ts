@@ -155,6 +155,7 @@ export class FakeCluster implements ClusterView {
   }
 
   readonly histories: ClusterView["histories"] = { load: async () => [], lag: () => [] };
+  externalAddressOf: ClusterView["externalAddressOf"] = () => "";
   archiveStatusOf: ClusterView["archiveStatusOf"] = () => undefined;
 
   async survey(): Promise<ClusterSurvey> {

@@ -203,6 +203,7 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
   },
   archive: { kind: "archive", clockUs: 1, nodeId: "a", archiveId: "b", location: "/c", visit: 1 },
   retention: { kind: "retention", clockUs: 1, nodeId: "a", retentionAgeMs: 2, retentionBytes: 3 },
+  externalAddress: { kind: "externalAddress", clockUs: 1, nodeId: "a", address: "localhost:9400" },
   kafkaAddress: { kind: "kafkaAddress", clockUs: 1, nodeId: "a", address: "localhost:9092" },
   grow: {
     kind: "grow",

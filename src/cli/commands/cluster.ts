@@ -151,7 +151,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
     async call({ cluster }, input, context) {
       const address = printHostPort(readValue(input.argument("ADDRESS"), "ADDRESS", HOST_PORT));
       const { server } = await cluster.addServer({ address });
-      context.say(`Added server ${server?.id} at ${server?.address}`);
+      context.say(`Added server ${server?.id} at ${server?.address || address}`);
       context.print(protoJson(ServerSchema, server));
     },
   }),
@@ -365,7 +365,9 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
  */
 async function serverIdOf(connection: ServerConnection, text: string): Promise<string> {
   const servers = await connection.listServers();
-  const exact = servers.filter(({ id, address }) => id === text || address === text);
+  const exact = servers.filter(
+    ({ id, address }) => id === text || (address !== "" && address === text),
+  );
   const begun =
     text.length < PREFIX_LENGTH_MIN ? [] : servers.filter(({ id }) => id.startsWith(text));
   const found = exact.length > 0 ? exact : begun;

@@ -329,6 +329,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "retention",
     "Give all servers the same --topic-retention-age and --topic-retention-bytes, or set the limits on each topic.",
   ],
+  [ProblemKind.EXTERNAL_ADDRESS_MISSING]: [
+    "address",
+    "Set --external-listen on all servers or on none. After an upgrade, run proglog cluster upgrade.",
+  ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",
     "List the dead letters with proglog group dead-letters, then run proglog group retry or proglog group skip. If an internal check failed, report the bug with the error in the leader's log instead.",
@@ -372,7 +376,8 @@ async function* examineServers(
   if (status.topicsLeaderless === 0) yield* await examineGroups(connection);
   yield examineVersions(servers, status.featureLevel);
   const signs = new Map<string, Sign>();
-  const waiting = servers.values();
+  // A server without an external address has been reported as a problem.
+  const waiting = servers.filter(({ address }) => address !== "").values();
   const lost: Diagnosis[] = [];
   const ask = async () => {
     for (const { address } of waiting) {
@@ -380,7 +385,7 @@ async function* examineServers(
         signs.set(address, await askSign(address, tls, callOptions.signal));
       } catch (error) {
         const fix =
-          "If clients connect to this address, check that the server is running, and check its --advertise setting and the firewall.";
+          "If clients connect to this address, check that the server is running, and check its --advertise or --external-advertise setting and the firewall.";
         lost.push(
           warning("address", `${address} cannot be reached from here: ${messageOf(error)}`, fix),
         );

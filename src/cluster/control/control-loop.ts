@@ -33,6 +33,7 @@ import { hasReason } from "../../base/errors.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import {
+  EXTERNAL_ADDRESS_LEVEL,
   FIRST_GUARDED_LEVEL,
   KAFKA_LEVEL,
   RETENTION_LEVEL,
@@ -173,6 +174,7 @@ export class ControlLoop {
       },
       { name: "announce the address", run: () => this.#announce(signal) },
       { name: "announce the Kafka address", run: () => this.#announceKafkaAddress() },
+      { name: "announce the external address", run: () => this.#announceExternalAddress() },
       { name: "announce the default retention", run: () => this.#announceRetention() },
     ];
     for (const step of this.#steps) step.begunMs = nowMs;
@@ -479,9 +481,18 @@ export class ControlLoop {
   async #announceKafkaAddress(): Promise<void> {
     const { catalogue, hasLevel, server } = this.#node;
     const { nodeId, kafkaAddress: address } = server;
-    if (!hasLevel(KAFKA_LEVEL) || catalogue.state.kafka.addressOf(nodeId) === address) return;
+    if (!hasLevel(KAFKA_LEVEL) || catalogue.state.kafka.addresses.of(nodeId) === address) return;
     if (catalogue.replica.raft.leaderReplicaId === undefined) return;
     await catalogue.submit({ kind: "kafkaAddress", nodeId, address });
+  }
+
+  async #announceExternalAddress(): Promise<void> {
+    const { catalogue, hasLevel, server } = this.#node;
+    const { nodeId, externalAddress: address } = server;
+    const isKnown = catalogue.state.externalAddressOf(nodeId) === address;
+    if (isKnown || !hasLevel(EXTERNAL_ADDRESS_LEVEL)) return;
+    if (catalogue.replica.raft.leaderReplicaId === undefined) return;
+    await catalogue.submit({ kind: "externalAddress", nodeId, address });
   }
 
   async #announceRetention(): Promise<void> {

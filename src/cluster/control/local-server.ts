@@ -61,6 +61,11 @@ export class LocalServer {
     return this.#options.address();
   }
 
+  /** Empty if it has no external listener. */
+  get externalAddress(): string {
+    return this.#options.externalAddress ?? "";
+  }
+
   /** Where Kafka's clients reach it; empty: at {@link address}. */
   get kafkaAddress(): string {
     return this.#options.kafkaAddress ?? "";

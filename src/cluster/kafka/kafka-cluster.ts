@@ -12,6 +12,7 @@ import type { SendingProducer } from "./producer-arrivals.ts";
 export interface KafkaBroker {
   /** The Raft ID of the server's replica of the catalogue. It is small, never changes, and is never given twice. */
   readonly id: number;
+  readonly nodeId: string;
   /** Where Kafka's clients reach the server, as `host:port`. */
   readonly address: string;
   /** Empty if it has none. */

@@ -64,6 +64,7 @@ export class KafkaView implements KafkaCluster {
     const zone = catalogue.state.member(server.nodeId)?.zone ?? "";
     return {
       id: catalogue.replica.replicaId,
+      nodeId: server.nodeId,
       address: server.kafkaAddress || server.address,
       zone,
     };
@@ -253,7 +254,7 @@ export class KafkaView implements KafkaCluster {
   #brokerOf({ address, clusterReplicaId: id, nodeId, zone }: Member): KafkaBroker {
     const { catalogue, server } = this.#node;
     if (nodeId === server.nodeId) return this.self;
-    return { id, address: catalogue.state.kafka.addressOf(nodeId) || address, zone };
+    return { id, nodeId, address: catalogue.state.kafka.addresses.of(nodeId) || address, zone };
   }
 
   #idIfUp(nodeId: string | undefined): number | undefined {

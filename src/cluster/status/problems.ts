@@ -1,4 +1,5 @@
 import { parsePartitionName } from "../../base/partitions.ts";
+import { serverName } from "../../base/server-names.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { DAY_MS } from "../../base/units.ts";
 import type { CatalogueState } from "../../metadata/catalogue-state.ts";
@@ -6,6 +7,7 @@ import { longestRetention } from "../../metadata/retention-defaults.ts";
 import type {
   Behind,
   ClusterStatus,
+  ClusterView,
   MemberInfo,
   Problem,
   ServerReport,
@@ -50,7 +52,7 @@ export function problemsOf(
     const answer = answers.get(member.nodeId);
     if (typeof answer !== "object") continue;
     for (const what of answer.diverged ?? [])
-      add("recordsLost", `${nameOf(member)} ${what}`, member.nodeId);
+      add("recordsLost", `${serverName(member)} ${what}`, member.nodeId);
   }
   if (topicsLeaderless > 0) {
     const who = whoHas(topicsLeaderless, status.partitionsLeaderless, affected?.leaderless);
@@ -60,7 +62,7 @@ export function problemsOf(
   if (leader === undefined) {
     add("clusterLeaderless", "The cluster has no leader, so topics and servers cannot be changed");
   }
-  const names = new Map(members.map((member) => [member.nodeId, nameOf(member)]));
+  const names = new Map(members.map((member) => [member.nodeId, serverName(member)]));
   for (const [nodeId, ofNode] of Map.groupBy(quarantines, ({ nodeId }) => nodeId)) {
     const message = describeQuarantines(names.get(nodeId) ?? nodeId, ofNode);
     const isAtRisk = ofNode.some(({ quorum }) => quorum === "atRisk");
@@ -68,7 +70,7 @@ export function problemsOf(
   }
   for (const member of members) {
     const { nodeId, isUp } = member;
-    const name = nameOf(member);
+    const name = serverName(member);
     if (isUp === false) {
       const how = "it and the server that reports this cannot connect in one or both directions";
       add("serverDown", `${name} is down: ${how}`, nodeId);
@@ -128,12 +130,12 @@ export function problemsOf(
   for (const member of members) {
     const answer = answers.get(member.nodeId);
     if (typeof answer !== "object" || answer.archiveFailure === undefined) continue;
-    add("archiveFailing", `${nameOf(member)} ${answer.archiveFailure}`, member.nodeId, false);
+    add("archiveFailing", `${serverName(member)} ${answer.archiveFailure}`, member.nodeId, false);
   }
   for (const member of members) {
     const answer = answers.get(member.nodeId);
     if (typeof answer !== "object" || answer.archive?.damage === undefined) continue;
-    add("archiveDamaged", `${nameOf(member)} ${answer.archive.damage}`, member.nodeId, false);
+    add("archiveDamaged", `${serverName(member)} ${answer.archive.damage}`, member.nodeId, false);
   }
   for (const answer of answers.values()) {
     if (typeof answer !== "object") continue;
@@ -159,7 +161,7 @@ export function problemsOf(
     const isOver = expireMs <= nowMs;
     const when = `${isOver ? "expired" : "expires"} at ${new Date(expireMs).toISOString()}`;
     // Connections that are open live on: a server that starts again gets none.
-    const message = `The certificate of ${nameOf(member)} ${when}: replace it`;
+    const message = `The certificate of ${serverName(member)} ${when}: replace it`;
     add("certificateExpires", message, member.nodeId, isOver);
   }
   for (const [nodeId, answer] of answers) {
@@ -182,9 +184,27 @@ export function retentionProblemsOf(
     const strict = members.find((member) => limitsOf(member)[name] !== longest[name]);
     if (generous === undefined || strict === undefined) return [];
     const what = longest[name] === 0 ? "no limit" : "a higher limit";
-    const message = `The ${flag} of ${nameOf(strict)} does not apply, because ${nameOf(generous)} has ${what}: give all servers the same value`;
+    const message = `The ${flag} of ${serverName(strict)} does not apply, because ${serverName(generous)} has ${what}: give all servers the same value`;
     return { kind: "retentionDiffers", nodeId: generous.nodeId, message, blocksRestart: false };
   });
+}
+
+/**
+ * Names a server without an external address, if another one has one.
+ * @param isReplicated the feature level lets servers announce these addresses
+ */
+export function externalProblemsOf(
+  members: readonly MemberInfo[],
+  view: Pick<ClusterView, "externalAddressOf">,
+  isReplicated: boolean,
+): Problem[] {
+  const missing = members.filter(({ nodeId }) => view.externalAddressOf(nodeId) === "");
+  const [first] = missing;
+  if (first === undefined || missing.length === members.length) return [];
+  const more = missing.length > 1 ? ` and ${missing.length - 1} more` : "";
+  const fix = isReplicated ? "set --external-listen on all servers" : "run proglog cluster upgrade";
+  const message = `External clients have no address for ${serverName(first)}${more}: ${fix}`;
+  return [{ kind: "externalAddressMissing", nodeId: first.nodeId, message, blocksRestart: false }];
 }
 
 function describeSlowDisk(server: string, { directory, syncMs, isStalled }: SlowDisk): string {
@@ -206,10 +226,6 @@ function describeQuarantines(server: string, quarantines: readonly Quarantine[])
 
 function sentence(text: string): string {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}`;
-}
-
-function nameOf({ nodeId, address }: MemberInfo): string {
-  return `server ${nodeId} at ${address}`;
 }
 
 /** `2 topics have`, or if a partitioned or internal topic is among them, `2 partitions (events~3, orders) have`. */

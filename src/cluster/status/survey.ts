@@ -2,7 +2,7 @@ import { hasReason } from "../../base/errors.ts";
 import type { FailureTolerance } from "../../base/failure-tolerance.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
-import { PINNED_PLACEMENT_LEVEL } from "../../metadata/feature-levels.ts";
+import { EXTERNAL_ADDRESS_LEVEL, PINNED_PLACEMENT_LEVEL } from "../../metadata/feature-levels.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import type { Archiver } from "../backup/archiver.ts";
@@ -26,7 +26,7 @@ import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
 import { LoadHistory } from "./load-history.ts";
 import { catalogueProblemsOf, misplacementProblemsOf } from "./placement-problems.ts";
-import { type Answer, problemsOf, retentionProblemsOf } from "./problems.ts";
+import { type Answer, externalProblemsOf, problemsOf, retentionProblemsOf } from "./problems.ts";
 import { type Quarantine, quarantinesOf } from "./quarantines.ts";
 import { clusterTolerance, localTolerance } from "./tolerance.ts";
 
@@ -241,6 +241,7 @@ export class Survey {
     const problems = [
       ...problemsOf(unexplained, members, answers, nowMs, quarantines, names),
       ...misplacementProblemsOf(this.#view.layout(), this.#node.hasLevel(PINNED_PLACEMENT_LEVEL)),
+      ...externalProblemsOf(members, this.#view, this.#node.hasLevel(EXTERNAL_ADDRESS_LEVEL)),
       ...retentionProblemsOf(members, this.#node.catalogue.state),
     ];
     const tolerance = clusterTolerance(this.#node, reports);

@@ -231,7 +231,7 @@ class Fetch {
     const { service, session } = this.#call;
     session.fetches.hasRefused = !this.#followsRefusal;
     if (!this.#followsRefusal) return undefined;
-    return service.kafka.leadingBroker(`${thrown.metadata["topic"]}`);
+    return service.kafka.leadingBroker(`${thrown.metadata["topic"]}`, this.#call);
   }
 
   #add(source: Source, fetched: Fetched, bytesMax: number): void {

@@ -6,6 +6,7 @@ import {
   type PartitionMetadata,
   type TopicMetadata,
 } from "../../service/kafka/metadata.ts";
+import { brokerForClient } from "../../service/kafka/reachable-brokers.ts";
 import {
   kafkaClusterId,
   resolveTopic,
@@ -149,7 +150,7 @@ function deniedMetadata(
   references: readonly TopicReference[],
   call: KafkaCall,
 ): Init<MetadataResponse> {
-  const self = call.service.kafka.broker;
+  const self = brokerForClient(call.service.kafka.broker, call);
   const errorCode = KAFKA_CODES.TOPIC_AUTHORIZATION_FAILED;
   return {
     brokers: [brokerFields({ ...self, zone: "" }, call)],

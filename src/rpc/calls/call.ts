@@ -7,6 +7,7 @@ import type { Protocol } from "../../frontend/deadline-header.ts";
 import type { HttpServerContext } from "../../frontend/http-origin.ts";
 import { HttpOrigin } from "../../frontend/http-origin.ts";
 import type { Fields, HttpConnection, HttpHeaders, HttpStream } from "../../http/stream.ts";
+import { errorForClient } from "../../service/client-addresses.ts";
 import type { Entrance } from "../../service/context.ts";
 import { RequestContext } from "../../service/context.ts";
 import { CALL_BYTES } from "../../service/limits.ts";
@@ -126,7 +127,9 @@ export function callOf(context: HandlerContext): Call {
 }
 
 /** What a client is told of an error; the call remembers it. */
-export function toWireError(thrown: unknown, call: Call): ConnectError {
+export function toWireError(caught: unknown, call: Call): ConnectError {
+  const thrown =
+    caught instanceof ForwardedError ? errorForClient(caught, call.externalAddresses) : caught;
   const encoded = thrown instanceof ForwardedError ? thrown.encoded : thrown;
   if (encoded instanceof ConnectError) {
     const reason = REASONS_OF_CODES[encoded.code] ?? "INTERNAL";

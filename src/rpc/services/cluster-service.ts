@@ -220,6 +220,7 @@ const PROBLEMS = {
   archiveDamaged: ProblemKind.ARCHIVE_DAMAGED,
   transactionOpen: ProblemKind.TRANSACTION_OPEN,
   retentionDiffers: ProblemKind.RETENTION_DIFFERS,
+  externalAddressMissing: ProblemKind.EXTERNAL_ADDRESS_MISSING,
   archiveFailing: ProblemKind.ARCHIVE_FAILING,
   recordsLost: ProblemKind.RECORDS_LOST,
   replicasQuarantined: ProblemKind.REPLICAS_QUARANTINED,

@@ -9,8 +9,10 @@ import {
   TRANSACTIONS_LEVEL,
 } from "../../metadata/feature-levels.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import { storedShareTopics } from "./groups/share-group.ts";
+import { reachableIds } from "./reachable-brokers.ts";
 
 /**
  * What Kafka's front end may look up without an operation. This authorizes nothing, so no fact about a topic may reach a
@@ -47,12 +49,13 @@ export class KafkaDirectory {
     return this.#node.cluster?.kafka.topic(key);
   }
 
-  /** The other broker that leads a partition, or knows its leader. Undefined if there is none that is up. */
-  leadingBroker(topic: string): number | undefined {
+  /** The other broker that leads a partition, or knows its leader. Undefined if there is none that the client can reach. */
+  leadingBroker(topic: string, context: RequestContext): number | undefined {
     const { view } = this.#node;
     const route = view.routePartition({ topic }, "leader");
     if (route.kind !== "there") return undefined;
-    return view.kafka.readReplicas.brokerIdOf(route.leader.nodeId);
+    const id = view.kafka.readReplicas.brokerIdOf(route.leader.nodeId);
+    return reachableIds(view.kafka, context)(id);
   }
 
   /** The partitions of all topics together, for estimates of memory. */

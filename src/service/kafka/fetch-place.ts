@@ -6,6 +6,7 @@ import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import { AT_LEADER_ONLY, type Rule, type TopicRequest } from "../operation.ts";
 import { notLeader } from "../routing/errors.ts";
+import { reachableIds } from "./reachable-brokers.ts";
 import { confirmedStatus } from "./read.ts";
 
 /** A consumer that comes from the leader may be slightly ahead. A Fetch waits this long for the follower to catch up. */
@@ -51,7 +52,9 @@ export async function placeFetch(
     const status = await confirmedStatus(topic, context);
     if (!isInRange(offset, status)) throw outOfRange(request.topic, offset, status);
   }
-  return rack ? await node.view.kafka.readReplicas.choose(topic.info.id, rack) : undefined;
+  const { kafka } = node.view;
+  const chosen = rack ? await kafka.readReplicas.choose(topic.info.id, rack) : undefined;
+  return chosen === undefined ? undefined : reachableIds(kafka, context)(chosen);
 }
 
 function isLedHere(node: NodeSource, request: TopicRequest): boolean {

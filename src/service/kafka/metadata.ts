@@ -8,6 +8,7 @@ import type { TopicRequester } from "../../cluster/kafka/missing-topics.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import type { RequestContext } from "../context.ts";
 import { ANYWHERE, operation } from "../operation.ts";
+import { reachableBrokers, reachableIds } from "./reachable-brokers.ts";
 
 export type Broker = KafkaBroker;
 export type PartitionMetadata = KafkaPartition;
@@ -36,10 +37,10 @@ const CONFIRM_MS_MAX = 500;
 
 export const DESCRIBE_BROKERS = operation(
   ANYWHERE,
-  async ({ view }, _request: unknown): Promise<ClusterMetadata> => ({
+  async ({ view }, _request: unknown, context): Promise<ClusterMetadata> => ({
     clusterId: view.clusterId,
-    brokers: view.kafka.brokers(),
-    controllerId: view.kafka.controllerId,
+    brokers: reachableBrokers(view.kafka, context),
+    controllerId: reachableIds(view.kafka, context)(view.kafka.controllerId),
   }),
 );
 
@@ -87,12 +88,17 @@ export const DESCRIBE_TOPICS = operation(
       errors.missing ??= isCurrent ? topicNotFound(name) : notConfirmed();
       return errors.missing;
     };
+    const ifReachable = reachableIds(view.kafka, context);
+    const forClient = (partition: KafkaPartition) =>
+      ifReachable(partition.leaderId) === partition.leaderId
+        ? partition
+        : { ...partition, leaderId: undefined };
     const describe = async (name: string): Promise<TopicMetadata | TopicError> => {
       const error = errorOf(name);
       if (error !== undefined) return { name, error };
       try {
         const id = view.kafka.topic(name)?.id ?? 0;
-        return { name, id, partitions: await view.kafka.partitions(name) };
+        return { name, id, partitions: (await view.kafka.partitions(name)).map(forClient) };
       } catch (thrown) {
         return { name, error: context.toError(thrown) };
       }

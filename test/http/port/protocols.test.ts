@@ -279,3 +279,21 @@ test("a client of TLS that sent more than its request and left takes its stream 
   client.destroy();
   await eventually("all connections to close", () => listener.connectionCount, { is: 0 });
 });
+
+test("both listeners share the connection limit, and are drained together", async (t) => {
+  const held: (() => void)[] = [];
+  const hold: StreamHandler = (stream) =>
+    void held.push(() => answer(stream, `${stream.connection.isExternal}`));
+  const port = await openPort(t, hold, { limits: { connectionsMax: 2 } });
+  const numbers = [port.port, await port.openExternal({ host: "127.0.0.1", port: 0 })];
+  const responses = Promise.all(numbers.map(async (number) => (await request(number, "/")).body));
+  await eventually("both requests", () => held.length, { is: 2 });
+  for (const number of numbers) await (await RawConnection.open(t, number)).closed;
+  assert.equal(port.refusalCount, 2);
+  const closed = port.close(FOR_EVER_MS);
+  for (const respond of held) respond();
+  assert.deepEqual(await responses, ["undefined", "true"]);
+  await closed;
+  for (const number of numbers)
+    await assert.rejects(request(number, "/"), { code: "ECONNREFUSED" });
+});

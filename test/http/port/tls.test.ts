@@ -135,3 +135,20 @@ test("a bad certificate is refused at once, and a reload of one changes nothing"
   const plaintext = await openPort(t, introduce);
   assert.throws(() => plaintext.reloadTls(server), /does not use TLS/);
 });
+
+test("the external listener has the same TLS settings, also after a reload", async (t) => {
+  const port = await openPort(t, (stream) => answer(stream, `${stream.connection.isExternal}`), {
+    tls: server,
+  });
+  const external = await port.openExternal({ host: "127.0.0.1", port: 0 });
+  assert.deepEqual([await get(port.port), await get(external)], ["undefined", "true"]);
+  const session = await connect2(t, external, { ca }, "https");
+  assert.equal((await request2(session, { ":path": "/" })).body, "true");
+  port.reloadTls(secondServer);
+  assert.equal(await shownBy(external), "second-server");
+
+  const mutual = await openPort(t, introduce, { tls: { ...server, clientCa: ca } });
+  const guarded = await mutual.openExternal({ host: "127.0.0.1", port: 0 });
+  await assert.rejects(get(guarded));
+  assert.equal(await get(guarded, client), "1.1 client");
+});

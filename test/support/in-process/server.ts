@@ -43,6 +43,10 @@ export class LocalServer extends TestedServer {
     return new LocalServer(server, dataDir);
   }
 
+  get externalAddress(): string {
+    return this.#server.externalAddress ?? assert.fail("The server has no external listener");
+  }
+
   get budgets(): Server["budgets"] {
     return this.#server.budgets;
   }

@@ -5,26 +5,16 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
+import { copyFileSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { outside } from "./first-record.ts";
+import { IMAGE } from "./image.ts";
 import { checksums, RELEASE } from "./release-folder.ts";
 
 // Goal: the image works: its files are where its commands look for them, and its health check needs no
 // shell. Method: the instructions of the container file, carried out in a root folder that has nothing but
 // the C library, in namespaces of its own.
-
-const FILE = readFileSync("deploy/Containerfile", "utf8");
-
-/** The value of the last such instruction. */
-function instruction(pattern: RegExp): string {
-  const found = [...FILE.matchAll(pattern)].at(-1)?.[1];
-  assert.ok(found !== undefined, `deploy/Containerfile has no ${pattern}`);
-  return found;
-}
-
-const commandOf = (pattern: RegExp): string[] => JSON.parse(instruction(pattern)) as string[];
 
 /**
  * Starts the image's command, with all but its volume read-only, waits until its health check succeeds, and tails
@@ -63,29 +53,26 @@ test("the container's command serves, and its health check needs no shell", (t) 
   execFileSync("dpkg-deb", ["-x", join(RELEASE, name), root]);
   for (const dir of ["proc", "dev", "var/lib/proglog"])
     mkdirSync(join(root, dir), { recursive: true });
-  const program = join(root, commandOf(/^ENTRYPOINT (.*)$/gm)[0] ?? "");
+  const program = join(root, IMAGE.entrypoint[0] ?? "");
   const libraries = execFileSync("ldd", [program], { encoding: "utf8" });
   for (const [path] of libraries.matchAll(/\/lib\S+/g)) {
     mkdirSync(dirname(join(root, path)), { recursive: true });
     copyFileSync(path, join(root, path));
   }
-  const user = instruction(/^USER (.*)$/gm);
+  const { user } = IMAGE;
   execFileSync("chown", [user, join(root, "var/lib/proglog")]);
-  const settings = instruction(/^ENV (.*)$/gm)
-    .split(" ")
-    .map((one) => one.split("="));
   const said = spawnSync("unshare", [...ISOLATED, "sh", "-c", SCRIPT], {
     timeout: 180_000,
     encoding: "utf8",
     env: {
       PATH: process.env["PATH"],
-      ...Object.fromEntries(settings),
+      ...IMAGE.env,
       PROGLOG_ALLOW_INSECURE_PUBLIC: "on",
       ROOT: root,
       IMAGE_USER: user,
-      ENTRYPOINT: commandOf(/^ENTRYPOINT (.*)$/gm).join(" "),
-      CMD: commandOf(/^CMD (.*)$/gm).join(" "),
-      HEALTHCHECK: commandOf(/^HEALTHCHECK .*CMD (.*)$/gm).join(" "),
+      ENTRYPOINT: IMAGE.entrypoint.join(" "),
+      CMD: IMAGE.command.join(" "),
+      HEALTHCHECK: IMAGE.healthCheck.join(" "),
     },
   });
   assert.equal(said.stdout, "hello\n", said.stderr);

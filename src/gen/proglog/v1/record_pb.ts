@@ -196,7 +196,8 @@ export type LeaderHint = Message<"proglog.v1.LeaderHint"> & {
   serverId: string;
 
   /**
-   * Address at which clients reach the server, as `host:port`.
+   * Address at which clients reach the server, as `host:port`. A client of the external listener
+   * gets the server's external address, or an empty string if none is known.
    *
    * @generated from field: string address = 2;
    */

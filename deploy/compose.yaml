@@ -1,0 +1,28 @@
+# One server for development. Run this in the directory that contains the release files:
+#
+#   docker compose up --wait
+#
+# Programs on the host connect to 127.0.0.1:8400, and other containers to proglog:8400.
+# There is no authentication, so the port is published only on the loopback address.
+name: proglog
+
+services:
+  proglog:
+    build:
+      context: .
+      dockerfile: Containerfile
+    environment:
+      PROGLOG_ADVERTISE: proglog:8400
+      PROGLOG_EXTERNAL_LISTEN: 0.0.0.0:9400
+      # This must be the address at which port 9400 is published.
+      PROGLOG_EXTERNAL_ADVERTISE: 127.0.0.1:8400
+      PROGLOG_KAFKA_AUTO_CREATE_PARTITIONS: "1"
+      PROGLOG_ALLOW_INSECURE_PUBLIC: "on"
+    ports:
+      - 127.0.0.1:8400:9400
+    volumes:
+      - data:/var/lib/proglog
+    stop_grace_period: 45s
+
+volumes:
+  data:
