@@ -93,6 +93,60 @@ test("cells of CSV keep their content, and columns their names", async () => {
   assert.match(notices, /^Skipped 1 line.*\nLine 2 .*: a, b\nSkipped line 4.*\nWarning: line 5 /);
 });
 
+test("without quoting, each line is a row and keeps its quotes", async () => {
+  const notes = ['"Heroes" (live)', '"open', "a,b;c\\n", '12"', '"', ""];
+  const content = `id\tnote\r\n${notes.map((note) => `x\t${note}\r\n`).join("")}`;
+  const expected = notes.map((note) => JSON.stringify({ id: "x", note }));
+  for (const [text, flags] of [
+    [content, { input: "tsv" }],
+    [`"Title\n${content}`, { input: "tsv", "key-column": "id" }],
+    [content.replaceAll("\t", "|"), { ...CSV, quoting: "off" }],
+  ] as const) {
+    const { values, notices } = await read(text, flags);
+    assert.deepEqual(values, expected);
+    assert.doesNotMatch(notices, /Warning/);
+  }
+  assert.match((await read(content, CSV)).error, /line 2 .*--quoting off/);
+});
+
+test("TSV from a spreadsheet does not keep its quotes silently", async () => {
+  const content = `a\tb\n${'1\t"x"\n'.repeat(12)}`;
+  const { notices } = await read(content, { input: "tsv" });
+  assert.match(notices, /line 2 keeps the quotes.*--quoting on.*applies to 2 more rows\n$/s);
+  const { values } = await read(content, { input: "tsv", quoting: "on" });
+  assert.equal(values[0], '{"a":"1","b":"x"}');
+});
+
+test("stray quotes in any two cells never merge rows silently", async () => {
+  for (const separator of [",", "\t"]) {
+    for (const table of ["a\nb\nc\nd", "a,b\nc,d\ne,\nf,g", "a,b,c\nd,e,f\ng,,\nh,i,j"]) {
+      const cells = table.match(/\w/g) ?? [];
+      for (const [open, close] of cells.flatMap((one) =>
+        cells.map((other) => [one, other] as const),
+      )) {
+        const content = table.replace(open, '"$&').replace(close, '$&"').replaceAll(",", separator);
+        const { values, notices, error } = await read(content, CSV);
+        const isReported = error !== "" || /Warning: quotes join|Skipped/.test(notices);
+        assert.ok(values.length === 3 || isReported, content);
+      }
+    }
+  }
+});
+
+test("rows that quotes may have joined are refused with tabs, and reported otherwise", async () => {
+  const content = 'a,b\n1,"x\n2,y\n3,z"\n';
+  assert.match((await read(content, CSV)).notices, /Warning: quotes join lines 2-4/);
+  const tabs = content.replaceAll(",", "\t");
+  assert.match((await read(tabs, CSV)).error, /line 2 .*quotes join lines 2-4/);
+  for (const meant of [
+    await read(tabs, { ...CSV, quoting: "on" }),
+    await read('a,b\n1,"x\ny"\n', CSV),
+  ]) {
+    assert.equal(meant.values.length, 1);
+    assert.doesNotMatch(meant.notices, /Warning/);
+  }
+});
+
 test("an error in CSV names its line, and follows all earlier rows", async () => {
   const { lines, error } = await read(`a,b\r\n${'1,"x\r\ny"\r\n'.repeat(60)}\r\n2,"z\r\n`, CSV);
   assert.deepEqual([lines.length, lines.at(-1)], [60, 120]);
@@ -107,6 +161,7 @@ test("input that could be misread is refused with its cause", async () => {
     ["a,b\n1\n", CSV, /line 2 .*1 cell, but/],
     ['a,b\n1,"x\n2,"y"\n', CSV, /line 2 .*continues after its closing quote/],
     ["a;b,c\n1;2,5\n", CSV, /could be "," or ";"/],
+    ["a;b\n1;2\n", { input: "tsv" }, /another separator. Use --input csv/],
     ["a,a\n1,2\n", CSV, /two columns are named "a"/],
     ["x,17\ny,18\n", CSV, /"17" does not look like .*--columns/],
     ["Who,,What\na,b,c\n1,2,3\n", CSV, /an empty cell .*--header-line/],

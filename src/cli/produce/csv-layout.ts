@@ -4,6 +4,10 @@ import { LineError } from "./line-splitter.ts";
 /* Finds the separator and the header of CSV from its first lines (ADR 71). */
 
 export interface CsvOptions {
+  /** Whether quotes enclose cells. Otherwise they are ordinary characters. */
+  readonly hasQuoting: boolean;
+  /** The user has chosen {@link hasQuoting}, so doubtful quotes are not reported. */
+  readonly isQuotingExplicit: boolean;
   readonly keyColumn?: string | undefined;
   readonly separator?: string | undefined;
   readonly headerLine?: number | undefined;
@@ -29,11 +33,14 @@ const SEPARATORS = [",", ";", "\t", "|"];
 export const LINE_END = /\r\n|\n|\r/g;
 
 /** The callers check quotes and the lengths of rows themselves. */
-export const DIALECT: Options = {
-  record_delimiter: ["\r\n", "\n", "\r"],
-  relax_column_count: true,
-  relax_quotes: true,
-};
+export function dialectOf({ hasQuoting }: CsvOptions): Options {
+  return {
+    quote: hasQuoting,
+    record_delimiter: ["\r\n", "\n", "\r"],
+    relax_column_count: true,
+    relax_quotes: true,
+  };
+}
 
 /** The number of lines that a row spans. The library's own count is too high after a quoted CR LF. */
 export function lineCountOf(cells: readonly string[]): number {
@@ -60,7 +67,7 @@ export function findLayout(lines: readonly string[], options: CsvOptions): CsvLa
   const known = options.separator ?? declared;
   const text = lines.slice(firstLine - 1).join("");
   const candidates = (known === undefined ? SEPARATORS : [known]).flatMap((separator) => {
-    const table = findTable(rowsOf(text, separator, firstLine), options);
+    const table = findTable(rowsOf(text, separator, firstLine, options), options);
     const [first] = table;
     if (first === undefined) return [];
     const width = options.columns?.length ?? widthOf(first.cells);
@@ -107,7 +114,7 @@ function findTable(rows: readonly Row[], options: CsvOptions): readonly Row[] {
 }
 
 /** The rows that are not blank, up to the first error: the text may end within quotes. */
-function rowsOf(text: string, delimiter: string, firstLine: number): Row[] {
+function rowsOf(text: string, delimiter: string, firstLine: number, options: CsvOptions): Row[] {
   const rows: Row[] = [];
   let line = firstLine;
   const add = (cells: string[]) => {
@@ -115,7 +122,7 @@ function rowsOf(text: string, delimiter: string, firstLine: number): Row[] {
     line += lineCountOf(cells);
   };
   try {
-    parse(text, { ...DIALECT, delimiter, ltrim: true, on_record: add });
+    parse(text, { ...dialectOf(options), delimiter, ltrim: true, on_record: add });
   } catch (thrown) {
     if (!(thrown instanceof CsvError)) throw thrown;
   }

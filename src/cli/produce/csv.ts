@@ -4,13 +4,14 @@ import { MIB } from "../../base/units.ts";
 import { plural } from "../results.ts";
 import {
   type CsvOptions,
-  DIALECT,
+  dialectOf,
   findColumn,
   findLayout,
   LINE_END,
   lineCountOf,
   widthOf,
 } from "./csv-layout.ts";
+import { QUOTING_OFF_HINT, QuoteCheck } from "./csv-quotes.ts";
 import { LINE_BYTES_MAX, LineError } from "./line-splitter.ts";
 import {
   atLine,
@@ -40,6 +41,7 @@ export class CsvParser implements InputParser {
   /** The input so far in Latin-1, until the layout is known. */
   #sample = "";
   #parser: Parser | undefined;
+  #quotes: QuoteCheck | undefined;
   readonly #rows: RawRow[] = [];
   /** The line at which the next row begins. */
   #line = 1;
@@ -75,6 +77,7 @@ export class CsvParser implements InputParser {
     if (headerLine !== undefined && this.#names.length === 0) {
       this.#fail("the input ends before --header-line");
     }
+    this.#quotes?.end();
     if (this.#totalLine === undefined) return;
     this.#output.say(`Warning: line ${this.#totalLine} looks like totals, but became a record`);
   }
@@ -94,8 +97,9 @@ export class CsvParser implements InputParser {
     }
     this.#line = line;
     this.#isPadded = isPadded;
+    if (!this.#options.isQuotingExplicit) this.#quotes = new QuoteCheck(separator, output);
     const parser = new Parser({
-      ...DIALECT,
+      ...dialectOf(this.#options),
       delimiter: Buffer.from(separator),
       encoding: "latin1",
       ltrim: isPadded,
@@ -121,7 +125,8 @@ export class CsvParser implements InputParser {
     }
     if (!error) return;
     if (!(error instanceof CsvError)) throw error;
-    this.#fail(error.code === "CSV_QUOTE_NOT_CLOSED" ? "a quote is never closed" : error.message);
+    const isUnclosed = error.code === "CSV_QUOTE_NOT_CLOSED";
+    this.#fail(isUnclosed ? `a quote is never closed. ${QUOTING_OFF_HINT}` : error.message);
   }
 
   #fail(problem: string): void {
@@ -137,6 +142,9 @@ export class CsvParser implements InputParser {
     const width = widthOf(cells);
     if (width === 0) return undefined;
     const names = this.#names;
+    if (this.#options.hasQuoting)
+      this.#quotes?.checkMerged(cells, names.length || width, this.#line);
+    else this.#quotes?.checkKept(cells, this.#line);
     if (names.length === 0) {
       this.#readHeader(cells.slice(0, width));
       return undefined;
@@ -144,7 +152,7 @@ export class CsvParser implements InputParser {
     if (cells.length < names.length || width > names.length) {
       const count = plural(width > names.length ? width : cells.length, "cell");
       throw new LineError(
-        `it has ${count}, but the table has ${plural(names.length, "column")} (${names.join(", ")}). Correct the row, or specify --separator or --header-line`,
+        `it has ${count}, but the table has ${plural(names.length, "column")} (${names.join(", ")}). Correct the row, or specify --separator, --quoting or --header-line`,
       );
     }
     // In concatenated files, a byte-order mark hides the quotes of the first name from the library.
@@ -166,11 +174,12 @@ export class CsvParser implements InputParser {
   }
 
   #decode(cell: string, { raw }: RawRow): string {
-    const isQuoted = () => raw.includes(`"${cell.replaceAll('"', '""')}"`);
+    const { hasQuoting } = this.#options;
+    const isQuoted = () => hasQuoting && raw.includes(`"${cell.replaceAll('"', '""')}"`);
     // A quote within a cell, as in `5" disk`, is harmless. One that opens a cell by mistake could swallow whole rows.
-    if (cell.startsWith('"') && !isQuoted()) {
+    if (hasQuoting && cell.startsWith('"') && !isQuoted()) {
       throw new LineError(
-        'a cell continues after its closing quote. Within quotes, write each quote twice ("")',
+        `a cell continues after its closing quote. Within quotes, write each quote twice (""). ${QUOTING_OFF_HINT}`,
       );
     }
     const text = /\P{ASCII}/u.test(cell) ? decodeUtf8(Buffer.from(cell, "latin1")) : cell;
@@ -178,7 +187,17 @@ export class CsvParser implements InputParser {
   }
 
   #readHeader(cells: readonly string[]): void {
-    const { headerLine, keyColumn } = this.#options;
+    const { hasQuoting, headerLine, keyColumn } = this.#options;
+    if (
+      !hasQuoting &&
+      headerLine === undefined &&
+      cells.length === 1 &&
+      /[,;|]/.test(cells[0] ?? "")
+    ) {
+      throw new LineError(
+        "it seems to have another separator. Use --input csv or --separator. If it names a single column, add --header-line",
+      );
+    }
     // A gap suggests merged cells above the real header. Only the first columns, as in pandas' output, often have no names.
     const named = cells.slice(cells.findIndex((cell) => cell.trim() !== ""));
     const odd = named.find((cell) => /^\s*(-?\d[\d.,:/ -]*)?$/.test(cell));

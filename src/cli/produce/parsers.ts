@@ -11,18 +11,26 @@ const HEADER_LINE = integer({ min: 1, max: 1_000 });
 
 export const INPUT_FLAGS = [
   flag(
-    "--input lines|json|ndjson|csv|kcat",
-    "Input format: a value on each line, the output of `consume --format json`, a JSON value on each line, CSV, or the output of `kcat -J`.",
-    { fallback: "lines", type: choice("lines", "json", "ndjson", "csv", "kcat") },
+    "--input lines|json|ndjson|csv|tsv|kcat",
+    "Input format: a value on each line, the output of `consume --format json`, a JSON value on each line, CSV, TSV without quoting, or the output of `kcat -J`.",
+    { fallback: "lines", type: choice("lines", "json", "ndjson", "csv", "tsv", "kcat") },
   ),
   flag(
     "--key-field NAME",
     "Take each key from this field of NDJSON, such as id or customer.id. Implies --input ndjson.",
   ),
-  flag("--key-column NAME", "Take each key from this column of CSV. Implies --input csv."),
+  flag(
+    "--key-column NAME",
+    "Take each key from this column of CSV or TSV. Without --input, it implies csv.",
+  ),
   flag(
     "--separator CHARACTER",
     "Separator of CSV. Write \\t for a tab. By default, a comma, semicolon, tab or vertical bar is detected.",
+  ),
+  flag(
+    "--quoting on|off",
+    "Whether double quotes enclose cells, or are ordinary characters. By default, it is on for CSV and off for TSV, and doubtful quotes are reported.",
+    { type: choice("on", "off") },
   ),
   flag("--header-line N", "Line of CSV that names the columns. Earlier lines are skipped."),
   flag("--columns NAME,...", "Names of the columns, for CSV that has no header."),
@@ -36,13 +44,14 @@ export const INPUT_FLAGS = [
 const FORMATS_OF_FLAG: Readonly<Record<string, readonly string[]>> = {
   "key-separator": ["lines"],
   delete: ["lines"],
-  key: ["lines", "ndjson", "csv"],
-  header: ["lines", "ndjson", "csv"],
+  key: ["lines", "ndjson", "csv", "tsv"],
+  header: ["lines", "ndjson", "csv", "tsv"],
   "key-field": ["ndjson"],
-  "key-column": ["csv"],
-  separator: ["csv"],
-  "header-line": ["csv"],
-  columns: ["csv"],
+  "key-column": ["csv", "tsv"],
+  separator: ["csv", "tsv"],
+  quoting: ["csv", "tsv"],
+  "header-line": ["csv", "tsv"],
+  columns: ["csv", "tsv"],
 };
 
 const EXCLUSIVE_FLAGS = [
@@ -77,10 +86,13 @@ export function readParser(input: CommandInput): ParserFactory | undefined {
     const keyField = input.value("key-field");
     return (output) => jsonLinesParser((line) => parseNdjsonLine(line, keyField), output);
   }
-  if (format !== "csv") return undefined;
+  if (format !== "csv" && format !== "tsv") return undefined;
+  const quoting = input.value("quoting");
   const options = {
+    hasQuoting: quoting === undefined ? format === "csv" : quoting === "on",
+    isQuotingExplicit: quoting !== undefined,
     keyColumn: input.value("key-column"),
-    separator: readSeparator(input),
+    separator: readSeparator(input) ?? (format === "tsv" ? "\t" : undefined),
     headerLine: input.read("header-line", HEADER_LINE),
     columns: input.value("columns")?.split(","),
   };
