@@ -1,7 +1,8 @@
 import type { Command, FlagSpec } from "../../src/cli/command.ts";
 import { SETTING_FLAGS } from "../../src/cli/commands/serve.ts";
 import { EXIT_MEANINGS } from "../../src/cli/errors.ts";
-import { COMMANDS, flagHelp, flagTitle, usageOf } from "../../src/cli/main.ts";
+import { flagHelp, flagTitle, usageOf } from "../../src/cli/help.ts";
+import { COMMANDS } from "../../src/cli/main.ts";
 import { SERVER_FLAGS } from "../../src/cli/server-connection.ts";
 import { code, lines, linkTo, page, table } from "./markdown.ts";
 
@@ -13,7 +14,7 @@ const SETTINGS = SETTING_FLAGS.filter(({ name }) => name !== "config");
 export function cliPage(): string {
   return page("Command-line reference", [
     lines(
-      "The same information is available from `proglog help`, `proglog help COMMAND` and `proglog COMMAND --help`. Flags can",
+      "The same information is available from `proglog help all`, `proglog help COMMAND` and `proglog COMMAND --help`. Flags can",
       "appear anywhere on the command line. Commands write data to standard output and all other messages to standard error.",
     ),
     table(

@@ -137,9 +137,12 @@ export function readChanges(
   return { changed, paths: changed.map((setting) => setting.replaceAll("-", "_")) };
 }
 
+/** `proglog help all` lists every command. */
+export const HELP_ALL = "all";
+
 export type Request =
   | { readonly kind: "run"; readonly command: Command; readonly input: CommandInput }
-  /** `words` are the beginning of one command or of several; empty for all. */
+  /** `words` are the beginning of one command or of several, or {@link HELP_ALL}; empty for the first page. */
   | { readonly kind: "help"; readonly words: readonly string[] }
   | { readonly kind: "version" };
 
@@ -276,6 +279,7 @@ function checkKnown(
 
 /** Words of `help`: they must begin a command. */
 function checkedTopic(words: readonly string[], commands: readonly Command[]): readonly string[] {
+  if (words.length === 1 && words[0] === HELP_ALL) return words;
   const command = findCommand(words, commands);
   if (command?.words.length === words.length) return command.words;
   if (commands.some((one) => words.every((word, at) => one.words[at] === word))) return words;

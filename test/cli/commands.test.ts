@@ -7,7 +7,8 @@ import {
   type Request,
 } from "../../src/cli/command.ts";
 import { UsageError } from "../../src/cli/errors.ts";
-import { COMMANDS, helpText } from "../../src/cli/main.ts";
+import { helpText } from "../../src/cli/help.ts";
+import { COMMANDS } from "../../src/cli/main.ts";
 import { runCli } from "../support/in-process/cli.ts";
 
 function refusal(line: string): string {
@@ -133,6 +134,23 @@ test("a short flag means one name in all commands", () => {
     assert.equal(names.get(short) ?? name, name, `-${short}`);
     names.set(short, name);
   }
+});
+
+test("the first page of help fits a terminal, and leads to every command", () => {
+  const first = helpText([], COMMANDS);
+  // The last line is that of the prompt.
+  assert.ok(first.split("\n").length <= 24, first);
+  assert.doesNotMatch(first, /.{81}/);
+  assert.match(first, /proglog help all$/m);
+  assert.deepEqual(parse("help all"), { kind: "help", words: ["all"] });
+  const all = helpText(["all"], COMMANDS);
+  for (const { words } of COMMANDS) {
+    assert.match(first, new RegExp(` ${words[0]}(,|$)`, "m"));
+    assert.equal(all.match(new RegExp(`^  proglog ${words.join(" ")}\\s`, "gm"))?.length, 1);
+  }
+  const everyday = first.match(/(?<=^ {2})[a-z].*?(?= {2})/gm) ?? assert.fail(first);
+  for (const usage of everyday) assert.ok(all.includes(`proglog ${usage} `), usage);
+  assert.match(all, /^Exit codes:$/m);
 });
 
 test("help leads with examples that parse, and ends with where the documentation is", () => {

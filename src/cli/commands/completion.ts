@@ -6,6 +6,7 @@ import {
   findCommand,
   flagsFor,
   GLOBAL_FLAGS,
+  HELP_ALL,
   spellingsOf,
   tokensOf,
 } from "../command.ts";
@@ -193,6 +194,7 @@ function nextWords(words: readonly string[], isHelp: boolean, commands: readonly
     else for (const spelling of spellingsOf(command)) next.set(spelling, command.summary);
   }
   if (words.length === 0 && !isHelp) next.set("help", "Show help for a command.");
+  if (words.length === 0 && isHelp) next.set(HELP_ALL, "List all commands.");
   return [...next];
 }
 
