@@ -52,9 +52,9 @@ function manifest(): object {
   const { scripts, devDependencies, dependencies, allowScripts, files, ...kept } = JSON.parse(
     readFileSync("package.json", "utf8"),
   ) as Record<string, unknown>;
-  // The package has no sources for Bun to load.
+  // The package has no sources for Bun and Deno to load.
   const exports: unknown = JSON.parse(JSON.stringify(kept["exports"]), (condition, target) =>
-    condition === "bun" ? undefined : target,
+    condition === "bun" || condition === "deno" ? undefined : target,
   );
   return { ...withOptionalPeers(kept), exports, revision: revision() };
 }

@@ -1,0 +1,3 @@
+import { load } from "./sources.js";
+
+export const { startServer } = await load("server/start-server.ts");

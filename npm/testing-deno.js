@@ -1,0 +1,3 @@
+import { load } from "./sources.js";
+
+export const { simulate } = await load("testing/simulate.ts");
