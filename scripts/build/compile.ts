@@ -1,5 +1,13 @@
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join, resolve } from "node:path";
 
 export interface Target {
@@ -149,6 +157,16 @@ export function compile(options: {
   );
   // The map is inside the executable too, where stack traces find it.
   rmSync(`${options.outfile.replace(/\.exe$/, "")}.map`, { force: true });
+}
+
+/** Compiles the executable of a release into a directory. @returns its path */
+export function compileFor(target: Target, dir: string): string {
+  const ending = target.archive === "zip" ? ".exe" : "";
+  const runtime = fetchRuntime(target.runtimePackage, BUN_VERSION, `bin/bun${ending}`);
+  const outfile = join(dir, `proglog${ending}`);
+  compile({ outfile, target: { bunTarget: target.bunTarget, runtime } });
+  chmodSync(outfile, 0o755);
+  return outfile;
 }
 
 /**

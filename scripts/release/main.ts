@@ -12,7 +12,6 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import {
-  chmodSync,
   copyFileSync,
   existsSync,
   linkSync,
@@ -22,18 +21,10 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { parseArgs } from "node:util";
 import { COMPLETIONS } from "../../src/cli/commands/completion.ts";
-import {
-  BUN_VERSION,
-  compile,
-  fetchRuntime,
-  TARGETS,
-  type Target,
-  VERSION,
-  versionOf,
-} from "../build/compile.ts";
+import { compileFor, TARGETS, type Target, VERSION, versionOf } from "../build/compile.ts";
 import {
   billOfMaterials,
   changes,
@@ -78,13 +69,9 @@ async function release(target: Target): Promise<void> {
   const name = `proglog-${VERSION}-${target.triple}`;
   const dir = join(OUT, name);
   mkdirSync(dir, { recursive: true });
-  const ending = target.archive === "zip" ? ".exe" : "";
-  const runtime = fetchRuntime(target.runtimePackage, BUN_VERSION, `bin/bun${ending}`);
-  const outfile = join(dir, `proglog${ending}`);
-  compile({ outfile, target: { bunTarget: target.bunTarget, runtime } });
-  chmodSync(outfile, 0o755);
+  const outfile = compileFor(target, dir);
   if (options.quick === true && isOfThisMachine(target)) {
-    const executable = `dist/proglog${ending}`;
+    const executable = join("dist", basename(outfile));
     rmSync(executable, { force: true });
     linkSync(outfile, executable);
     versionOf(executable);

@@ -12,6 +12,9 @@ export const TOOLS_BIN = join(TOOLS_DIR, "bin");
 /** The PATH of the tests. Debian leaves /usr/sbin, which has nginx and mkfs, out of an ordinary user's PATH. */
 export const TEST_PATH = [process.env["PATH"], TOOLS_BIN, "/usr/sbin"].join(delimiter);
 
+/** Where Debian installs the C library for arm64 on other processors. */
+export const ARM64_ROOT = "/usr/aarch64-linux-gnu";
+
 export type Source =
   | { readonly debian: readonly string[] }
   /** A package of Debian that is only unpacked, because its installation would start a server. */
@@ -32,6 +35,7 @@ export interface Program {
 const debian = (...packages: string[]): Source => ({ debian: packages });
 
 const TABLE = {
+  actionlint: { source: { condaForge: "actionlint=1.7" } },
   cargo: { source: { instruction: "Install Rust with rustup." } },
   cc: { source: debian("gcc", "libc6-dev") },
   chromium: {
@@ -83,6 +87,11 @@ const TABLE = {
     commands: ["mkfs.ext4", "mkfs.xfs", "mkfs.btrfs"],
     source: debian("e2fsprogs", "xfsprogs", "btrfs-progs"),
   },
+  musl: {
+    commands: [],
+    isUsable: () => existsSync("/lib/ld-musl-x86_64.so.1"),
+    source: debian("musl"),
+  },
   nginx: { source: debian("nginx") },
   openssl: { source: debian("openssl") },
   postgres: {
@@ -95,6 +104,11 @@ const TABLE = {
     commands: ["python3"],
     isUsable: () => succeeds("python3", "-c", "import pip"),
     source: debian("python3-pip"),
+  },
+  qemu: {
+    commands: ["qemu-aarch64", "qemu-x86_64"],
+    isUsable: () => existsSync(join(ARM64_ROOT, "lib/libgcc_s.so.1")),
+    source: debian("qemu-user", "libc6-arm64-cross", "libgcc-s1-arm64-cross"),
   },
   root: {
     commands: ["mount", "unshare"],
