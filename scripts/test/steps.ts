@@ -31,6 +31,7 @@ const BUILDS = [
 
 const CHECKS = [
   command("lint", ["ci"], "biome check --error-on-warnings ."),
+  command("workflow", ["ci"], "actionlint .github/workflows/ci.yml", { needs: ["actionlint"] }),
   command("proto:lint", ["ci"], "buf lint"),
   command("proto:format", ["ci"], "buf format -d --exit-code"),
   ...OLDEST_AND_NEWEST.map(({ version, revision }) => {

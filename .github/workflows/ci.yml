@@ -1,0 +1,91 @@
+# actionlint checks this workflow, but it has not run on GitHub. See docs/internals/releasing.md.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The tests install Debian's packages, create mounts and network namespaces, and leave orphans for init to reap.
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --shm-size 1g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade tests build earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Let root use the checkout
+        run: chown -R root:root "$GITHUB_WORKSPACE" "$HOME"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v5
+        with:
+          name: test-output
+          path: dist/test-output
+
+  build:
+    if: github.ref_type == 'tag'
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - name: Check that the tag is the version in package.json
+        run: test "$GITHUB_REF_NAME" = "v$(jq -r .version package.json)"
+      - name: Build the executables, packages, checksums and bill of materials
+        run: npm run release -- --url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+      - run: npm run site
+      - uses: actions/upload-artifact@v5
+        with:
+          name: release
+          path: dist/release
+          if-no-files-found: error
+      - uses: actions/upload-artifact@v5
+        with:
+          name: site
+          path: dist/site
+          if-no-files-found: error
+
+  # Only this job can write to the repository, and it runs no code of the project or its dependencies.
+  draft:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v6
+        with:
+          name: release
+      - run: sha256sum --check SHA256SUMS
+      - name: Create a draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file CHANGES.md ./*
