@@ -3,7 +3,7 @@
 // @needs git
 // @schedule real-timers
 
+import { RELEASES } from "../released/releases.ts";
 import { testUpgrade } from "./upgrade.ts";
 
-// The last release with a lower feature level.
-testUpgrade({ revision: "6909ea15", featureLevel: 18, refusal: /written by a newer version/ });
+for (const last of RELEASES.slice(-1)) testUpgrade(last);

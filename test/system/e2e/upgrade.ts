@@ -14,10 +14,9 @@ import { releasedExecutable } from "./released-executable.ts";
 
 /** A version from which people upgrade. */
 interface Release {
+  readonly version: string;
   readonly revision: string;
   readonly featureLevel: number;
-  /** What it says of data that is of a higher level. */
-  readonly refusal: RegExp;
 }
 
 const SEED = Number(process.env["SEED"] ?? 1);
@@ -27,7 +26,7 @@ const SAID_MS_MAX = 60_000;
 
 /** Declares the test of an upgrade from that release. */
 export function testUpgrade(release: Release): void {
-  const name = `a cluster of ${release.revision} is upgraded under load, and goes back before its level is raised`;
+  const name = `a cluster of ${release.version} is upgraded under load, and goes back before its level is raised`;
   test(name, { timeout: 600_000 }, (t) => upgrade(t, release));
 }
 
@@ -74,7 +73,10 @@ async function upgrade(t: TestContext, release: Release): Promise<void> {
     second.executable = released;
     cluster.launch(second);
     assert.equal(await second.exitCode, 1, second.log);
-    assert.match(second.log, release.refusal);
+    assert.match(
+      second.log,
+      release.version === "0.1.0" ? /unknown version/ : /by a newer version/,
+    );
     second.executable = EXECUTABLE;
     await cluster.restart(second);
     await cluster.whenSettled();
@@ -113,6 +115,6 @@ async function replaceProgram(
   );
   const seconds = ((performance.now() - beganMs) / 1_000).toFixed(1);
   t.diagnostic(
-    `${node.name} runs ${executable === EXECUTABLE ? "today's" : release.revision}: ${seconds} s`,
+    `${node.name} runs ${executable === EXECUTABLE ? "today's" : release.version}: ${seconds} s`,
   );
 }
