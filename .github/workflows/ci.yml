@@ -58,18 +58,12 @@ jobs:
           node-version: 24
       - name: Check that the tag is the version in package.json
         run: test "$GITHUB_REF_NAME" = "v$(jq -r .version package.json)"
-      - name: Build the executables, packages, checksums and bill of materials
+      - name: Build the executables, packages, checksums, bill of materials and site
         run: npm run release -- --url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
-      - run: npm run site
       - uses: actions/upload-artifact@v5
         with:
           name: release
           path: dist/release
-          if-no-files-found: error
-      - uses: actions/upload-artifact@v5
-        with:
-          name: site
-          path: dist/site
           if-no-files-found: error
 
   # Only this job can write to the repository, and it runs no code of the project or its dependencies.
