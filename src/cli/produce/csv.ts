@@ -219,9 +219,11 @@ export class CsvParser implements InputParser {
       seen.add(name);
     }
     this.#names = names;
-    const { keyColumn } = this.#options;
+    const { hasQuoting, keyColumn } = this.#options;
     this.#keyIndex = keyColumn === undefined ? undefined : findColumn(names, keyColumn);
     if (this.#keyIndex !== -1) return;
+    if (!hasQuoting && findColumn(names, `"${keyColumn}"`) !== -1)
+      throw new LineError(`the name of column "${keyColumn}" is in quotes. Add --quoting on`);
     throw new LineError(`there is no column "${keyColumn}". The columns are: ${names.join(", ")}`);
   }
 }
