@@ -133,11 +133,13 @@ test("stray quotes in any two cells never merge rows silently", async () => {
   }
 });
 
-test("rows that quotes may have joined are refused with tabs, and reported otherwise", async () => {
+test("rows that quotes may have joined are accepted with a warning", async () => {
   const content = 'a,b\n1,"x\n2,y\n3,z"\n';
   assert.match((await read(content, CSV)).notices, /Warning: quotes join lines 2-4/);
   const tabs = content.replaceAll(",", "\t");
-  assert.match((await read(tabs, CSV)).error, /line 2 .*quotes join lines 2-4/);
+  const trace = await read('id\tstack\n1\t"Error\n\tat main"\n', CSV);
+  assert.deepEqual(trace.values, [JSON.stringify({ id: "1", stack: "Error\n\tat main" })]);
+  assert.match(trace.notices, /Warning: quotes join lines 2-3/);
   for (const meant of [
     await read(tabs, { ...CSV, quoting: "on" }),
     await read('a,b\n1,"x\ny"\n', CSV),

@@ -1,6 +1,5 @@
 import { plural } from "../results.ts";
 import { lineCountOf } from "./csv-layout.ts";
-import { LineError } from "./line-splitter.ts";
 import type { ParserOutput } from "./parsed-record.ts";
 
 export const QUOTING_OFF_HINT = "If quotes are ordinary characters, add --quoting off";
@@ -18,10 +17,7 @@ export class QuoteCheck {
     this.#output = output;
   }
 
-  /**
-   * Checks a row that was read with quoting. Two stray quotes turn the rows between them into one cell.
-   * @throws {LineError} if that cell has tabs, which real text rarely has
-   */
+  /** Checks a row that was read with quoting. Two stray quotes turn the rows between them into one cell. */
   checkMerged(cells: readonly string[], columnCount: number, line: number): void {
     const lineCount = lineCountOf(cells);
     if (lineCount === 1) return;
@@ -29,7 +25,6 @@ export class QuoteCheck {
     // Merged rows leave their separators in the cell or in the row, unless the table has only one column.
     if (!hasRows && cells.length === columnCount && columnCount > 1) return;
     const problem = `quotes join lines ${line}-${line + lineCount - 1} into one row. If that is intended, add --quoting on. ${QUOTING_OFF_HINT}`;
-    if (hasRows && this.#separator === "\t") throw new LineError(problem);
     this.#warn(problem);
   }
 
