@@ -130,6 +130,18 @@ test("a client gets the addresses of its listener, and none for a server without
   assert.deepEqual([...offered], [`http://${first.externalAddress}`]);
 });
 
+test("the status reports servers that advertise the same external address", async (t) => {
+  const start = serversOf(t);
+  const flags = { ...EXTERNAL, "external-advertise": "out.test:1" };
+  const first = await start(flags);
+  await start({ ...flags, join: first.address });
+  await eventually("the problem", async () =>
+    /both advertise out\.test:1: give each server its own --external-advertise/.test(
+      (await post(first.address, "ClusterService/GetStatus")).body,
+    ),
+  );
+});
+
 test("servers learn each other's external addresses when the feature level is raised", async (t) => {
   const start = serversOf(t);
   const dir = makeFolder();

@@ -331,7 +331,7 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
   ],
   [ProblemKind.EXTERNAL_ADDRESS_MISSING]: [
     "address",
-    "Set --external-listen on all servers or on none. After an upgrade, run proglog cluster upgrade.",
+    "Set --external-listen on all servers or on none, and give each its own --external-advertise. After an upgrade, run proglog cluster upgrade.",
   ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",

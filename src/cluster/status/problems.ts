@@ -190,7 +190,7 @@ export function retentionProblemsOf(
 }
 
 /**
- * Names a server without an external address, if another one has one.
+ * Names a server without an external address of its own, if another one has one.
  * @param isReplicated the feature level lets servers announce these addresses
  */
 export function externalProblemsOf(
@@ -200,11 +200,26 @@ export function externalProblemsOf(
 ): Problem[] {
   const missing = members.filter(({ nodeId }) => view.externalAddressOf(nodeId) === "");
   const [first] = missing;
-  if (first === undefined || missing.length === members.length) return [];
+  if (first === undefined) return sharedAddressProblemsOf(members, view);
+  if (missing.length === members.length) return [];
   const more = missing.length > 1 ? ` and ${missing.length - 1} more` : "";
   const fix = isReplicated ? "set --external-listen on all servers" : "run proglog cluster upgrade";
   const message = `External clients have no address for ${serverName(first)}${more}: ${fix}`;
   return [{ kind: "externalAddressMissing", nodeId: first.nodeId, message, blocksRestart: false }];
+}
+
+function sharedAddressProblemsOf(
+  members: readonly MemberInfo[],
+  view: Pick<ClusterView, "externalAddressOf">,
+): Problem[] {
+  // A replacement may take the address of a server that is down.
+  const running = members.filter(({ isUp }) => isUp !== false);
+  const byAddress = Map.groupBy(running, ({ nodeId }) => view.externalAddressOf(nodeId));
+  return [...byAddress].flatMap(([address, [first, second]]) => {
+    if (first === undefined || second === undefined) return [];
+    const message = `External clients cannot choose between servers ${first.nodeId} and ${second.nodeId}, because both advertise ${address}: give each server its own --external-advertise`;
+    return { kind: "externalAddressMissing", nodeId: second.nodeId, message, blocksRestart: false };
+  });
 }
 
 function describeSlowDisk(server: string, { directory, syncMs, isStalled }: SlowDisk): string {

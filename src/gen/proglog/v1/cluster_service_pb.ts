@@ -1453,8 +1453,8 @@ export const ProblemKind = {
   DISK_SLOW: 21,
 
   /**
-   * Some servers have an external listener, but no such address is known for this one. It does
-   * not block restarts.
+   * Some servers have an external listener, but no such address is known for this one, or another
+   * server advertises the same. It does not block restarts.
    *
    * @generated from enum value: PROBLEM_KIND_EXTERNAL_ADDRESS_MISSING = 22;
    */
