@@ -77,8 +77,13 @@ async function choosePlan(
 ): Promise<RestorePlan> {
   const { topicId, state: newest } = planner.topic;
   const { lastUseUs = 0, isQuiet = true } = cut.member(topicId) ?? {};
-  if (lastUseUs === 0 && newest?.transactions === undefined) return await planOwn();
   const endOffset = cut.endOffsetOf(topicId);
+  if (lastUseUs === 0 && newest?.transactions === undefined) {
+    const own = await planOwn();
+    if (endOffset === undefined || own.endOffset >= endOffset) return own;
+    const note = `ends before the cut, without the records at offsets ${own.endOffset} to ${endOffset - 1}. They belong to no transaction`;
+    return { ...own, notes: [...own.notes, note] };
+  }
   assert(endOffset !== undefined, "A restore uses a cut that lacks one of its partitions");
   const saved = await cut.loadState(topicId);
   const planWith = (state: ArchivedState, end: number) =>

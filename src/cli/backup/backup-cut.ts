@@ -121,7 +121,7 @@ export class BackupCut {
 
   #fail(why: string): string {
     if (this.#context.exitCode === EXIT.fine) this.#context.exitCode = EXIT.failed;
-    return `The records were saved, but no consistent cut of their transactions. ${why}`;
+    return `The backup has no consistent cut of its transactions. ${why}`;
   }
 
   /** @returns undefined if the topics have had no transactions, or the cluster is too old */

@@ -53,6 +53,14 @@ test("topics whose first transaction follows the cut are restored without it", a
   assert.deepEqual(await restore(topics), [1, "plain", "first", ""]);
 });
 
+test("a partition without transactions does not delay a cut, and says what it lacks", async (t) => {
+  const { backUp, cluster, restore, saveCut } = await begin(t);
+  await backUp(["default", "left"]);
+  await cluster.append("default", "unsaved");
+  await saveCut();
+  assert.match(`${await restore(["default", "left"])}`, /^1,ends before the cut.*0 to 0.*,first$/);
+});
+
 test("a cut is refused if its records were trimmed before their upload, or its state is damaged", async (t) => {
   const { backUp, cluster, restore, saveCut, store } = await begin(t);
   await saveCut();

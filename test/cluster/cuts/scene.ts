@@ -58,8 +58,8 @@ export async function begin(t: TestContext, intervalMs?: number) {
       t.after(() => node.close());
       const records: string[] = [];
       for (const topic of partitions) {
-        await restoreTopic(store, topic, targetOf(node), { cut, untilUs });
-        records.push((await readAll(node, topic.name)).join(" "));
+        const { notes } = await restoreTopic(store, topic, targetOf(node), { cut, untilUs });
+        records.push([...(await readAll(node, topic.name)), ...notes].join(" "));
       }
       return [cut?.number, ...records];
     },

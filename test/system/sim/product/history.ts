@@ -34,6 +34,7 @@ export interface Moment {
   readonly nextOffset: number;
   /** The offset that the next record gets. */
   readonly logEndOffset: number;
+  readonly hasTransactions?: boolean;
   /** For each consumer group, the offset below which it has finished all records. */
   readonly groups: ReadonlyMap<string, number>;
   /** Compaction may have removed records that others below this offset supersede. */

@@ -101,7 +101,9 @@ function compare(
   const isAtBackup =
     source.isCompacted && saved.some(({ fromUs, byUs }) => fromUs === byUs && byUs === untilUs);
   const savedUs = isAtBackup ? untilUs : lastUs(saved);
-  const savedEnd = source.before(cutUs === undefined ? savedUs : heldUs).nextOffset;
+  // A cut does not wait for the uploads of a partition without transactions.
+  const isInCut = cutUs !== undefined && source.before(heldUs).hasTransactions;
+  const savedEnd = source.before(isInCut ? heldUs : savedUs).nextOffset;
   const endOffset = Math.min(nextOffset, endThen);
   // A restore may end before aborted records, and at a transaction that was open at its time.
   const isOpenThen = then.nextOffset < then.logEndOffset && nextOffset === then.nextOffset;

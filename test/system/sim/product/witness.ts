@@ -239,6 +239,7 @@ function momentOf(
     firstOffset: state.startOffset,
     nextOffset: Math.max(state.startOffset, Math.min(state.nextOffset, ...opened)),
     logEndOffset: state.nextOffset,
+    hasTransactions: state.transactions.lastUseUs > 0,
     groups,
     compactedTo: state.compaction.endOffset,
     protectedCount: compaction === 0 ? Number.POSITIVE_INFINITY : conflictWindowRecords,
