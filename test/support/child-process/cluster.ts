@@ -182,7 +182,11 @@ export class ClusterProcesses {
     };
     await eventually("the cluster to settle", check, { deadlineMs: msMax }).catch(
       (error: Error) => {
-        throw new Error(`${error.message}: ${last.slice(0, 2_000)}`);
+        const logs = this.nodes.map(
+          ({ name, isRunning, log }) =>
+            `${name} ${isRunning ? "runs" : "has ended"}:\n${log.slice(-4_000)}`,
+        );
+        throw new Error([`${error.message}: ${last.slice(0, 2_000)}`, ...logs].join("\n"));
       },
     );
   }
