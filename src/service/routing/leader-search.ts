@@ -36,6 +36,9 @@ const MARGIN: Margin = { msMax: 100, part: 0.25 };
 const PAUSE_MS_MIN = 25;
 const PAUSE_MS_MAX = 400;
 
+/** Less is a rounding error. A wait for it may not advance the clock, and would then be repeated for ever. */
+const REST_MS_MIN = 1e-6;
+
 /**
  * When a call for all partitions of a topic stops waiting for leaders, in monotonic time. It keeps half of its time for
  * the partitions that are queued behind those without a leader.
@@ -219,7 +222,7 @@ export class LeaderSearch {
     const { topic } = this.#target;
     const { clock, draining } = this.#context.server;
     const restMs = this.#restMs();
-    if (restMs <= 0) throw noQuorum(topic, this.#waitedMs, cause);
+    if (restMs < REST_MS_MIN) throw noQuorum(topic, this.#waitedMs, cause);
     const { freshness } = this.#view;
     // The other servers probably have a leader, and the client can try them only after a response.
     if (freshness.isStale) throw staleServer(topic, this.#waitedMs, cause);
