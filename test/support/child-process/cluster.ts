@@ -181,10 +181,14 @@ export class ClusterProcesses {
       }
     };
     await eventually("the cluster to settle", check, { deadlineMs: msMax }).catch(
-      (error: Error) => {
-        const logs = this.nodes.map(
-          ({ name, isRunning, log }) =>
-            `${name} ${isRunning ? "runs" : "has ended"}:\n${log.slice(-4_000)}`,
+      async (error: Error) => {
+        // The summary of a test run keeps only the first lines of a failure.
+        const ended = this.nodes.filter(({ isRunning }) => !isRunning);
+        const logs = await Promise.all(
+          (ended.length > 0 ? ended : this.nodes).map(async (node) => {
+            const state = node.isRunning ? "is running" : `exited with ${await node.exitCode}`;
+            return `${node.name} ${state}:\n${node.log.slice(-4_000)}`;
+          }),
         );
         throw new Error([`${error.message}: ${last.slice(0, 2_000)}`, ...logs].join("\n"));
       },
