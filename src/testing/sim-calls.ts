@@ -1,5 +1,5 @@
 import { type Abortable, AbortSource } from "../base/abortable.ts";
-import { ProglogError } from "../base/errors.ts";
+import { InvariantError, ProglogError } from "../base/errors.ts";
 import type {
   CopyPiece,
   CopyRequest,
@@ -187,6 +187,8 @@ export class SimCalls implements PeerCalls {
         (error) => {
           // A machine that has stopped says nothing; what is no error for callers breaks the connection.
           if (error instanceof SimCrash || target.isOver) return;
+          // It would end a real server, so the simulation must not take it for a broken connection.
+          if (error instanceof InvariantError) throw error;
           const told = error instanceof ProglogError ? copyOfError(error) : unreached(address);
           carry(target, this.#port, () => fail(told));
         },

@@ -129,35 +129,43 @@ export class PeerRequestHandler implements PeerHost {
     return NOTHING;
   }
 
-  report(): Promise<ServerReport> {
-    return this.#survey.report();
+  async report(): Promise<ServerReport> {
+    this.#requireCatalogue();
+    return await this.#survey.report();
   }
 
   async reportHistory(topicId: number): Promise<History<Rates>> {
+    this.#requireCatalogue();
     return this.#survey.loadHistory.here(topicId);
   }
 
-  callTransactions(request: Uint8Array): Promise<Uint8Array> {
-    return this.#transactions.calls.serve(request);
+  async callTransactions(request: Uint8Array): Promise<Uint8Array> {
+    this.#requireCatalogue();
+    return await this.#transactions.calls.serve(request);
   }
 
   async callCuts(request: Uint8Array): Promise<Uint8Array> {
+    this.#requireCatalogue();
     return this.#transactions.cuts.serve(request);
   }
 
-  callKafka(request: Uint8Array): Promise<Uint8Array> {
-    return serveCall(this.#node, request);
+  async callKafka(request: Uint8Array): Promise<Uint8Array> {
+    this.#requireCatalogue();
+    return await serveCall(this.#node, request);
   }
 
-  flushArchive(request: FlushRequest): Promise<readonly number[]> {
-    return this.#archiver.lastUploads.flush(request);
+  async flushArchive(request: FlushRequest): Promise<readonly number[]> {
+    this.#requireCatalogue();
+    return await this.#archiver.lastUploads.flush(request);
   }
 
-  confirmArchived(range: ArchivedRange): Promise<boolean> {
-    return this.#archiver.offsets.confirmForPeer(range);
+  async confirmArchived(range: ArchivedRange): Promise<boolean> {
+    this.#requireCatalogue();
+    return await this.#archiver.offsets.confirmForPeer(range);
   }
 
   async pinLeader(pin: LeaderPin | undefined): Promise<void> {
+    this.#requireCatalogue();
     const { pins, replicas } = this.#node;
     if (pin === undefined || replicas.isHere(pin.partitionId)) pins.set(pin);
   }
@@ -195,6 +203,12 @@ export class PeerRequestHandler implements PeerHost {
     } finally {
       if (!isWhole) partition.raft.sentSnapshots.interrupted(fromReplica);
     }
+  }
+
+  /** Peers can call as soon as the node exists, because a new cluster is formed by such calls. @throws STARTING */
+  #requireCatalogue(): void {
+    if (this.#node.catalogue.isOpen) return;
+    throw new ProglogError("STARTING", "Cannot serve the call yet: the server is starting");
   }
 
   async #propose(command: ProposedCatalogueCommand, caller: Abortable): Promise<AcceptedOutcome> {
