@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { CutWriter } from "../../src/archive/cuts/cut-writer.ts";
+import { Cuts } from "../../src/cluster/cuts/cuts.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
@@ -105,4 +106,34 @@ test("a restore names a partition of which its cut knows nothing, and how to get
     /cut 2 of.*only in part, if they also used right,/s,
   );
   assert.match(await target("restore ARCHIVE"), /later cut 2 of .* lacks right\. .*--except/);
+});
+
+test("a cut does not take an unavailable partition of a grown topic for a deleted one", async (t) => {
+  const { atNextCut, source } = await begin(t);
+  const { take } = Cuts.prototype;
+  t.after(() => {
+    Cuts.prototype.take = take;
+  });
+  // As if no replica of the topic had responded.
+  Cuts.prototype.take = async function (request) {
+    const taken = await take.call(this, request);
+    const partitions = taken?.partitions.filter(({ name }) => !name.startsWith("right")) ?? [];
+    return taken && { ...taken, partitions };
+  };
+  const backUpAndCountDeleted = async () => {
+    let count: number | undefined;
+    atNextCut((write, taken, isWanted) => {
+      count = taken.deletedIds?.length;
+      return write(taken, isWanted);
+    });
+    await source("backup ARCHIVE left");
+    return count;
+  };
+
+  await source("topic add-partitions right --total 2 --partitioning client");
+  assert.equal(await backUpAndCountDeleted(), 0);
+
+  await source("topic delete right --yes");
+  await source("topic create right");
+  assert.equal(await backUpAndCountDeleted(), 1);
 });

@@ -1,4 +1,5 @@
 /* The consistent cut of `proglog backup` (ADR 94). */
+import { timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import { findUncovered, hasTransactions, isTransactional } from "../../archive/cuts/cut-choice.ts";
@@ -157,11 +158,15 @@ export class BackupCut {
     const archivedIds = await archivedTopicIds(this.#store, clusterId);
     const absentIds = archivedIds.filter((id) => id < nextTopicId && !present.has(id));
     const listed = absentIds.length === 0 ? [] : await this.#server.listTopics();
-    const idsByName = new Map(listed.map(({ name, id }) => [name, Number(id)]));
-    const isDeleted = async ({ name, topicId }: ArchivedTopic) => {
+    const createTimes = new Map(listed.map(({ name, createTime }) => [name, createTime]));
+    const isDeleted = async ({ name, createTimeUs }: ArchivedTopic) => {
       const topic = topicOfName(name);
-      const listedId = idsByName.get(topic);
-      if (listedId !== undefined) return listedId > topicId;
+      const listedTime = createTimes.get(topic);
+      // A higher ID would not prove that the topic was created again, because it also gets one when it grows.
+      if (listedTime !== undefined)
+        return (
+          createTimeUs !== undefined && timestampMs(listedTime) > Math.ceil(createTimeUs / 1_000)
+        );
       return await this.#server.topics.getTopic({ topic }).then(
         () => false,
         (thrown) => failureOf(thrown).reason === "TOPIC_NOT_FOUND",
