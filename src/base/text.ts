@@ -43,6 +43,15 @@ export function printFirst(items: readonly string[], totalCount: number): string
   return `${items.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
 }
 
+/** The most items that {@link printNames} names. */
+const NAMED_MAX = 10;
+
+/** Lists the names of the first items, and counts the others. */
+export function printNames(items: readonly { readonly name: string }[]): string {
+  const names = items.slice(0, NAMED_MAX).map(({ name }) => name);
+  return printFirst(names, items.length);
+}
+
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /**

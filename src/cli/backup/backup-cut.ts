@@ -14,6 +14,7 @@ import { decodeWith } from "../../base/codec.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
+import { printNames } from "../../base/text.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { type PieceRequest, TAKEN_CUT, type TakenCut } from "../../topics/transactions/cut.ts";
 import { failureOf } from "../client/failure.ts";
@@ -22,7 +23,6 @@ import { EXIT, endingOf } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printTime } from "../time.ts";
 import { remoteTopic, repeating } from "./backup-client.ts";
-import { printNames } from "./restore-report.ts";
 
 /** A cut lacks the partitions that have no leader, so the attempts span an election. */
 const ATTEMPTS_MAX = 6;

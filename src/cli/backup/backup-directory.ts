@@ -10,6 +10,7 @@ import type { BackedUpTopic } from "../../archive/upload.ts";
 import { type LogFields, SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason, ifThere } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
+import { printNames } from "../../base/text.ts";
 import {
   readStoppedServer,
   type StoppedServer,
@@ -24,7 +25,6 @@ import { type DataFolder, isInUse, openFolder } from "../offline/data-folder.ts"
 import { printTime } from "../time.ts";
 import { printSaved } from "./backup-output.ts";
 import { advise, RestoreLine } from "./remedies.ts";
-import { printNames } from "./restore-report.ts";
 
 const RUNBOOK = "docs/operations/corruption.md";
 

@@ -13,11 +13,12 @@ import type { RestoredTopic } from "../../archive/restore.ts";
 import type { RestoreSource } from "../../archive/restore-source.ts";
 import type { ArchivedTopic } from "../../archive/topic-archive.ts";
 import { hasReason } from "../../base/errors.ts";
+import { printNames } from "../../base/text.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT } from "../errors.ts";
 import { printTime } from "../time.ts";
 import { type ClusterRequest, findTarget, isDeleted, renamed } from "./restore-choice.ts";
-import { describeSplit, printNames } from "./restore-report.ts";
+import { describeSplit } from "./restore-report.ts";
 
 /** One backup can leave several inexact cuts. If records have expired, all earlier cuts are inexact too. */
 const TRIED_CUTS_MAX = 20;

@@ -4,7 +4,7 @@ import { printPartitions } from "../../archive/partitioned-topics.ts";
 import type { RestoredTopic } from "../../archive/restore.ts";
 import { findSplit } from "../../archive/transaction-cuts.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
-import { printFirst } from "../../base/text.ts";
+import { printNames } from "../../base/text.ts";
 import { printSizeRoughly } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printTime } from "../time.ts";
@@ -91,21 +91,11 @@ function describeTime(
   return lines.length > 0 && lines.join("\n");
 }
 
-/** The most topics or partitions that a list in a message names. */
-const NAMED_MAX = 10;
-
-export function printNames(named: readonly { readonly name: string }[]): string {
-  return printFirst(
-    named.slice(0, NAMED_MAX).map(({ name }) => name),
-    named.length,
-  );
-}
-
 /** Warns if a transaction may be split between the topics and partitions that one command has restored. */
 export function describeSplit(restored: readonly RestoredTopic[]): string | undefined {
   const split = findSplit(restored);
   if (split === undefined) return undefined;
-  const listOf = (names: readonly string[]) => printFirst(names.slice(0, NAMED_MAX), names.length);
+  const listOf = (names: readonly string[]) => printNames(names.map((name) => ({ name })));
   return `Transactions may have been restored only in part. The last ones in ${listOf(split.having)} may lack their records, offsets or settlements in ${listOf(split.lacking)}. Check the applications that use them: see docs/operations/restore.md`;
 }
 

@@ -1,4 +1,4 @@
-import { printFirst } from "../../base/text.ts";
+import { printNames } from "../../base/text.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { FlushRequest } from "../peers/peers.ts";
 import type { OpenTopic } from "../replicas/reconciler.ts";
@@ -18,8 +18,6 @@ const PEER_SHARE = 0.9;
 
 const CUT_MS_MAX = 2_000;
 const TRIM_MS_MAX = 2_000;
-
-const TOPICS_NAMED_MAX = 10;
 
 interface ArchiverParts {
   readonly session: ArchiveSession;
@@ -88,7 +86,7 @@ export class LastUploads {
     });
     if (unsaved.length === 0) return;
     logger.warn("The server stops before the archive has the last changes of some topics", {
-      topics: namesOf(unsaved),
+      topics: printNames(unsaved),
       topicCount: unsaved.length,
       recordCount: unsaved.reduce((sum, { count }) => sum + count, 0),
     });
@@ -108,7 +106,7 @@ export class LastUploads {
     if (unsaved.length === 0) return;
     session.failureCount += unsaved.length;
     logger.warn("Failed to upload a topic to the archive before its deletion", {
-      topics: namesOf(unsaved),
+      topics: printNames(unsaved),
     });
   }
 
@@ -184,9 +182,4 @@ export class LastUploads {
     const count = acknowledgedFrom(open, offsets.of(open));
     return count > 0 ? count : undefined;
   }
-}
-
-function namesOf(topics: readonly { readonly name: string }[]): string {
-  const names = topics.slice(0, TOPICS_NAMED_MAX).map(({ name }) => name);
-  return printFirst(names, topics.length);
 }

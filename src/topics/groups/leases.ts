@@ -112,7 +112,7 @@ export class Leases {
     records?.splice(indexOfOffset(records, record.offset), 0, record);
   }
 
-  /** Counts a record in its last delivery again. If that has ended, it begins anew until `endsMs`, without a member. */
+  /** Counts a record in its last delivery again. If that has ended, it is reopened until `endsMs`, without a member. */
   resume(record: OpenRecord, endsMs: number): void {
     const id = record.deliveryId;
     const delivery = this.#deliveries.get(id);
