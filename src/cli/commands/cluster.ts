@@ -15,6 +15,7 @@ import {
   ServerState,
   TransferLeadershipResponseSchema,
 } from "../../gen/proglog/v1/cluster_service_pb.ts";
+import type { LeaderHint } from "../../gen/proglog/v1/record_pb.ts";
 import { SystemClock, SystemRandom } from "../../platform/runtime.ts";
 import { HOST_PORT } from "../../server/setting-types.ts";
 import {
@@ -459,7 +460,7 @@ function describeStatus(
   return [
     ["cluster", answer.clusterId === "" ? "none yet" : answer.clusterId],
     ["answered by", answer.serverId],
-    ["leader", leader === undefined ? "none" : `${leader.serverId} at ${leader.address}`],
+    ["leader", printLeader(leader)],
     ["servers", `${answer.servers}${serversDown === 0 ? "" : `, ${serversDown} down`}`],
     ...(partitions > topics
       ? [
@@ -578,4 +579,10 @@ function statusForRestart(
     harmless.includes(problem) ? { ...problem, blocksRestart: false } : problem,
   );
   return { ...status, problems };
+}
+
+/** A client of the external listener gets no address for a server that has no such listener. */
+export function printLeader(leader: LeaderHint | undefined): string {
+  if (leader === undefined) return "none";
+  return leader.address === "" ? leader.serverId : `${leader.serverId} at ${leader.address}`;
 }

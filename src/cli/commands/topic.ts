@@ -51,7 +51,7 @@ import {
 } from "../status/partition-reports.ts";
 import { describeTransactions, printOldestTransaction } from "../status/transaction-reports.ts";
 import { printRoughly, printTime } from "../time.ts";
-import { printHealth, printRole } from "./cluster.ts";
+import { printHealth, printLeader, printRole } from "./cluster.ts";
 import { addPartitionsCommand } from "./topic-add-partitions.ts";
 import { trimCommand } from "./topic-trim.ts";
 
@@ -189,7 +189,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
         return;
       }
       const { leader } = answer.status ?? {};
-      const named = leader === undefined ? "none" : `${leader.serverId} at ${leader.address}`;
+      const named = printLeader(leader);
       const parts = [
         columns([...describeTopic(answer), ...(isPartitioned ? [] : [["leader", named]])]),
         isPartitioned
