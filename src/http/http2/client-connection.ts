@@ -127,8 +127,7 @@ export class ClientConnection extends Endpoint<ClientStream> {
    * @throws {TypeError} when no header can hold a field
    */
   open(header: FieldSection): ClientStream | undefined {
-    const isFull = this.streams.size >= this.streamsMax || this.#nextId > h2.STREAM_ID_MAX;
-    if (this.state !== "open" || isFull) return undefined;
+    if (this.state !== "open" || this.streams.size >= this.streamsMax) return undefined;
     const block = encode(header);
     const id = this.#nextId;
     this.#nextId += 2;
@@ -136,6 +135,7 @@ export class ClientConnection extends Endpoint<ClientStream> {
     this.streams.add(stream);
     this.frames.headers(id, 0, this.#target, block); // at once: ids must be sent in order
     this.frames.flushSoon();
+    if (id === h2.STREAM_ID_MAX) this.leave();
     return stream;
   }
 

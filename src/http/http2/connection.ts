@@ -29,6 +29,11 @@ const LATE_MS_MAX = 300;
 const RESET_IDS_MAX = 1000;
 /** Longest time until a client has processed a GOAWAY. */
 const GOAWAY_MS_MAX = 1000;
+/**
+ * A client is asked to reconnect from this stream on. `node:http2` would keep a connection that has no IDs left, and fail
+ * every call on it. The remaining IDs are for the calls that it begins before the GOAWAY arrives.
+ */
+const LEAVING_STREAM_ID = h2.STREAM_ID_MAX - 2 ** 20;
 /** Bytes that are read and dropped after a connection was ended, so that its client can read the reason. */
 const DISCARDED_BYTES_MAX = CONNECTION_WINDOW_BYTES;
 /** For each call, and each DATA frame that it gets, a client may send so many frames without data. */
@@ -317,6 +322,7 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
     }
     if (this.#onServer !== undefined) this.#checkOrigin(head);
     this.#lastId = id;
+    if (id >= LEAVING_STREAM_ID) this.leave();
     const { streamsPerConnectionMax } = this.#port.context.limits;
     if (this.#leaving === "told" || this.streams.size >= streamsPerConnectionMax) {
       this.#refuse(id, h2.REFUSED_STREAM);

@@ -1,0 +1,26 @@
+import { readFileSync } from "node:fs";
+import { registerHooks } from "node:module";
+
+/** The path is relative to the repository. The text must occur once in that file, and `$&` in its replacement stands for it. */
+export type Edit = readonly [path: string, text: string, replacement: string];
+
+/**
+ * Changes modules as this process loads them, to reach a state that would take billions of operations. The files stay
+ * as they are. It needs Node.js, and has no effect on modules that are already loaded.
+ */
+export function editSources(edits: readonly Edit[]): void {
+  const sources = new Map<string, string>();
+  for (const [path, text, replacement] of edits) {
+    const url = new URL(`../../${path}`, import.meta.url);
+    const source = sources.get(url.href) ?? readFileSync(url, "utf8");
+    const count = source.split(text).length - 1;
+    if (count !== 1) throw new Error(`Update the edit of ${path}: "${text}" occurs ${count} times`);
+    sources.set(url.href, source.replace(text, replacement));
+  }
+  registerHooks({
+    load(url, context, next) {
+      const source = sources.get(url);
+      return { ...next(url, context), ...(source !== undefined && { source }) };
+    },
+  });
+}
