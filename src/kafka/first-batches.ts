@@ -10,6 +10,11 @@ const SEQUENCES_MAX = 10;
 /** A client retries within its backoff, which is about a second. An older failure says nothing about its batches. */
 const REMEMBERED_MS = 30_000;
 
+/** Sequence numbers wrap around at 2^31, so their difference is taken as a signed number of 31 bits. */
+function compareSequences(left: number, right: number): number {
+  return ((left - right) << 1) >> 1;
+}
+
 /** One attempt to append a batch. Exactly one of its methods is called. */
 interface Attempt {
   readonly producer: KafkaProducerBatch;
@@ -23,7 +28,7 @@ interface Attempt {
  * The partition may have forgotten the producer, or have been created again; then refusing it would stop most clients.
  * But the batch may also have overtaken the producer's first one, which has failed or went to a former leader; then
  * accepting it would reorder records. So such a batch is refused once, with an error after which clients resend their
- * batches from the oldest on. It is accepted when it returns, unless a lower sequence number has failed too.
+ * batches from the oldest on. It is accepted when it returns, unless an earlier batch has failed too.
  */
 export class FirstBatches {
   readonly #clock: Clock;
@@ -50,7 +55,7 @@ export class FirstBatches {
     };
   }
 
-  /** The sequence numbers that have failed, rising. */
+  /** The sequence numbers that have failed, in the order of their batches. */
   #failed(key: string): readonly number[] {
     const failure = this.#failures.get(key);
     if (failure === undefined || this.#clock.monotonicMs() - failure.timeMs < REMEMBERED_MS)
@@ -61,9 +66,7 @@ export class FirstBatches {
 
   #add(key: string, sequence: number): void {
     const others = this.#failed(key).filter((one) => one !== sequence);
-    const sequences = [...others, sequence]
-      .sort((left, right) => left - right)
-      .slice(0, SEQUENCES_MAX);
+    const sequences = [...others, sequence].sort(compareSequences).slice(0, SEQUENCES_MAX);
     const failure = this.#failures.get(key);
     if (failure !== undefined && sequences[0] !== sequence) {
       failure.sequences = sequences;
@@ -79,7 +82,7 @@ export class FirstBatches {
   #removeUpTo(key: string, sequence: number): void {
     const failure = this.#failures.get(key);
     if (failure === undefined) return;
-    failure.sequences = failure.sequences.filter((one) => one > sequence);
+    failure.sequences = failure.sequences.filter((one) => compareSequences(one, sequence) > 0);
     if (failure.sequences.length === 0) this.#failures.delete(key);
   }
 }

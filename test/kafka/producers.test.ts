@@ -99,6 +99,21 @@ test("only the lowest batch that has failed may resume", () => {
   assert.equal(mayResume(10), false);
 });
 
+test("batches resume in their order where the sequence wraps around", () => {
+  const batches = new FirstBatches(new SimClock());
+  const begin = (sequence: number) =>
+    batches.begin({ topic: "t", topicId: 1 }, { id: "p", epoch: 0, sequence });
+  const sequences = [2 ** 31 - 2, 1, 4];
+  for (const sequence of sequences) begin(sequence).failed();
+  for (const oldest of sequences) {
+    assert.deepEqual(
+      sequences.filter((one) => begin(one).producer.mayResume),
+      [oldest],
+    );
+    begin(oldest).succeeded();
+  }
+});
+
 test("the success of an earlier batch lets no later one resume before its predecessor", () => {
   const batches = new FirstBatches(new SimClock());
   const begin = (sequence: number) =>
