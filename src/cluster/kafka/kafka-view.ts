@@ -8,6 +8,7 @@ import type { Member } from "../../metadata/members.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
+import { brokerIdOf, toBrokerId } from "./broker-id.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
 import { configuredGroups, readGroupConfigs } from "./group-configs.ts";
 import { readLagHistory, readLags, readProgress } from "./group-lag.ts";
@@ -63,7 +64,7 @@ export class KafkaView implements KafkaCluster {
     const { catalogue, server } = this.#node;
     const zone = catalogue.state.member(server.nodeId)?.zone ?? "";
     return {
-      id: catalogue.replica.replicaId,
+      id: toBrokerId(catalogue.replica.replicaId),
       nodeId: server.nodeId,
       address: server.kafkaAddress || server.address,
       zone,
@@ -222,7 +223,7 @@ export class KafkaView implements KafkaCluster {
 
   #idsOf(places: CatalogueEntry["replicas"]): number[] {
     const { state } = this.#node.catalogue;
-    return places.flatMap(({ nodeId }) => state.member(nodeId)?.clusterReplicaId ?? []);
+    return places.flatMap(({ nodeId }) => brokerIdOf(state.member(nodeId)) ?? []);
   }
 
   async lags(name: string): Promise<KafkaGroupLags | undefined> {
@@ -251,15 +252,16 @@ export class KafkaView implements KafkaCluster {
     };
   }
 
-  #brokerOf({ address, clusterReplicaId: id, nodeId, zone }: Member): KafkaBroker {
+  #brokerOf({ address, clusterReplicaId, nodeId, zone }: Member): KafkaBroker {
     const { catalogue, server } = this.#node;
     if (nodeId === server.nodeId) return this.self;
+    const id = toBrokerId(clusterReplicaId);
     return { id, nodeId, address: catalogue.state.kafka.addresses.of(nodeId) || address, zone };
   }
 
   #idIfUp(nodeId: string | undefined): number | undefined {
     if (nodeId === undefined || !this.#isUp(nodeId)) return undefined;
-    return this.#node.catalogue.state.member(nodeId)?.clusterReplicaId;
+    return brokerIdOf(this.#node.catalogue.state.member(nodeId));
   }
 
   get #usesTransactions(): boolean {

@@ -2,6 +2,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { QUEUES_LEVEL } from "../../metadata/feature-levels.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { atMost } from "../waiting.ts";
+import { brokerIdOf } from "./broker-id.ts";
 import { servesConsumers } from "./follower-reads.ts";
 import type { ReadReplicas } from "./kafka-cluster.ts";
 import { callServer } from "./peer-calls.ts";
@@ -41,7 +42,7 @@ export class ZoneReplicas implements ReadReplicas {
       if (member.state !== "active" || directory.isUp(nodeId) === false) continue;
       const offer = this.#offerOf(nodeId);
       await offer.asked;
-      if (offer.partitionIds.has(partitionId)) return member.clusterReplicaId;
+      if (offer.partitionIds.has(partitionId)) return brokerIdOf(member);
     }
     return undefined;
   }
@@ -49,7 +50,7 @@ export class ZoneReplicas implements ReadReplicas {
   brokerIdOf(nodeId: string): number | undefined {
     const { catalogue, directory } = this.#node;
     if (directory.isUp(nodeId) === false) return undefined;
-    return catalogue.state.member(nodeId)?.clusterReplicaId;
+    return brokerIdOf(catalogue.state.member(nodeId));
   }
 
   #isOwn(zone: string): boolean {

@@ -34,6 +34,7 @@ import {
   invalid,
 } from "../../topics/transactions/kafka-rules.ts";
 import type { TransactionalId } from "../../topics/transactions/transactional-ids.ts";
+import { brokerIdOf } from "../kafka/broker-id.ts";
 import type { PartitionLeaders } from "../kafka/partition-leaders.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import type { Asked, Authorize, KafkaTransactions } from "./cluster-transactions.ts";
@@ -258,7 +259,7 @@ export class KafkaCoordinator implements KafkaTransactions {
     await this.#leaders.awaitNew([entry]);
     const nodeId = this.#leaders.of(entry);
     if (nodeId === undefined || directory.isUp(nodeId) === false) return undefined;
-    return catalogue.state.member(nodeId)?.clusterReplicaId;
+    return brokerIdOf(catalogue.state.member(nodeId));
   }
 
   #led(): OpenTopic {
