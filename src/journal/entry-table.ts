@@ -31,7 +31,7 @@ const EMPTY_CAPACITY_MAX = 1024;
 const HOLE_MAX = 2 ** 22;
 
 /**
- * The live entries of one replica: 21 bytes each, no payloads.
+ * The live entries of one replica: 25 bytes each, no payloads.
  *
  * Slots `#start` to `#end` stand for the indexes from `#first` on.
  */
@@ -233,7 +233,7 @@ export class EntryTable implements EntryFacts {
 function makeColumns(capacity: number) {
   return {
     terms: new Float64Array(capacity),
-    files: new Uint32Array(capacity),
+    files: new Float64Array(capacity),
     positions: new Uint32Array(capacity),
     sizes: new Uint32Array(capacity),
     kinds: new Uint8Array(capacity),
