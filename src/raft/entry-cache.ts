@@ -3,6 +3,10 @@ import { assert } from "../base/errors.ts";
 import { ENTRY_NO_OP, type LogEntry } from "./entries.ts";
 
 const NOTHING: readonly never[] = [];
+
+/** The most applied entries that are kept. Only payloads are counted in bytes, and a small entry takes several times as much. */
+const KEPT_ENTRIES_MAX = 256;
+
 /** Bytes that the caches of all partitions of a node hold together. */
 export interface EntryCacheBudget {
   readonly bytesMax: number;
@@ -16,6 +20,8 @@ export class EntryCache<B> {
   /** In the order of their indexes. Those before `#head` were dropped. */
   #entries: LogEntry<B>[] = [];
   #head = 0;
+  /** The entries up to this index no longer refer to their proposals. */
+  #settledIndex = 0;
   /** The memory of all payloads here. */
   bytes = 0;
 
@@ -87,12 +93,24 @@ export class EntryCache<B> {
       this.dropThrough(appliedIndex);
       return;
     }
+    this.#releaseProposals(first.index, appliedIndex);
+    this.dropThrough(appliedIndex - KEPT_ENTRIES_MAX);
     for (let entry = this.#entries[this.#head]; entry !== undefined; ) {
       if (entry.index > appliedIndex || (this.bytes <= keptBytes && !this.isOver)) return;
       if (this.#entries.length - this.#head <= 1) return;
       this.dropThrough(entry.index);
       entry = this.#entries[this.#head];
     }
+  }
+
+  /** A proposal refers to its request and its connection, which no budget counts once it has been answered. */
+  #releaseProposals(firstIndex: number, appliedIndex: number): void {
+    const from = Math.max(firstIndex, this.#settledIndex + 1);
+    for (let index = from; index <= appliedIndex; index += 1) {
+      const entry = this.at(index);
+      if (entry !== undefined) entry.batch = undefined;
+    }
+    this.#settledIndex = appliedIndex;
   }
 
   /** The payload is durable. Drops it if too much is in memory, and no proposal here waits for it. */

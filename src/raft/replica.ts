@@ -750,14 +750,17 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   /** Called once for all entries that were applied together. */
   #onApplied(): void {
     this.#appliedTick = this.#node.tick;
-    const keptBytes = this.#isLeader && !this.isSole ? this.#node.limits.keptBytesMax : 0;
-    // An entry that the journal lacks can be sent, or written again, only from memory.
-    const lastDropped = this.isAheadOfJournal ? this.#applier.coreIndex : this.appliedIndex;
-    this.#log.dropApplied(lastDropped, keptBytes);
+    this.#dropApplied(this.#isLeader && !this.isSole ? this.#node.limits.keptBytesMax : 0);
     this.#reads.applied(this.appliedIndex);
     this.freshness.applied();
     this.#node.options.listener.entriesApplied?.();
     this.#changed();
+  }
+
+  #dropApplied(keptBytes: number): void {
+    // An entry that the journal lacks can be sent, or written again, only from memory.
+    const lastDropped = this.isAheadOfJournal ? this.#applier.coreIndex : this.appliedIndex;
+    this.#log.dropApplied(lastDropped, keptBytes);
   }
 
   /** Entries were applied, or the role, term or leader has changed. */
@@ -878,7 +881,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   afterTick(): void {
     this.#processReady();
-    if (this.#quiescence.hasAnnounced()) this.#node.quiesce(this, this.#quiescence.absent);
+    if (!this.#quiescence.hasAnnounced()) return;
+    // Every follower that is up has all entries.
+    this.#dropApplied(0);
+    this.#node.quiesce(this, this.#quiescence.absent);
   }
 
   unreachable(nodeId: string): void {
