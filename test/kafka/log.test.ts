@@ -89,6 +89,28 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
     await assert.rejects((await connect()).call(PRODUCE, request("none"), 12), ConnectionClosed);
   });
 
+  await t.test("a compacted topic names the records that lack a key", async () => {
+    await create("table", { compaction: true, compression: true });
+    const refusedOf = async (...batches: Buffer[]) => {
+      const topicData = [{ name: "table", partitionData: batches.map((records) => ({ records })) }];
+      const { responses } = await client.call(PRODUCE, { acks: -1, topicData }, 12);
+      return responses[0]?.partitionResponses.map(({ errorCode, recordErrors }) => {
+        assert.equal(errorCode, CODES.INVALID_RECORD);
+        return recordErrors.map(({ batchIndex }) => batchIndex);
+      });
+    };
+    const mixed = [{ key: "a", value: "x".repeat(9_000) }, "b", { key: "" }, { value: null }];
+    assert.deepEqual(await refusedOf(batchOf(mixed)), [[1, 3]]);
+    assert.deepEqual(await refusedOf(batchOf(mixed, gzipped)), [[1, 3]]);
+    // The first record is stored as zero bytes.
+    assert.deepEqual(await refusedOf(batchOf([{ timeMs: -1 }, { key: "a" }])), [[0]]);
+    // A list that does not fit into the response is omitted, and not shortened.
+    const many = batchOf(Array(5_001).fill(""));
+    const lengths = (await refusedOf(many, many, batchOf(mixed)))?.map(({ length }) => length);
+    assert.deepEqual(lengths, [5_001, 0, 2]);
+    assert.equal((await offsetAt(client, "table", -1))[0], 0);
+  });
+
   await t.test("an invalid batch gets Kafka's code and the cause, and stores nothing", async () => {
     await create("strict", { compaction: true });
     await create("keyed", { partitions: 4 });

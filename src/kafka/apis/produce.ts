@@ -8,6 +8,7 @@ import type { TurnTaker } from "../../service/access/caller-meter.ts";
 import { GrowthBudget } from "../../service/admission/growth-budget.ts";
 import type { Reservation } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
+import { NullKeysError } from "../../service/kafka/null-keys.ts";
 import { messageBytesMax, VALUES_MAX } from "../../service/limits.ts";
 import { resolvePartition, topicIdOf } from "../addressing.ts";
 import { ANONYMOUS_ITEMS_MAX, type Api, TEXT_GROWTH } from "../api.ts";
@@ -57,6 +58,12 @@ export type Warn = (message: string, fields: LogFields & { readonly reason: Reas
 /** The memory of the result of a partition or a topic, as an object and in the response. */
 const RESULT_BYTES = 192;
 
+/** A response names at most this many invalid records, which is the default size of librdkafka's largest batch. */
+const RECORD_ERRORS_MAX = 10_000;
+
+/** The memory of each, as an object and in the response. */
+const RECORD_ERROR_BYTES = 128;
+
 /** The memory of a batch in flight in addition to its records: its proposal, and the promises that wait for it. */
 const IN_FLIGHT_BYTES = 2 * KIB;
 
@@ -95,6 +102,7 @@ interface Result {
   logAppendTimeMs: number;
   errorCode: number;
   errorMessage: string | null;
+  recordErrors?: { readonly batchIndex: number; readonly batchIndexErrorMessage: string }[];
 }
 
 /**
@@ -116,6 +124,7 @@ class Produce {
   readonly #overdraftBytes: number;
   #inFlightCount = 0;
   #errorCount = 0;
+  #recordErrorCount = 0;
   /** The bytes of the request that the caller's meter has yet to count. */
   #unmeteredBytes: number;
   /** The error of all remaining batches. */
@@ -291,6 +300,7 @@ class Produce {
       result.errorMessage = errorMessage;
       call.hold(TEXT_GROWTH * errorMessage.length);
     }
+    if (error instanceof NullKeysError) this.#reportNullKeys(result, error.indexes);
     if (!LOGGED_CODES.has(errorCode)) return;
     this.#warn("Refused a Kafka batch", {
       from: call.session.socket.remoteAddress,
@@ -298,6 +308,20 @@ class Produce {
       reason: error.reason,
       why: errorMessage,
     });
+  }
+
+  /** Names all invalid records or none, because clients take the others to be valid. */
+  #reportNullKeys(result: Result, indexes: readonly number[]): void {
+    if (this.#recordErrorCount + indexes.length > RECORD_ERRORS_MAX) return;
+    const bytes = RECORD_ERROR_BYTES * indexes.length;
+    if (this.#call.hold(bytes) !== undefined) {
+      this.#call.hold(-bytes);
+      return;
+    }
+    this.#recordErrorCount += indexes.length;
+    // librdkafka shows this instead of the message of the batch.
+    const batchIndexErrorMessage = "A record of a compacted topic must have a key";
+    result.recordErrors = indexes.map((batchIndex) => ({ batchIndex, batchIndexErrorMessage }));
   }
 }
 

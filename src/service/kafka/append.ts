@@ -1,5 +1,4 @@
 import { hasReason } from "../../base/errors.ts";
-import { KafkaError } from "../../base/kafka-errors.ts";
 import type { Claim } from "../../cluster/transactions/messages.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
@@ -9,6 +8,7 @@ import { ANY_PART, wideUse } from "../access/topic-use.ts";
 import type { RequestLimits } from "../limits.ts";
 import { type AppendRequest, checkAppend, meterAppend, useOfBatch } from "../log/append.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../operation.ts";
+import { NullKeysError } from "./null-keys.ts";
 import { ownerOf } from "./transactions/id-access.ts";
 import { checkProducer } from "./transactions/names.ts";
 
@@ -62,10 +62,8 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
     const { claim } = request;
     if (claim !== undefined) checkProducer(claim.producer);
     const topic = node.topicOf(request);
-    if (request.hasNullKey && topic.info.effectiveSettings.compaction === 1) {
-      const message = `Cannot append to topic "${request.topic}": it is compacted, so every record must have a key`;
-      throw new KafkaError("INVALID_RECORD", "RECORD_INVALID", message);
-    }
+    if (request.hasNullKey && topic.info.effectiveSettings.compaction === 1)
+      throw new NullKeysError(request.topic, request.records);
     // After the append, the status could fail although the batch has been committed.
     const { firstOffset: logStartOffset } = topic.status();
     const { span } = context;
