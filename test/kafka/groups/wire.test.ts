@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { join as joinPath } from "node:path";
 import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { KAFKA_CODES as CODES } from "../../../src/base/kafka-errors.ts";
 import {
   CONSUMER_GROUP_DESCRIBE,
@@ -300,4 +301,21 @@ test("the next coordinator keeps the generation and the offsets", async (t) => {
     is: 0,
   });
   assert.deepEqual(await committed(next, "g", "orders"), [0, 5]);
+});
+
+test("a group can be reset or deleted as soon as its last session has ended", async (t) => {
+  const { client } = await start(t);
+  // This is not a multiple of the interval at which the coordinator checks sessions.
+  const sessionTimeoutMs = 1_050;
+  const abandon = async (groupId: string) => {
+    assert.equal(await commit(client, { groupId }, "orders", 1), 0);
+    assert.equal((await join(client, groupId, ["orders"], { sessionTimeoutMs })).errorCode, 0);
+    await sleep(sessionTimeoutMs + 20);
+    return groupId;
+  };
+  assert.deepEqual(await deleted(client, await abandon("deleted")), [0]);
+  assert.equal(await commit(client, { groupId: await abandon("reset") }, "orders", 0), 0);
+  const topics = [{ name: "orders", partitions: [{ partitionIndex: 0 }] }];
+  const removed = await client.call(OFFSET_DELETE, { groupId: await abandon("cleared"), topics });
+  assert.equal(removed.topics[0]?.partitions[0]?.errorCode, 0);
 });

@@ -114,6 +114,7 @@ export const DELETE_KAFKA_GROUP = groupOperation(
     };
     if (context.reason !== undefined) throw context.reason;
     await coordinator.confirm();
+    coordinator.expireMembers(id);
     const share = coordinator.group(id);
     if (share?.type === "share" && !share.hasMembers) {
       if (![...share.topics()].some(requester.mayConsume)) throw groupNotFound();

@@ -148,6 +148,11 @@ export class Coordinator {
     return new Map(entries.map(([id, { group }]) => [id, group]));
   }
 
+  /** Removes the members whose sessions have ended since the last tick, before a change that needs an empty group. */
+  expireMembers(id: string): void {
+    this.group(id)?.expire();
+  }
+
   /** Resolves when the group's present state is stored. @throws NOT_LEADER, COORDINATOR_NOT_AVAILABLE */
   async stored(id: string): Promise<void> {
     this.checkTerm();

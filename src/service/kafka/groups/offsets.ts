@@ -111,6 +111,7 @@ export const DELETE_OFFSETS = groupOperation(
   async ({ group: id, partitions }: DeleteRequest, call) => {
     const { context, coordinator, requester, view } = call;
     await coordinator.confirm();
+    coordinator.expireMembers(id);
     await coordinator.keeper.settled(id);
     await checkNonePending(id, partitions, call);
     if (coordinator.group(id) === undefined) {
@@ -138,8 +139,11 @@ async function commit(request: CommitRequest, call: GroupCall): Promise<unknown[
   const { generation, group: id } = request;
   await coordinator.confirm();
   const isOutside = generation < 0 && request.memberId === "";
-  // The next coordinator must not revive members that would overwrite this commit.
-  if (isOutside) await coordinator.stored(id);
+  if (isOutside) {
+    coordinator.expireMembers(id);
+    // The next coordinator must not revive members that would overwrite this commit.
+    await coordinator.stored(id);
+  }
   const group = coordinator.group(id);
   if (group === undefined ? generation >= 0 : isOutside) throw unknownMember();
   const current = checkedChanges(request, call, (keys) =>
