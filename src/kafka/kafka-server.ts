@@ -40,6 +40,8 @@ export interface KafkaServerOptions extends KafkaContext {
   readonly remoteGroups: RemoteGroups;
   /** The partitions of a topic that is created on first use. Default: 0, with which none is created. */
   readonly autoCreatePartitions?: number;
+  /** How long an empty classic group waits for further members. Default: 0. */
+  readonly initialRebalanceDelayMs?: number;
 }
 
 /** The front end for Kafka's protocol (ADR 59). The server loads it when the first Kafka client connects. */
@@ -66,7 +68,7 @@ export class KafkaServer {
       ...fetchApis(),
       ...listOffsetsApis(),
       ...coordinatorApis(warn),
-      ...classicGroupApis(),
+      ...classicGroupApis(options.initialRebalanceDelayMs ?? 0),
       ...consumerGroupApis(),
       ...offsetApis(),
       ...groupAdminApis(remoteGroups),

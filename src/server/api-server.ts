@@ -97,7 +97,13 @@ export interface ApiServerOptions {
     readonly random: Random;
   };
   /** For Kafka's protocol; absent: it is not served. */
-  readonly kafka?: { readonly random: Random; readonly autoCreatePartitions?: number } | undefined;
+  readonly kafka?:
+    | {
+        readonly random: Random;
+        readonly autoCreatePartitions?: number;
+        readonly initialRebalanceDelayMs?: number;
+      }
+    | undefined;
   /** Absent if there is no schema registry. */
   readonly schemas?: SchemaSource;
   /** Prints the page `/metrics`; absent: there is no such page. */

@@ -188,7 +188,11 @@ export class Server {
       access: { control: this.#access.control, trust: this.#access.trust, random: this.#random },
       peers: this.#network.server,
       kafka: settings.kafka
-        ? { random: this.#random, autoCreatePartitions: settings["kafka-auto-create-partitions"] }
+        ? {
+            random: this.#random,
+            autoCreatePartitions: settings["kafka-auto-create-partitions"],
+            initialRebalanceDelayMs: settings["kafka-initial-rebalance-delay"],
+          }
         : undefined,
       buffers: this.#buffers,
       state: this.#state,

@@ -127,6 +127,10 @@ const SETTINGS = {
       "0 creates none. The client must allow it, and needs the `manage` permission. It is also the default of Kafka's CreateTopics, which is otherwise 1.",
     ],
   ),
+  "kafka-initial-rebalance-delay": setting("Kafka", duration({ min: 0, max: 60_000 }), 0, [
+    "How long an empty group of Kafka's classic protocol waits for further members before it assigns partitions.",
+    "Each new member restarts the wait, up to the rebalance timeout. Kafka's `group.initial.rebalance.delay.ms` defaults to three seconds.",
+  ]),
   "schema-registry": setting("Kafka", BASE_URL, "", [
     "URL of a schema registry, with which the console decodes Avro, Protobuf and JSON Schema data.",
     "Every caller that may consume a topic can then read all schemas of the registry.",

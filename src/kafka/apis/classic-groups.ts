@@ -24,22 +24,23 @@ const JOIN_VERSION_WITH_SKIPPED_ASSIGNMENT = 9;
 const LEAVE_VERSION_WITH_MEMBERS = 3;
 
 /** JoinGroup and SyncGroup have no deadline: the group's rebalance timeout bounds their waits. */
-export function classicGroupApis(): Api[] {
+export function classicGroupApis(initialDelayMs: number): Api[] {
   return [
-    api(JOIN_GROUP, joinGroup),
+    api(JOIN_GROUP, (request, call) => joinGroup(request, call, initialDelayMs)),
     api(SYNC_GROUP, syncGroup),
     api(HEARTBEAT, heartbeat),
     api(LEAVE_GROUP, leaveGroup),
   ];
 }
 
-async function joinGroup(request: JoinGroupRequest, call: KafkaCall) {
+async function joinGroup(request: JoinGroupRequest, call: KafkaCall, initialDelayMs: number) {
   try {
     const joined = await call.run(JOIN_KAFKA_GROUP, {
       ...request,
       ...memberOf(request),
       ...clientOf(call),
       group: request.groupId,
+      initialDelayMs,
       canRetryWithId: call.version >= JOIN_VERSION_WITH_REQUIRED_ID,
       canSkipAssignment: call.version >= JOIN_VERSION_WITH_SKIPPED_ASSIGNMENT,
     });

@@ -66,6 +66,32 @@ test("a rebalance waits for every member, which may commit until the next genera
   assert.deepEqual(await join({ memberId: follower.memberId }), follower, "a repeated request");
 });
 
+test("each new member restarts the initial delay, and later rebalances have none", async () => {
+  const { cluster, join } = setUp();
+  const delayed = { initialDelayMs: 3_000 };
+  const joining = [];
+  for (let count = 0; count < 3; count += 1) {
+    joining.push(join(delayed));
+    await cluster.clock.advance(2_000);
+  }
+  assert.equal(cluster.coordinator.group("g")?.state, "PreparingRebalance");
+  await cluster.clock.advance(1_250);
+  const joined = await Promise.all(joining);
+  assert.deepEqual([joined[0]?.generation, joined[0]?.members.length], [1, 3]);
+  const added = join(delayed);
+  await Promise.all(joined.map(({ memberId }) => join({ ...delayed, memberId })));
+  assert.equal((await added).generation, 2);
+});
+
+test("the initial delay ends with the rebalance timeout, and no session ends during it", async () => {
+  const { cluster, join } = setUp();
+  const joining = join({ initialDelayMs: 60_000, rebalanceTimeoutMs: 20_000 });
+  await cluster.clock.advance(19_000);
+  assert.equal(cluster.coordinator.group("g")?.state, "PreparingRebalance");
+  await cluster.clock.advance(1_250);
+  assert.equal((await joining).generation, 1);
+});
+
 test("a follower whose subscription changes, as in a cooperative rebalance, starts another", async () => {
   const { beat, join, pair } = setUp();
   const { follower, leader } = await pair();

@@ -44,6 +44,7 @@ export function joinRequest(fields: Partial<JoinRequest> = {}): JoinRequest {
     rebalanceTimeoutMs: 60_000,
     protocolType: "consumer",
     protocols: [{ name: "range", metadata: subscriptionOf(["orders"]) }],
+    initialDelayMs: 0,
     canRetryWithId: false,
     canSkipAssignment: true,
     ...fields,

@@ -319,3 +319,13 @@ test("a group can be reset or deleted as soon as its last session has ended", as
   const removed = await client.call(OFFSET_DELETE, { groupId: await abandon("cleared"), topics });
   assert.equal(removed.topics[0]?.partitions[0]?.errorCode, 0);
 });
+
+test("--kafka-initial-rebalance-delay holds back the first generation", async (t) => {
+  const { admin, connect } = await startKafka(t, () => ({ "kafka-initial-rebalance-delay": "1m" }));
+  const [client, member] = [await connect(admin), await connect(admin)];
+  // The request ends with its connection.
+  join(member, "g", ["orders"]).catch(() => {});
+  await eventually("the group", async () => (await listed(client))[0], {
+    is: "g classic PreparingRebalance",
+  });
+});

@@ -30,6 +30,8 @@ export interface JoinRequest extends MemberName, MemberClient {
   readonly protocolType: string;
   /** The preferred one first. */
   readonly protocols: readonly Protocol[];
+  /** If the group was empty, its rebalance waits this long for another member. */
+  readonly initialDelayMs: number;
   /** The client understands MEMBER_ID_REQUIRED (KIP-394). */
   readonly canRetryWithId: boolean;
   /** The client can be the leader without computing an assignment (KIP-814). */
@@ -106,6 +108,8 @@ export class ClassicGroup extends Group<Member> {
   #leaderId = "";
   /** When the current phase of a rebalance stops waiting for members. */
   #phaseEndMs = 0;
+  /** Until when the first rebalance waits for further members. Undefined once it has ended. */
+  #delayEndMs: number | undefined;
   /** IDs that were given out with MEMBER_ID_REQUIRED, and not used yet. */
   readonly #reserved = new Map<string, { readonly owner: string; readonly expireMs: number }>();
 
@@ -211,6 +215,8 @@ export class ClassicGroup extends Group<Member> {
     }
     const joining = { ...Promise.withResolvers<Joined>(), requester };
     member.joining = joining;
+    if (this.#state === "Empty" || (before === undefined && this.#delayEndMs !== undefined))
+      this.#delayEndMs = this.nowMs + request.initialDelayMs;
     this.#rebalance();
     return this.#wait(member, joining, caller);
   }
@@ -269,7 +275,8 @@ export class ClassicGroup extends Group<Member> {
       return endMs <= nowMs || (isLate && !mayStay);
     });
     for (const member of gone) this.forget(member);
-    if (gone.length > 0 || (isLate && this.hasMembers)) this.#rebalance();
+    const mayProceed = isLate || this.#delayEndMs !== undefined;
+    if (gone.length > 0 || (mayProceed && this.hasMembers)) this.#rebalance();
   }
 
   /** Subscriptions and assignments are shown only while they belong together. */
@@ -402,6 +409,8 @@ export class ClassicGroup extends Group<Member> {
     }
     const joined = members.filter(({ joining }) => joining !== undefined);
     const isLate = this.#phaseEndMs <= this.nowMs;
+    if (!isLate && this.#delayEndMs !== undefined && this.nowMs < this.#delayEndMs) return;
+    this.#delayEndMs = undefined;
     const isAwaited = ({ instanceId, joining }: Member) =>
       joining === undefined && !(isLate && instanceId !== undefined);
     const [first] = joined;
