@@ -47,3 +47,18 @@ test("HTTP connections of a revoked token give way at the limit, and those of ot
   });
   assert.equal(other.destroyed, false);
 });
+
+test("both listeners share the limit on connections", async (t) => {
+  const flags = { "connections-max": "6", "external-listen": "127.0.0.1:0" };
+  const { server } = await startServer(t, () => flags);
+  const sockets = [server.address, server.externalAddress].flatMap((address) =>
+    Array.from({ length: 5 }, () => {
+      const socket = connect(Number(address.split(":")[1]), "127.0.0.1").on("error", () => {});
+      t.after(() => socket.destroy());
+      socket.write("GET /healthz HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n");
+      return socket.resume();
+    }),
+  );
+  const countOpen = () => sockets.filter(({ destroyed }) => !destroyed).length;
+  await eventually("the surplus connections to close", countOpen, { is: 6 });
+});

@@ -32,6 +32,8 @@ import {
   NARROW_HOLDERS,
 } from "./callers.ts";
 
+export type Listener = "main" | "external";
+
 export const CLUSTER_SECRET = "the secret of the access matrix";
 
 /**
@@ -44,6 +46,7 @@ export class GuardedCluster {
   readonly #named = new Provider("named");
   readonly #dir = makeFolder();
   readonly #credentials = new Map<string, Credential>();
+  readonly #listenerTurns = new Map<string, number>();
   readonly #sessions: Http2SessionManager[] = [];
   /** As the administrator, to each server. */
   readonly #transports: Transport[] = [];
@@ -64,6 +67,18 @@ export class GuardedCluster {
     for (const session of this.#sessions) session.abort();
     await Promise.all(this.servers.map((server) => server.stop()));
     removeFolder(this.#dir);
+  }
+
+  /** The listeners take turns within each series of requests, and in beginning a series. */
+  nextListener(series: string): Listener {
+    const turn = this.#listenerTurns.get(series) ?? this.#listenerTurns.size;
+    this.#listenerTurns.set(series, turn + 1);
+    return turn % 2 === 0 ? "main" : "external";
+  }
+
+  addressOf(server: number, listener: Listener): string {
+    const { address, externalAddress } = this.servers[server] ?? assert.fail();
+    return listener === "main" ? address : externalAddress;
   }
 
   /** A client of the administrator. */
@@ -181,6 +196,7 @@ export class GuardedCluster {
       "tls-client-auth": "request",
       "topic-replication-factor": "1",
       "kafka-auto-create-partitions": "1",
+      "external-listen": "127.0.0.1:0",
       sync: "none",
       ...writeIssuers(this.#dir, this.#named.table(this.#named.writeKeys(this.#dir))),
     };

@@ -4,7 +4,7 @@ import { AccessService } from "../../../src/gen/proglog/v1/access_service_pb.ts"
 import { METADATA } from "../../../src/kafka/gen/messages.ts";
 import { ConnectionClosed, WireClient } from "../../kafka/support/wire-client.ts";
 import { bearer, type Credential, KINDS, TOPIC_ACTIONS } from "./callers.ts";
-import type { GuardedCluster } from "./cluster.ts";
+import type { GuardedCluster, Listener } from "./cluster.ts";
 import type { KafkaCase, Subject } from "./kafka-cases.ts";
 import { createGroup, NO_GROUP, stateOfGroup } from "./kafka-groups.ts";
 import { beginTransaction, NO_TRANSACTION, stateOfTransaction } from "./kafka-transactions.ts";
@@ -90,8 +90,12 @@ export class KafkaMatrix {
   }
 
   /** A new connection, which has presented the credential's certificate but not its token. */
-  async connect(server: number, { certificate }: Credential = NOBODY): Promise<WireClient> {
-    const { address } = this.#cluster.servers[server] ?? assert.fail();
+  async connect(
+    server: number,
+    { certificate }: Credential = NOBODY,
+    listener = this.#cluster.nextListener(`Kafka connections to ${server}`),
+  ): Promise<WireClient> {
+    const address = this.#cluster.addressOf(server, listener);
     const client = WireClient.connect(address, {
       ca: this.#cluster.issuer.authority.cert,
       ...certificate,
@@ -101,10 +105,14 @@ export class KafkaMatrix {
   }
 
   /** A connection that is shared by all requests with this credential. The mechanisms take turns. */
-  clientOf(server: number, credential: Credential): Promise<WireClient> {
-    const key = `${server} ${credential.name}`;
+  clientOf(
+    server: number,
+    credential: Credential,
+    listener: Listener = "main",
+  ): Promise<WireClient> {
+    const key = `${server} ${listener} ${credential.name}`;
     const open = async () => {
-      const client = await this.connect(server, credential);
+      const client = await this.connect(server, credential, listener);
       const secret = credential.headers["authorization"]?.replace("Bearer ", "");
       if (secret === undefined) return client;
       const { errorCode } = await client.authenticate(secret, server ? "PLAIN" : "OAUTHBEARER");
@@ -222,7 +230,8 @@ export class KafkaMatrix {
       const outcomes: string[] = [];
       for (const server of [0, 1]) {
         const subject = { ...subjectOf(scene, server), newName: scene.scene.newTopicName() };
-        const client = await this.clientOf(server, credential);
+        const listener = this.#cluster.nextListener(`${row.name} ${server} allowed`);
+        const client = await this.clientOf(server, credential, listener);
         let answer = await answerOf(row.send(client, subject));
         // A topic that has just been created may have no leader yet.
         while (answer.outcome === "LEADER_NOT_AVAILABLE")
@@ -271,7 +280,8 @@ export class KafkaMatrix {
     { credential, isStranger }: Column,
     server: number,
   ): Promise<string[]> {
-    const client = await this.clientOf(server, credential);
+    const listener = this.#cluster.nextListener(`${row.name} ${server} refused`);
+    const client = await this.clientOf(server, credential, listener);
     const subject = subjectOf(scene, server);
     const { outcome, text } = await answerOf(row.send(client, subject));
     const isElsewhere = row.elsewhere === "NOT_COORDINATOR" && server !== scene.coordinator;
@@ -288,7 +298,8 @@ export class KafkaMatrix {
       if (one !== two) faults.push(`the response shows whether the topic exists: ${one} ${two}`);
     }
     return faults.map(
-      (fault) => `${row.name} at server ${server + 1} with ${credential.name}: ${fault}`,
+      (fault) =>
+        `${row.name} at the ${listener} listener of server ${server + 1} with ${credential.name}: ${fault}`,
     );
   }
 

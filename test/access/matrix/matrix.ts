@@ -63,8 +63,9 @@ export class Matrix {
 
   static async start(): Promise<Matrix> {
     const matrix = new Matrix(await GuardedCluster.start());
-    for (const { address } of matrix.cluster.servers) {
-      await proveServer(matrix.#sender.session(address, SERVER), CLUSTER_SECRET);
+    for (const { address, externalAddress } of matrix.cluster.servers) {
+      for (const one of [address, externalAddress])
+        await proveServer(matrix.#sender.session(one, SERVER), CLUSTER_SECRET);
     }
     // Every caller now has each action on some topic, so only the check of the request's own topic can refuse it.
     await matrix.cluster.grant("anonymous", [{ may: TOPIC_ACTIONS, topic: "public" }]);
@@ -334,7 +335,8 @@ export class Matrix {
     isRefused: boolean,
   ): Promise<string[]> {
     this.requestCount += 1;
-    const { address } = this.cluster.servers[server] ?? assert.fail();
+    const listener = this.cluster.nextListener(`${name} ${server} ${isRefused}`);
+    const address = this.cluster.addressOf(server, listener);
     const { ticket } = credential;
     const query =
       ticket === undefined ? "" : `${request.path.includes("?") ? "&" : "?"}ticket=${ticket}`;
@@ -351,7 +353,7 @@ export class Matrix {
     }
     const within = response.outcome === "ok" ? refusalIn?.(response) : undefined;
     const outcome = within ?? response.outcome;
-    const where = `${name} by ${encoding} at server ${server + 1} with ${credential.name}`;
+    const where = `${name} by ${encoding} at the ${listener} listener of server ${server + 1} with ${credential.name}`;
     return [
       ...(expected.test(outcome) ? [] : [`${where}: ${outcome}, expected ${expected}`]),
       ...(isRefused && hasSecret(response.body) ? [`${where}: the response has a record`] : []),

@@ -11,7 +11,7 @@ import { TESTED_ELSEWHERE, UNTESTED_INSTANCES } from "./budgets/elsewhere.ts";
 import { listBudgets } from "./budgets/inventory.ts";
 import { KAFKA_ROWS } from "./budgets/kafka-rows.ts";
 import { REQUEST_ROWS } from "./budgets/request-rows.ts";
-import { startStage } from "./budgets/row.ts";
+import { startStage, type Trial } from "./budgets/row.ts";
 import { STATE_ROWS } from "./budgets/state-rows.ts";
 
 // The limits matrix checks that the budgets count all memory. This file checks what clients see when a budget is full.
@@ -33,18 +33,28 @@ test("every budget of the server has a row", async (t) => {
   }
 });
 
+/** Adds work until the limit refuses some. @returns how much was admitted */
+async function fill(add: Trial["add"], limit: RegExp): Promise<number> {
+  for (let count = 0; count < ADDED_MAX; count += 1) {
+    const refusal = await add(count);
+    if (refusal === undefined) continue;
+    assert.match(refusal, limit);
+    return count;
+  }
+  return assert.fail("nothing was refused");
+}
+
 for (const row of ROWS) {
   test(`the limit on ${row.name} refuses only new work, and is named`, async (t) => {
     const stage = await startStage(t, row);
     const trial = await row.begin(stage);
-    let count = 0;
-    let refusal: string | undefined;
-    for (; refusal === undefined; count += 1) {
-      assert.ok(count < ADDED_MAX, "nothing was refused");
-      refusal = await trial.add(count);
+    const count = await fill(trial.add, row.limit);
+    assert.ok(count > 0, "nothing was admitted");
+    if (trial.addExternally !== undefined) {
+      // A new connection gets a part of what is left. With a budget of its own, it would get as much as the first.
+      const more = await fill(trial.addExternally, row.limit);
+      assert.ok(more < count, `the external listener admitted ${more} after ${count}`);
     }
-    assert.ok(count > 1, `nothing was admitted: ${refusal}`);
-    assert.match(refusal, row.limit);
 
     const bystander = stage.rpc(LogService, await stage.token("bystander"));
     await bystander.produce({ topic: "default", records: [{}] });
@@ -53,7 +63,7 @@ for (const row of ROWS) {
 
     await trial.finish();
     if (trial.staysFull) return;
-    await eventually("room for new work", async () => (await trial.add(count)) ?? "ok", {
+    await eventually("room for new work", async () => (await trial.add(count + 1)) ?? "ok", {
       is: "ok",
     });
   });

@@ -14,6 +14,7 @@ import { ROWS, SELECTED_ROWS } from "./matrix/rows.ts";
 
 // The limits matrix: every entrance × caller × manner of sending, on a real server with small budgets. This file checks
 // that the budgets count what the server retains. docs/adr/0061-limits-matrix.md says how to add a row.
+// The connections of each flood alternate between the main and the external listener.
 
 let server: ProbedServer;
 let accounting: Accounting;

@@ -22,22 +22,26 @@ const anonymous: Caller = async ({ rpc }) => {
 
 function tails(caller: Caller): Row["begin"] {
   return async (stage) => {
-    const log = stage.rpc(LogService, await caller(stage));
+    const headers = await caller(stage);
+    const log = stage.rpc(LogService, headers);
+    const external = stage.rpc(LogService, headers, `http://${stage.server.externalAddress}`);
     const append = () => log.produce({ topic: "t", records: [{}] });
     const open: { readonly stop: AbortController; next(): Promise<void> }[] = [];
     await append();
+    const addTo = async (client: typeof log) => {
+      const stop = new AbortController();
+      const request = { topic: "t", start: { case: "offset", value: 0n } } as const;
+      const responses = client
+        .consumeStream(request, { signal: stop.signal })
+        [Symbol.asyncIterator]();
+      const next = async (): Promise<void> => {
+        if ((await responses.next()).value.records.length === 0) await next();
+      };
+      return await refusalOf(next().then(() => open.push({ next, stop })));
+    };
     return {
-      async add() {
-        const stop = new AbortController();
-        const request = { topic: "t", start: { case: "offset", value: 0n } } as const;
-        const responses = log
-          .consumeStream(request, { signal: stop.signal })
-          [Symbol.asyncIterator]();
-        const next = async (): Promise<void> => {
-          if ((await responses.next()).value.records.length === 0) await next();
-        };
-        return await refusalOf(next().then(() => open.push({ next, stop })));
-      },
+      add: () => addTo(log),
+      addExternally: () => addTo(external),
       async finish() {
         await append();
         for (const { next, stop } of open) await next().then(() => stop.abort());
@@ -55,38 +59,42 @@ function uploads(caller: Caller, budget: string): Row["begin"] {
       ":path": "/proglog.v1.LogService/Produce",
       "content-type": "application/proto",
     };
-    const session = await connect2(stage.t, stage.port);
+    const main = await connect2(stage.t, stage.port);
+    const external = await connect2(stage.t, Number(stage.server.externalAddress.split(":")[1]));
     const body = produceRequest(60 * KIB);
     const usedBytes = () => stage.server.budgets.find(({ name }) => name === budget)?.bytes ?? 0;
     const finishers: (() => Promise<void>)[] = [];
+    const addTo = async (session: typeof main) => {
+      const wantedBytes = usedBytes() + body.length - 1;
+      const stream = session.request(headers).on("error", () => {});
+      let status: unknown;
+      const response = once(stream, "response").then(([fields]) => {
+        status = fields[":status"];
+        return text(stream);
+      });
+      response.catch(() => {});
+      stream.write(body.subarray(0, -1));
+      await eventually(
+        "the bytes to arrive",
+        () => status !== undefined || usedBytes() >= wantedBytes,
+      );
+      // A round trip delivers a refusal that these bytes have caused.
+      await new Promise((resolve) => session.ping(resolve));
+      if (status !== undefined) return await response;
+      finishers.push(async () => {
+        stream.end(body.subarray(-1));
+        const message = await response;
+        assert.equal(status, 200, message);
+      });
+      stage.beforeStop(() => stream.destroy());
+      return undefined;
+    };
     return {
-      async add() {
-        const wantedBytes = usedBytes() + body.length - 1;
-        const stream = session.request(headers).on("error", () => {});
-        let status: unknown;
-        const response = once(stream, "response").then(([fields]) => {
-          status = fields[":status"];
-          return text(stream);
-        });
-        response.catch(() => {});
-        stream.write(body.subarray(0, -1));
-        await eventually(
-          "the bytes to arrive",
-          () => status !== undefined || usedBytes() >= wantedBytes,
-        );
-        // A round trip delivers a refusal that these bytes have caused.
-        await new Promise((resolve) => session.ping(resolve));
-        if (status !== undefined) return await response;
-        finishers.push(async () => {
-          stream.end(body.subarray(-1));
-          const message = await response;
-          assert.equal(status, 200, message);
-        });
-        stage.beforeStop(() => stream.destroy());
-        return undefined;
-      },
+      add: () => addTo(main),
+      addExternally: () => addTo(external),
       async finish() {
-        for (const finish of finishers) await finish();
+        // The second connection has reduced the share of the first.
+        for (const finish of finishers.toReversed()) await finish();
       },
     };
   };
@@ -117,6 +125,12 @@ export const REQUEST_ROWS: readonly Row[] = [
     flags: { "streams-max": "8" },
     limit: /limit of 8 open streams/,
     begin: tails(withToken),
+  },
+  {
+    name: "the streams of a token",
+    covers: [],
+    limit: /3 .*streams/,
+    begin: tails(({ token }) => token("busy", { limits: { streams: 3 } })),
   },
   {
     name: "requests",

@@ -24,6 +24,8 @@ export interface Row {
 export interface Trial {
   /** Starts more work. @returns the refusal, which is the server's log if the protocol has no message */
   add(index: number): Promise<string | undefined>;
+  /** As {@link add}, through the external listener. */
+  addExternally?(): Promise<string | undefined>;
   /** Uses the full budget as another caller or in another topic. It is absent if the limit has no shares. */
   other?(): Promise<unknown>;
   /** Finishes the work that has begun, which makes room for more unless `staysFull` is set. */
@@ -41,16 +43,26 @@ export async function startStage(t: TestContext, row: Pick<Row, "flags" | "node"
     for (const close of closers) close();
   });
   // With this limit, every budget has exactly its default size.
-  const flags = { "memory-limit": "2GiB", access: "closed", sync: "none", ...row.flags };
+  const flags = {
+    "memory-limit": "2GiB",
+    access: "closed",
+    sync: "none",
+    "external-listen": "127.0.0.1:0",
+    ...row.flags,
+  };
   const scene = await startScene(t, () => flags);
   for (const topic of ["t", "other"]) await scene.createTopic(topic);
 
   /** A gRPC client with a connection of its own. */
-  const rpc = <T extends DescService>(service: T, headers: object = scene.admin) => {
-    const sessionManager = new Http2SessionManager(scene.url);
+  const rpc = <T extends DescService>(
+    service: T,
+    headers: object = scene.admin,
+    baseUrl = scene.url,
+  ) => {
+    const sessionManager = new Http2SessionManager(baseUrl);
     closers.push(() => sessionManager.abort());
     const transport = createGrpcTransport({
-      baseUrl: scene.url,
+      baseUrl,
       sessionManager,
       interceptors: [
         (next) => (request) => {

@@ -43,7 +43,7 @@ export class CappedServer {
 
   static async start(): Promise<CappedServer> {
     const dir = makeFolder();
-    const { flags, issuer } = await prepareServer(dir, FULL);
+    const { externalAddress, flags, issuer } = await prepareServer(dir, FULL);
     const cap = process.env["UNCAPPED"] ? "UNCAPPED is set" : MemoryCap.create(LIMIT_BYTES);
     const command = [
       ...[resolve(process.env["PROGLOG_BIN"] ?? "dist/proglog"), "serve"],
@@ -62,7 +62,7 @@ export class CappedServer {
       removeFolder(dir);
     };
     try {
-      const scene = new Scene(await addressOf(child, closed), dir, issuer, FULL);
+      const scene = new Scene(await addressOf(child, closed), externalAddress, dir, issuer, FULL);
       return new CappedServer(scene, child, typeof cap === "string" ? cap : undefined, cleanUp);
     } catch (error) {
       await cleanUp();

@@ -13,11 +13,13 @@ const REQUESTS_PER_CONNECTION = 200;
 /** Errors are shorter, so the rest of a longer response is not kept. */
 const KEPT_BYTES_MAX = 64 * KIB;
 
+const HOST = "127.0.0.1";
+
 /** Returns the request with a number, for a row whose requests must differ. */
 export type RequestSource = HttpRequest | ((number: number) => HttpRequest);
 
 /** Sends RPCs, requests for streams and requests for pages. */
-export function httpSender(address: string, requests: readonly RequestSource[]): Sender {
+export function httpSender(nextAddress: () => string, requests: readonly RequestSource[]): Sender {
   const requestOf = (number: number) => {
     const source = requests[number % requests.length] as RequestSource;
     return typeof source === "function" ? source(number) : source;
@@ -26,7 +28,7 @@ export function httpSender(address: string, requests: readonly RequestSource[]):
     encodingCount: requests.length,
     requestBytes: Math.max(...requests.map((_, at) => requestOf(at).body?.length ?? 0)),
     send(caller, manner, count) {
-      const flood = new HttpFlood(address, caller, manner);
+      const flood = new HttpFlood(nextAddress, caller, manner);
       for (let number = 0; number < count; number += 1) flood.send(requestOf(number));
       return flood;
     },
@@ -45,7 +47,7 @@ interface Response {
 
 class HttpFlood implements Flood {
   readonly outcomes: Outcome[] = [];
-  readonly #address: string;
+  readonly #nextAddress: () => string;
   readonly #authorization: Readonly<Record<string, string>>;
   readonly #manner: Manner;
   readonly #sockets: Socket[] = [];
@@ -55,8 +57,8 @@ class HttpFlood implements Flood {
   #pipelinedCount = 0;
   #isClosed = false;
 
-  constructor(address: string, { secret }: Caller, manner: Manner) {
-    this.#address = address;
+  constructor(nextAddress: () => string, { secret }: Caller, manner: Manner) {
+    this.#nextAddress = nextAddress;
     this.#authorization = secret === undefined ? {} : { authorization: `Bearer ${secret}` };
     this.#manner = manner;
   }
@@ -82,7 +84,7 @@ class HttpFlood implements Flood {
   }
 
   #connect(): Socket {
-    const { hostname: host, port } = new URL(`http://${this.#address}`);
+    const { hostname: host, port } = new URL(`http://${this.#nextAddress()}`);
     const socket = connect({ host, port: Number(port), noDelay: true }).on("error", () => {});
     this.#sockets.push(socket);
     return socket;
@@ -96,7 +98,7 @@ class HttpFlood implements Flood {
     const target = {
       ":method": verb,
       ":scheme": "http",
-      ":authority": this.#address,
+      ":authority": HOST,
       ":path": path,
     };
     const ends = this.#manner !== "slowly";
@@ -108,7 +110,7 @@ class HttpFlood implements Flood {
     const { body, headers, path, verb: method } = request;
     const createConnection = () => this.#connect();
     const options = { method, headers: { ...headers, connection: "keep-alive" }, createConnection };
-    const sent = requestHttp1(`http://${this.#address}${path}`, options, (response) => {
+    const sent = requestHttp1(`http://${HOST}${path}`, options, (response) => {
       sent.removeAllListeners("error").on("error", () => {});
       const reader = this.#readerOf(request);
       reader.onHeaders(response.statusCode ?? 0, response.headers);
@@ -120,7 +122,7 @@ class HttpFlood implements Flood {
 
   /** Unread requests are pipelined, so that their responses exceed the kernel's buffers. */
   #writeHttp1({ body = new Uint8Array(), headers, path, verb }: HttpRequest): void {
-    const fields = Object.entries({ host: this.#address, ...headers });
+    const fields = Object.entries({ host: HOST, ...headers });
     const lines = [`${verb} ${path} HTTP/1.1`, ...fields.map((field) => field.join(": ")), "", ""];
     const head = Buffer.from(lines.join("\r\n"));
     if (this.#manner === "slowly") {

@@ -14,7 +14,7 @@ const UNREAD_REPEATS = 4;
  * @param waits the request is not repeated, because a server that has stopped reading cannot notice that its client has left
  */
 export function kafkaSender<Request>(
-  address: string,
+  nextAddress: () => string,
   spec: ApiSpec<Request, unknown>,
   requestOf: (caller: Caller) => NoInfer<Init<Request>>,
   { version = spec.last, waits = false },
@@ -25,7 +25,9 @@ export function kafkaSender<Request>(
     async send(caller, manner, count) {
       const frame = frames.get(caller.name) ?? encodeRequest(spec, requestOf(caller), version, 0);
       frames.set(caller.name, frame);
-      const clients = await Promise.all(Array.from({ length: count }, () => open(address, caller)));
+      const clients = await Promise.all(
+        Array.from({ length: count }, () => open(nextAddress(), caller)),
+      );
       const sockets = clients.map(({ socket }) => socket as Socket);
       const outcomes: Outcome[] = [];
       if (manner === "at once") {

@@ -54,7 +54,7 @@ export function prepared<Request>(
     ...more,
     async prepare(scene) {
       const requestOf = await prepare(scene);
-      return kafkaSender(scene.address, spec, (one) => requestOf(sizesOf(scene, one)), {
+      return kafkaSender(scene.nextAddress, spec, (one) => requestOf(sizesOf(scene, one)), {
         ...(version !== undefined && { version }),
         waits: more.waits === true,
       });

@@ -3,7 +3,8 @@ import type { Row } from "./row.ts";
 
 function page(path: string, more: Partial<Row> = {}): Row {
   const request = { verb: "GET", path, headers: { accept: "text/html" } };
-  const prepare: Row["prepare"] = ({ address }) => httpSender(address, overBothVersions(request));
+  const prepare: Row["prepare"] = ({ nextAddress }) =>
+    httpSender(nextAddress, overBothVersions(request));
   return { name: `GET ${path}`, entrances: [path], prepare, ...more };
 }
 

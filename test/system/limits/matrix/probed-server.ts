@@ -31,7 +31,7 @@ export class ProbedServer {
 
   static async start(): Promise<ProbedServer> {
     const dir = makeFolder();
-    const { flags, issuer } = await prepareServer(dir, SMALL);
+    const { externalAddress, flags, issuer } = await prepareServer(dir, SMALL);
     const child = fork(new URL("probe.ts", import.meta.url), [JSON.stringify(flags)], {
       // Without background threads, a collection has freed all buffers when it returns.
       execArgv: ["--expose-gc", "--single-threaded"],
@@ -39,7 +39,12 @@ export class ProbedServer {
     });
     const exited = once(child, "exit");
     const address = await replyOf<string>(child);
-    return new ProbedServer(new Scene(address, dir, issuer, SMALL), child, exited, dir);
+    return new ProbedServer(
+      new Scene(address, externalAddress, dir, issuer, SMALL),
+      child,
+      exited,
+      dir,
+    );
   }
 
   async stop(): Promise<void> {

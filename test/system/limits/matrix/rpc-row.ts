@@ -43,7 +43,7 @@ export function rpc<Method extends DescMethod>(
         .flatMap((encoding) => encoding.encode(method, message) ?? [])
         .filter(({ path }) => path.length <= PATH_LENGTH_MAX);
       return httpSender(
-        scene.address,
+        scene.nextAddress,
         requests.map((request) => alter(request, scene)),
       );
     },

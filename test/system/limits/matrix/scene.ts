@@ -14,6 +14,7 @@ import { KEPT_BYTES_MAX } from "../../../../src/storage/batches/stored-batch.ts"
 import { Issuer } from "../../../access/matrix/callers.ts";
 import { batchOf, produce } from "../../../kafka/support/batches.ts";
 import { WireClient } from "../../../kafka/support/wire-client.ts";
+import { freePort } from "../../../support/free-port.ts";
 import type { Caller } from "./row.ts";
 
 /** The sizes that differ between CI and the release step. */
@@ -40,10 +41,12 @@ const LARGE_VALUE_BYTES = 100 * KIB;
 /** The files and settings of a server for the matrix. Its access is closed, and no caller is one of its peers. */
 export async function prepareServer(dir: string, scale: Scale) {
   const issuer = await Issuer.create();
+  const externalAddress = `127.0.0.1:${await freePort()}`;
   const files = { "jwt-keys": issuer.publicKey, "cluster-secret-file": "the secret of the matrix" };
   const flags: Record<string, string> = {
     "data-dir": join(dir, "data"),
     listen: "127.0.0.1:0",
+    "external-listen": externalAddress,
     sync: "none",
     access: "closed",
     "memory-limit": "256MiB",
@@ -56,12 +59,14 @@ export async function prepareServer(dir: string, scale: Scale) {
     flags[name] = join(dir, name);
     writeFileSync(join(dir, name), text);
   }
-  return { flags, issuer };
+  return { externalAddress, flags, issuer };
 }
 
 /** The state of the server under test: its callers, and the topics that rows share. */
 export class Scene {
   readonly address: string;
+  /** Returns the address for a new connection of a flood. The two listeners take turns. */
+  readonly nextAddress: () => string;
   readonly scale: Scale;
   readonly #issuer: Issuer;
   readonly #session: Http2SessionManager;
@@ -71,8 +76,10 @@ export class Scene {
   isAnonymousGranted = false;
 
   /** @param dir the directory that {@link prepareServer} has got */
-  constructor(address: string, dir: string, issuer: Issuer, scale: Scale) {
+  constructor(address: string, externalAddress: string, dir: string, issuer: Issuer, scale: Scale) {
     this.address = address;
+    let turn = 0;
+    this.nextAddress = () => (turn++ % 2 === 0 ? address : externalAddress);
     this.scale = scale;
     this.#issuer = issuer;
     const [, secret] = readFileSync(join(dir, "data", "admin-token"), "utf8").split("\n");

@@ -28,7 +28,7 @@ function route(
     async prepare(scene) {
       const { place, headers = {}, ...body } = await requestOf(scene);
       const request = { verb, path: `/streams/${place}`, headers, ...body };
-      return httpSender(scene.address, overBothVersions(request));
+      return httpSender(scene.nextAddress, overBothVersions(request));
     },
   };
 }
