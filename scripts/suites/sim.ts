@@ -21,6 +21,9 @@
  *   --fault NAME  with --minority, uses only this fault (test/system/sim/product/minority/faults.ts); may be repeated
  *   --check NAME  with --minority, runs only this check (test/system/sim/product/minority/features.ts); may be repeated
  *   --episodes N  with --minority, how often faults begin and are repaired in each run; default 2
+ *   --boundary B  with --product, --kafka or --transactions, starts the counters just below 2^B; needs Node.js
+ *   --truncate NAME  with --boundary, cuts a counter to 32 bits (test/system/sim/product/boundaries/truncations.ts)
+ *   --seconds S   the simulated time for which the clients of that model work under faults; default 60
  *   --seed N      the first seed; default: one that nobody had before
  *   --seeds K     so many, one after the other; default 1
  *   --minutes M   as many as begin within that time
@@ -30,13 +33,9 @@
  */
 import { parseArgs } from "node:util";
 import type { LogFields, Logger } from "../../src/base/environment.ts";
-import { MUTANTS } from "../../test/system/sim/mutants.ts";
-import { ATTACKS } from "../../test/system/sim/product/archive/attacks.ts";
-import { LASTING_FAULTS } from "../../test/system/sim/product/minority/faults.ts";
-import { CHECKS } from "../../test/system/sim/product/minority/features.ts";
-import { runProduct, serverCountOf } from "../../test/system/sim/product/run.ts";
-import { describeScenario } from "../../test/system/sim/scenario.ts";
-import { runSeed, type SeedOptions, type SeedResult } from "../../test/system/sim/sim.ts";
+import { startBelow } from "../../test/system/sim/product/boundaries/start.ts";
+import { TRUNCATIONS } from "../../test/system/sim/product/boundaries/truncations.ts";
+import type { SeedOptions, SeedResult } from "../../test/system/sim/sim.ts";
 
 const VIOLATIONS_SHOWN = 10;
 
@@ -54,6 +53,9 @@ const { values: options } = parseArgs({
     fault: { type: "string", multiple: true },
     check: { type: "string", multiple: true },
     episodes: { type: "string" },
+    boundary: { type: "string" },
+    truncate: { type: "string", multiple: true },
+    seconds: { type: "string" },
     seed: { type: "string" },
     seeds: { type: "string" },
     minutes: { type: "string" },
@@ -62,6 +64,23 @@ const { values: options } = parseArgs({
     mutant: { type: "string" },
   },
 });
+
+const truncations = (options.truncate ?? [])
+  .map((name) => TRUNCATIONS[name])
+  .filter((one) => !!one);
+const crossings =
+  options.boundary === undefined
+    ? []
+    : startBelow(integer(options.boundary, "boundary"), truncations);
+
+// These must be loaded after the counters have been moved.
+const { MUTANTS } = await import("../../test/system/sim/mutants.ts");
+const { ATTACKS } = await import("../../test/system/sim/product/archive/attacks.ts");
+const { LASTING_FAULTS } = await import("../../test/system/sim/product/minority/faults.ts");
+const { CHECKS } = await import("../../test/system/sim/product/minority/features.ts");
+const { runProduct, serverCountOf } = await import("../../test/system/sim/product/run.ts");
+const { describeScenario } = await import("../../test/system/sim/scenario.ts");
+const { runSeed } = await import("../../test/system/sim/sim.ts");
 
 const isKafkaOnly = options.kafka === true;
 const isGrowthOnly = options.growth === true;
@@ -149,6 +168,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     isTransactionsOnly,
     attacks,
     minority,
+    ...(options.seconds && { workMs: 1_000 * integer(options.seconds, "seconds") }),
   });
   for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
   const verdict = violations.length === 0 ? "ok" : "FAILED";
@@ -164,10 +184,19 @@ if (isProduct && options.mutant !== undefined) {
   );
   process.exit(2);
 }
+const hasBoundary =
+  options.boundary !== undefined && (options.product || isKafkaOnly || isTransactionsOnly);
+if ((options.boundary ?? options.truncate) !== undefined && !hasBoundary) {
+  process.stderr.write(
+    "--truncate needs --boundary, which needs --product, --kafka or --transactions\n",
+  );
+  process.exit(2);
+}
 for (const [flag, known] of [
   ["attack", ATTACKS],
   ["fault", LASTING_FAULTS],
   ["check", CHECKS],
+  ["truncate", TRUNCATIONS],
 ] as const) {
   if ((options[flag] ?? []).every((name) => Object.hasOwn(known, name))) continue;
   process.stderr.write(`No such ${flag}: there are\n  ${Object.keys(known).join("\n  ")}\n`);
@@ -189,6 +218,7 @@ for (let seed = first; seed < first + count && performance.now() < endMs; seed +
   else failed += 1;
 }
 for (const name of [...totals.keys()].sort()) process.stdout.write(`${totals.get(name)} ${name}\n`);
+for (const [name, times] of crossings) process.stdout.write(`${times} crossings: ${name}\n`);
 for (const [kind, ms] of [...waitsMs].sort())
   process.stdout.write(`longest wait: ${kind}, ${(ms / 1_000).toFixed(1)} s\n`);
 process.stdout.write(`${passed} passed, ${failed} failed\n`);

@@ -77,7 +77,7 @@ export class WireClient {
 
   /** Sends a request that has no response. @returns its correlation ID */
   send<Request>(spec: ApiSpec<Request>, request: NoInfer<Init<Request>>, version = spec.last) {
-    this.#correlationId += 1;
+    this.#correlationId = (this.#correlationId + 1) | 0;
     this.socket.write(encodeRequest(spec, request, version, this.#correlationId));
     return this.#correlationId;
   }

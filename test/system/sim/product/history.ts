@@ -1,6 +1,7 @@
 import type { LogRecord } from "proglog";
 import { partitionName, partitionOfKey } from "../../../../src/base/partitions.ts";
 import type { Record as WireRecord } from "../../../../src/gen/proglog/v1/record_pb.ts";
+import { Entries } from "./entries.ts";
 
 /** A tombstone has no value, so this header identifies it. */
 export const ID_HEADER = "id";
@@ -80,6 +81,8 @@ export class TopicHistory {
   /** When an operator began to delete it. */
   deletingUs = Number.POSITIVE_INFINITY;
   isRestoring = false;
+  /** The offset at which it was created. It is 0 unless the run starts below a boundary. */
+  initialOffset = 0;
   /** For a restored topic: its source, and a time up to which the archive is known to have had that topic's state. */
   origin: { readonly source: TopicHistory; readonly savedUs: number } | undefined;
   /** The highest end that Kafka's clients were told. A leader may apply a record later than its followers. */
@@ -94,12 +97,12 @@ export class TopicHistory {
   /** The highest offset to which an operator has asked to trim it. */
   trimmedTo = 0;
   /** The committed records by offset, including trimmed and compacted records. A restored topic inherits those of its source. */
-  entries: (Entry | undefined)[] = [];
+  entries = new Entries<Entry>();
   /** The records of open transactions, by offset. One that is trimmed or deleted before its outcome stays here. */
   readonly undecided = new Map<number, Entry>();
   readonly aborted = new Map<number, Entry>();
   /** The delayed records as consumer groups get them, by the offsets of their copies. Readers see none of these. */
-  copies: (Entry | undefined)[] = [];
+  copies = new Entries<Entry>();
   readonly moments: Moment[] = [];
 
   private constructor(
@@ -140,13 +143,13 @@ export class TopicHistory {
   /** The records of this history, as if the transactions of some had been aborted. */
   without(offsets: ReadonlySet<number>): TopicHistory {
     const copy = new TopicHistory(this.whole, this.partition, this.siblings, this.createdUs);
-    const entries = this.entries.map((entry, at) => (offsets.has(at) ? undefined : entry));
+    const entries = new Entries(this.entries.all.filter(({ offset }) => !offsets.has(offset)));
     return Object.assign(copy, this, { entries });
   }
 
   /** The record at an offset, whether or not it is committed. */
   writtenAt(offset: number): Entry | undefined {
-    return this.entries[offset] ?? this.undecided.get(offset) ?? this.aborted.get(offset);
+    return this.entries.get(offset) ?? this.undecided.get(offset) ?? this.aborted.get(offset);
   }
 
   /** Where a linearizable read of these keys, by default of all, ends at the least. That may be behind an open transaction. */
@@ -182,21 +185,26 @@ export class TopicHistory {
   }
 
   get now(): Moment {
-    return this.moments.at(-1) ?? EMPTY;
+    return this.moments.at(-1) ?? this.#empty;
   }
 
   /** The state just before `timeUs`. A topic is empty before it is created or restored. */
   before(timeUs: number): Moment {
-    return this.moments.findLast((moment) => moment.timeUs < timeUs) ?? EMPTY;
+    return this.moments.findLast((moment) => moment.timeUs < timeUs) ?? this.#empty;
+  }
+
+  get #empty(): Moment {
+    const offset = this.initialOffset;
+    return { ...EMPTY, firstOffset: offset, nextOffset: offset, logEndOffset: offset };
   }
 
   between(firstOffset: number, endOffset: number): Entry[] {
-    return this.entries.slice(firstOffset, endOffset).filter((entry) => entry !== undefined);
+    return this.entries.between(firstOffset, endOffset);
   }
 
   /** The records from `firstOffset` to below `endOffset` that consumer groups get. */
   deliveredBetween(firstOffset: number, endOffset: number): Entry[] {
-    const copies = this.copies.slice(firstOffset, endOffset).filter((copy) => copy !== undefined);
+    const copies = this.copies.between(firstOffset, endOffset);
     return [
       ...this.between(firstOffset, endOffset).filter((one) => !one.isDelayed),
       ...copies.filter((one) => !one.isCancellation),
@@ -205,7 +213,7 @@ export class TopicHistory {
 
   /** Whether the record is delayed, and has not been released yet. */
   waits({ isDelayed, content }: Entry): boolean {
-    return isDelayed === true && !this.copies.some((copy) => copy?.content === content);
+    return isDelayed === true && !this.copies.all.some((copy) => copy.content === content);
   }
 
   /** Whether compaction may have removed the record when the topic ended at `endOffset`. */

@@ -66,13 +66,13 @@ export class Ledger {
       .named(sent.topic, sent.sentUs)
       .filter((topic) => offset === undefined || topic.partition === partition);
     const isStored = topics.some(({ entries }) => {
-      if (offset !== undefined) return entries[offset]?.content === sent.id;
-      return entries.some((entry) => entry?.content === sent.id);
+      if (offset !== undefined) return entries.get(offset)?.content === sent.id;
+      return entries.all.some((entry) => entry.content === sent.id);
     });
     if (isStored || topics.some((topic) => topic.mayHaveUnseen(offset ?? topic.now.nextOffset)))
       return;
     const place = offset === undefined ? "" : ` at offset ${offset} in partition ${partition}`;
-    const other = topics.at(-1)?.entries[offset ?? -1];
+    const other = topics.at(-1)?.entries.get(offset ?? -1);
     const instead = other === undefined ? "" : `: ${topics.at(-1)} has ${describe(other)}`;
     this.#report(
       `Record ${sent.id} was acknowledged${place} of ${sent.topic} and is not stored there${instead}`,
@@ -107,12 +107,12 @@ export class Ledger {
     }
     if (sent.outcome === "refused") return "which was refused";
     // A retry may reach a later topic of the same name. It is a duplicate only if that topic has the record too.
-    const earlier = topic.entries.find(
-      (entry) => entry?.content === content && entry.offset !== offset,
+    const earlier = topic.entries.all.find(
+      (entry) => entry.content === content && entry.offset !== offset,
     );
     if (earlier !== undefined) return `which it already has at offset ${earlier.offset}`;
     const other = topic.siblings.find(
-      (one) => one !== topic && one.entries.some((entry) => entry?.content === content),
+      (one) => one !== topic && one.entries.all.some((entry) => entry.content === content),
     );
     if (other !== undefined) return `which ${other} has too`;
     return sent.condition?.(topic, offset);

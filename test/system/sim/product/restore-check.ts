@@ -22,7 +22,7 @@ export interface RestoreVerdict {
   /** The restored topic has the history of the source below this offset. */
   readonly endOffset: number;
   /** That history, without the transactions that a consistent cut has omitted. */
-  readonly entries?: TopicHistory["entries"];
+  readonly entries?: readonly Entry[];
   /** How it differs from the state that was asked for. */
   readonly difference: string | undefined;
   /** It is a partition that ends at its own snapshot, before the requested time. The command must say so. */
@@ -53,7 +53,7 @@ export function judgeRestore(
     if (source !== undefined && difference !== undefined) excluded.add(source.whole);
   const [first] = records;
   const isOrigin = ({ source }: RestoreVerdict) =>
-    source?.entries[first?.offset ?? -1]?.content === first?.content;
+    source?.entries.get(first?.offset ?? -1)?.content === first?.content;
   return (
     verdicts.find(({ difference, isEarlier }) => difference === undefined && !isEarlier) ??
     verdicts.find(({ difference }) => difference === undefined) ??
@@ -95,7 +95,7 @@ function compare(
   const then = source.before(untilUs + 1);
   const latest = savedByThen.length > 0 ? then : source.now;
   const late = source.between(0, source.now.nextOffset).find(({ timeUs }) => timeUs > untilUs);
-  const lateCopy = source.copies.find((copy) => copy !== undefined && copy.timeUs > untilUs);
+  const lateCopy = source.copies.all.find((copy) => copy.timeUs > untilUs);
   const endThen = Math.min(...[late, lateCopy].map((one) => one?.offset ?? source.now.nextOffset));
   // At the very time of a backup, a restore may end before records that were in flight and have been compacted since.
   const isAtBackup =
@@ -109,8 +109,8 @@ function compare(
   const isOpenThen = then.nextOffset < then.logEndOffset && nextOffset === then.nextOffset;
   const isShort =
     !isOpenThen &&
-    [source.entries, source.copies].some((all) =>
-      all.slice(nextOffset, Math.min(endThen, savedEnd)).some(Boolean),
+    [source.entries, source.copies].some(
+      (all) => all.between(nextOffset, Math.min(endThen, savedEnd)).length > 0,
     );
   const isEarlier =
     isShort &&
@@ -151,7 +151,7 @@ function compare(
     }
     return undefined;
   };
-  const entries = expected.entries.slice(0, endOffset);
+  const entries = expected.entries.between(0, endOffset);
   return {
     source,
     endOffset,

@@ -62,6 +62,8 @@ export interface ProductOptions {
   readonly attacks?: readonly string[] | undefined;
   /** Runs only {@link minorityFeatures}, on three or five servers. */
   readonly minority?: MinorityOptions | undefined;
+  /** Replaces {@link WORK_MS}. */
+  readonly workMs?: number;
   /** A file that gets every command, fault and violation. */
   readonly tracePath?: string;
   readonly logger?: (machine: string) => Logger;
@@ -145,7 +147,7 @@ export async function runProduct(
     restoreStacks();
     undo();
   }
-  for (const { entries } of world.witness.topics) lines.add(JSON.stringify(entries));
+  for (const { entries } of world.witness.topics) lines.add(JSON.stringify(entries.all));
   return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
 }
 
@@ -169,7 +171,7 @@ async function play(world: ActorContext, options: ProductOptions): Promise<void>
   for (const actor of actors) await actor.prepare?.();
   // Scripts, attacks on the archive and faulty minorities end the run themselves.
   if ((options.attacks ?? options.script ?? options.minority) === undefined)
-    world.cluster.clock.schedule(WORK_MS, () => {
+    world.cluster.clock.schedule(options.workMs ?? WORK_MS, () => {
       world.isEnding = true;
     });
   await Promise.all(actors.map((actor) => actor.run()));

@@ -1,6 +1,7 @@
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import { Partitioning } from "../../../../src/gen/proglog/v1/topic_service_pb.ts";
 import type { ActorContext } from "./actor-context.ts";
+import { topicsBeingCreated } from "./boundaries/start.ts";
 import type { TopicHistory } from "./history.ts";
 import type { Sent } from "./ledger.ts";
 
@@ -87,12 +88,14 @@ export async function createTopic(
     ...(partitions > 1 && { partitions }),
     ...(isByClient && { partitioning: Partitioning.CLIENT }),
   };
+  topicsBeingCreated.add(topic);
   await world.insist(`create topic ${topic}`, async () => {
     const { failure } = await world.attempt(() =>
       topics.createTopic({ topic, settings, kafkaConfigs }),
     );
     return failure?.reason === "TOPIC_EXISTS" ? undefined : failure?.message;
   });
+  topicsBeingCreated.delete(topic);
 }
 
 /** Deletes the topic with all of its partitions. */

@@ -8,6 +8,7 @@ import { oldestOpenOf } from "../../../../src/topics/groups/lag.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/names.ts";
 import { partitionOf } from "../../../../src/topics/partitioning.ts";
 import type { TopicState } from "../../../../src/topics/topic-state.ts";
+import { firstOffsetOf } from "./boundaries/start.ts";
 import type { Cluster } from "./cluster.ts";
 import { describe, type Entry, fromWire, type Moment, TopicHistory } from "./history.ts";
 
@@ -87,6 +88,7 @@ export class Witness {
     const partitioned = entry.generations === undefined ? partitionOf(entry)?.topic : undefined;
     const whole = partitioned ?? { id, name, partitionCount: 1, isByKey: true };
     for (const topic of TopicHistory.allOf(whole, this.#cluster.clock.wallUs())) {
+      topic.initialOffset = firstOffsetOf(entry);
       topic.isRestoring = partition.machine.state.isRestoring;
       this.#watched.set(topic.id, { topic, index: -1, isReading: false });
     }
@@ -144,10 +146,10 @@ export class Witness {
     const records = decide(topic, written, hidden, moment);
     this.#checkKeys(topic, records);
     for (const [found, originalOffset] of copies) {
-      const { content = "" } = topic.entries[originalOffset] ?? {};
+      const { content = "" } = topic.entries.get(originalOffset) ?? {};
       const copy = found.isCancellation ? { ...found, content } : found;
       if (!isRestored) this.onReleased(topic, copy, originalOffset);
-      topic.copies[copy.offset] = copy;
+      topic.copies.set(copy);
     }
     if (isRestored) {
       this.#restored.add(topic.id);
@@ -170,7 +172,7 @@ export class Witness {
     const keyOf = ({ key }: Entry) => key.replace(STREAM_STATE_PREFIX, "");
     for (const entry of records.filter(({ key }) => key !== "")) {
       const other = topic.siblings.find(
-        (one) => one !== topic && one.entries.some((old) => old && keyOf(old) === keyOf(entry)),
+        (one) => one !== topic && one.entries.all.some((old) => keyOf(old) === keyOf(entry)),
       );
       if (other !== undefined)
         this.#report(`${topic} has ${describe(entry)}, and ${other} has that key`);
@@ -219,7 +221,7 @@ function decide(
     else
       committed.push(offset < topic.now.logEndOffset ? { ...entry, committedUs: timeUs } : entry);
   }
-  for (const entry of committed) topic.entries[entry.offset] = entry;
+  for (const entry of committed) topic.entries.set(entry);
   return committed;
 }
 

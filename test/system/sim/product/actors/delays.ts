@@ -21,7 +21,7 @@ export const DELAYS: Feature = {
     const cancellations = new Map<string, Set<number>>();
 
     world.witness.onReleased = (topic, copy, originalOffset) => {
-      const original = topic.entries[originalOffset];
+      const original = topic.entries.get(originalOffset);
       const fault = (text: string) =>
         world.report(`${topic} has released ${describe(copy)} ${text}`);
       if (original?.content !== copy.content) fault(`in place of offset ${originalOffset}`);
@@ -30,7 +30,7 @@ export const DELAYS: Feature = {
         if (mayBeCanceled === undefined) fault("as canceled, which nobody has asked for");
       } else if (mayBeCanceled?.has(topic.id)) fault("after it was canceled");
       else if (world.nowUs < (dueUs.get(copy.content) ?? Number.POSITIVE_INFINITY)) fault("early");
-      if (topic.copies.some((other) => other?.content === copy.content && !other.isUnrestored))
+      if (topic.copies.all.some((other) => other.content === copy.content && !other.isUnrestored))
         fault("twice");
       world.count("delayed record released");
       if (topic.partition !== undefined) world.count("delayed record released in a partition");

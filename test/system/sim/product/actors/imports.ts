@@ -59,7 +59,7 @@ export const IMPORTS: Feature = {
             `${topic} differs from ${source}, from which it was imported: ${difference}`,
           );
         for (const one of topic.siblings) await world.inspect(one);
-        if (topic.siblings.some(({ now }) => now.nextOffset > 0)) {
+        if (topic.siblings.some(({ now }) => now.nextOffset > now.firstOffset)) {
           world.count("import");
           if (topic.partition !== undefined) world.count("import into a partitioned topic");
           if (source.isCompacted) world.count("import of a compacted topic");

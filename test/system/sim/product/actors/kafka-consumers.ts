@@ -25,7 +25,10 @@ export const KAFKA_CONSUMERS: Feature = {
         const assigned = TOPICS.flatMap((name) => client.placesOf(name)).map((place) => {
           const key = `${place.name} ${place.index}`;
           const cursor = { offset: undefined, ...cursors.get(key), place };
-          if (world.chance(0.02)) cursor.offset = world.integer(0, (cursor.offset ?? 0) + 2);
+          if (world.chance(0.02)) {
+            const lowest = historyOf(world, place)?.initialOffset ?? 0;
+            cursor.offset = world.integer(lowest, Math.max(lowest, cursor.offset ?? 0) + 2);
+          }
           cursors.set(key, cursor);
           return cursor;
         });

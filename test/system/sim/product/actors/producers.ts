@@ -106,7 +106,9 @@ async function appendAll(world: ActorContext, topic: Topic): Promise<void> {
   // Records that a client had split for an earlier, partitioned topic of this name keep only the order within each key.
   const wasSplit = world.witness.named(topic.name).some((one) => one.partition !== undefined);
   const isAtFirstOffset = ({ id }: Sent) =>
-    world.witness.named(topic.name).some((one) => one.entries[firstOffset ?? -1]?.content === id);
+    world.witness
+      .named(topic.name)
+      .some((one) => one.entries.get(firstOffset ?? -1)?.content === id);
   const first = (wasSplit && records.find(isAtFirstOffset)) || records[0];
   for (const [at, sent] of records.entries()) {
     if (at < count)

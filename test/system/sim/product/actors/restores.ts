@@ -5,6 +5,7 @@ import type { Feature, Saved } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { type CommandResult, restoreNewest } from "../command-line.ts";
 import { findCutUs, findSplit, type RestoredPart } from "../cuts/cut-check.ts";
+import { Entries } from "../entries.ts";
 import type { Layout, TopicHistory } from "../history.ts";
 import { judgeRestore, type RestoreRequest, type RestoreVerdict } from "../restore-check.ts";
 import { deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
@@ -143,12 +144,18 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
         verdicts.set(topic, verdict);
         world.trace(`restored ${topic} from ${source}`);
         if (difference === undefined) {
-          topic.entries = verdict.entries ?? [];
+          topic.entries = new Entries(verdict.entries);
           if (source !== undefined) parts.push({ ...topic.now, source, records, cutUs });
           topic.origin = source && { source, savedUs };
           const stateEnd = source?.isCompacted ? source.before(savedUs).nextOffset : endOffset;
-          topic.copies = (source?.copies.slice(0, endOffset) ?? []).map((one, at) =>
-            one && at >= stateEnd && !topic.copies[at] ? { ...one, isUnrestored: true } : one,
+          topic.copies = new Entries(
+            source?.copies
+              .between(0, endOffset)
+              .map((one) =>
+                one.offset >= stateEnd && !topic.copies.get(one.offset)
+                  ? { ...one, isUnrestored: true }
+                  : one,
+              ),
           );
         } else
           world.report(

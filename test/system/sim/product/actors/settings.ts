@@ -10,6 +10,7 @@ import type { Actor, ActorContext, Feature } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS, type Host } from "../cluster.ts";
 import { proglog } from "../command-line.ts";
+import { Entries } from "../entries.ts";
 import { describe, type Entry, fromWire, type Moment, type TopicHistory } from "../history.ts";
 import {
   COMPACTED_CHOICES,
@@ -77,7 +78,7 @@ class SettingsActor implements Actor {
     witness.onRestored = (topic) => {
       const source =
         this.#partitions[topic.partition ?? 0] ?? assert.fail(`${topic} has no source`);
-      topic.entries = source.entries.slice();
+      topic.entries = new Entries(source.entries.all);
       topic.isCompacted = source.isCompacted;
       if (
         topic.now.firstOffset > source.now.firstOffset ||

@@ -135,7 +135,7 @@ export const STREAMS: Feature = {
       },
       async inspect(topic) {
         for (const name of [...NAMES, TRANSACTION_STREAM].filter((key) =>
-          topic.entries.some((entry) => entry?.key === key),
+          topic.entries.all.some((entry) => entry.key === key),
         )) {
           if (world.isEnding)
             await world.insist(`read stream ${name} of ${topic}`, () => read(topic, name));

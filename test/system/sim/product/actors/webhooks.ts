@@ -118,7 +118,7 @@ function mayBeForgotten(topic: TopicHistory, entry: Entry): boolean {
 
 /** A restored topic remembers the IDs of records that were trimmed before the backup, which its history may lack. */
 function mayHave(topic: TopicHistory, offset: number, fits: (entry: Entry) => boolean): boolean {
-  const entry = topic.entries[offset];
+  const entry = topic.entries.get(offset);
   return entry === undefined ? offset < (topic.moments[0]?.firstOffset ?? 0) : fits(entry);
 }
 

@@ -299,7 +299,7 @@ async function interruptRestore(site: Site): Promise<void> {
   };
   await backUp(3);
   const copy = site.snapshot(holdings);
-  const untilUs = world.chance(0.3) ? (topic.entries.at(-5)?.timeUs ?? LATEST) : LATEST;
+  const untilUs = world.chance(0.3) ? (topic.entries.all.at(-5)?.timeUs ?? LATEST) : LATEST;
   const isPlain = untilUs === LATEST && !topic.isCompacted && flags.length === 0;
   let isInterrupted = false;
   const isSaved = topic.siblings.every((one) => copy.assurancesOf(one).length > 0);
@@ -393,7 +393,7 @@ async function resetObjectTimes(site: Site): Promise<void> {
     await site.insistOnBackup(holdings, [topic.whole.name]);
     world.cluster.clock.jumpWall(HOUR_MS * 1_000);
     await site.append(topic, 2);
-    times.push(topic.entries.at(-1)?.timeUs ?? LATEST);
+    times.push(topic.entries.all.at(-1)?.timeUs ?? LATEST);
     await world.sleep(1_000);
   }
   for (let left = MANY_HEADS; left > 0; left -= 1) await site.backUp(holdings, [topic.name]);

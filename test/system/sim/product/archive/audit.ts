@@ -30,11 +30,11 @@ export class Audit {
     await this.restoreAll();
     const saved = world.witness.topics.filter((topic) => this.#expected.isSaved(topic));
     const damaged = saved.filter((topic) => this.#damageOf(topic).length > 0);
-    const used = saved.filter(({ entries }) => entries.length > 0);
+    const used = saved.filter(({ entries }) => entries.all.length > 0);
     if (used.length === 0) return;
     await this.restore(world.pick(used), LATEST);
     const topic = world.pick(damaged.length > 0 && world.chance(0.6) ? damaged : used);
-    const untilUs = topic.entries[world.integer(0, topic.entries.length)]?.timeUs ?? LATEST;
+    const untilUs = topic.entries.all[world.integer(0, topic.entries.all.length)]?.timeUs ?? LATEST;
     const acceptsLoss = world.chance(damaged.length > 0 ? 0.4 : 0.1);
     if (acceptsLoss || world.chance(0.3)) {
       const name = world.chance(0.5) ? topic.whole.name : undefined;

@@ -2,6 +2,7 @@ import { InterruptedError } from "../../../../../src/cli/errors.ts";
 import { printTime } from "../../../../../src/cli/time.ts";
 import type { ArchiveRequest } from "../archives.ts";
 import { proglog } from "../command-line.ts";
+import { Entries } from "../entries.ts";
 import { createTopic, deleteTopic } from "../topics.ts";
 import { LAG_MS, type Site } from "./site.ts";
 
@@ -26,8 +27,8 @@ export async function restoreInPlace(site: Site): Promise<void> {
   witness.onRestored = (topic, records) => {
     restoredCount += 1;
     const source = original.siblings[topic.partition ?? 0];
-    topic.entries = [...(source?.entries ?? [])];
-    if (JSON.stringify(records) !== JSON.stringify(topic.entries))
+    topic.entries = new Entries(source?.entries.all);
+    if (JSON.stringify(records) !== JSON.stringify(topic.entries.all))
       report(`has restored ${topic}, which differs from ${source}`);
   };
   const stop = new AbortController();

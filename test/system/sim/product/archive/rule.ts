@@ -78,7 +78,7 @@ export class Expectation {
     told: { readonly ofEnd: boolean; readonly ofLateRecords?: boolean },
   ): string | undefined {
     const endThen = endAt(source, untilUs);
-    const [lacking, surplus] = [source.entries[nextOffset], source.entries[endThen]];
+    const [lacking, surplus] = [source.entries.get(nextOffset), source.entries.get(endThen)];
     const short = `it ends at offset ${nextOffset} instead of ${endThen}: it lacks ${lacking && describe(lacking)}`;
     const isShort = nextOffset < endAt(source, untilUs, this.savedEnd(source));
     if (isShort && !this.#hidesReset(source, nextOffset, untilUs))
@@ -180,18 +180,19 @@ export class Expectation {
 const CREATION_US = 10_000_000;
 
 /** The offset after the last record whose own time is not later. Those before it were appended earlier, whatever their times say. */
-function endAt({ entries }: TopicHistory, untilUs: number, below = entries.length): number {
-  return (
-    entries.findLastIndex(
-      (entry, offset) => offset < below && entry !== undefined && entry.timeUs <= untilUs,
-    ) + 1
-  );
+function endAt(
+  { entries }: TopicHistory,
+  untilUs: number,
+  below = Number.POSITIVE_INFINITY,
+): number {
+  const last = entries.between(0, below).findLast(({ timeUs }) => timeUs <= untilUs);
+  return (last?.offset ?? -1) + 1;
 }
 
 /** Even a restore whose losses the user has accepted has only records of the source, unchanged and in order. */
 export function findForeignRecord(source: TopicHistory, log: RestoredLog): string | undefined {
   const isOwn = (entry: Entry, at: number) =>
-    JSON.stringify(entry) === JSON.stringify(source.entries[entry.offset]) &&
+    JSON.stringify(entry) === JSON.stringify(source.entries.get(entry.offset)) &&
     entry.offset > (log.records[at - 1]?.offset ?? -1);
   const foreign = log.records.find((entry, at) => !isOwn(entry, at));
   return foreign && `it has ${describe(foreign)}, which the source does not have there`;

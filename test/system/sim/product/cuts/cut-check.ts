@@ -32,7 +32,7 @@ export function withoutOmitted(
   heldUs: number,
 ): TopicHistory {
   const offsets = new Set(
-    source.entries.flatMap((one) => ((one?.committedUs ?? 0) >= heldUs && one ? one.offset : [])),
+    source.entries.all.flatMap((one) => ((one.committedUs ?? 0) >= heldUs ? one.offset : [])),
   );
   for (const { offset } of records) offsets.delete(offset);
   return source.without(offsets);
@@ -52,7 +52,7 @@ export function findPresence(parts: readonly RestoredPart[]): Map<string, boolea
         source.mayBeCompacted(entry, nextOffset) &&
         (latest.get(key)?.isDeletion !== false || (latest.get(key)?.offset ?? 0) > offset);
       // An earlier restore may have copied only a part of a transaction.
-      const isInherited = source.origin?.source.entries[offset] === entry;
+      const isInherited = source.origin?.source.entries.get(offset) === entry;
       if (!isUnknown && !isInherited) presence.set(content, offsets.has(offset));
     }
   }

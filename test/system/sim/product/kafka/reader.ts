@@ -200,7 +200,7 @@ export class Reader {
         findDifference(topic, read, offset, position)
       );
     const isUncommitted = (one: Entry) =>
-      topic.entries[one.offset] === undefined &&
+      topic.entries.get(one.offset) === undefined &&
       topic.writtenAt(one.offset)?.content === one.content;
     return findDifference(
       topic,

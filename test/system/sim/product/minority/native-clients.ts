@@ -120,7 +120,7 @@ export const reads: Check = (stage) =>
     return world.repeat(200, 3_000, async () => {
       const name = world.chance(0.05) ? QUIET : BUSY;
       const history = world.pick(world.witness.usableNamed(name));
-      const last = history.entries.at(-1);
+      const last = history.entries.all.at(-1);
       if (last === undefined) return;
       const [topic, isByKey] = [log.topic(name), world.chance(0.5)];
       const what = `${client} reads ${isByKey ? "a key of " : ""}${history}`;
@@ -189,7 +189,7 @@ export const adminCalls: Check = (stage) =>
 function checkRecord({ world }: Stage, name: string, record: LogRecord, offset: number): void {
   const topic = world.witness.usableNamed(name)[record.partition ?? 0];
   const entry = fromClient(record);
-  if (!isSame(entry, topic?.entries[offset]))
+  if (!isSame(entry, topic?.entries.get(offset)))
     world.report(
       `A reader of ${topic} got ${describe(entry)}, expected the record at offset ${offset}`,
     );

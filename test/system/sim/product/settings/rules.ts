@@ -65,8 +65,8 @@ export class RemovalRules {
   #bytesAtMost(topic: TopicHistory, { firstOffset, logEndOffset }: Moment): number {
     let bytes = 0;
     for (let offset = firstOffset; offset < logEndOffset; offset += 1) {
-      const { content = "" } = topic.writtenAt(offset) ?? topic.copies[offset] ?? {};
-      const isGone = topic.entries[offset] !== undefined && this.#compacted.has(content);
+      const { content = "" } = topic.writtenAt(offset) ?? topic.copies.get(offset) ?? {};
+      const isGone = topic.entries.get(offset) !== undefined && this.#compacted.has(content);
       bytes += isGone
         ? EMPTY_SEGMENT_BYTES / SEGMENT_RECORDS_MIN
         : OVERHEAD_BYTES_MAX + (this.paddings.get(content) ?? 0);

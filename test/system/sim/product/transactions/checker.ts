@@ -101,7 +101,7 @@ export class Transactions {
       true,
     );
     for (const transaction of this.#unchecked) this.#checkCommitted(transaction);
-    const committed = this.#writesAmong(({ entries }) => entries);
+    const committed = this.#writesAmong(({ entries }) => entries.all);
     const aborted = this.#writesAmong((topic) => topic.aborted.values());
     for (const transaction of this.#all) {
       const writes = committed.get(transaction);
@@ -203,13 +203,13 @@ export class Transactions {
   }
 
   /** Groups records by their transactions. It leaves out the copies that restores and imports have made. */
-  #writesAmong(entriesOf: (topic: TopicHistory) => Iterable<Entry | undefined>) {
+  #writesAmong(entriesOf: (topic: TopicHistory) => Iterable<Entry>) {
     const { ledger, witness } = this.#world;
     const writes = new Map<Transaction, Written[]>();
     for (const topic of witness.topics.filter(({ whole }) => !ledger.imported.has(whole.name))) {
       for (const entry of entriesOf(topic)) {
-        const transaction = entry && this.#byRecord.get(entry.content);
-        if (entry && transaction && topic.origin?.source.entries[entry.offset] !== entry)
+        const transaction = this.#byRecord.get(entry.content);
+        if (transaction && topic.origin?.source.entries.get(entry.offset) !== entry)
           writes.set(transaction, [...(writes.get(transaction) ?? []), { topic, entry }]);
       }
     }
