@@ -20,6 +20,7 @@ import {
   hashOf,
   PART_BYTES,
 } from "./heads.ts";
+import { firstToMerge } from "./merge-choice.ts";
 import { readBackTopic } from "./read-back.ts";
 import { noRecords, type RepairLimits, repairParts } from "./repair.ts";
 import { findReplaced, isSameRecord } from "./replaced-records.ts";
@@ -183,14 +184,6 @@ const RENEWED_BYTES_MIN = 4 * PART_BYTES;
 
 /** Replaced records stay for the retention, and each head lists them: so size causes this many renewals in it at most. */
 const RENEWALS_MAX = 8;
-
-/** Small parts at the end that are merged into one. */
-const MERGED_MIN = 8;
-
-/**
- * Only parts below the same limit are merged with each other, so that each record is written again three times at most.
- */
-const SIZES = [PART_BYTES / 512, PART_BYTES / 64, PART_BYTES / 8, PART_BYTES];
 
 const NO_RECORDS = noRecords(0);
 
@@ -461,22 +454,6 @@ async function mergedParts(
   const [first, last] = [parts[from]?.first ?? 0, parts[after - 1]?.end ?? 0];
   const merged = await archive.putPart(blocks, { first, end: last });
   return { parts: [...parts.slice(0, from), merged, ...parts.slice(after)] };
-}
-
-function firstToMerge(parts: readonly ArchivedPart[]): number | undefined {
-  for (const size of SIZES) {
-    let from = parts.length;
-    while (from > 0 && isSmall(parts, from - 1, size)) from -= 1;
-    if (parts.length - from >= MERGED_MIN) return from;
-  }
-  return undefined;
-}
-
-/** Not where records are missing before the next part: a part has no gaps. */
-function isSmall(parts: readonly ArchivedPart[], at: number, size: number): boolean {
-  const part = parts[at];
-  const next = parts[at + 1];
-  return part !== undefined && part.bytes < size && (next === undefined || next.first === part.end);
 }
 
 /**
