@@ -175,8 +175,8 @@ export class RaftNode implements RaftReceiver {
   readonly #deferred = new Set<NodePartition>();
   /** By node: the leaders that have quiesced without it, and are woken when it is back. */
   readonly #awaiting = new Map<string, Set<NodePartition>>();
-  /** The node from which each replica has sent its last message. */
-  readonly #heardAt = new Map<number, string>();
+  /** The node from which each other replica of a partition has sent its last message. */
+  readonly #heardAt = new WeakMap<NodePartition, Map<number, string>>();
   /** The tick of the last message of each other node. */
   readonly #heardTicks = new Map<string, number>();
   /** The tick at which each other node was last reported as unreachable, if it was down then. */
@@ -253,6 +253,7 @@ export class RaftNode implements RaftReceiver {
 
   open(partition: NodePartition): void {
     this.#partitions.set(partition.partitionId, partition);
+    if (!this.#heardAt.has(partition)) this.#heardAt.set(partition, new Map());
     const isCrowded = this.#awake.size >= this.limits.crowdCount && !this.#awake.has(partition);
     (isCrowded ? this.#deferred : this.#awake).add(partition);
   }
@@ -327,7 +328,10 @@ export class RaftNode implements RaftReceiver {
   }
 
   nodeOf(partitionId: number, replicaId: number): string | undefined {
-    return this.options.members.nodeOf(partitionId, replicaId) ?? this.#heardAt.get(replicaId);
+    const placed = this.options.members.nodeOf(partitionId, replicaId);
+    if (placed !== undefined) return placed;
+    const partition = this.#partitions.get(partitionId);
+    return partition && this.#heardAt.get(partition)?.get(replicaId);
   }
 
   isGone(partitionId: number, replicaId: number): boolean {
@@ -400,7 +404,7 @@ export class RaftNode implements RaftReceiver {
     const partition = this.#partitions.get(envelope.partitionId);
     if (partition === undefined || partition.replicaId !== envelope.toReplica) return false;
     if (!isCoreMessage(envelope.message)) return true;
-    this.#heardAt.set(envelope.fromReplica, fromNode);
+    this.#heardAt.get(partition)?.set(envelope.fromReplica, fromNode);
     this.#heardTicks.set(fromNode, this.tick);
     partition.receive(fromNode, envelope);
     return true;

@@ -36,6 +36,8 @@ export class LeaderMover {
   async balance(layout: ClusterLayout): Promise<boolean> {
     const { catalogue, clock, directory, fitness, pins, replicas, server } = this.#node;
     const isActive = catalogue.state.member(server.nodeId)?.state === "active";
+    const exists = (partitionId: number) => catalogue.state.partition(partitionId) !== undefined;
+    for (const backoff of [this.#balanced, this.#evacuated]) backoff.forgetDeleted(exists);
     const transfers = planLeaders(layout, (nodeId) => fitness.isEligible(nodeId));
     await forEachOf(transfers, BALANCED_AT_ONCE, async ({ partitionId, targetNodeId }) => {
       const partition = replicas.replica(partitionId);

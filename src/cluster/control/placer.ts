@@ -39,7 +39,10 @@ export class Placer {
   }
 
   changed(partitionId: number): void {
-    this.#unplaced.add(partitionId);
+    // Only a leader empties the set, so deleted partitions must not stay in it. They can affect the system partitions.
+    const isDeleted = this.#node.catalogue.state.partition(partitionId) === undefined;
+    if (isDeleted) this.#unplaced.delete(partitionId);
+    this.#unplaced.add(isDeleted ? CATALOGUE_PARTITION_ID : partitionId);
     this.#mayNeedRepair = true;
   }
 

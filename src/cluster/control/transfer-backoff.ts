@@ -20,6 +20,11 @@ export class TransferBackoff {
     this.#transfers.delete(partitionId);
   }
 
+  forgetDeleted(exists: (partitionId: number) => boolean): void {
+    for (const partitionId of this.#transfers.keys())
+      if (!exists(partitionId)) this.forget(partitionId);
+  }
+
   /** Whether a leadership may be transferred now. If so, this counts as the transfer. */
   mayTransfer(partitionId: number, nodeId: string, nowMs: number): boolean {
     const last = this.#transfers.get(partitionId);
