@@ -73,6 +73,10 @@ const SUITES = [
     schedule: "real-timers",
     needs: ["root", "ip", "mkfs", "faketime"],
   }),
+  command("soak", ["release"], "node scripts/suites/soak.ts --minutes 1", {
+    schedule: "real-timers",
+    needs: ["python"],
+  }),
   command("sim:new-seeds", ["release"], "node scripts/suites/sim.ts --minutes 2", {
     needs: ["go"],
   }),
