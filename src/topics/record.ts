@@ -107,6 +107,15 @@ export function isTombstone(bytes: Uint8Array): boolean {
   return isSet;
 }
 
+/** Whether a valid record has a key, even an empty one. Kafka's clients see any other as having a null key. */
+export function hasKeyField(bytes: Uint8Array): boolean {
+  let isFound = false;
+  eachField(bytes, (tag) => {
+    isFound ||= tag === RECORD_KEY_TAG;
+  });
+  return isFound;
+}
+
 export function headerCountOf(bytes: Uint8Array): number {
   let count = 0;
   eachField(bytes, (tag) => {
