@@ -1,7 +1,7 @@
 /** The programs and privileges that tests need beyond `npm ci`: how to detect each one, and where to get it. */
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
-import { delimiter, join, resolve } from "node:path";
+import { basename, delimiter, join, resolve } from "node:path";
 import { FakeClock } from "../../test/support/child-process/cluster-clock.ts";
 import { RELEASES } from "../../test/system/released/releases.ts";
 
@@ -33,6 +33,15 @@ export interface Program {
 }
 
 const debian = (...packages: string[]): Source => ({ debian: packages });
+
+/** A program that the user installs from GitHub. @param command starts it, unless it is a single executable */
+function released(repository: string, tag: string, command?: string): Source {
+  const file =
+    command === undefined ? "the executable" : `a shell script with the line "exec ${command}"`;
+  return {
+    instruction: `Install https://github.com/${repository}/releases/tag/${tag}, and save ${file} as dist/tools/bin/${basename(repository)}.`,
+  };
+}
 
 const TABLE = {
   actionlint: { source: { condaForge: "actionlint=1.7" } },
@@ -66,18 +75,12 @@ const TABLE = {
   java: { commands: ["java", "javac", "mvn"], source: debian("default-jdk-headless", "maven") },
   jq: { source: debian("jq") },
   kafdrop: {
-    source: {
-      instruction: 'Download Kafdrop 4, and add a script "kafdrop" that runs it to the PATH.',
-    },
+    source: released("obsidiandynamics/kafdrop", "4.2.0", "java -jar /PATH/TO/kafdrop-4.2.0.jar"),
   },
-  kafkactl: { source: { instruction: "Download kafkactl 5.20, and add it to the PATH." } },
-  karapace: {
-    source: {
-      instruction: 'Install Karapace 6, and add a script "karapace" that runs it to the PATH.',
-    },
-  },
+  kafkactl: { source: released("deviceinsight/kafkactl", "v5.20.0") },
+  karapace: { source: released("Aiven-Open/karapace", "6.2.0", "/PATH/TO/python3.12 -m karapace") },
   kcat: { source: debian("kcat") },
-  kminion: { source: { instruction: "Download KMinion 2.3, and add it to the PATH." } },
+  kminion: { source: released("redpanda-data/kminion", "v2.3.5") },
   kubeconform: { source: { goPackage: "github.com/yannh/kubeconform/cmd/kubeconform@v0.8.0" } },
   kubernetes: {
     commands: ["kube-apiserver", "kube-controller-manager"],
