@@ -51,13 +51,29 @@ export function outcome(item: { readonly errorCode: number } | undefined, succes
 }
 
 /** Repeats `observe` until it returns `awaited`, or the time is over. @returns its last result */
-export async function settled<T>(awaited: T, observe: () => Promise<T>, msMax = EFFECT_MS_MAX) {
+export function settled<T>(awaited: T, observe: () => Promise<T>, msMax = EFFECT_MS_MAX) {
+  return repeatUntil((result) => result === awaited, observe, msMax);
+}
+
+async function repeatUntil<T>(
+  isFinal: (result: T) => boolean,
+  observe: () => Promise<T>,
+  msMax: number,
+) {
   const endMs = performance.now() + msMax;
   for (;;) {
     const result = await observe();
-    if (result === awaited || performance.now() > endMs) return result;
+    if (isFinal(result) || performance.now() > endMs) return result;
     await pause(POLL_MS);
   }
+}
+
+/** Whether a response, or one of its items, has the error COORDINATOR_LOAD_IN_PROGRESS. */
+function isLoading(part: unknown): boolean {
+  if (typeof part !== "object" || part === null || part instanceof Uint8Array) return false;
+  if ("errorCode" in part && part.errorCode === KAFKA_CODES.COORDINATOR_LOAD_IN_PROGRESS)
+    return true;
+  return Object.values(part).some(isLoading);
 }
 
 /** Returns a batch whose records have the current time, unless they have their own. */
@@ -87,13 +103,17 @@ export class ServerUnderTest {
     this.results.set(name, result === true ? "yes" : result === false ? "no" : `${result}`);
   }
 
-  /** Sends a request on a new connection. */
-  call<Request, Response>(
+  /**
+   * Sends a request on a new connection. Like every client, it repeats the request while the coordinator is loading.
+   * On a busy machine, proglog reports that until the new topics of the other scenarios have their leaders.
+   */
+  async call<Request, Response>(
     spec: ApiSpec<Request, Response>,
     fields: NoInfer<Init<Request>>,
-    version: number,
+    version = spec.last,
   ): Promise<Response> {
-    return request(this.address, spec, fields, version);
+    const send = () => request(this.address, spec, fields, version);
+    return await repeatUntil((response) => !isLoading(response), send, EFFECT_MS_MAX);
   }
 
   /** Creates a topic, and waits until all its partitions are served. @returns its name */

@@ -23,8 +23,6 @@ interface Queue {
   readonly name: string;
   readonly first: ShareMember;
   readonly second: ShareMember;
-  /** The connection of the first member. */
-  readonly client: WireClient;
 }
 
 function scenario(
@@ -58,7 +56,7 @@ function scenario(
             ),
             1,
           );
-        await use(server, { name, first, second, client });
+        await use(server, { name, first, second });
       } finally {
         client.close();
         other.close();
@@ -113,28 +111,25 @@ async function deliverKeys(server: ServerUnderTest, { first, name }: Queue): Pro
   server.note("The first delivery of two records with one key", await firstDelivery(first));
 }
 
-async function administer(
-  server: ServerUnderTest,
-  { client, first, name, second }: Queue,
-): Promise<void> {
+async function administer(server: ServerUnderTest, { first, name, second }: Queue): Promise<void> {
   const groupId = name;
   const topics = [{ topicName: name, partitions: [{ startOffset: 1 }] }];
   const noteState = async (when: string) => {
-    const [group] = (await client.call(APIS.SHARE_GROUP_DESCRIBE, { groupIds: [groupId] })).groups;
+    const [group] = (await server.call(APIS.SHARE_GROUP_DESCRIBE, { groupIds: [groupId] })).groups;
     server.note(
       `Describing a share group ${when}`,
       outcome(group, `${group?.groupState} ${group?.members.length}`),
     );
     server.note(
       `Moving a share group ${when}`,
-      outcome(await client.call(APIS.ALTER_SHARE_GROUP_OFFSETS, { groupId, topics })),
+      outcome(await server.call(APIS.ALTER_SHARE_GROUP_OFFSETS, { groupId, topics })),
     );
-    const { results } = await client.call(APIS.DELETE_GROUPS, { groupsNames: [groupId] });
+    const { results } = await server.call(APIS.DELETE_GROUPS, { groupsNames: [groupId] });
     server.note(`Deleting a share group ${when}`, outcome(results[0]));
   };
   const heartbeat = async (fields: Partial<APIS.ShareGroupHeartbeatRequest>) =>
     outcome(
-      await client.call(APIS.SHARE_GROUP_HEARTBEAT, {
+      await server.call(APIS.SHARE_GROUP_HEARTBEAT, {
         groupId,
         memberId: MEMBER_IDS[0],
         ...fields,
@@ -143,7 +138,7 @@ async function administer(
   await server.append(name, ["a", "b", "c"]);
   await firstDelivery(first);
   await first.acknowledge({ 0: "accept", 2: "accept" });
-  const { groups } = await client.call(APIS.DESCRIBE_SHARE_GROUP_OFFSETS, {
+  const { groups } = await server.call(APIS.DESCRIBE_SHARE_GROUP_OFFSETS, {
     groups: [{ groupId, topics: null }],
   });
   server.note("The lag of a share group", groups[0]?.topics[0]?.partitions[0]?.lag);
