@@ -17,8 +17,9 @@ import { KAFKA_SUITES } from "../../test/system/clients/kafka/suites.ts";
 import { findMissing, TEST_PATH } from "../test/programs.ts";
 import { type Count, runAll } from "./suite.ts";
 
-/** The test runner shows only the end of the output, so the checks that pass are not listed for it. */
 const IS_RUN_DIRECTLY = process.env["TEST_TIER"] === undefined;
+/** The test runner shows only the end of the output, so faster checks that pass are not listed for it. */
+const LISTED_SECONDS_MIN = IS_RUN_DIRECTLY ? 0 : 20;
 /** The number of failures that are listed again at the end. */
 const REPEATED_FAILURES_MAX = 15;
 
@@ -59,10 +60,13 @@ async function runSuite(suiteName: string, suite: Suite, size: number): Promise<
     isSelected: (name) => pattern.test(name),
     async check(name, check) {
       if (!run.isSelected(name)) return;
+      const startMs = performance.now();
       try {
         await check();
         passed += 1;
-        if (IS_RUN_DIRECTLY) process.stdout.write(`ok ${title}: ${name}\n`);
+        const seconds = Math.round((performance.now() - startMs) / 1_000);
+        if (seconds >= LISTED_SECONDS_MIN)
+          process.stdout.write(`ok ${title}: ${name} (${seconds} s)\n`);
       } catch (error) {
         fail(name, error);
       }

@@ -11,6 +11,21 @@ export interface SuiteRun {
   check(name: string, run: () => Promise<void>): Promise<void>;
 }
 
+/** Starts the checks in order, so that at most `count` of them run at the same time. */
+export async function checkConcurrently(
+  run: SuiteRun,
+  count: number,
+  checks: readonly Check[],
+): Promise<void> {
+  const queue = checks.values();
+  const work = async () => {
+    for (const check of queue) await run.check(...check);
+  };
+  await Promise.all(Array.from({ length: count }, work));
+}
+
+export type Check = Parameters<SuiteRun["check"]>;
+
 export interface Suite {
   /** The numbers of servers on which it runs. */
   readonly sizes: readonly number[];

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import type { Relays } from "../relay.ts";
 import { withRelays } from "../servers.ts";
-import type { Suite } from "../suite.ts";
+import { type Check, checkConcurrently, type Suite } from "../suite.ts";
 import { JavaPrograms } from "../tools/java.ts";
 import type { RecipeRun } from "../tools/recipe-suite.ts";
 import { APPLICATIONS, type Application } from "./applications.ts";
@@ -13,24 +13,30 @@ import { COORDINATOR, GROUP_COORDINATOR, killServer, LEADER, stalledServer } fro
 const KEYS = [..."abcdefgh"];
 /** The inputs that each key gets in a round. */
 const ROUND_LENGTH = 4;
+/** Each has its own servers, and mostly waits for elections and for the session of a killed member to expire. */
+const APPLICATIONS_AT_ONCE = 3;
 
 export const EXACTLY_ONCE_SUITE: Suite = {
   sizes: [1, 3],
   async run(run) {
-    const check = (name: string, use: Parameters<typeof withRelays>[2]) =>
-      run.check(name, () =>
-        withRelays(`exactly-once-${name.replaceAll(" ", "-")}`, { size: run.size }, use),
-      );
-    for (const application of APPLICATIONS) {
-      await check(application.name, (cluster, relays) => {
+    const checkOf = (name: string, use: Parameters<typeof withRelays>[2]): Check => [
+      name,
+      () => withRelays(`exactly-once-${name.replaceAll(" ", "-")}`, { size: run.size }, use),
+    ];
+    const ofApplications = APPLICATIONS.map((application) =>
+      checkOf(application.name, (cluster, relays) => {
         const places = { dir: cluster.dir, proglog: relays.addresses.join(",") };
         return JavaPrograms.during(cluster.dir, (programs) =>
           processUnderFaults(application, { ...places, cluster, programs }, relays),
         );
-      });
-    }
+      }),
+    );
+    await checkConcurrently(run, APPLICATIONS_AT_ONCE, ofApplications);
+    // This test keeps the processors busy, and fails if a request times out.
     for (const [at, fault] of [LEADER, GROUP_COORDINATOR, ...COORDINATOR].entries())
-      await check(`TestTxnEtl ${at + 1}`, (cluster, relays) => checkEtl(fault, cluster, relays));
+      await run.check(
+        ...checkOf(`TestTxnEtl ${at + 1}`, (cluster, relays) => checkEtl(fault, cluster, relays)),
+      );
   },
 };
 

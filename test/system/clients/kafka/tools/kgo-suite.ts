@@ -6,7 +6,7 @@ import type { ClusterProcesses } from "../../../../support/child-process/cluster
 import { runCommand } from "../../../../support/child-process/server.ts";
 import { BUILT, buildGo } from "../install.ts";
 import { withServers } from "../servers.ts";
-import type { Suite } from "../suite.ts";
+import { checkConcurrently, type Suite } from "../suite.ts";
 import { KNOWN_FAILURES, KNOWN_SKIPS, PASSING, RUN_TWICE } from "./kgo-tests.ts";
 import { createTopic } from "./requests.ts";
 
@@ -23,11 +23,12 @@ export const KGO_SUITE: Suite = {
     await withServers("kgo", { size: run.size }, async (cluster, bootstrap) => {
       // The tests of patterns need an internal topic to skip. proglog stores offsets with each partition, and has none.
       await createTopic(bootstrap, "__consumer_offsets", 1);
-      const names = [...PASSING, ...Object.keys({ ...KNOWN_FAILURES, ...KNOWN_SKIPS })].values();
-      const runTests = async () => {
-        for (const name of names) await run.check(name, () => checkTest(name, cluster, bootstrap));
-      };
-      await Promise.all(Array.from({ length: TESTS_AT_ONCE }, runTests));
+      const names = [...PASSING, ...Object.keys({ ...KNOWN_FAILURES, ...KNOWN_SKIPS })];
+      await checkConcurrently(
+        run,
+        TESTS_AT_ONCE,
+        names.map((name) => [name, () => checkTest(name, cluster, bootstrap)]),
+      );
     });
   },
 };
