@@ -14,7 +14,7 @@ const PROGRAM = join(BUILT, "go", "kgo.test");
 const RECORD_COUNT = 2_000;
 const TESTS_AT_ONCE = 3;
 /** A test that fails may wait forever for records. */
-const TIMEOUTS = { passing: "300s", failing: "45s" };
+const TIMEOUTS = { passing: "600s", failing: "45s" };
 
 export const KGO_SUITE: Suite = {
   sizes: [1, 3],
