@@ -19,7 +19,8 @@ function group(name: string, time: string): ReleasedGroup {
       ...{ reachedLimit: "ASIDE_RECORDS", blockingOffset: 0 },
     },
     aside: RECORDS.map((_, at) => [at, 0, `${name} ${at}: `.padEnd(200, "no answer ")]),
-    left: "GROUP_ASIDE_FULL",
+    // The group has stopped at the former default limit, which feature level 18 removes.
+    left: [1_000],
   };
 }
 
