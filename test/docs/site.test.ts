@@ -81,7 +81,8 @@ const CHECKS: Record<string, (page: Page, url: string) => Promise<void>> = {
   },
 };
 
-test("the site", async (t) => {
+// The build alone can exceed the time limit of a unit test.
+test("the site", { timeout: 900_000 }, async (t) => {
   execFileSync("node", ["scripts/site/main.ts", "--base", BASE]);
   // A build for this path must not be mistaken for the result of `npm run site`.
   rmSync(`dist${BASE}`, { recursive: true, force: true });
