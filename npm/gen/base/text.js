@@ -31,6 +31,13 @@ export function printFirst(items, totalCount) {
     const more = totalCount - items.length;
     return `${items.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
 }
+/** The most items that {@link printNames} names. */
+const NAMED_MAX = 10;
+/** Lists the names of the first items, and counts the others. */
+export function printNames(items) {
+    const names = items.slice(0, NAMED_MAX).map(({ name }) => name);
+    return printFirst(names, items.length);
+}
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 /**
  * True for base64 as an encoder writes it, in either alphabet, padded or not. Decoders take more, and
