@@ -1,5 +1,6 @@
 import { readFileSync } from "node:fs";
-import { registerHooks } from "node:module";
+// Bun has no `registerHooks`, so a named import would fail in the simulations that it runs without edits.
+import module from "node:module";
 
 /** The path is relative to the repository. The text must occur once in that file, and `$&` in its replacement stands for it. */
 export type Edit = readonly [path: string, text: string, replacement: string];
@@ -17,7 +18,7 @@ export function editSources(edits: readonly Edit[]): void {
     if (count !== 1) throw new Error(`Update the edit of ${path}: "${text}" occurs ${count} times`);
     sources.set(url.href, source.replace(text, replacement));
   }
-  registerHooks({
+  module.registerHooks({
     load(url, context, next) {
       const source = sources.get(url);
       return { ...next(url, context), ...(source !== undefined && { source }) };
