@@ -463,7 +463,11 @@ const SHARE_ROWS: readonly Row[] = [
   row(APIS.SHARE_GROUP_DESCRIBE, NO_GROUP, ({ items }) => ({ groupIds: names(items) })),
   prepared(
     APIS.DESCRIBE_SHARE_GROUP_OFFSETS,
-    { entrances: ["kafka/DescribeShareGroupOffsets", "kafka/GetGroup"] },
+    {
+      entrances: ["kafka/DescribeShareGroupOffsets", "kafka/GetGroup"],
+      // The groups that are left at the request's deadline get this code, which clients retry.
+      expected: /^(?:ok|COORDINATOR_NOT_AVAILABLE)$/,
+    },
     async (scene) => {
       const { groupId } = await emptyShareGroup(scene);
       return ({ items }) => ({
