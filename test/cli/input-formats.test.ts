@@ -166,6 +166,7 @@ test("input that could be misread is refused with its cause", async () => {
     ["a;b\n1;2\n", { input: "tsv" }, /another separator. Use --input csv/],
     ['"a"\t"b"\n1\t2\n', { input: "tsv", "key-column": "a" }, /is in quotes.*--quoting on/],
     ["a,a\n1,2\n", CSV, /two columns are named "a"/],
+    ["a,b\nb,a\n4,3\n", CSV, /line 2 .*the header in another order/],
     ["x,17\ny,18\n", CSV, /"17" does not look like .*--columns/],
     ["Who,,What\na,b,c\n1,2,3\n", CSV, /an empty cell .*--header-line/],
     ['{"a":1,"b":2}\n', CSV, /--input ndjson/],

@@ -93,7 +93,9 @@ export class CsvParser implements InputParser {
     if (columns !== undefined) atLine(line, output, () => this.#setColumns(columns));
     const skipped = lines.slice(0, line - 1).join("");
     if (skipped.trim() !== "") {
-      output.say(`Skipped ${plural(line - 1, "line")} above the table in ${output.source}`);
+      output.say(
+        `Skipped ${plural(line - 1, "line")} above the table in ${output.source}. To start at another line, use --header-line`,
+      );
     }
     this.#line = line;
     this.#isPadded = isPadded;
@@ -155,9 +157,7 @@ export class CsvParser implements InputParser {
         `it has ${count}, but the table has ${plural(names.length, "column")} (${names.join(", ")}). Correct the row, or specify --separator, --quoting or --header-line`,
       );
     }
-    // In concatenated files, a byte-order mark hides the quotes of the first name from the library.
-    const nameAt = (at: number) => cells[at]?.replace(/^\uFEFF"(.*)"$/, "$1").trim();
-    if (width > 1 && this.#header.every((name, at) => name === nameAt(at))) {
+    if (width > 1 && this.#repeatsHeader(cells)) {
       this.#output.say(`Skipped line ${this.#line}, which repeats the header`);
       return undefined;
     }
@@ -171,6 +171,20 @@ export class CsvParser implements InputParser {
     const value = Buffer.from(`{${fields.join(",")}}`);
     if (this.#keyIndex === undefined) return { value };
     return { value, key: Buffer.from(cells[this.#keyIndex]?.trim() ?? "") };
+  }
+
+  /** @throws LineError if the row has the names in another order, because the following rows would be misread */
+  #repeatsHeader(cells: readonly string[]): boolean {
+    // In concatenated files, a byte-order mark hides the quotes of the first name from the library.
+    const nameOf = (cell = "") => cell.replace(/^\uFEFF"(.*)"$/, "$1").trim();
+    if (!this.#header.includes(nameOf(cells[0]))) return false;
+    const names = cells.map(nameOf);
+    if (this.#header.every((name, at) => name === names[at])) return true;
+    const isReordered = new Set(names).isSupersetOf(new Set(this.#header));
+    if (!isReordered || this.#options.columns !== undefined) return false;
+    throw new LineError(
+      "it repeats the header in another order. Produce each file separately. If the row is data, add --columns",
+    );
   }
 
   #decode(cell: string, { raw }: RawRow): string {
