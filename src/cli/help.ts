@@ -12,7 +12,7 @@ const TITLE_WIDTH_MAX = 34;
 /** Spaces between a title and its text. */
 const GAP = 2;
 
-const DOCUMENTATION = "Documentation: docs/README.md in the source repository";
+const DOCUMENTATION = "Documentation: proglog-*-site.tar.gz of a release, or docs/ in the source";
 
 const TITLE = "proglog: a durable, replicated commit log (server and command-line client)";
 

@@ -140,6 +140,7 @@ export const JOB_COMMANDS: readonly Command[] = [
       PARTITION_FLAG,
       OUTPUT_FLAG,
     ],
+    details: ["To list all dead letters, run `proglog group dead-letters TOPIC GROUP`."],
     async call(server, input, context) {
       const topic = await readAddress(server, input);
       const request = { topic, group: input.argument("GROUP"), includeRecords: true };
