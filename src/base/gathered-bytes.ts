@@ -1,7 +1,11 @@
 import { EMPTY_BYTES } from "./bytes.ts";
+import { KIB } from "./units.ts";
 
 /** First size of the buffer: most messages that arrive in pieces are small. */
 const ROOM_BYTES_MIN = 512;
+
+/** A larger message may wait after its first piece. That piece gets no spare room, which no budget would count. */
+const SMALL_BYTES_MAX = 64 * KIB;
 
 /** A message that is arriving in pieces. */
 export interface Gathering {
@@ -35,7 +39,8 @@ export class GatheredBytes {
   add(piece: Uint8Array, bytesMax: number, isTrusted = false): void {
     const length = this.#length + piece.length;
     if (length > this.#room.length) {
-      const grown = Math.min(Math.max(2 * length, ROOM_BYTES_MIN), bytesMax);
+      const mayWait = this.#length === 0 && bytesMax > SMALL_BYTES_MAX;
+      const grown = Math.min(Math.max(mayWait ? length : 2 * length, ROOM_BYTES_MIN), bytesMax);
       const wanted = isTrusted ? bytesMax : grown;
       this.moveTo(new Uint8Array(Math.max(length, wanted)));
     }

@@ -9,6 +9,7 @@ import {
 import { type AddressInfo, connect, type Socket } from "node:net";
 import type { Clock } from "../base/environment.ts";
 import { KIB } from "../base/units.ts";
+import { countAllocation } from "../platform/allocations.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import { ANSWERED_LINGER_MS, IDLE_LINGER_MS } from "./limits.ts";
 import type { HttpConnection } from "./stream.ts";
@@ -34,6 +35,15 @@ const WRITE_MS_MAX = 300_000;
 
 /** The memory of the runtime's objects for a request and its response. */
 const REQUEST_OBJECT_BYTES = 4 * KIB;
+
+/** The memory that the runtime takes for a large body while its request is paused, even with a small receive buffer. */
+const READ_AHEAD_BYTES_MIN = 512 * KIB;
+
+/** The runtime's parser copies the bytes that the socket has read. */
+const BODY_COPIES = 2;
+
+/** Some clients send even the smallest bodies in chunks, so a chunked body counts as large only after this many bytes. */
+const CHUNKED_BYTES_MIN = 64 * KIB;
 
 /** The state of a connection, and when it last made progress. */
 class Connection {
@@ -90,11 +100,15 @@ export class Http1Connections {
   readonly #connections = new Map<Socket, Connection>();
   /** 0: there is none. See {@link openRelay}. */
   #relayPort = 0;
+  /** The most memory that a paused body takes. */
+  readonly #readAheadBytes: number;
 
   /** @param isExternal the connections are those of the external listener */
   constructor(port: PortContext, isExternal: boolean) {
     const { limits } = port;
     this.#port = port;
+    // The request and its socket can each hold one read of the kernel's buffer, which is twice as large as its setting.
+    this.#readAheadBytes = Math.max(READ_AHEAD_BYTES_MIN, 4 * limits.receiveBufferBytes);
     this.#server = createServer(
       {
         requestTimeout: 0, // calls and streams have deadlines of their own
@@ -190,7 +204,8 @@ export class Http1Connections {
       connection.active.add(request);
       response.once("close", () => this.#onAnswered(socket, connection, request));
     }
-    const stream = new Http1Stream(request, response, () => connection?.isLeft === true);
+    const isLast = () => connection?.isLeft === true;
+    const stream = new Http1Stream(request, response, isLast, this.#readAheadBytes);
     response.once("finish", () => this.#drainRest(request, stream));
     try {
       this.#port.onStream(stream);
@@ -246,18 +261,33 @@ class Http1Stream implements HttpStream {
   readonly #response: ServerResponse;
   /** Whether the connection takes no request after this one. */
   readonly #isLast: () => boolean;
+  readonly #readAheadBytes: number;
+  #deliveredBytes = 0;
+  /** The bytes that had been delivered when the queue's listener was set. */
+  #earlierBytes = 0;
+  #queueListener: ((queuedBytes: number) => void) | undefined;
   #reader: BodyReader | undefined;
   #isRead = false;
   /** Set while the socket is paused. */
   #pauseAgain: (() => void) | undefined;
 
-  constructor(request: IncomingMessage, response: ServerResponse, isLast: () => boolean) {
+  constructor(
+    request: IncomingMessage,
+    response: ServerResponse,
+    isLast: () => boolean,
+    readAheadBytes: number,
+  ) {
     this.connection = request.socket;
     this.#request = request;
     this.#response = response;
     this.#isLast = isLast;
+    this.#readAheadBytes = readAheadBytes;
     request.on("error", ignore); // the stream ends by "close"
     response.on("error", ignore);
+    response.once("close", () => {
+      this.#queueListener?.(0);
+      this.#queueListener = undefined;
+    });
   }
 
   get method(): string {
@@ -290,8 +320,14 @@ class Http1Stream implements HttpStream {
     this.#resumeSocket();
     if (this.#isRead) return;
     this.#isRead = true;
-    this.#request.on("data", (chunk: Buffer) => this.#reader?.onData(chunk));
+    this.#request.on("data", (chunk: Buffer) => {
+      countAllocation(chunk.length);
+      this.#deliveredBytes += chunk.length;
+      this.#reportQueue();
+      this.#reader?.onData(chunk);
+    });
     this.#request.on("end", () => {
+      this.#reportQueue();
       if (!this.#request.aborted && !this.#request.destroyed) this.#reader?.onEnd();
     });
   }
@@ -304,6 +340,28 @@ class Http1Stream implements HttpStream {
   resume(): void {
     this.#request.resume();
     this.#resumeSocket();
+  }
+
+  /**
+   * The runtime does not report what it reads ahead, so this counts as much as it may read. That includes the pieces
+   * before the wait, which would otherwise fill the budget for the requests that are being served.
+   */
+  watchQueue(listener: ((queuedBytes: number) => void) | undefined): void {
+    this.#queueListener = listener;
+    this.#earlierBytes = this.#deliveredBytes;
+    this.#reportQueue();
+  }
+
+  #reportQueue(): void {
+    this.#queueListener?.(this.#queuedBytes);
+  }
+
+  get #queuedBytes(): number {
+    if (this.#request.readableEnded || !this.isOpen) return 0;
+    const announcedBytes = announcedBytesOf(this.#request);
+    if (!Number.isFinite(announcedBytes) && this.#deliveredBytes < CHUNKED_BYTES_MIN) return 0;
+    const restBytes = announcedBytes - this.#deliveredBytes;
+    return Math.min(BODY_COPIES * (this.#earlierBytes + restBytes), this.#readAheadBytes);
   }
 
   /** Holds the body back if it has no reader yet. */
@@ -384,9 +442,14 @@ class Http1Stream implements HttpStream {
 
 function ignore(): void {}
 
-function isComplete({ complete, headers }: IncomingMessage): boolean {
-  const isChunked = headers["transfer-encoding"] !== undefined;
-  return complete || !(isChunked || Number(headers["content-length"] ?? 0) > 0);
+/** The length of the body, which is infinite if it is chunked. */
+function announcedBytesOf({ headers }: IncomingMessage): number {
+  if (headers["transfer-encoding"] !== undefined) return Number.POSITIVE_INFINITY;
+  return Number(headers["content-length"]) || 0;
+}
+
+function isComplete(request: IncomingMessage): boolean {
+  return request.complete || announcedBytesOf(request) === 0;
 }
 
 /** Answers a request that is not HTTP/1.1, if the socket can still be written to. */

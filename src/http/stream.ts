@@ -80,7 +80,7 @@ export interface HttpStream {
   resume(): void;
   /**
    * Tells `listener` how many bytes of the body wait in memory for the reader, now and after each change; `undefined`
-   * ends that. Absent: the body waits in the socket.
+   * ends that. On HTTP/1.1, the number is an estimate.
    */
   watchQueue?(listener: ((queuedBytes: number) => void) | undefined): void;
   /** Lets the client send about this many bytes without waiting, because the reader has room for them. */

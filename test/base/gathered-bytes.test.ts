@@ -66,7 +66,9 @@ test("a message that comes in one piece is not copied", () => {
 test("room grows with what comes, and is made at once for who is trusted", () => {
   const wary = new GatheredBytes();
   wary.add(BYTES, 100_000);
-  assert.equal(wary.take().buffer.byteLength, 10_000);
+  assert.equal(wary.bytes.buffer.byteLength, 5_000, "a large message may wait with this piece");
+  wary.add(BYTES, 100_000);
+  assert.equal(wary.take().buffer.byteLength, 20_000);
   const trusting = new GatheredBytes();
   trusting.add(BYTES, 100_000, true);
   trusting.add(BYTES, 100_000, true);

@@ -136,14 +136,25 @@ export class SingleRequestCall
     return this.#gathered;
   }
 
-  /** Refuses the call and drops the rest of its body. */
+  /** The call ends in a later turn of the event loop, before which hundreds of others can be refused. */
+  protected override onAborted(): void {
+    if (this.#isReading) this.#dropBody();
+    super.onAborted();
+  }
+
   #refuse(error: ProglogError): void {
+    this.#dropBody();
+    this.fail(error);
+  }
+
+  /** Discards what has arrived of the body, and the rest of it. */
+  #dropBody(): void {
     this.#isReading = false;
     this.leaveBody();
     this.stream.read(undefined);
     this.releaseBody();
     this.#large?.release();
-    this.fail(error);
+    this.#gathered?.gathered.take();
   }
 }
 

@@ -4,6 +4,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import { LogService } from "../../gen/proglog/v1/log_service_pb.ts";
 import { TransactionService } from "../../gen/proglog/v1/transaction_service_pb.ts";
+import { countAllocation } from "../../platform/allocations.ts";
 import {
   COMPRESSION_NAMES,
   type CompressionName,
@@ -126,6 +127,7 @@ export class MessageCheck {
     }
     if (message === undefined)
       throw tooLargeError(Math.min(grownBytesMax, this.size.statedBytesMax));
+    countAllocation(message.length);
     this.#call.releaseBody(bytes.length);
     const overBudget = this.#call.received(message.length);
     if (overBudget !== undefined) throw overBudget;

@@ -266,3 +266,11 @@ for (const [method, body] of [
     assert.equal(buffers.takenCount, 0);
   });
 }
+
+test("an aborted call releases its incomplete message before it ends", async () => {
+  const { buffers, call } = setUp();
+  const { send, context } = call("Produce");
+  await send(envelope(UNARY).subarray(0, 2 * PIECE_BYTES));
+  context?.abort(new ProglogError("RATE_LIMITED", "Too many requests wait"));
+  assert.deepEqual([buffers.freeBytes, countedBytes(context)], [CAPACITY, 0]);
+});

@@ -13,6 +13,8 @@ import type { Scene } from "./scene.ts";
 export interface RpcOptions extends Pick<Row, "count" | "expected" | "waits"> {
   /** Follows the method in the name of the row. */
   readonly variant?: string;
+  /** Sends only the encodings of HTTP/1.1, where each request has its own connection. */
+  readonly isHttp1?: true;
   /** Changes each encoded request. */
   readonly alter?: (request: HttpRequest, scene: Scene) => RequestSource;
 }
@@ -26,7 +28,7 @@ export function rpc<Method extends DescMethod>(
   fieldsOf: (
     scene: Scene,
   ) => MessageInitShape<Method["input"]> | Promise<MessageInitShape<Method["input"]>>,
-  { variant, alter = (request) => request, ...options }: RpcOptions = {},
+  { variant, isHttp1, alter = (request) => request, ...options }: RpcOptions = {},
 ): Row {
   const name = `${method.parent.typeName}/${method.name}`;
   return {
@@ -41,6 +43,7 @@ export function rpc<Method extends DescMethod>(
       const encodings = name.startsWith("proglog.internal.") ? [GRPC] : ENCODINGS;
       const requests = encodings
         .flatMap((encoding) => encoding.encode(method, message) ?? [])
+        .filter((request) => request.isHttp1 || !isHttp1)
         .filter(({ path }) => path.length <= PATH_LENGTH_MAX);
       return httpSender(
         scene.nextAddress,

@@ -175,6 +175,12 @@ const LOG_ROWS = [
     count: 100,
     waits: true,
   }),
+  rpc(log.consumeStream, async (scene) => ({ topic: await scene.empty() }), {
+    variant: "over HTTP/1.1",
+    isHttp1: true,
+    count: 100,
+    waits: true,
+  }),
   rpc(
     log.getLatest,
     async (scene) => ({ topic: await scene.large(), keys: KEYS.map(() => encodeText(KEY)) }),
