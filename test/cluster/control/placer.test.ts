@@ -127,7 +127,9 @@ test("an operator's move into one zone outlasts the catalogue's leader, until a 
 });
 
 test("a repair waits for disk space on its target, and for the feature level", async (t) => {
-  const { cluster, voters } = await begin(t, ZONES);
+  const { cluster, voters } = await begin(t, ["east", "east", "west"]);
+  await cluster.until(() => voters("default") === "abc");
+  await cluster.start("d", { zone: "north" });
   const space = t.mock.method(cluster.node("d").work.fs, "space", async () => ({
     freeBytes: 1e9,
     totalBytes: 1e11,
