@@ -180,7 +180,7 @@ export class CsvParser implements InputParser {
     if (!this.#header.includes(nameOf(cells[0]))) return false;
     const names = cells.map(nameOf);
     if (this.#header.every((name, at) => name === names[at])) return true;
-    const isReordered = new Set(names).isSupersetOf(new Set(this.#header));
+    const isReordered = this.#header.every((name) => names.includes(name));
     if (!isReordered || this.#options.columns !== undefined) return false;
     throw new LineError(
       "it repeats the header in another order. Produce each file separately. If the row is data, add --columns",
