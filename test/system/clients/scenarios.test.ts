@@ -26,7 +26,11 @@ const SCENARIOS_AT_ONCE = 4;
 
 const languages = (process.env["LANGUAGES"]?.split(",") ?? LANGUAGES) as readonly Language[];
 const pattern = new RegExp(process.env["SCENARIOS"] ?? "");
-const scenarios = SCENARIOS.filter(({ name }) => pattern.test(name));
+// TypeScript's driver always runs.
+const hasAllDrivers = new Set(["typescript", ...languages]).size === LANGUAGES.length;
+const scenarios = SCENARIOS.filter(
+  ({ isMixed, name }) => pattern.test(name) && (hasAllDrivers || !isMixed),
+);
 
 type Run = readonly [Scenario, Language];
 
@@ -69,7 +73,7 @@ test("the client libraries", { concurrency: true }, async (t) => {
       return languages
         .filter((one) => runsIn(scenario, one))
         .map((language) => [scenario, language]);
-    return drivers.size === LANGUAGES.length ? [[scenario, "typescript"]] : [];
+    return [[scenario, "typescript"]];
   }
 
   /** Performs the runs at the same time, with their faults in common. */
