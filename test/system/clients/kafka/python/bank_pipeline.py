@@ -13,6 +13,8 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 servers, name = sys.argv[1:]
 common = {
     "bootstrap.servers": servers,
+    # If the pipeline stalls, its log must show whether it waits for its group or a transaction.
+    "debug": "cgrp,topic,eos",
     "socket.timeout.ms": 10_000,
     "socket.connection.setup.timeout.ms": 3_000,
     "topic.metadata.refresh.interval.ms": 5_000,
