@@ -21,6 +21,7 @@ import {
 import type { Compression, UniversalHandler } from "@connectrpc/connect/protocol";
 import { assert, ProglogError } from "../../base/errors.ts";
 import { isBase64 } from "../../base/text.ts";
+import { countAllocation } from "../../platform/allocations.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { type Call, callOf, toWireError } from "../calls/call.ts";
 import { bytesOf } from "../calls/envelope.ts";
@@ -222,11 +223,15 @@ const RAW: Codec = {
   },
 };
 
+/** Decoding a request in JSON leaves about this many copies of it as garbage. */
+const DECODED_COPIES = 6;
+
 /** Encodes a request for its method, and empties the message, which the library keeps for the whole call. */
 function takeBytes(message: Message, codec: Codec, call: Call): Uint8Array {
   const bytes = codec.read(message);
   for (const name of Object.keys(message)) Reflect.set(message, name, undefined);
   call.items.release();
+  countAllocation(DECODED_COPIES * bytes.length);
   return bytes;
 }
 
