@@ -120,9 +120,11 @@ function javaConsumer(size: Size, stored: StoredTopic, tools: () => ToolRunner):
         ];
         const output = await tools().run("kafka-consumer-perf-test", address, args);
         const lines = output.split("\n").map((line) => line.split(", "));
+        // The tool's log can follow its result, which begins with a date.
+        const row = lines.findLast(([first = ""]) => /^\d{4}-\d\d-\d\d /.test(first));
         const column = (name: string) => {
           const at = lines.find(([first]) => first === "start.time")?.indexOf(name) ?? -1;
-          return Number(lines.at(-1)?.[at]);
+          return Number(row?.[at]);
         };
         const isComplete = column("data.consumed.in.nMsg") >= records;
         if (!isComplete) throw new Error(`Expected ${records} records: ${output}`);
