@@ -56,7 +56,12 @@ export class BodyBudget {
     const partBytes = Math.floor(all.connectionPart * (all.bytesMax - all.bytes));
     const bytesMax = Math.min(partBytes, this.#bytesMax);
     if (this.#bytes <= bytesMax) return undefined;
-    return tooMany(this.#bytes, this.#whose, bytesMax);
+    const otherBytes = all.bytes - this.#bytes;
+    const isCrowded = partBytes < this.#bytesMax && otherBytes > this.#bytes;
+    const advice = isCrowded
+      ? `other connections use ${otherBytes} of the server's ${all.bytesMax} bytes, so retry after a delay, or raise --memory-limit`
+      : undefined;
+    return tooMany(this.#bytes, this.#whose, bytesMax, advice);
   }
 
   /**
@@ -75,10 +80,15 @@ export class BodyBudget {
   }
 }
 
-function tooMany(bytes: number, whose: string, bytesMax: number): ProglogError {
+function tooMany(
+  bytes: number,
+  whose: string,
+  bytesMax: number,
+  advice = "wait for responses before sending more",
+): ProglogError {
   return new ProglogError(
     "RATE_LIMITED",
-    `Cannot accept the request: ${bytes} bytes of requests ${whose} are in flight, and the limit is ${bytesMax}; wait for responses before sending more`,
+    `Cannot accept the request: ${bytes} bytes of requests ${whose} are in flight, and the limit is ${bytesMax}; ${advice}`,
     { metadata: { bodyBytes: bytes, bodyBytesMax: bytesMax } },
   );
 }
