@@ -46,8 +46,8 @@ export interface Session {
   countMemory(): void;
   /** Those of the library that the client has named in ApiVersions; undefined before that request. */
   codecs: Codecs | undefined;
-  /** That library is librdkafka, whose share consumer asks one server at a time. */
-  fetchesInTurn: boolean;
+  /** That library is librdkafka, or wraps it. */
+  isLibrdkafka: boolean;
   /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
   readonly ending: Abortable;
   /** Logs the limit for which a request waits. */

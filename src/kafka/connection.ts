@@ -66,7 +66,7 @@ export class KafkaConnection implements Session {
   readonly fetches: FetchSession;
   shares: Session["shares"];
   codecs: Session["codecs"];
-  fetchesInTurn = false;
+  isLibrdkafka = false;
   readonly ending = new AbortSource();
   readonly #host: ConnectionHost;
   readonly #input: SocketInput;

@@ -1,4 +1,5 @@
 import { forEachOf } from "../../base/for-each.ts";
+import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import { OffsetSearch } from "../../service/kafka/groups/offset-search.ts";
 import {
   COMMIT_OFFSETS,
@@ -189,13 +190,36 @@ async function fetchOfGroup(
     return { groupId, errorCode, topics: all };
   }
   // Some clients look only at the errors of partitions, so an error of the group is given to each.
+  const { ofGroup, ofPartitions } = failureCodes(errorCode, call.session.isLibrdkafka);
   const answered = wanted.map(({ found, indexes, reference, ...topic }) => {
-    const failed = { committedOffset: -1, metadata: "", errorCode: errorCode || topic.errorCode };
+    const failed = {
+      committedOffset: -1,
+      metadata: "",
+      errorCode: ofPartitions || topic.errorCode,
+    };
     const offsets = found && byTopic.get(found.topic)?.map(fieldsOf);
     const partitions = offsets ?? indexes.map((partitionIndex) => ({ ...failed, partitionIndex }));
     return { ...reference, partitions };
   });
-  return { groupId, errorCode, topics: answered };
+  return { groupId, errorCode: ofGroup, topics: answered };
+}
+
+/**
+ * Returns the codes of a failed OffsetFetch. A consumer of librdkafka that abandons this request stays in its group, but does
+ * not read the partitions until they are assigned again, so it gets the only codes after which it continues:
+ *
+ * - After KAFKA_STORAGE_ERROR for the group, it both looks for the coordinator and retries.
+ * - After STALE_MEMBER_EPOCH for a partition, it asks again even if its assignment has changed meanwhile.
+ */
+function failureCodes(code: number, isLibrdkafka: boolean) {
+  const mayHaveMoved =
+    code === KAFKA_CODES.NOT_COORDINATOR || code === KAFKA_CODES.COORDINATOR_NOT_AVAILABLE;
+  const isTemporary = mayHaveMoved || code === KAFKA_CODES.COORDINATOR_LOAD_IN_PROGRESS;
+  if (!isLibrdkafka || !isTemporary) return { ofGroup: code, ofPartitions: code };
+  return {
+    ofGroup: mayHaveMoved ? KAFKA_CODES.KAFKA_STORAGE_ERROR : code,
+    ofPartitions: KAFKA_CODES.STALE_MEMBER_EPOCH,
+  };
 }
 
 function distinctTopics(topics: NonNullable<GroupFetch["topics"]>, call: KafkaCall) {

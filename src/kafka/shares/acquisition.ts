@@ -84,7 +84,8 @@ export class Acquisition {
       bytesMax: Math.max(1, call.responseBytesMax(Math.min(request.maxBytes, CONSUME_BYTES_MAX))),
     };
     this.#waitMs = Math.min(Math.max(request.maxWaitMs, 0), CONSUME_WAIT_MS_MAX);
-    this.#isInTurn = call.session.fetchesInTurn || request.shareAcquireMode === RECORD_LIMIT_MODE;
+    // librdkafka's share consumer asks one server at a time.
+    this.#isInTurn = call.session.isLibrdkafka || request.shareAcquireMode === RECORD_LIMIT_MODE;
     this.#buffers = call.borrowBuffers();
     call.responseBuffers = this.#buffers;
     call.onUnsent = givingBack(this.#leases);

@@ -6,6 +6,7 @@ import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { KAFKA_CODES as CODES } from "../../../src/base/kafka-errors.ts";
 import {
+  API_VERSIONS,
   CONSUMER_GROUP_DESCRIBE,
   CONSUMER_GROUP_HEARTBEAT,
   DELETE_GROUPS,
@@ -278,6 +279,24 @@ test("the next coordinator keeps the generation and the offsets", async (t) => {
   assert.equal(await heartbeat(other, member), CODES.NOT_COORDINATOR);
   assert.deepEqual(await committed(other, "g", "orders"), [CODES.NOT_COORDINATOR, -1]);
   assert.deepEqual(await listed(other), []);
+
+  const librdkafka = await connect(second);
+  await librdkafka.call(API_VERSIONS, { clientSoftwareName: "librdkafka" }, 3);
+  for (const [topics, ...codes] of [
+    [
+      [{ name: "orders", partitionIndexes: [0] }],
+      CODES.KAFKA_STORAGE_ERROR,
+      CODES.STALE_MEMBER_EPOCH,
+    ],
+    [null, CODES.NOT_COORDINATOR],
+  ] as const) {
+    const response = await librdkafka.call(OFFSET_FETCH, { groupId: "g", topics }, 7);
+    const parts = [response, ...response.topics.flatMap(({ partitions }) => partitions)];
+    assert.deepEqual(
+      parts.map(({ errorCode }) => errorCode),
+      codes,
+    );
+  }
 
   await joinAlone(client, "busy", ["orders"]);
   const waiting = join(await connect(first), "busy", ["orders"]);

@@ -8,6 +8,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 export const API_KEYS = {
   Produce: 0,
   Fetch: 1,
+  OffsetFetch: 9,
   JoinGroup: 11,
   EndTxn: 26,
   TxnOffsetCommit: 28,

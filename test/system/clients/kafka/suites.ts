@@ -34,6 +34,12 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
     load: async () => (await import("./fetch-sessions-suite.ts")).FETCH_SESSIONS_SUITE,
   },
   {
+    name: "moving-coordinator",
+    tiers: ["ci"],
+    needs: ["java", "kcat", "python"],
+    load: async () => (await import("./moving-coordinator-suite.ts")).MOVING_COORDINATOR_SUITE,
+  },
+  {
     name: "security",
     tiers: ["ci"],
     needs: CLIENT_PROGRAMS,

@@ -73,5 +73,7 @@ while True:
     if record is not None:
         if record.error() is None:
             pending.append(record)
+        else:
+            print(record.error(), file=sys.stderr, flush=True)
     elif pending:
         print(commit_pending(), flush=True)

@@ -13,6 +13,7 @@ import { batchOf } from "../../../../kafka/support/batches.ts";
 import { WireClient } from "../../../../kafka/support/wire-client.ts";
 import { eventually } from "../../../../support/eventually.ts";
 
+export const GROUP_COORDINATOR = 0;
 export const TRANSACTION_COORDINATOR = 1;
 /** An attribute of a batch. */
 export const TRANSACTIONAL = 16;
