@@ -49,6 +49,21 @@ const PARTITION_CODES: ErrorCodes = {
   otherwise: "COORDINATOR_LOAD_IN_PROGRESS",
 };
 
+/** The codes of an OffsetFetch after which a consumer must ask again. */
+const TEMPORARY_CODES: ReadonlySet<number> = new Set([
+  KAFKA_CODES.COORDINATOR_LOAD_IN_PROGRESS,
+  KAFKA_CODES.COORDINATOR_NOT_AVAILABLE,
+  KAFKA_CODES.NOT_COORDINATOR,
+  KAFKA_CODES.UNSTABLE_OFFSET_COMMIT,
+]);
+
+/**
+ * The result of a partition after which librdkafka always asks again. After other codes, it can stop reading the partition
+ * until it is assigned again. If its assignment has changed meanwhile, it also adopts the offset despite the error: -1 would
+ * trigger `auto.offset.reset`, whereas -1000 is its constant for "fetch the committed offset".
+ */
+const LIBRDKAFKA_RETRY = { errorCode: KAFKA_CODES.UNSTABLE_OFFSET_COMMIT, committedOffset: -1_000 };
+
 type CommitFields = OffsetCommitRequest["topics"][number]["partitions"][number];
 type GroupFetch = OffsetFetchRequest["groups"][number];
 
@@ -190,36 +205,17 @@ async function fetchOfGroup(
     return { groupId, errorCode, topics: all };
   }
   // Some clients look only at the errors of partitions, so an error of the group is given to each.
-  const { ofGroup, ofPartitions } = failureCodes(errorCode, call.session.isLibrdkafka);
   const answered = wanted.map(({ found, indexes, reference, ...topic }) => {
-    const failed = {
-      committedOffset: -1,
-      metadata: "",
-      errorCode: ofPartitions || topic.errorCode,
-    };
+    const failed = { committedOffset: -1, metadata: "", errorCode: errorCode || topic.errorCode };
     const offsets = found && byTopic.get(found.topic)?.map(fieldsOf);
     const partitions = offsets ?? indexes.map((partitionIndex) => ({ ...failed, partitionIndex }));
+    if (call.session.isLibrdkafka) {
+      for (const one of partitions)
+        if (TEMPORARY_CODES.has(one.errorCode)) Object.assign(one, LIBRDKAFKA_RETRY);
+    }
     return { ...reference, partitions };
   });
-  return { groupId, errorCode: ofGroup, topics: answered };
-}
-
-/**
- * Returns the codes of a failed OffsetFetch. A consumer of librdkafka that abandons this request stays in its group, but does
- * not read the partitions until they are assigned again, so it gets the only codes after which it continues:
- *
- * - After KAFKA_STORAGE_ERROR for the group, it both looks for the coordinator and retries.
- * - After STALE_MEMBER_EPOCH for a partition, it asks again even if its assignment has changed meanwhile.
- */
-function failureCodes(code: number, isLibrdkafka: boolean) {
-  const mayHaveMoved =
-    code === KAFKA_CODES.NOT_COORDINATOR || code === KAFKA_CODES.COORDINATOR_NOT_AVAILABLE;
-  const isTemporary = mayHaveMoved || code === KAFKA_CODES.COORDINATOR_LOAD_IN_PROGRESS;
-  if (!isLibrdkafka || !isTemporary) return { ofGroup: code, ofPartitions: code };
-  return {
-    ofGroup: mayHaveMoved ? KAFKA_CODES.KAFKA_STORAGE_ERROR : code,
-    ofPartitions: KAFKA_CODES.STALE_MEMBER_EPOCH,
-  };
+  return { groupId, errorCode, topics: answered };
 }
 
 function distinctTopics(topics: NonNullable<GroupFetch["topics"]>, call: KafkaCall) {

@@ -282,21 +282,13 @@ test("the next coordinator keeps the generation and the offsets", async (t) => {
 
   const librdkafka = await connect(second);
   await librdkafka.call(API_VERSIONS, { clientSoftwareName: "librdkafka" }, 3);
-  for (const [topics, ...codes] of [
-    [
-      [{ name: "orders", partitionIndexes: [0] }],
-      CODES.KAFKA_STORAGE_ERROR,
-      CODES.STALE_MEMBER_EPOCH,
+  const topics = [{ name: "orders", partitionIndexes: [0] }];
+  assert.partialDeepStrictEqual(await librdkafka.call(OFFSET_FETCH, { groupId: "g", topics }, 7), {
+    errorCode: CODES.NOT_COORDINATOR,
+    topics: [
+      { partitions: [{ errorCode: CODES.UNSTABLE_OFFSET_COMMIT, committedOffset: -1_000 }] },
     ],
-    [null, CODES.NOT_COORDINATOR],
-  ] as const) {
-    const response = await librdkafka.call(OFFSET_FETCH, { groupId: "g", topics }, 7);
-    const parts = [response, ...response.topics.flatMap(({ partitions }) => partitions)];
-    assert.deepEqual(
-      parts.map(({ errorCode }) => errorCode),
-      codes,
-    );
-  }
+  });
 
   await joinAlone(client, "busy", ["orders"]);
   const waiting = join(await connect(first), "busy", ["orders"]);
