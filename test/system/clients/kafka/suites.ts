@@ -34,10 +34,10 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
     load: async () => (await import("./fetch-sessions-suite.ts")).FETCH_SESSIONS_SUITE,
   },
   {
-    name: "moving-coordinator",
+    name: "pending-offsets",
     tiers: ["ci"],
     needs: ["java", "kcat", "python"],
-    load: async () => (await import("./moving-coordinator-suite.ts")).MOVING_COORDINATOR_SUITE,
+    load: async () => (await import("./pending-offsets-suite.ts")).PENDING_OFFSETS_SUITE,
   },
   {
     name: "security",

@@ -1,10 +1,13 @@
-/** Consumers wait for their committed offsets while the coordinator of their group moves, and must then start at them. */
+/** Consumers must start at the offsets of a transaction, even if their coordinator or assignment changes while they wait. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { promisify } from "node:util";
 import { FIND_COORDINATOR } from "../../../../src/kafka/gen/messages.ts";
 import { WireProducer } from "../../../kafka/support/transactions.ts";
 import type { WireClient } from "../../../kafka/support/wire-client.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { CLIENTS } from "./clients.ts";
+import { CLIENTS, confluentPackages } from "./clients.ts";
 import { RESPONSE_MS_MAX } from "./driver.ts";
 import { withRelays } from "./servers.ts";
 import { Session } from "./step.ts";
@@ -25,19 +28,22 @@ const CASES = [
 
 type Case = (typeof CASES)[number];
 
-export const MOVING_COORDINATOR_SUITE: Suite = {
+export const PENDING_OFFSETS_SUITE: Suite = {
   sizes: [3],
   run: (run) =>
-    withRelays("moving-coordinator", { size: run.size }, async (cluster, relays) => {
+    withRelays("pending-offsets", { size: run.size }, async (cluster, relays) => {
       const servers = new Servers(cluster, relays);
       await servers.create(TOPIC);
       await servers.append(TOPIC, [{ value: Buffer.from("old") }, { value: Buffer.from("new") }]);
       for (const one of CASES)
-        await run.check(`${one.name} with the ${one.protocol} protocol`, () => check(servers, one));
+        await run.check(`${one.name} with the ${one.protocol} protocol`, () =>
+          checkMove(servers, one),
+        );
+      await run.check("confluent-kafka with a growing assignment", () => checkGrowth(servers));
     }),
 };
 
-async function check(servers: Servers, { name, protocol }: Case): Promise<void> {
+async function checkMove(servers: Servers, { name, protocol }: Case): Promise<void> {
   const client = CLIENTS.find((one) => one.name === name) ?? assert.fail(name);
   const driver = await client.prepare();
   try {
@@ -58,16 +64,37 @@ async function check(servers: Servers, { name, protocol }: Case): Promise<void> 
 }
 
 /** Moves the coordinator between two of the consumer's requests for its offsets. */
-async function moveCoordinator({ cluster, relays }: Servers, { name }: Session): Promise<void> {
-  const whenAsked = () => {
-    const count = () => relays.requests(name, "OffsetFetch").length;
-    const before = count();
-    return eventually("an OffsetFetch", () => count() > before, { deadlineMs: RESPONSE_MS_MAX });
-  };
-  await whenAsked();
-  const { code, text } = await cluster.command("cluster", "transfer", CATALOGUE);
+async function moveCoordinator(servers: Servers, { name }: Session): Promise<void> {
+  await whenAsked(servers, name);
+  const { code, text } = await servers.cluster.command("cluster", "transfer", CATALOGUE);
   assert.equal(code, 0, text);
-  await whenAsked();
+  await whenAsked(servers, name);
+}
+
+async function checkGrowth(servers: Servers): Promise<void> {
+  const name = "growing";
+  const commit = await stageOffset(servers, name, 1);
+  const program = join(import.meta.dirname, "python/growing_assignment.py");
+  const args = [program, servers.relays.addresses.join(), name, TOPIC];
+  const env = { ...process.env, ...(await confluentPackages()) };
+  const running = promisify(execFile)("python3", args, { env, timeout: RESPONSE_MS_MAX });
+  const grow = async () => {
+    await whenAsked(servers, name);
+    running.child.stdin?.end("\n");
+    const namesSecondTopic = () =>
+      servers.relays.requests(name, "OffsetFetch").some(({ bytes }) => bytes.includes("default"));
+    await eventually("the larger assignment", namesSecondTopic, { deadlineMs: RESPONSE_MS_MAX });
+    await commit();
+  };
+  const [{ stdout }] = await Promise.all([running, grow()]);
+  assert.equal(stdout, "new\n");
+}
+
+/** Waits for the next OffsetFetch of a client. */
+async function whenAsked({ relays }: Servers, clientId: string): Promise<void> {
+  const count = () => relays.requests(clientId, "OffsetFetch").length;
+  const before = count();
+  await eventually("an OffsetFetch", () => count() > before, { deadlineMs: RESPONSE_MS_MAX });
 }
 
 /** Leaves an offset of the group in an open transaction. @returns a function that commits the transaction */
