@@ -16,6 +16,7 @@ import { isAtLeast } from "../../support/tier.ts";
 import * as AT_3AEF8F58 from "../released/3aef8f58/checks.ts";
 import * as AT_4B74C3E2 from "../released/4b74c3e2/checks.ts";
 import * as AT_6E8FAF32 from "../released/6e8faf32/checks.ts";
+import * as AT_7FF7D8C3 from "../released/7ff7d8c3/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
 import * as AT_926748B2 from "../released/926748b2/checks.ts";
@@ -41,6 +42,7 @@ const RELEASES = [
   { version: "0.12.0", revision: "e32a5704", ...AT_E32A5704 },
   { version: "0.13.0", revision: "6e8faf32", ...AT_6E8FAF32 },
   { version: "0.14.0", revision: "e094275a", ...AT_E094275A },
+  { version: "0.16.0", revision: "7ff7d8c3", ...AT_7FF7D8C3 },
 ];
 
 /** Returns the lines of each check, by its title. */
