@@ -64,7 +64,7 @@ func (t *Topic) snapshot(ctx context.Context, keys [][]byte) (found snapshot, er
 func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, keys [][]byte) (snapshot, *Error) {
 	ctx, done := until(ctx, t.client.life)
 	defer done()
-	retrier := &retrier{client: t.client, isReached: true}
+	retrier := &retrier{client: t.client}
 	request := &pb.GetLatestRequest{Topic: name, TopicId: topicID}
 	var found snapshot
 	// A response has as many results as fit.

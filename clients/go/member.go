@@ -23,7 +23,6 @@ type member struct {
 	worker            *worker
 	topic, id         string
 	partition         int
-	retrier           *retrier
 	receives, settles uint64
 	isAnswered        bool
 	// unanswered is the last Receive, as long as it has no response. It may have settled records, and leased others.
@@ -90,7 +89,7 @@ func (m *member) receive(count int, wait time.Duration) (*lease, *Error) {
 			return l, err
 		}
 		// The server has applied the settlements.
-		m.isAnswered, m.retrier.isReached, m.unanswered, m.waiting = true, true, nil, nil
+		m.isAnswered, m.unanswered, m.waiting = true, nil, nil
 		m.noteStop(err)
 		if !sleep(m.worker.ctx, stoppedPollTime) {
 			return nil, nil
@@ -112,7 +111,7 @@ func (m *member) receiveOnce(count int, wait time.Duration) (*lease, *Error) {
 	c := &call{
 		method: "GroupService/Receive", leaderOf: m.topic, wait: wait, request: m.unanswered, response: &response,
 	}
-	if err := m.retrier.do(m.worker.ctx, c); err != nil {
+	if err := m.worker.retrier.do(m.worker.ctx, c); err != nil {
 		if !err.MayBeDone {
 			m.unanswered = nil
 		}
@@ -261,7 +260,7 @@ func (m *member) drain() *Error {
 		return nil
 	}
 	c, response := m.settleCall(m.waiting, time.Time{})
-	if err := m.retrier.do(m.worker.ctx, c); err != nil {
+	if err := m.worker.retrier.do(m.worker.ctx, c); err != nil {
 		return err
 	}
 	m.waiting = nil

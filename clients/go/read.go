@@ -274,7 +274,7 @@ func (r *reading) addFeeds(c *cursor, only int) {
 	for partition := range c.positions {
 		if only == anyPartition || only == partition {
 			r.feeds = append(r.feeds, &feed{
-				retrier:   &retrier{client: r.client, isPatient: r.follows, isReached: true},
+				retrier:   &retrier{client: r.client, isPatient: r.follows},
 				request:   r.resume(partitionName(r.name, partition), c, partition),
 				partition: partition, slot: partition,
 			})

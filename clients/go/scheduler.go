@@ -56,7 +56,6 @@ func runPartitions(w *worker, layout *layout, concurrency int) {
 		partitions: map[int]*scheduled{}, size: newDeliverySize(w.batchSize),
 	}
 	defer s.turns.Wait()
-	retrier := &retrier{client: w.client, isPatient: true, isReached: true}
 	type outage struct {
 		since      time.Time
 		isReported bool
@@ -67,7 +66,7 @@ func runPartitions(w *worker, layout *layout, concurrency int) {
 		var response pb.FindReadyPartitionsResponse
 		request := &pb.FindReadyPartitionsRequest{Topic: w.topic.name, Group: w.name, Wait: durationpb.New(wait)}
 		c := &call{method: "GroupService/FindReadyPartitions", wait: wait, request: request, response: &response}
-		err := retrier.do(w.ctx, c)
+		err := w.retrier.do(w.ctx, c)
 		// A topic that is partitioned by client may have grown.
 		if err == nil && layout.isByKey && int(response.PartitionCount) != layout.count {
 			err = refusal(ReasonTopicReplaced, map[string]string{"topic": w.topic.name},
@@ -143,7 +142,6 @@ func (s *scheduler) turn(partition int, p *scheduled) {
 	if len(p.spare) == 0 {
 		p.memberCount++
 		p.spare = append(p.spare, s.newMember(partitionName(s.topic.name, partition), partition, p.memberCount))
-		p.spare[0].retrier.isReached = true
 	}
 	m := p.spare[len(p.spare)-1]
 	p.spare = p.spare[:len(p.spare)-1]

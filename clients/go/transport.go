@@ -410,12 +410,14 @@ type retrier struct {
 	client *Client
 	// isPatient retries without limit. Otherwise each call is retried for the client's timeout.
 	isPatient bool
-	// isReached is false while it is a final error that no server responds.
-	isReached bool
+	// isStarting is true while it is a final error that no server responds. The first response to any call ends that.
+	isStarting atomic.Bool
 }
 
 func (c *Client) retrier(isPatient bool) *retrier {
-	return &retrier{client: c, isPatient: isPatient, isReached: c.waitForServer}
+	r := &retrier{client: c, isPatient: isPatient}
+	r.isStarting.Store(!c.waitForServer)
+	return r
 }
 
 func (r *retrier) do(ctx context.Context, c *call) *Error {
@@ -429,7 +431,9 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 	mayBeDone := false
 	for isFirst := true; ; isFirst = false {
 		err := t.inTurn(ctx, c, len(t.urls))
-		r.isReached = r.isReached || err == nil || err.Reason != ""
+		if err == nil || err.Reason != "" {
+			r.isStarting.Store(false)
+		}
 		if err == nil {
 			return nil
 		}
@@ -437,7 +441,8 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 		reported = err.after(reported)
 		mayBeFailover := r.isPatient && err.Code == "deadline_exceeded" && time.Since(start) < startTime
 		// An idle connection may be closed just when a call begins.
-		mayRetry := err.Retryable && (r.isReached || mayBeFailover || isFirst && err.MayBeDone) && !(c.isUnsafe && mayBeDone)
+		expectsServer := !r.isStarting.Load() || mayBeFailover || isFirst && err.MayBeDone
+		mayRetry := err.Retryable && expectsServer && !(c.isUnsafe && mayBeDone)
 		delay := delays.next()
 		if !mayRetry || !r.isPatient && time.Until(c.end) < delay {
 			return reported.withOutcome(mayBeDone)

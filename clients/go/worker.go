@@ -61,6 +61,8 @@ type worker struct {
 	*Group
 	client *Client
 	handle BatchHandler
+	// retrier is shared, so that all members outlast an outage once one of them has reached a server.
+	retrier *retrier
 	// batchSize is 0 if the handler takes single records.
 	batchSize int
 	timeLimit time.Duration
@@ -131,8 +133,9 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 	defer done()
 	handling, cancel := context.WithCancel(c.handling)
 	defer cancel()
+	retrier := c.retrier(true)
 	if options.CreateAt != nil {
-		_, err := g.create(ctx, c.retrier(true), *options.CreateAt, GroupSettings{})
+		_, err := g.create(ctx, retrier, *options.CreateAt, GroupSettings{})
 		if err != nil && err.Reason != ReasonGroupExists && ctx.Err() == nil {
 			return err
 		}
@@ -142,7 +145,7 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 		w := &worker{
 			Group: g, client: c, handle: c.wrapHandler(handle), values: values, id: workerID(host),
 			batchSize: batchSize, timeLimit: min(options.TimeLimit, timeoutMax), permits: newPermits(options.RateLimit),
-			unpausedCount: concurrency,
+			unpausedCount: concurrency, retrier: retrier,
 		}
 		w.ctx, w.stop = context.WithCancel(ctx)
 		var interrupt context.CancelCauseFunc
@@ -207,10 +210,7 @@ func (w *worker) warn(message string, args ...any) {
 }
 
 func (w *worker) newMember(topic string, partition, number int) *member {
-	return &member{
-		worker: w, topic: topic, partition: partition, id: w.id + "-" + strconv.Itoa(number),
-		retrier: w.client.retrier(true),
-	}
+	return &member{worker: w, topic: topic, partition: partition, id: w.id + "-" + strconv.Itoa(number)}
 }
 
 func (w *worker) runMember(m *member) {
