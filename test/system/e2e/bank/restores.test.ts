@@ -212,7 +212,8 @@ test("a bank that was saved under kill -9 books each transfer exactly once after
       const { text, requestCount, bookedCount } = await restore(words);
       one.diagnostic(`${bookedCount} of ${requestCount} transfers were booked at the cut`);
       assert.match(text, /to the consistent cut/);
-      assert.doesNotMatch(text, /only in part/);
+      // The bank does not use `default`, but a cut cannot know that if the topic had no leader then.
+      assert.doesNotMatch(text, /only in part(?!, if they also used default, which)/);
       assert.ok(
         bookedCount >= savedCount,
         `The backup began after ${savedCount} transfers: ${text}`,
