@@ -102,6 +102,8 @@ export interface GroupMemberOptions<R extends Delivered> {
   readonly giveUpMs: number;
   /** If true, the first call is retried like any other. */
   readonly waitsForServer?: boolean;
+  /** Shared by the members of a worker, so that all of them outlast an outage once one has had a response. */
+  readonly contact?: { wasAnswered: boolean };
   /** Selects the failures of the first call that are retried all the same. */
   readonly mayBeFailover?: (failure: CallFailure) => boolean;
   readonly signal: AbortSignal;
@@ -117,7 +119,7 @@ export interface GroupMemberOptions<R extends Delivered> {
 /** `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. */
 export function retrier(options: Omit<GroupMemberOptions<Delivered>, "groups">) {
   const { clock, signal } = options;
-  const state = { wasAnswered: false };
+  const state = options.contact ?? { wasAnswered: false };
   const repeat = async <T>(
     call: (onSend: () => void) => Promise<T>,
   ): Promise<[answer: T, sentMs: number]> => {

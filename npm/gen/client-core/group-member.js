@@ -18,7 +18,7 @@ const STOPPED_POLL_MS = 1_000;
 /** `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. */
 export function retrier(options) {
     const { clock, signal } = options;
-    const state = { wasAnswered: false };
+    const state = options.contact ?? { wasAnswered: false };
     const repeat = async (call) => {
         const backoff = new Backoff(options.random);
         let lostMs;

@@ -79,7 +79,7 @@ async function runMembers(attempts, options) {
     const failed = new AbortController();
     const signal = AbortSignal.any([stopping, failed.signal]);
     const turns = hasFewConnections(calls.urls) ? new Serial() : undefined;
-    const common = memberOptions(attempts, signal);
+    const common = { ...memberOptions(attempts, signal), contact: { wasAnswered: false } };
     const name = newMemberName(common.owner);
     const members = Array.from({ length: concurrency }, (_, at) => {
         const member = groupMember({ ...common, member: `${name}-${at + 1}` });
