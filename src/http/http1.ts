@@ -67,6 +67,13 @@ class Connection {
     this.sinceMs = nowMs;
   }
 
+  /** Starts the keep-alive timeout. Bytes that arrive later count as the header of the next request. */
+  becomeIdle(nowMs: number): void {
+    this.state = "idle";
+    this.sinceMs = nowMs;
+    this.bytesRead = this.socket.bytesRead;
+  }
+
   hasOpenBody(): boolean {
     return [...this.active].some((request) => !request.complete);
   }
@@ -229,9 +236,7 @@ export class Http1Connections {
 
   #onAnswered(socket: Socket, connection: Connection, request: IncomingMessage): void {
     connection.active.delete(request);
-    connection.state = "idle";
-    connection.sinceMs = this.#port.clock.monotonicMs();
-    connection.bytesRead = socket.bytesRead;
+    connection.becomeIdle(this.#port.clock.monotonicMs());
     if (!connection.isLeft || connection.active.size > 0) return;
     endGently(socket, this.#port.clock, ANSWERED_LINGER_MS);
   }
@@ -248,6 +253,7 @@ export class Http1Connections {
     if (isComplete(request) || socket.destroyed) return;
     stream.read(undefined);
     const clock = this.#port.clock;
+    request.once("end", () => this.#connections.get(socket)?.becomeIdle(clock.monotonicMs()));
     clock.schedule(REST_MS_MAX, () => {
       if (!request.complete && !socket.destroyed) endGently(socket, clock, ANSWERED_LINGER_MS);
     });

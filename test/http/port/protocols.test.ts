@@ -115,6 +115,19 @@ test("an HTTP/1.1 connection is dropped when it is idle for too long", async (t)
   await connection.closed;
 });
 
+test("a body that arrives after its response does not start the header timeout", async (t) => {
+  const limits = { keepAliveTimeoutMs: FOR_EVER_MS, headerTimeoutMs: 500, scanIntervalMs: 10 };
+  const { port } = await openPort(t, (stream) => answer(stream, stream.target), { limits });
+  const connection = await RawConnection.open(t, port);
+  connection.socket.write("POST /one HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n");
+  await connection.receives("/one");
+  connection.socket.write("{}");
+  await pause(2 * limits.headerTimeoutMs);
+  assert.equal(connection.socket.readyState, "open");
+  connection.socket.write("GET /two HTTP/1.1\r\nHost: x\r\n\r\n");
+  await connection.receives("/two");
+});
+
 test("a request body that stalls is dropped, a call that takes long is not", async (t) => {
   const limits = { bodyTimeoutMs: 50, headerTimeoutMs: 50, scanIntervalMs: 10 };
   const slow: StreamHandler = async (stream) => {
