@@ -79,12 +79,14 @@ async function runMembers(attempts: Attempts, options: BatchOptions): Promise<vo
   const { concurrency, limit } = attempts.settings;
   const { from } = options;
   const stopping = call.signal;
+  const contact = { wasAnswered: false };
   if (from !== undefined) {
     const start = readStart(from);
     const create = () => createGroup(calls, call.sender.topic.name, group, start);
     const mayRetry = waitsForServer ? () => true : failoverTest(calls);
     try {
       await withRetries(calls, Number.POSITIVE_INFINITY, stopping, mayRetry, create);
+      contact.wasAnswered = true;
     } catch (thrown) {
       if (!stopping.aborted || thrown !== stopping.reason) throw thrown;
     }
@@ -92,7 +94,7 @@ async function runMembers(attempts: Attempts, options: BatchOptions): Promise<vo
   const failed = new AbortController();
   const signal = AbortSignal.any([stopping, failed.signal]);
   const turns = hasFewConnections(calls.urls) ? new Serial() : undefined;
-  const common = { ...memberOptions(attempts, signal), contact: { wasAnswered: false } };
+  const common = { ...memberOptions(attempts, signal), contact };
   const name = newMemberName(common.owner);
   const members = Array.from({ length: concurrency }, (_, at) => {
     const member = groupMember({ ...common, member: `${name}-${at + 1}` });
