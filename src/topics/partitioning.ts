@@ -122,14 +122,20 @@ export function checkRecordsBelong(partition: Partition, records: RecordSpans): 
 export function partitionRequired(
   topic: PartitionedTopic,
   why = "this request applies to only one",
+  alternative = ", or use a client of version 0.5.0 or later",
 ): ProglogError {
   const { name, partitionCount } = topic;
   return new ProglogError(
     "PARTITION_REQUIRED",
     `Cannot use topic "${name}": it has ${partitionCount} partitions, and ${why}. ` +
-      `Name a partition, from "${name}~0" to "${name}~${partitionCount - 1}", or use a client of version 0.5.0 or later`,
+      `Name a partition, from "${name}~0" to "${name}~${partitionCount - 1}"${alternative}`,
     { metadata: metadataOf(topic) },
   );
+}
+
+/** The error for an offset without a partition, which a newer client cannot resolve either. */
+export function offsetNeedsPartition(topic: PartitionedTopic): ProglogError {
+  return partitionRequired(topic, "each has its own offsets", "");
 }
 
 /** What a client needs in order to address the partitions itself. */

@@ -13,7 +13,11 @@ import { type GroupRequest, groupRefusal } from "../../service/groups.ts";
 import type { StartRequest } from "../../service/log/selection.ts";
 import { type PartitionOutcome, requireAll } from "../../service/routing/all-partitions.ts";
 import type { SpanningRequest } from "../../service/service.ts";
-import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
+import {
+  offsetNeedsPartition,
+  type PartitionedTopic,
+  partitionRequired,
+} from "../../topics/partitioning.ts";
 import { type Page, toTopicRequest, writePageToken } from "../fields.ts";
 import { sumGroup, sumHistory, sumMembers } from "./group-sums.ts";
 
@@ -69,7 +73,7 @@ export async function moveInPartitions(call: Spanning<StartRequest, MoveGroupRes
 export async function retryInPartitions(
   call: Spanning<{ readonly offsets: readonly number[] }, RetryAsideResponse>,
 ) {
-  if (call.request.offsets.length > 0) throw ownOffsets(call.topic);
+  if (call.request.offsets.length > 0) throw offsetNeedsPartition(call.topic);
   const retried = valuesOf(await changeAll(call, "GROUP_NOT_FOUND"));
   return { count: retried.reduce((sum, { count }) => sum + count, 0) };
 }
@@ -151,11 +155,8 @@ export function checkAccepted({
 
 /** Only the start, the end and a time mean the same in all partitions. */
 function checkStart({ topic, request: { start } }: Spanning<StartRequest, unknown>): void {
-  if (start?.at === "offset" || (start?.at === "last" && start.count > 0)) throw ownOffsets(topic);
-}
-
-function ownOffsets(topic: PartitionedTopic): ProglogError {
-  return partitionRequired(topic, "each has its own offsets");
+  if (start?.at === "offset" || (start?.at === "last" && start.count > 0))
+    throw offsetNeedsPartition(topic);
 }
 
 function refusalOf(

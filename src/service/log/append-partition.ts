@@ -1,7 +1,11 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
 import { idOfRecord } from "../../topics/names.ts";
-import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
+import {
+  offsetNeedsPartition,
+  type PartitionedTopic,
+  partitionRequired,
+} from "../../topics/partitioning.ts";
 import type { ProduceBatch } from "../../topics/topics.ts";
 import {
   ANY_PARTITION,
@@ -27,8 +31,7 @@ export function partitionOfBatch(batch: RoutedBatch, topic: PartitionedTopic): C
   if (batch.producer !== undefined) throw partitionRequired(topic, "a producer belongs to one");
   if (batch.fencingToken !== undefined)
     throw partitionRequired(topic, "a fencing token protects only one");
-  if (batch.expectedNextOffset !== undefined)
-    throw partitionRequired(topic, "each has its own offsets");
+  if (batch.expectedNextOffset !== undefined) throw offsetNeedsPartition(topic);
   const choice = new PartitionChoice(topic);
   const { bytes, starts, ends, count } = batch.records;
   const key: RecordKey = { start: 0, end: 0, isDeletion: false };
@@ -41,7 +44,7 @@ export function partitionOfBatch(batch: RoutedBatch, topic: PartitionedTopic): C
     if (id && !isDerived && !hasKey(index)) choice.addId(id);
   }
   if (choice.partition === undefined && batch.unchanged !== undefined)
-    throw partitionRequired(topic, "each has its own offsets");
+    throw offsetNeedsPartition(topic);
   if (choice.partition === undefined && sharedId !== undefined) choice.addId(sharedId);
   return choice.partition ?? ANY_PARTITION;
 }

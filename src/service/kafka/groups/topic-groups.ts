@@ -18,7 +18,7 @@ import type { KafkaGroupProgress, KafkaTopic } from "../../../cluster/kafka/kafk
 import { KAFKA_LEVEL, needLevel } from "../../../metadata/feature-levels.ts";
 import { topicNotFound, topicReplaced } from "../../../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../../../topics/names.ts";
-import { checkNotGrown, partitionRequired } from "../../../topics/partitioning.ts";
+import { checkNotGrown, offsetNeedsPartition } from "../../../topics/partitioning.ts";
 import { topicResource } from "../../access/rules.ts";
 import type { RequestContext } from "../../context.ts";
 import type { Start } from "../../log/selection.ts";
@@ -309,8 +309,7 @@ async function findOffsets(
     });
     return offsets;
   }
-  if (whole !== undefined && partitions.length > 1)
-    throw partitionRequired(whole, "each has its own offsets");
+  if (whole !== undefined && partitions.length > 1) throw offsetNeedsPartition(whole);
   const [partition = 0] = partitions;
   const { offset } = start;
   const firstOffset = await find(partition, undefined);
