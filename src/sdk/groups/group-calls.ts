@@ -278,13 +278,8 @@ const START = {
   timeUs: CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG,
 } as const;
 
-/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
-export async function createGroup(
-  calls: FetchCalls,
-  topic: string,
-  group: string,
-  start: ReadStart,
-): Promise<void> {
+/** Whether the consumer group exists in all partitions. */
+export async function hasGroup(calls: FetchCalls, topic: string, group: string): Promise<boolean> {
   const names = new ByteWriter()
     .u8(GET_GROUP_REQUEST_TOPIC_TAG)
     .text(topic)
@@ -298,10 +293,20 @@ export async function createGroup(
     const partitions = contentsOf(answer, GET_GROUP_RESPONSE_GROUP_TAG).flatMap((found) =>
       contentsOf(found, GROUP_PARTITIONS_TAG),
     );
-    if (partitions.every((one) => numberIn(one, GROUP_PARTITION_MISSING_TAG) === 0)) return;
+    return partitions.every((one) => numberIn(one, GROUP_PARTITION_MISSING_TAG) === 0);
   } catch (thrown) {
     if (calls.failureOf(thrown).reason !== "GROUP_NOT_FOUND") throw thrown;
+    return false;
   }
+}
+
+/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
+export async function createGroup(
+  calls: FetchCalls,
+  topic: string,
+  group: string,
+  start: ReadStart,
+): Promise<void> {
   const request = new ByteWriter().u8(CREATE_GROUP_REQUEST_TOPIC_TAG).text(topic);
   request.u8(CREATE_GROUP_REQUEST_GROUP_TAG).text(group);
   for (const [name, tag] of Object.entries(START)) {

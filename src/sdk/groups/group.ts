@@ -15,7 +15,7 @@ import type { BatchOptions, Job, TransactionBatchHandler, TransactionHandler } f
 import { Attempts } from "./attempts.ts";
 import { type Worker, work } from "./delivery-work.ts";
 import type { GroupRecord } from "./group-calls.ts";
-import { createGroup, groupCalls } from "./group-calls.ts";
+import { createGroup, groupCalls, hasGroup } from "./group-calls.ts";
 import { readRunOptions } from "./run-options.ts";
 
 /**
@@ -82,11 +82,17 @@ async function runMembers(attempts: Attempts, options: BatchOptions): Promise<vo
   const contact = { wasAnswered: false };
   if (from !== undefined) {
     const start = readStart(from);
-    const create = () => createGroup(calls, call.sender.topic.name, group, start);
-    const mayRetry = waitsForServer ? () => true : failoverTest(calls);
+    const topic = call.sender.topic.name;
+    const create = async () => {
+      const exists = await hasGroup(calls, topic, group);
+      contact.wasAnswered = true;
+      if (!exists) await createGroup(calls, topic, group, start);
+    };
+    const mayBeFailover = failoverTest(calls);
+    const mayRetry = (failure: CallFailure) =>
+      waitsForServer || contact.wasAnswered || mayBeFailover(failure);
     try {
       await withRetries(calls, Number.POSITIVE_INFINITY, stopping, mayRetry, create);
-      contact.wasAnswered = true;
     } catch (thrown) {
       if (!stopping.aborted || thrown !== stopping.reason) throw thrown;
     }

@@ -178,8 +178,8 @@ const START = {
     lastRecords: /* CREATE_GROUP_REQUEST_LAST_RECORDS_TAG */ 0x20,
     timeUs: /* CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG */ 0x28,
 };
-/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
-export async function createGroup(calls, topic, group, start) {
+/** Whether the consumer group exists in all partitions. */
+export async function hasGroup(calls, topic, group) {
     const names = new ByteWriter()
         .u8(/* GET_GROUP_REQUEST_TOPIC_TAG */ 0x0a)
         .text(topic)
@@ -191,13 +191,16 @@ export async function createGroup(calls, topic, group, start) {
     try {
         const answer = await calls.call("GroupService/GetGroup", names);
         const partitions = contentsOf(answer, /* GET_GROUP_RESPONSE_GROUP_TAG */ 0x0a).flatMap((found) => contentsOf(found, /* GROUP_PARTITIONS_TAG */ 0x4a));
-        if (partitions.every((one) => numberIn(one, /* GROUP_PARTITION_MISSING_TAG */ 0x20) === 0))
-            return;
+        return partitions.every((one) => numberIn(one, /* GROUP_PARTITION_MISSING_TAG */ 0x20) === 0);
     }
     catch (thrown) {
         if (calls.failureOf(thrown).reason !== "GROUP_NOT_FOUND")
             throw thrown;
+        return false;
     }
+}
+/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
+export async function createGroup(calls, topic, group, start) {
     const request = new ByteWriter().u8(/* CREATE_GROUP_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
     request.u8(/* CREATE_GROUP_REQUEST_GROUP_TAG */ 0x12).text(group);
     for (const [name, tag] of Object.entries(START)) {

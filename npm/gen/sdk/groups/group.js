@@ -12,7 +12,7 @@ import { report } from "../logging.js";
 import { warnOfLimit, withRetries } from "../transport/retry.js";
 import { Attempts } from "./attempts.js";
 import { work } from "./delivery-work.js";
-import { createGroup, groupCalls } from "./group-calls.js";
+import { createGroup, groupCalls, hasGroup } from "./group-calls.js";
 import { readRunOptions } from "./run-options.js";
 /**
  * One call waits so long for records. If its server hangs, another one gets the call after both times: within the usual
@@ -67,11 +67,17 @@ async function runMembers(attempts, options) {
     const contact = { wasAnswered: false };
     if (from !== undefined) {
         const start = readStart(from);
-        const create = () => createGroup(calls, call.sender.topic.name, group, start);
-        const mayRetry = waitsForServer ? () => true : failoverTest(calls);
+        const topic = call.sender.topic.name;
+        const create = async () => {
+            const exists = await hasGroup(calls, topic, group);
+            contact.wasAnswered = true;
+            if (!exists)
+                await createGroup(calls, topic, group, start);
+        };
+        const mayBeFailover = failoverTest(calls);
+        const mayRetry = (failure) => waitsForServer || contact.wasAnswered || mayBeFailover(failure);
         try {
             await withRetries(calls, Number.POSITIVE_INFINITY, stopping, mayRetry, create);
-            contact.wasAnswered = true;
         }
         catch (thrown) {
             if (!stopping.aborted || thrown !== stopping.reason)
