@@ -205,10 +205,15 @@ export class KafkaCall extends RequestContext {
     if (this.#isAwaitingClient) this.awaitBody();
   }
 
-  /** Ends the request and its connection at once. */
-  disconnect(error: ProglogError): void {
+  /** Aborts the request with this error as its outcome. Its memory is counted until {@link close}. */
+  cancel(error: ProglogError): void {
     this.failed(error);
     this.abort(error);
+  }
+
+  /** Ends the request and its connection at once. */
+  disconnect(error: ProglogError): void {
+    this.cancel(error);
     this.session.destroy();
   }
 
@@ -239,9 +244,10 @@ export class KafkaCall extends RequestContext {
     this.server.deadlines.delete(this);
   }
 
-  /** Await this before a body of this size is decoded. */
+  /** Await this before a body of this size is decoded. It rejects if the call is aborted while it waits. */
   paceDecoding(byteCount: number): Promise<void> | undefined {
-    return byteCount > UNPACED_BYTES_MAX ? this.#shared.admission.pacer.take(byteCount) : undefined;
+    if (byteCount <= UNPACED_BYTES_MAX) return undefined;
+    return this.#shared.admission.pacer.take(byteCount, this);
   }
 
   get decompression(): Admission["decompression"] {
@@ -290,7 +296,7 @@ export class KafkaCall extends RequestContext {
       throw error;
     } finally {
       leave();
-      call.close(true);
+      call.close();
     }
   }
 
@@ -301,9 +307,9 @@ export class KafkaCall extends RequestContext {
     return errorFields(error, codes);
   }
 
-  /** Releases everything that the call holds. If it has not been answered, it is aborted. */
-  close(isAnswered: boolean): void {
-    this.isAnswered ||= isAnswered;
+  /** Releases everything that the call holds. Its API must have returned, because until then the memory is in use. */
+  close(): void {
+    this.isAnswered = true;
     this.#channel.close();
   }
 

@@ -212,9 +212,9 @@ export class KafkaConnection implements Session {
     traits: Pick<Api, "outlivesClient" | "isReadInPieces"> = {},
   ): Promise<KafkaCall> {
     const call = await this.#enter(name, traits.outlivesClient === true);
-    this.#hold.noteCall(call);
+    this.#closeIfRefused(this.#hold.noteCall(call));
     if (size <= SMALL_REQUEST_BYTES || traits.isReadInPieces || !call.lacksCredentials) return call;
-    call.close(true);
+    call.close();
     throw call.refusal ?? tooLargeError(SMALL_REQUEST_BYTES);
   }
 
@@ -230,12 +230,15 @@ export class KafkaConnection implements Session {
       if (isRetry || throttled !== undefined) call.delayedMs = clock.monotonicMs() - arrivedMs;
       call.waitsForLimits = this.ending.reason === undefined;
       const entering = call.enter();
-      if (!outlivesClient) call.whenOver(this.#closed.whenAborted(() => call.close(false)));
+      if (!outlivesClient)
+        call.whenOver(
+          this.#closed.whenAborted(() => call.cancel(this.#closed.reason as ProglogError)),
+        );
       await entering;
       this.#meters[quota] = call.meter ?? this.#meters[quota];
       const refusal = call.refusal ?? call.reason;
-      if (refusal === undefined || (isDenial(refusal) && !call.isOver)) return call;
-      call.close(true);
+      if (refusal === undefined || isDenial(refusal)) return call;
+      call.close();
       if (refusal.reason !== "RATE_LIMITED" || !call.waitsForLimits) throw refusal;
       this.logDelay(refusal);
       const delayMs = Number(refusal.metadata["retryDelayMs"] ?? READMISSION_MS);
@@ -290,7 +293,7 @@ export class KafkaConnection implements Session {
       if (this.#closed.reason === undefined) isSent = await this.#send(call, frame);
     }
     if (!isSent) call.onUnsent?.();
-    call.close(true);
+    call.close();
     this.#inFlight.delete(call);
     this.#progress.wake();
   }
@@ -321,9 +324,13 @@ export class KafkaConnection implements Session {
 
   countMemory(queuedBytes = this.#queuedBytes): void {
     this.#queuedBytes = queuedBytes;
-    const error = this.#hold.set(
-      queuedBytes + this.fetchOrder.byteCount + (this.shares?.byteCount ?? 0),
+    this.#closeIfRefused(
+      this.#hold.set(queuedBytes + this.fetchOrder.byteCount + (this.shares?.byteCount ?? 0)),
     );
+  }
+
+  /** @param error that of a budget which has no room for the connection's memory */
+  #closeIfRefused(error: ProglogError | undefined): void {
     if (error === undefined) return;
     this.#host.logClosing(this.socket, error);
     this.destroy();
@@ -338,7 +345,7 @@ export class KafkaConnection implements Session {
       this.socket.write(new Uint8Array(4));
       return true;
     } finally {
-      call.close(true);
+      call.close();
     }
   }
 

@@ -2,6 +2,7 @@ import type { Allocate } from "../base/buffer-pool.ts";
 import { elementAt } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import { Wakeup } from "../base/wakeup.ts";
+import { countAllocation } from "../platform/allocations.ts";
 import { freeChunk, isFreeable } from "../platform/socket-chunks.ts";
 import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { Connection } from "../service/origin.ts";
@@ -153,6 +154,7 @@ export class SocketInput {
   }
 
   #add(chunk: Uint8Array): void {
+    countAllocation(chunk.length);
     if (this.#isEnded) return;
     if (isFreeable(this.#socket, chunk)) this.#freeable.add(chunk.buffer);
     const last = this.#chunks.at(-1);
@@ -173,6 +175,7 @@ export class SocketInput {
   }
 
   #copy(count: number, allocate: Allocate | undefined): Buffer {
+    if (allocate === undefined) countAllocation(count);
     const whole = allocate?.(count) ?? Buffer.allocUnsafe(count);
     let at = 0;
     for (const chunk of this.#chunks) {

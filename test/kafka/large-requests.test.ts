@@ -15,6 +15,7 @@ import {
 } from "../../src/kafka/gen/messages.ts";
 import { ItemBudget } from "../../src/service/admission/item-budget.ts";
 import { Pacer } from "../../src/service/admission/pacer.ts";
+import { SimClock } from "../../src/testing/sim-clock.ts";
 import { eventually } from "../support/eventually.ts";
 import { TOPIC_RESOURCE } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce, readBatches } from "./support/batches.ts";
@@ -197,6 +198,42 @@ test("only large requests wait for their turn to be decoded", async (t) => {
   assert.equal(take.mock.callCount(), 0);
   await client.call(METADATA, { topics: Array(1_000).fill({ name: "default" }) }, 12);
   assert.equal(take.mock.callCount(), 1);
+});
+
+test("a request whose client has left does not wait for its turn to be decoded", async (t) => {
+  const { connect } = await startKafka(t);
+  const stoppedPacer = new Pacer(new SimClock(), 1);
+  const { take } = Pacer.prototype;
+  take.call(stoppedPacer, 1);
+  const paced = t.mock.method(Pacer.prototype, "take", take.bind(stoppedPacer));
+  const client = await connect();
+  client.send(METADATA, { topics: Array(1_000).fill({ name: "default" }) }, 12);
+  await eventually("the request to wait", () => paced.mock.callCount(), { is: 1 });
+  let outcome = "";
+  paced.mock.calls[0]?.result?.catch(({ reason }) => {
+    outcome = reason;
+  });
+  client.close();
+  await eventually("the wait to end", () => outcome, { is: "CANCELED" });
+});
+
+test("a request whose client has left counts in the budgets until its work has ended", async (t) => {
+  const { connect } = await startKafka(t);
+  const calls = watchCalls(t);
+  const turn = Promise.withResolvers<void>();
+  const paced = t.mock.method(KafkaCall.prototype, "pace", () => turn.promise);
+  const client = await connect();
+  const partitions = PARTITIONS.map((partition) => ({ partition }));
+  client.send(FETCH, { topics: [{ topic: "default", partitions }] }, 12);
+  await eventually("the work to begin", () => paced.mock.callCount() > 0);
+  client.close();
+  await eventually("the abort", () => calls[0]?.reason?.reason, { is: "CANCELED" });
+  const budget = calls[0]?.budgets.items?.served ?? assert.fail();
+  const countedBytes = budget.bytes;
+  turn.resolve();
+  assert.ok(countedBytes > 0);
+  await eventually("the end of the request", () => calls[0]?.isOver === true);
+  assert.equal(budget.bytes, 0);
 });
 
 test("requests that wait behind another one count in a budget until their connection ends", async (t) => {

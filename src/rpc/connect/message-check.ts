@@ -111,7 +111,7 @@ export class MessageCheck {
       cost = message.length;
       return message;
     };
-    return this.#decompression.run(() => cost, work);
+    return this.#decompression.run(() => cost, work, this.#call);
   }
 
   #decompress(

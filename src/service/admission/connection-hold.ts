@@ -24,12 +24,17 @@ export class ConnectionHold {
     this.#budget = this.#ofAnonymous;
   }
 
-  /** The connection counts as anonymous until this gets a call that was admitted with other credentials. */
-  noteCall({ access, refusal }: RequestContext): void {
-    if (refusal !== undefined) return;
-    this.#budget.release(this.#bytes);
-    this.#budget = access.isAnonymous ? this.#ofAnonymous : this.#ofClients;
-    this.#budget.add(this.#bytes);
+  /**
+   * The connection counts as anonymous until this gets a call that was admitted with other credentials.
+   * @returns as {@link set}, if the memory moves to the other budget
+   */
+  noteCall({ access, refusal }: RequestContext): ProglogError | undefined {
+    const budget = access.isAnonymous ? this.#ofAnonymous : this.#ofClients;
+    if (refusal !== undefined || budget === this.#budget) return undefined;
+    const bytes = this.#bytes;
+    this.set(0);
+    this.#budget = budget;
+    return this.set(bytes);
   }
 
   /** @returns RATE_LIMITED if the memory has grown beyond the budget. Then the connection must be closed */

@@ -1,3 +1,4 @@
+import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 
 /**
@@ -17,12 +18,17 @@ export class Pacer {
     this.#turnCostMax = turnCostMax;
   }
 
-  /** Resolves when work of this cost may begin. @returns undefined if that is now */
-  take(cost: number): Promise<void> | undefined {
+  /**
+   * Resolves when work of this cost may begin.
+   * @param caller as for {@link run}
+   * @returns undefined if that is now
+   */
+  take(cost: number, caller?: Abortable): Promise<void> | undefined {
     if (this.#isSpent)
       return this.run(
         () => cost,
         () => {},
+        caller,
       );
     this.#spend(cost);
     return undefined;
@@ -31,10 +37,14 @@ export class Pacer {
   /**
    * Runs work whose cost is not known in advance, at once if this turn has room.
    * @param costOf is called as soon as `work` has returned or thrown
+   * @param caller if it is aborted while the work waits, the work is dropped and the promise rejects with its reason. The
+   * queue would otherwise keep the input of calls that no budget counts any longer
    */
-  run<T>(costOf: () => number, work: () => T | Promise<T>): Promise<T> {
+  run<T>(costOf: () => number, work: () => T | Promise<T>, caller?: Abortable): Promise<T> {
     return new Promise((resolve, reject) => {
+      let leave: (() => void) | undefined;
       const begin = () => {
+        leave?.();
         try {
           resolve(work());
         } catch (thrown) {
@@ -42,8 +52,15 @@ export class Pacer {
         }
         this.#spend(costOf());
       };
-      if (this.#isSpent) this.#waiting.add(begin);
-      else begin();
+      if (!this.#isSpent) {
+        begin();
+        return;
+      }
+      this.#waiting.add(begin);
+      leave = caller?.whenAborted(() => {
+        this.#waiting.delete(begin);
+        reject(caller.reason);
+      });
     });
   }
 

@@ -2,7 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { AbortSource } from "../../../src/base/abortable.ts";
 import type { Clock } from "../../../src/base/environment.ts";
+import { ProglogError } from "../../../src/base/errors.ts";
 import { Pacer } from "../../../src/service/admission/pacer.ts";
 
 test("work beyond one turn's cost begins in later turns, in order", async () => {
@@ -45,4 +47,23 @@ test("work of unknown cost ends the turn by what it has cost, also if it fails",
   }
   assert.deepEqual(seen, [[0, 6, 7], [50], [1, 2]]);
   assert.deepEqual(await Promise.all(results), [0, 6, 7, "failed", 1, 2]);
+});
+
+test("the work of an aborted caller leaves the queue at once, and takes no turn", async () => {
+  const turns: (() => void)[] = [];
+  const schedule = (_delayMs: number, turn: () => void) => void turns.push(turn);
+  const pacer = new Pacer({ schedule } as unknown as Clock, 10);
+  const [earlier, later] = [new AbortSource(), new AbortSource()];
+  const reason = new ProglogError("CANCELED", "The client has left");
+  earlier.abort(reason);
+  assert.equal(pacer.take(10), undefined);
+  const results = Promise.allSettled([
+    pacer.take(10, earlier),
+    pacer.take(10, later),
+    pacer.take(10),
+  ]);
+  later.abort(reason);
+  turns.shift()?.();
+  const dropped = { status: "rejected", reason };
+  assert.deepEqual(await results, [dropped, dropped, { status: "fulfilled", value: undefined }]);
 });

@@ -1,0 +1,28 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MIB } from "../../../src/base/units.ts";
+import { BodyBudgets } from "../../../src/service/admission/body-budget.ts";
+import { ConnectionHold } from "../../../src/service/admission/connection-hold.ts";
+import type { RequestContext } from "../../../src/service/context.ts";
+import { REQUEST_LIMITS } from "../../../src/service/limits.ts";
+import type { Connection } from "../../../src/service/origin.ts";
+
+const LIMITS = { ...REQUEST_LIMITS, bodyBytesMax: 8 * MIB };
+const AUTHENTICATED = { access: { isAnonymous: false } } as RequestContext;
+
+test("the bytes that arrive with a connection's first authenticated request must fit the clients' budget", () => {
+  const [clients, anonymous] = [new BodyBudgets(LIMITS), new BodyBudgets(LIMITS)];
+  const holds = Array.from(
+    { length: 5 },
+    () => new ConnectionHold({} as Connection, clients, anonymous),
+  );
+  const reasons = holds.map((hold) => {
+    assert.equal(hold.set(MIB), undefined);
+    return hold.noteCall(AUTHENTICATED)?.reason;
+  });
+  assert.deepEqual(reasons, [undefined, undefined, undefined, undefined, "RATE_LIMITED"]);
+  for (const hold of holds) hold.close();
+  assert.deepEqual([clients.bytes, anonymous.bytes], [0, 0]);
+});
