@@ -30,14 +30,10 @@ import { type OtlpSender, openOtlpSender, prometheusPage } from "../observabilit
 import { PROCESS_METRICS, ProcessMetrics } from "../observability/process-metrics.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
 import { availableMemoryBytes } from "../platform/memory-limit.ts";
+import { MemoryPressure } from "../platform/memory-pressure.ts";
+import { relieveMemory } from "../platform/memory-relief.ts";
 import { ListenError } from "../platform/platform-errors.ts";
-import {
-  isAlive,
-  isUnderTestRunner,
-  openFilesMax,
-  processIdentity,
-  relieveMemory,
-} from "../platform/process.ts";
+import { isAlive, isUnderTestRunner, openFilesMax, processIdentity } from "../platform/process.ts";
 import { QuotaFileSystem } from "../platform/quota-file-system.ts";
 import { SystemClock, SystemRandom } from "../platform/runtime.ts";
 import { QUOTAS } from "../platform/thread-pool.ts";
@@ -82,6 +78,7 @@ export class Server {
   readonly #files: ReturnType<typeof budgetFiles>;
   readonly #fs: QuotaFileSystem;
   readonly #memory: MemoryBudgets;
+  readonly #memoryPressure = new MemoryPressure(availableMemoryBytes());
   readonly #buffers: BufferPool;
   readonly #logger: Logger;
   readonly #onFailure: (error: unknown) => void;
@@ -195,6 +192,7 @@ export class Server {
           }
         : undefined,
       buffers: this.#buffers,
+      memoryPressure: this.#memoryPressure,
       state: this.#state,
       version: versionInfo().version,
       self: () =>
@@ -260,7 +258,12 @@ export class Server {
       ...(tls && { tls }),
       limits: { ...this.#memory.http, connectionsMax, serverConnectionsMax },
     });
-    this.#endRelief = relieveMemory(this.#clock, undefined, this.#memory.limitBytes);
+    this.#endRelief = relieveMemory(
+      this.#clock,
+      undefined,
+      this.#memory.limitBytes,
+      this.#memoryPressure,
+    );
     this.#endTrimming = this.#buffers.trimWhenIdle(this.#clock);
     this.#process.start();
     try {

@@ -9,7 +9,7 @@ import type { CallerMeter } from "./access/caller-meter.ts";
 import { UNDECIDED } from "./access/request-access.ts";
 import type { Resource } from "./access/rules.ts";
 import type { TopicUse } from "./access/topic-use.ts";
-import type { BodyBudget } from "./admission/body-budget.ts";
+import type { BodyBudget, Pressure } from "./admission/body-budget.ts";
 import type { CallAccount } from "./admission/call-budget.ts";
 import type { Deadlined, DeadlineWatch } from "./admission/deadlines.ts";
 import type { FairTurns } from "./admission/fair-turns.ts";
@@ -71,6 +71,7 @@ export interface ServerContext {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits: RequestLimits;
+  readonly memoryPressure?: Pressure | undefined;
   readonly errors: Failures;
   readonly deadlines: DeadlineWatch;
   /** Aborted when the server drains. The reason is the ProglogError that ends streams. */

@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { spansOf } from "../../src/base/bytes.ts";
 import { MIB, toOffset } from "../../src/base/units.ts";
-import { relieveMemory } from "../../src/platform/process.ts";
+import { MemoryPressure } from "../../src/platform/memory-pressure.ts";
+import { relieveMemory } from "../../src/platform/memory-relief.ts";
 import { runOfBatches } from "../../src/storage/batches/batch-reads.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 
@@ -119,4 +120,20 @@ test("garbage of reads that leave no time for timers is collected before it reac
     assert.ok(memory.rss < 256 * MIB);
   }
   assert.equal(memory.waited, 2);
+});
+
+test("pressure is high only while memory that is in use leaves too little of the system's limit", async (t) => {
+  const clock = new SimClock();
+  const { memory, source } = fakeProcess();
+  const pressure = new MemoryPressure(256 * MIB, source.rssBytes);
+  t.after(relieveMemory(clock, source, 256 * MIB, pressure));
+  const isHighWith = async (residentMib: number, neededMib: number) => {
+    [memory.rss, memory.needed] = [residentMib * MIB, neededMib * MIB];
+    await clock.advance(1_000);
+    return pressure.isHigh;
+  };
+  assert.equal(await isHighWith(240, 207), false, "garbage does not count");
+  assert.equal(await isHighWith(210, 207), false, "nor does it before its collection");
+  assert.equal(await isHighWith(240, 210), true);
+  assert.equal(await isHighWith(100, 100), false, "the runtime has collected by itself");
 });

@@ -3,7 +3,7 @@
 import type { ArchiveStore } from "../../archive/store.ts";
 import { openStore } from "../../archive/target.ts";
 import { MIB } from "../../base/units.ts";
-import { relieveMemory } from "../../platform/process.ts";
+import { relieveMemory } from "../../platform/memory-relief.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import type { CommandContext } from "../context.ts";
 import { EXIT, endingOf, UsageError } from "../errors.ts";

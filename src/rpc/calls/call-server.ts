@@ -55,6 +55,7 @@ export class CallServer {
       hosts,
       limits,
       logger,
+      memoryPressure,
       serverId,
     } = shared;
     const { draining } = state;
@@ -70,6 +71,7 @@ export class CallServer {
       hosts,
       limits,
       logger,
+      memoryPressure,
       serverId,
     };
     this.admission = new Admission(this.context, hook);

@@ -1,5 +1,4 @@
 import { onAbort } from "../../base/abortable.ts";
-import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import { ACCESS_RULES, isAppend } from "../access/rules.ts";
@@ -64,7 +63,7 @@ export class Admission {
 
   /** @param hook called for every call before its body is read. What it throws refuses the call */
   constructor(server: ServerContext, hook: ((context: RequestContext) => void) | undefined) {
-    const { clock, limits } = server;
+    const { clock, limits, memoryPressure } = server;
     const anonymous = anonymousLimits(limits);
     this.#server = server;
     this.#hook = hook;
@@ -72,12 +71,12 @@ export class Admission {
     this.decompression = new Pacer(clock, TURN_DECOMPRESSED_BYTES);
     this.#singleResponses = new SingleResponses(limits, clock);
     this.#unadmitted = new UnadmittedRequests(limits.unadmittedMax, anonymous.callBytesMax);
-    this.#queued = queueBudgets(limits);
-    this.#clients = new CallPool(limits, clock, "", this.#queued);
-    this.#anonymous = new CallPool(anonymous, clock, " for anonymous callers", undefined);
+    this.#queued = queueBudgets(limits, memoryPressure);
+    this.#clients = new CallPool(limits, server, "", this.#queued);
+    this.#anonymous = new CallPool(anonymous, server, " for anonymous callers", undefined);
     this.#endUsers = new EndUsers(limits, clock, this.#clients.bodies);
     this.#endUserItems = new ItemBudgets(limits.itemBytesMax);
-    this.#unadmittedBodies = new BodyBudgets(anonymous);
+    this.#unadmittedBodies = new BodyBudgets(anonymous, memoryPressure);
   }
 
   /**
@@ -326,10 +325,15 @@ class CallPool {
    * @param whose follows "calls" in errors
    * @param queued see {@link PausingIntake}
    */
-  constructor(limits: RequestLimits, clock: Clock, whose: string, queued: BodyBudgets | undefined) {
+  constructor(
+    limits: RequestLimits,
+    { clock, memoryPressure }: ServerContext,
+    whose: string,
+    queued: BodyBudgets | undefined,
+  ) {
     this.intake = new PausingIntake(limits.intakeBytesMax, clock, queued);
     this.forwardedIntake = new PausingIntake(limits.intakeBytesMax, clock, queued);
-    this.bodies = new BodyBudgets(limits);
+    this.bodies = new BodyBudgets(limits, memoryPressure);
     this.items = new ItemBudgets(limits.itemBytesMax);
     this.responses = new ResponseBudget(limits.answerBytesMax, limits.stuckMs, clock);
     this.#limits = limits;

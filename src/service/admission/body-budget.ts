@@ -1,6 +1,17 @@
 import { ProglogError } from "../../base/errors.ts";
-import type { RequestLimits } from "../limits.ts";
+import { type RequestLimits, SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Connection } from "../origin.ts";
+
+/** Whether the process is about to run out of memory. */
+export interface Pressure {
+  readonly isHigh: boolean;
+}
+
+/** Under high pressure, a budget is this many times smaller. A request of the largest size still fits. */
+const PRESSURE_DIVISOR = 3;
+
+const PRESSURE_ADVICE =
+  "the server is almost out of memory, so retry after a delay, or give it more memory";
 
 /** Bytes of requests that were received and are not processed yet: of all calls, and of each connection. */
 export class BodyBudgets {
@@ -9,10 +20,17 @@ export class BodyBudgets {
   /** Bytes of all calls. */
   bytes = 0;
   readonly #connections = new WeakMap<Connection, BodyBudget>();
+  readonly #pressure: Pressure | undefined;
 
-  constructor({ bodyBytesMax, connectionBodyPart }: RequestLimits) {
+  constructor({ bodyBytesMax, connectionBodyPart }: RequestLimits, pressure?: Pressure) {
     this.bytesMax = bodyBytesMax;
     this.connectionPart = connectionBodyPart;
+    this.#pressure = pressure;
+  }
+
+  /** The part of {@link bytesMax} for which the process has memory now. */
+  get usableBytes(): number {
+    return this.#pressure?.isHigh ? Math.ceil(this.bytesMax / PRESSURE_DIVISOR) : this.bytesMax;
   }
 
   of(connection: Connection): BodyBudget {
@@ -53,6 +71,10 @@ export class BodyBudget {
     this.#bytes += byteCount;
     const allBytesMax = part * all.bytesMax;
     if (all.bytes > allBytesMax) return tooMany(all.bytes, "to this server", allBytesMax);
+    const usableBytes = Math.floor(part * all.usableBytes);
+    // Small requests, such as heartbeats, continue under pressure.
+    if (all.bytes > usableBytes && this.#bytes > SMALL_HOLD_BYTES)
+      return tooMany(all.bytes, "to this server", usableBytes, PRESSURE_ADVICE);
     const partBytes = Math.floor(all.connectionPart * (all.bytesMax - all.bytes));
     const bytesMax = Math.min(partBytes, this.#bytesMax);
     if (this.#bytes <= bytesMax) return undefined;
@@ -69,7 +91,7 @@ export class BodyBudget {
    * the queue of proposals, which refuses appends well before this budget is full.
    */
   hasSpareRoom(byteCount: number): boolean {
-    const { bytes, bytesMax } = this.#all;
+    const { bytes, usableBytes: bytesMax } = this.#all;
     const ownBytesMax = Math.min(bytesMax / 8, this.#bytesMax / 2);
     return bytes + byteCount <= bytesMax / 4 && this.#bytes + byteCount <= ownBytesMax;
   }

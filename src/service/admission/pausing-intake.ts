@@ -3,7 +3,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { RequestContext, RequestIntake } from "../context.ts";
 import type { RequestLimits } from "../limits.ts";
-import { BodyBudgets } from "./body-budget.ts";
+import { BodyBudgets, type Pressure } from "./body-budget.ts";
 import { Intake, type Reservation } from "./intake.ts";
 
 /**
@@ -16,10 +16,13 @@ const CONNECTION_PART = 0.75;
 export const CONNECTION_QUEUE_BYTES_MAX = 64 * MIB;
 
 /** The budget for the bytes that clients send while their calls wait for an intake. */
-export function queueBudgets(limits: RequestLimits): BodyBudgets {
+export function queueBudgets(limits: RequestLimits, pressure: Pressure | undefined): BodyBudgets {
   const { bodyBytesMax } = limits;
   const bytes = CONNECTION_PART * Math.min(bodyBytesMax, CONNECTION_QUEUE_BYTES_MAX);
-  return new BodyBudgets({ ...limits, connectionBodyPart: bytes / (bodyBytesMax - bytes) });
+  return new BodyBudgets(
+    { ...limits, connectionBodyPart: bytes / (bodyBytesMax - bytes) },
+    pressure,
+  );
 }
 
 /** Pauses calls while they wait for an {@link Intake}, and limits what that costs. */

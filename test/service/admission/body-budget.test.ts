@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MIB } from "../../../src/base/units.ts";
 import { BodyBudget, BodyBudgets } from "../../../src/service/admission/body-budget.ts";
-import { REQUEST_LIMITS } from "../../../src/service/limits.ts";
+import { REQUEST_LIMITS, SMALL_HOLD_BYTES } from "../../../src/service/limits.ts";
 
 const LIMITS = { ...REQUEST_LIMITS, bodyBytesMax: 1_000, connectionBodyPart: 0.5 };
 
@@ -27,4 +28,21 @@ test("a refusal names the other connections if they have lowered the limit", () 
 test("a refusal does not name the other connections if the limit is the user's own", () => {
   const error = new BodyBudget(budgetsWithOthers(), "of this user", 10).add(20);
   assert.match(`${error?.message}`, /the limit is 10; wait for responses/);
+});
+
+test("under memory pressure, a third of the budget is left for all but small requests", () => {
+  const pressure = { isHigh: false };
+  const all = new BodyBudgets({ ...LIMITS, bodyBytesMax: 60 * MIB }, pressure);
+  const add = (bytes: number) => new BodyBudget(all).add(bytes)?.message;
+  assert.equal(add(10 * MIB), undefined);
+  assert.equal(new BodyBudget(all).hasSpareRoom(MIB), true);
+
+  pressure.isHigh = true;
+  assert.equal(new BodyBudget(all).hasSpareRoom(MIB), false);
+  assert.equal(add(10 * MIB), undefined);
+  assert.equal(add(SMALL_HOLD_BYTES), undefined);
+  assert.match(`${add(MIB)}`, /the limit is 20971520; the server is almost out of memory/);
+
+  pressure.isHigh = false;
+  assert.equal(add(MIB), undefined);
 });

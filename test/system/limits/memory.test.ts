@@ -20,6 +20,10 @@ import { STRANGER } from "./matrix/scene.ts";
 const COUNT_FACTOR = 10;
 const COUNT_MIN = 200;
 
+/** These rows run again with this many connections for each caller, which together nearly reach `--connections-max`. */
+const CROWDED_ROWS = ["kafka/Fetch that waits", "kafka/DeleteShareGroupOffsets"];
+const CROWDED_COUNT = 1_300;
+
 /** A flood ends after this time, or when it has not moved for the time below. */
 const FLOOD_MS = 3_000;
 const STILL_MS = 250;
@@ -34,10 +38,9 @@ async function untilStill(floods: readonly Flood[]): Promise<void> {
   }
 }
 
-async function checkRow(row: Row, server: CappedServer) {
+async function checkRow(row: Row, server: CappedServer, count: number) {
   const { scene } = server;
   const sender = await row.prepare(scene);
-  const count = Math.max(COUNT_MIN, COUNT_FACTOR * (row.count ?? 0));
   const faults: string[] = [];
   let bystanderMs = 0;
   const flood = async (callers: readonly Caller[], manner: Manner) => {
@@ -65,11 +68,18 @@ async function checkRow(row: Row, server: CappedServer) {
 
 const skip = process.platform !== "linux" && "It reads the server's memory from /proc";
 
-for (const row of SELECTED_ROWS) {
-  test(`${row.name} stays within the memory limit`, { skip }, async (t) => {
+const cases = SELECTED_ROWS.flatMap((row) => [
+  { row, name: row.name, count: Math.max(COUNT_MIN, COUNT_FACTOR * (row.count ?? 0)) },
+  ...(CROWDED_ROWS.includes(row.name)
+    ? [{ row, name: `${row.name} on thousands of connections`, count: CROWDED_COUNT }]
+    : []),
+]);
+
+for (const { count, name, row } of cases) {
+  test(`${name} stays within the memory limit`, { skip }, async (t) => {
     const server = await CappedServer.start();
     t.after(() => server.stop());
-    const { faults, bystanderMs } = await checkRow(row, server);
+    const { faults, bystanderMs } = await checkRow(row, server, count);
     const { peakBytes = Number.POSITIVE_INFINITY, whyUncapped } = server;
     const peak = `peak RSS ${Math.round(peakBytes / MIB)} MiB`;
     const cap =

@@ -1,0 +1,106 @@
+import type { Clock } from "../base/environment.ts";
+import { MIB } from "../base/units.ts";
+import { watchAllocations } from "./allocations.ts";
+import type { MemoryPressure } from "./memory-pressure.ts";
+import { BUN } from "./runtime.ts";
+
+const INTERVAL_MS = 100;
+
+/** A collection is asked for when the process has grown by so much since the last one. */
+const GROWTH_BYTES_MAX = 32 * MIB;
+
+/** A synchronous collection runs when the process has grown by so much in spite of the others. */
+const WAITED_GROWTH_BYTES_MAX = 96 * MIB;
+
+/** Above this part of its memory limit, a process that grows at all is collected synchronously, and checked more often. */
+const TIGHT_PART = 0.7;
+const TIGHT_GROWTH_BYTES_MAX = 4 * MIB;
+const TIGHT_INTERVAL_MS = 20;
+
+/** Above this part of its memory limit, a process is also checked while it allocates. */
+const URGENT_PART = 0.8;
+
+/** A process is not expected to grow by more than this between two timed checks. */
+const BURST_BYTES_MAX = 256 * MIB;
+
+/** What is used of the runtime; replaced in tests. */
+interface MemorySource {
+  rssBytes(): number;
+  /** Collects garbage: synchronously, or soon. Undefined where the runtime does that in time by itself. */
+  readonly collect: ((waits: boolean) => void) | undefined;
+}
+
+/**
+ * Limits the memory of a process with much short-lived data.
+ *
+ * Batches live in array buffers, of which Bun's collector sees little: with 8 calls of 1 MiB in flight the process grew
+ * to 4 times what it needed before it collected (Bun 1.4.5; bench/data-size.ts). So a collection is requested after
+ * much was allocated. It runs concurrently. A synchronous one stops the program for 30 ms and more, and only runs when
+ * garbage comes faster than it is collected. What is left afterwards is in use: the next collection comes when so much
+ * more was added.
+ *
+ * @param limitBytes that the process must stay below
+ * @param pressure is updated with every check
+ * @returns ends it
+ */
+export function relieveMemory(
+  clock: Clock,
+  source: MemorySource = runtimeMemory(),
+  limitBytes = Number.POSITIVE_INFINITY,
+  pressure?: MemoryPressure,
+): () => void {
+  const { collect } = source;
+  if (collect === undefined) return () => {};
+  /** Memory after the last requested, and the last synchronous collection; or less, if it has shrunk since. */
+  let askedBytes = source.rssBytes();
+  let waitedBytes = askedBytes;
+  let isTight = false;
+  const look = () => {
+    const bytes = source.rssBytes();
+    askedBytes = Math.min(askedBytes, bytes);
+    waitedBytes = Math.min(waitedBytes, bytes);
+    isTight = bytes > TIGHT_PART * limitBytes;
+    const waits =
+      bytes - waitedBytes >= (isTight ? TIGHT_GROWTH_BYTES_MAX : WAITED_GROWTH_BYTES_MAX);
+    if (waits || bytes - askedBytes >= GROWTH_BYTES_MAX) {
+      collect(waits);
+      askedBytes = source.rssBytes();
+      if (waits) waitedBytes = askedBytes;
+    }
+    pressure?.update(waits);
+  };
+  let cancel = () => {};
+  const repeat = (delayMs: number) => {
+    cancel = clock.schedule(delayMs, () => {
+      const startMs = clock.monotonicMs();
+      look();
+      // Collections may take half of the time at most.
+      const tookMs = clock.monotonicMs() - startMs;
+      repeat(isTight ? Math.max(TIGHT_INTERVAL_MS, tookMs) : INTERVAL_MS);
+    });
+  };
+  repeat(INTERVAL_MS);
+  const endWatch = watchAllocations(() => {
+    // The first comparison saves a system call while the limit is far away.
+    if (askedBytes + BURST_BYTES_MAX > limitBytes && source.rssBytes() > URGENT_PART * limitBytes)
+      look();
+  });
+  return () => {
+    cancel();
+    endWatch();
+  };
+}
+
+function runtimeMemory(): MemorySource {
+  return {
+    rssBytes: () => {
+      try {
+        return process.memoryUsage.rss();
+      } catch {
+        // The runtime reads a file for it, and the machine may have none left to open.
+        return 0;
+      }
+    },
+    collect: BUN && ((waits) => BUN?.gc(waits)),
+  };
+}
