@@ -4,6 +4,7 @@ import { watchAllocations } from "./allocations.ts";
 import type { MemoryPressure } from "./memory-pressure.ts";
 import { BUN } from "./runtime.ts";
 
+/** Interval of the checks. */
 const INTERVAL_MS = 100;
 
 /** A collection is asked for when the process has grown by so much since the last one. */

@@ -113,7 +113,6 @@ export function isUnderTestRunner({ NODE_ENV, NODE_TEST_CONTEXT } = process.env)
   return NODE_ENV === "test" || NODE_TEST_CONTEXT !== undefined;
 }
 
-/** Interval of the checks. */
 /** POLLERR and POLLHUP, the same on Linux and macOS. They are told without being asked for. */
 const GONE = 0x08 | 0x10;
 

@@ -78,7 +78,7 @@ export class Server {
   readonly #files: ReturnType<typeof budgetFiles>;
   readonly #fs: QuotaFileSystem;
   readonly #memory: MemoryBudgets;
-  readonly #memoryPressure = new MemoryPressure(availableMemoryBytes());
+  readonly #memoryPressure: MemoryPressure;
   readonly #buffers: BufferPool;
   readonly #logger: Logger;
   readonly #onFailure: (error: unknown) => void;
@@ -146,6 +146,7 @@ export class Server {
     const connectionsMax = settings["connections-max"];
     this.#files = budgetFiles(openFilesMax(), toNodeSettings(settings), connectionsMax);
     this.#memory = budgetMemory(memoryLimitOf(settings, logger), settings["request-bytes-max"]);
+    this.#memoryPressure = new MemoryPressure(availableMemoryBytes(), this.#clock, logger);
     this.#buffers = new BufferPool(this.#memory.poolBytesMax, isUnderTestRunner());
     const node = () => this.#node;
     this.#state.fault = () => {

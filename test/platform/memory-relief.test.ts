@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { spansOf } from "../../src/base/bytes.ts";
+import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { MIB, toOffset } from "../../src/base/units.ts";
 import { MemoryPressure } from "../../src/platform/memory-pressure.ts";
 import { relieveMemory } from "../../src/platform/memory-relief.ts";
@@ -125,7 +126,9 @@ test("garbage of reads that leave no time for timers is collected before it reac
 test("pressure is high only while memory that is in use leaves too little of the system's limit", async (t) => {
   const clock = new SimClock();
   const { memory, source } = fakeProcess();
-  const pressure = new MemoryPressure(256 * MIB, source.rssBytes);
+  const warnings: unknown[] = [];
+  const logger = { ...SILENT_LOGGER, warn: (_: string, fields: unknown) => warnings.push(fields) };
+  const pressure = new MemoryPressure(256 * MIB, clock, logger, source.rssBytes);
   t.after(relieveMemory(clock, source, 256 * MIB, pressure));
   const isHighWith = async (residentMib: number, neededMib: number) => {
     [memory.rss, memory.needed] = [residentMib * MIB, neededMib * MIB];
@@ -136,4 +139,5 @@ test("pressure is high only while memory that is in use leaves too little of the
   assert.equal(await isHighWith(210, 207), false, "nor does it before its collection");
   assert.equal(await isHighWith(240, 210), true);
   assert.equal(await isHighWith(100, 100), false, "the runtime has collected by itself");
+  assert.deepEqual(warnings, [{ used: "210MiB", memory: "256MiB" }]);
 });
