@@ -201,7 +201,7 @@ export class Admission {
     context.budgets = {
       account,
       isLasting,
-      body: user?.body ?? pool.bodies.of(context.origin.connection),
+      body: user?.body ?? pool.bodies.of(context.origin.connection, context.access.caller),
       intake: user?.intakeOf(intake) ?? intake,
       items: user === undefined ? pool.items : this.#endUserItems,
       openShare: hasShare ? undefined : this.#openSingleShare,

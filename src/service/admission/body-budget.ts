@@ -1,4 +1,6 @@
+import type { Caller } from "../../access/caller.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { MIB } from "../../base/units.ts";
 import { type RequestLimits, SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Connection } from "../origin.ts";
 
@@ -10,6 +12,14 @@ export interface Pressure {
 /** Under high pressure, a budget is this many times smaller. A request of the largest size still fits. */
 const PRESSURE_DIVISOR = 3;
 
+/** A caller with at most this much in flight has not caused the pressure, and is not refused because of it. */
+const LIGHT_CALLER_BYTES = 2 * MIB;
+
+/** The bytes of all connections of one caller. */
+interface CallerTotal {
+  bytes: number;
+}
+
 const PRESSURE_ADVICE =
   "the server is almost out of memory, so retry after a delay, or give it more memory";
 
@@ -20,6 +30,7 @@ export class BodyBudgets {
   /** Bytes of all calls. */
   bytes = 0;
   readonly #connections = new WeakMap<Connection, BodyBudget>();
+  readonly #callers = new WeakMap<Caller, CallerTotal>();
   readonly #pressure: Pressure | undefined;
 
   constructor({ bodyBytesMax, connectionBodyPart }: RequestLimits, pressure?: Pressure) {
@@ -33,13 +44,20 @@ export class BodyBudgets {
     return this.#pressure?.isHigh ? Math.ceil(this.bytesMax / PRESSURE_DIVISOR) : this.bytesMax;
   }
 
-  of(connection: Connection): BodyBudget {
+  /** @param caller a connection with several callers counts for the first */
+  of(connection: Connection, caller?: Caller): BodyBudget {
     let budget = this.#connections.get(connection);
     if (budget === undefined) {
-      budget = new BodyBudget(this);
+      budget = new BodyBudget(this, undefined, undefined, caller && this.#totalOf(caller));
       this.#connections.set(connection, budget);
     }
     return budget;
+  }
+
+  #totalOf(caller: Caller): CallerTotal {
+    const total = this.#callers.get(caller) ?? { bytes: 0 };
+    this.#callers.set(caller, total);
+    return total;
   }
 }
 
@@ -52,13 +70,20 @@ export class BodyBudget {
   readonly #all: BodyBudgets;
   readonly #whose: string;
   readonly #bytesMax: number;
+  readonly #caller: CallerTotal | undefined;
   #bytes = 0;
 
   /** @param whose follows "requests" in errors. An end user has one budget for all of its connections */
-  constructor(all: BodyBudgets, whose = "on this connection", bytesMax = all.bytesMax) {
+  constructor(
+    all: BodyBudgets,
+    whose = "on this connection",
+    bytesMax = all.bytesMax,
+    caller?: CallerTotal,
+  ) {
     this.#all = all;
     this.#whose = whose;
     this.#bytesMax = bytesMax;
+    this.#caller = caller;
   }
 
   /**
@@ -67,13 +92,11 @@ export class BodyBudget {
    */
   add(byteCount: number, part = 1): ProglogError | undefined {
     const all = this.#all;
-    all.bytes += byteCount;
-    this.#bytes += byteCount;
+    this.#count(byteCount);
     const allBytesMax = part * all.bytesMax;
     if (all.bytes > allBytesMax) return tooMany(all.bytes, "to this server", allBytesMax);
     const usableBytes = Math.floor(part * all.usableBytes);
-    // Small requests, such as heartbeats, continue under pressure.
-    if (all.bytes > usableBytes && this.#bytes > SMALL_HOLD_BYTES)
+    if (all.bytes > usableBytes && !this.#isLight)
       return tooMany(all.bytes, "to this server", usableBytes, PRESSURE_ADVICE);
     const partBytes = Math.floor(all.connectionPart * (all.bytesMax - all.bytes));
     const bytesMax = Math.min(partBytes, this.#bytesMax);
@@ -97,8 +120,19 @@ export class BodyBudget {
   }
 
   release(byteCount: number): void {
-    this.#all.bytes -= byteCount;
-    this.#bytes -= byteCount;
+    this.#count(-byteCount);
+  }
+
+  /** Small requests, such as heartbeats, and those of callers with little in flight continue under pressure. */
+  get #isLight(): boolean {
+    const callerBytes = this.#caller?.bytes ?? Number.POSITIVE_INFINITY;
+    return this.#bytes <= SMALL_HOLD_BYTES || callerBytes <= LIGHT_CALLER_BYTES;
+  }
+
+  #count(byteCount: number): void {
+    this.#all.bytes += byteCount;
+    this.#bytes += byteCount;
+    if (this.#caller !== undefined) this.#caller.bytes += byteCount;
   }
 }
 

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Caller } from "../../../src/access/caller.ts";
 import { MIB } from "../../../src/base/units.ts";
 import { BodyBudget, BodyBudgets } from "../../../src/service/admission/body-budget.ts";
 import { REQUEST_LIMITS, SMALL_HOLD_BYTES } from "../../../src/service/limits.ts";
+import type { Connection } from "../../../src/service/origin.ts";
 
 const LIMITS = { ...REQUEST_LIMITS, bodyBytesMax: 1_000, connectionBodyPart: 0.5 };
 
@@ -45,4 +47,18 @@ test("under memory pressure, a third of the budget is left for all but small req
 
   pressure.isHigh = false;
   assert.equal(add(MIB), undefined);
+});
+
+test("under memory pressure, the connections of a flood are refused, and another caller is served", () => {
+  const all = new BodyBudgets({ ...LIMITS, bodyBytesMax: 60 * MIB }, { isHigh: true });
+  const [flooding, other] = [{} as Caller, {} as Caller];
+  const connect = (caller: Caller) => all.of({} as Connection, caller);
+  for (let count = 0; count < 20; count += 1) assert.equal(connect(flooding).add(MIB), undefined);
+  assert.equal(connect(flooding).add(MIB)?.reason, "RATE_LIMITED");
+
+  const budget = connect(other);
+  assert.equal(budget.add(2 * MIB), undefined);
+  budget.release(2 * MIB);
+  assert.equal(budget.add(2 * MIB), undefined);
+  assert.equal(connect(other).add(MIB)?.reason, "RATE_LIMITED");
 });
