@@ -79,12 +79,16 @@ export class StreamReader {
     while (next < tail) {
       const isFromStart = next === start && offset === start;
       const found = await this.#consume(place, next, { consistency }, isFromStart, call);
+      const isCutShort = found.highWatermark < tail && found.resumeOffset >= found.highWatermark;
+      // This server lacks acknowledged records of the page. A client that reads only once would miss them.
+      if (isCutShort && consistency === undefined) {
+        consistency = "leader";
+        continue;
+      }
       const records = found.records.filter((record) => record.offset < tail);
       next = Math.max(next, Math.min(found.resumeOffset, tail));
       const { nextOffset, values } = dataIn(pageOf(stream, records), tail);
       if (values.length > 0) return pieceOf(stream, values, nextOffset);
-      // This server does not have all acknowledged records yet: the leader has.
-      if (found.highWatermark < tail) consistency = "leader";
     }
     return pieceOf(stream, [], tail);
   }
