@@ -99,6 +99,8 @@ export class TopicRegistry implements Topics {
     const countBefore = await replanning(() => this.#addEntries(first, growth, waiting)).finally(
       () => {
         handle.isGrowing = false;
+        // The requests that wait for this one would otherwise poll, and time out if there are many.
+        this.#node.changes.notify();
       },
     );
     await this.#untilUsable(

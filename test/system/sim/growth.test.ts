@@ -3,6 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Code, ConnectError } from "@connectrpc/connect";
+import { Partitioning } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { simulated } from "./partitioned-clients.ts";
 import { runProduct } from "./product/run.ts";
 
@@ -56,4 +58,24 @@ test("a read that began before its topic grew names no partition", () =>
     await log.topic(topic).append("new", { partition: 0 });
     const { records, partition } = await reading;
     assert.deepEqual([records.length, partition], [1, undefined]);
+  }));
+
+// Every instance of an application may do this when it starts.
+test("many simultaneous requests to add partitions get their result, and no error about a leader", () =>
+  simulated(1, 3, async ({ admin, rpc }) => {
+    await admin.createTopic("growing");
+    await admin.createTopic("by-key", { partitions: 2 });
+    const outcomesOf = async (topic: string, partitions: number) => {
+      const request = { topic, partitions, partitioning: Partitioning.CLIENT };
+      const outcomes = Array.from({ length: 100 }, () =>
+        rpc.topics.addPartitions(request).then(
+          () => "ok",
+          (error) => Code[ConnectError.from(error).code],
+        ),
+      );
+      return [...new Set(await Promise.all(outcomes))];
+    };
+    assert.deepEqual(await outcomesOf("growing", 4), ["ok"]);
+    assert.deepEqual(await outcomesOf("growing", 3), ["InvalidArgument"]);
+    assert.deepEqual(await outcomesOf("by-key", 3), ["InvalidArgument"]);
   }));
