@@ -7,10 +7,10 @@ import { BUN } from "./runtime.ts";
 /** Interval of the checks. */
 const INTERVAL_MS = 100;
 
-/** A collection is asked for when the process has grown by so much since the last one. */
+/** A collection is requested when the process has grown by this many bytes since the last one. */
 const GROWTH_BYTES_MAX = 32 * MIB;
 
-/** A synchronous collection runs when the process has grown by so much in spite of the others. */
+/** A synchronous collection runs when the process has grown by this many bytes despite the concurrent ones. */
 const WAITED_GROWTH_BYTES_MAX = 96 * MIB;
 
 /** Above this part of its memory limit, a process that grows at all is collected synchronously, and checked more often. */
@@ -37,12 +37,12 @@ interface MemorySource {
  * Batches live in array buffers, of which Bun's collector sees little: with 8 calls of 1 MiB in flight the process grew
  * to 4 times what it needed before it collected (Bun 1.4.5; bench/data-size.ts). So a collection is requested after
  * much was allocated. It runs concurrently. A synchronous one stops the program for 30 ms and more, and only runs when
- * garbage comes faster than it is collected. What is left afterwards is in use: the next collection comes when so much
- * more was added.
+ * garbage comes faster than it is collected. What is left afterwards is in use, so further growth is measured from
+ * there.
  *
  * @param limitBytes that the process must stay below
  * @param pressure is updated with every check
- * @returns ends it
+ * @returns a function that stops the checks
  */
 export function relieveMemory(
   clock: Clock,
