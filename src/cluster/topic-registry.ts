@@ -95,11 +95,12 @@ export class TopicRegistry implements Topics {
   async grow(name: string, growth: Growth, waiting: Waiting): Promise<number> {
     const handle = this.#handle(name);
     const first = this.#node.replicas.find(name);
+    if (growth.validateOnly) return await this.#addEntries(first, growth, waiting);
     handle.isGrowing = true;
     const countBefore = await replanning(() => this.#addEntries(first, growth, waiting)).finally(
       () => {
         handle.isGrowing = false;
-        // The requests that wait for this one would otherwise poll, and time out if there are many.
+        // Wakes the requests on this server that wait for the growth to end.
         this.#node.changes.notify();
       },
     );

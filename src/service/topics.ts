@@ -105,9 +105,15 @@ export type GrowRequest = TopicRequest & Growth;
 /** The leader of the first partition serves it, because the new ones get its settings and consumer groups. */
 export const ADD_PARTITIONS = operation(
   { ...TO_ALL_LEADERS, partitionOf: () => 0 },
-  (node, request: GrowRequest, caller) => {
-    unlessGrowing(node.topicOf(request));
-    return node.present.grow(request.topic, request, { caller });
+  async (node, request: GrowRequest, caller) => {
+    const topic = node.topicOf(request);
+    const { partition } = topic;
+    // Changes run one at a time. Validation comes first, so that requests which change nothing do not queue.
+    const validation = { ...request, validateOnly: true };
+    const count = await node.present.grow(request.topic, validation, { caller });
+    if (request.validateOnly || count === request.partitionCount) return count;
+    unlessGrowing(topic, { partition });
+    return await node.present.grow(request.topic, request, { caller });
   },
 );
 

@@ -60,11 +60,12 @@ test("a read that began before its topic grew names no partition", () =>
     assert.deepEqual([records.length, partition], [1, undefined]);
   }));
 
-// Every instance of an application may do this when it starts.
+// Every instance of an application may do this when it starts. On these disks, the requests would time out if they ran in turn.
 test("many simultaneous requests to add partitions get their result, and no error about a leader", () =>
-  simulated(1, 3, async ({ admin, rpc }) => {
+  simulated(1, 3, async ({ admin, rpc, cluster }) => {
     await admin.createTopic("growing");
     await admin.createTopic("by-key", { partitions: 2 });
+    for (const machine of cluster.machines) machine.slowness = 50;
     const outcomesOf = async (topic: string, partitions: number) => {
       const request = { topic, partitions, partitioning: Partitioning.CLIENT };
       const outcomes = Array.from({ length: 100 }, () =>
@@ -75,6 +76,7 @@ test("many simultaneous requests to add partitions get their result, and no erro
       );
       return [...new Set(await Promise.all(outcomes))];
     };
+    assert.deepEqual(await outcomesOf("growing", 4), ["ok"]);
     assert.deepEqual(await outcomesOf("growing", 4), ["ok"]);
     assert.deepEqual(await outcomesOf("growing", 3), ["InvalidArgument"]);
     assert.deepEqual(await outcomesOf("by-key", 3), ["InvalidArgument"]);
