@@ -56,6 +56,7 @@ test("the examples of job queues run", async (t) => {
   const env = { PROGLOG_BIN: "bin/proglog", ...process.env, PROGLOG_SERVER: server.address };
   const expected = [
     "mailed ann@example.com",
+    "dead letter: PermanentError: The domain does not exist",
     "indexed ann@example.com",
     "canceled true",
     "ended as done",

@@ -49,7 +49,7 @@ class Cron:
         try:
             from cronsim import CronSim, CronSimError
         except ImportError as error:
-            raise ImportError("schedule() needs the extra `cron`: pip install cronsim") from error
+            raise ImportError("A schedule needs the extra `cron`: pip install cronsim") from error
         if not (isinstance(expression, str) and isinstance(time_zone, str)):
             raise TypeError("cron and time_zone must be strings")
         self.expression, self.time_zone = " ".join(expression.split()), time_zone

@@ -72,13 +72,21 @@ export async function checkGuide(t: TestContext, place: Awaited<ReturnType<typeo
   assert.equal(output, firstOutput, errors);
   assert.match(errors, /\nKeyboardInterrupt\n$/);
 
-  const check = async (blocks: string[], shown: string[], { cwd, env }: typeof place) => {
+  const check = async (
+    blocks: string[],
+    shown: string[],
+    { cwd, env }: typeof place,
+    logged = /^$/,
+  ) => {
     const program = blocks.join("\n").replaceAll("127.0.0.1:8400", address);
     const ran = await runCommand(["-c", program], { command: "python3", cwd, env });
-    assert.deepEqual([`${ran.stderr}`, `${ran.stdout}`], ["", shown.join("")]);
+    assert.match(`${ran.stderr}`, logged);
+    assert.equal(`${ran.stdout}`, shown.join(""));
   };
   await check(rest, outputs, place);
   const jobs = readFileSync("docs/guides/python-jobs.md", "utf8");
   const env = await libraryEnvironment(join(place.cwd, "site"), await installCheckers());
-  await check(blocksOf(jobs, "python"), blocksOf(jobs, "text"), { ...place, env });
+  const deadLetter =
+    /^Attempt 1 .* dead letter: .*\nTraceback .*\n( .*\n)+\S+PermanentError: .*\n$/;
+  await check(blocksOf(jobs, "python"), blocksOf(jobs, "text"), { ...place, env }, deadLetter);
 }
