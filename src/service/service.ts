@@ -6,6 +6,7 @@ import { RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { topicNotFound } from "../topics/errors.ts";
 import {
   checkNotGrown,
+  firstIdOf,
   type Partition,
   type PartitionedTopic,
   partitionRequired,
@@ -71,6 +72,14 @@ interface AuthorizedCall<Request, Result, Other> {
   readonly context: RequestContext;
   readonly forward: Forward<Other>;
   readonly span: Span<Request, Result, Other> | undefined;
+  /**
+   * The partitions that a write has changed before it started again because its topic had grown. They would refuse
+   * to create or delete the same thing twice, so their outcomes are kept.
+   */
+  changed?: {
+    readonly firstTopicId: number;
+    readonly outcomes: readonly (PartitionOutcome<Result | Other> | undefined)[];
+  };
 }
 
 interface Failed {
@@ -258,6 +267,8 @@ export class Service {
     // Every server can serve such a request for the whole topic.
     if (target.orHere === true) return operation.serve(this.#node, request, context, "replica");
     if (span === undefined) throw partitionRequired(topic);
+    // The forwarding server does not know the partitions yet, and this one could change only those that it leads.
+    if (operation.isWrite && context.origin.isForwarded) throw notLeader(topic.name, undefined);
     const settle = async (
       partition: number,
       waitEndMs?: number,
@@ -270,10 +281,20 @@ export class Service {
     };
     const serveAll = async () => {
       const waitEndMs = sharedWaitEndMs(context);
-      const outcomes = await onAllPartitions(topic, (partition) => settle(partition, waitEndMs));
+      const firstTopicId = firstIdOf(topic);
+      const changed = call.changed?.firstTopicId === firstTopicId ? call.changed.outcomes : [];
+      const outcomes = await onAllPartitions(
+        topic,
+        async (partition) => changed[partition] ?? (await settle(partition, waitEndMs)),
+      );
+      if (!outcomes.some(({ error }) => mayBeMisrouted(error))) return outcomes;
+      if (operation.isWrite)
+        call.changed = {
+          firstTopicId,
+          outcomes: outcomes.map((one) => (one.error ? undefined : one)),
+        };
       // If the topic has grown meanwhile, `#route` starts again.
-      if (outcomes.some(({ error }) => mayBeMisrouted(error)))
-        checkNotGrown(this.#node.view.partitioned(topic.name), topic.id);
+      checkNotGrown(this.#node.view.partitioned(topic.name), topic.id);
       return outcomes;
     };
     const items = context.entrance.reservesOnce === true ? undefined : context.items;

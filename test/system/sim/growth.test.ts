@@ -46,6 +46,49 @@ test("settings and consumer groups that change while a topic grows reach all par
     }
   }));
 
+for (const [name, totals] of [
+  ["from one partition", [1, 4]],
+  ["several times", [2, 3, 4, 5, 6, 7, 8]],
+] as const) {
+  test(`each creation and deletion of a consumer group succeeds while its topic grows ${name}`, () =>
+    simulated(1, 3, async (world) => {
+      const { admin, rpc, cluster } = world;
+      const [partitions, ...later] = totals;
+      const failures: string[] = [];
+      // In each round, another server learns of the growth late.
+      for (let round = 0; round < 9; round += 1) {
+        const whole = { topic: `growing-${round}`, includePartitions: true };
+        const { topic } = whole;
+        await admin.createTopic(topic, {
+          partitions,
+          ...(partitions > 1 && { partitioning: "client" }),
+        });
+        for (let at = 0; at < 12; at += 1)
+          await rpc.groups.createGroup({ ...whole, group: `old-${at}` });
+        for (const [at, machine] of cluster.machines.entries())
+          machine.slowness = at === round % 3 ? 20 : 1;
+        const growing = (async () => {
+          for (const total of later)
+            await admin.addPartitions(topic, total, { partitioning: "client" });
+        })();
+        const changes = Array.from({ length: 12 }, async (_, at) => {
+          await world.sleep(8 * at);
+          await Promise.all([
+            rpc.groups.createGroup({ ...whole, group: `new-${at}` }),
+            rpc.groups.deleteGroup({ topic, group: `old-${at}` }),
+          ]).catch((error) => failures.push(String(error)));
+        });
+        await Promise.all([growing, ...changes]);
+        assert.deepEqual(failures, []);
+        const { groups } = await rpc.groups.listGroups(whole);
+        assert.deepEqual(
+          groups.map((group) => [group.name.slice(0, 3), group.incomplete]),
+          Array(12).fill(["new", false]),
+        );
+      }
+    }));
+}
+
 // Clients continue with the partition that a response names, and would then never learn of the others.
 test("a read that began before its topic grew names no partition", () =>
   simulated(1, 3, async (world) => {
