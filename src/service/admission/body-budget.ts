@@ -12,8 +12,11 @@ export interface Pressure {
 /** Under high pressure, a budget is this many times smaller. A request of the largest size still fits. */
 const PRESSURE_DIVISOR = 3;
 
-/** A caller with at most this much in flight has not caused the pressure, and is not refused because of it. */
+/** A caller with at most this much in flight is light: it has not filled the budget, and is the last to be refused. */
 const LIGHT_CALLER_BYTES = 2 * MIB;
+
+/** Light callers that together hold more than this part of a budget are treated like any other. */
+const LIGHT_CALLERS_PART = 1 / 8;
 
 /** The bytes of all connections of one caller. */
 interface CallerTotal {
@@ -29,6 +32,8 @@ export class BodyBudgets {
   readonly connectionPart: number;
   /** Bytes of all calls. */
   bytes = 0;
+  /** Bytes of all callers that have at most {@link LIGHT_CALLER_BYTES} each. */
+  lightBytes = 0;
   readonly #connections = new WeakMap<Connection, BodyBudget>();
   readonly #callers = new WeakMap<Caller, CallerTotal>();
   readonly #pressure: Pressure | undefined;
@@ -87,16 +92,17 @@ export class BodyBudget {
   }
 
   /**
-   * @param part of the budget for all connections, beyond which these bytes are too many
+   * @param part of the budget for all connections, beyond which these bytes are too many, unless their caller is light
    * @returns RATE_LIMITED when there are too many; they are counted anyway
    */
   add(byteCount: number, part = 1): ProglogError | undefined {
     const all = this.#all;
     this.#count(byteCount);
-    const allBytesMax = part * all.bytesMax;
+    const isLight = this.#isLight;
+    const allBytesMax = isLight ? all.bytesMax : part * all.bytesMax;
     if (all.bytes > allBytesMax) return tooMany(all.bytes, "to this server", allBytesMax);
     const usableBytes = Math.floor(part * all.usableBytes);
-    if (all.bytes > usableBytes && !this.#isLight)
+    if (all.bytes > usableBytes && !isLight)
       return tooMany(all.bytes, "to this server", usableBytes, PRESSURE_ADVICE);
     const partBytes = Math.floor(all.connectionPart * (all.bytesMax - all.bytes));
     const bytesMax = Math.min(partBytes, this.#bytesMax);
@@ -123,17 +129,26 @@ export class BodyBudget {
     this.#count(-byteCount);
   }
 
-  /** Small requests, such as heartbeats, and those of callers with little in flight continue under pressure. */
+  /** Small requests, such as heartbeats, and those of callers with little in flight may use the whole budget. */
   get #isLight(): boolean {
-    const callerBytes = this.#caller?.bytes ?? Number.POSITIVE_INFINITY;
-    return this.#bytes <= SMALL_HOLD_BYTES || callerBytes <= LIGHT_CALLER_BYTES;
+    if (this.#bytes <= SMALL_HOLD_BYTES) return true;
+    if (this.#caller === undefined || this.#caller.bytes > LIGHT_CALLER_BYTES) return false;
+    return this.#all.lightBytes <= LIGHT_CALLERS_PART * this.#all.bytesMax;
   }
 
   #count(byteCount: number): void {
     this.#all.bytes += byteCount;
     this.#bytes += byteCount;
-    if (this.#caller !== undefined) this.#caller.bytes += byteCount;
+    const caller = this.#caller;
+    if (caller === undefined) return;
+    this.#all.lightBytes -= lightBytesOf(caller);
+    caller.bytes += byteCount;
+    this.#all.lightBytes += lightBytesOf(caller);
   }
+}
+
+function lightBytesOf({ bytes }: CallerTotal): number {
+  return bytes <= LIGHT_CALLER_BYTES ? bytes : 0;
 }
 
 function tooMany(

@@ -12,14 +12,16 @@ const BUDGET_PART = 0.5;
 
 /** The memory of a connection that belongs to none of its calls, such as bytes that have arrived for later requests. */
 export class ConnectionHold {
-  readonly #ofClients: BodyBudget;
+  readonly #connection: Connection;
+  readonly #clients: BodyBudgets;
   readonly #ofAnonymous: BodyBudget;
   #budget: BodyBudget;
   #bytes = 0;
   #isClosed = false;
 
   constructor(connection: Connection, clients: BodyBudgets, anonymous: BodyBudgets) {
-    this.#ofClients = clients.of(connection);
+    this.#connection = connection;
+    this.#clients = clients;
     this.#ofAnonymous = anonymous.of(connection);
     this.#budget = this.#ofAnonymous;
   }
@@ -29,8 +31,11 @@ export class ConnectionHold {
    * @returns as {@link set}, if the memory moves to the other budget
    */
   noteCall({ access, refusal }: RequestContext): ProglogError | undefined {
-    const budget = access.isAnonymous ? this.#ofAnonymous : this.#ofClients;
-    if (refusal !== undefined || budget === this.#budget) return undefined;
+    if (refusal !== undefined) return undefined;
+    const budget = access.isAnonymous
+      ? this.#ofAnonymous
+      : this.#clients.of(this.#connection, access.caller);
+    if (budget === this.#budget) return undefined;
     const bytes = this.#bytes;
     this.set(0);
     this.#budget = budget;

@@ -62,3 +62,17 @@ test("under memory pressure, the connections of a flood are refused, and another
   assert.equal(budget.add(2 * MIB), undefined);
   assert.equal(connect(other).add(MIB)?.reason, "RATE_LIMITED");
 });
+
+test("under memory pressure, a flood of many light callers gets only a third of the budget", () => {
+  const all = new BodyBudgets({ ...LIMITS, bodyBytesMax: 60 * MIB }, { isHigh: true });
+  const admitted = Array.from({ length: 40 }, () => all.of({} as Connection, {} as Caller)).filter(
+    (budget) => {
+      const error = budget.add(MIB);
+      if (error !== undefined) budget.release(MIB);
+      return error === undefined;
+    },
+  );
+  assert.equal(admitted.length, 20);
+  for (const budget of admitted) budget.release(MIB);
+  assert.deepEqual([all.bytes, all.lightBytes], [0, 0]);
+});

@@ -26,3 +26,23 @@ test("the bytes that arrive with a connection's first authenticated request must
   for (const hold of holds) hold.close();
   assert.deepEqual([clients.bytes, anonymous.bytes], [0, 0]);
 });
+
+for (const [state, isHigh, floodMib] of [
+  ["under memory pressure", true, 10],
+  ["without memory pressure", false, 30],
+] as const) {
+  test(`${state}, the connection of a light caller stays open beside a flood`, () => {
+    const limits = { ...LIMITS, bodyBytesMax: 60 * MIB };
+    const clients = new BodyBudgets(limits, { isHigh });
+    const connect = (caller: object) => {
+      const hold = new ConnectionHold({} as Connection, clients, new BodyBudgets(limits));
+      hold.noteCall({ access: { isAnonymous: false, caller } } as RequestContext);
+      return hold;
+    };
+    const flooding = {};
+    for (let count = 0; count < floodMib; count += 1)
+      assert.equal(connect(flooding).set(MIB), undefined);
+    assert.equal(connect(flooding).set(MIB)?.reason, "RATE_LIMITED");
+    assert.equal(connect({}).set(MIB), undefined);
+  });
+}
