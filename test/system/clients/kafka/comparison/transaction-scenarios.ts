@@ -13,7 +13,11 @@ import {
 } from "./scenario.ts";
 
 const READ_COMMITTED = 1;
-const RETRIABLE = /CONCURRENT_TRANSACTIONS|COORDINATOR/;
+/**
+ * Code 120 is TRANSACTION_ABORTABLE. Kafka replaces it with INVALID_TXN_STATE for old requests, except when it verifies
+ * one in a batch that began with a new request of another scenario.
+ */
+const RETRIABLE = /CONCURRENT_TRANSACTIONS|COORDINATOR|`120`/;
 
 type Version = 1 | 2;
 
