@@ -41,6 +41,7 @@ export const RELEASES = [
   { version: "0.16.1", revision: "87884fab", featureLevel: 19 },
   { version: "0.16.2", revision: "ed1d8d1c", featureLevel: 19 },
   { version: "0.16.3", revision: "7ce0d4bd", featureLevel: 19 },
+  { version: "0.16.4", revision: "2d9bee8d", featureLevel: 19 },
 ] as const;
 
 /**
