@@ -83,7 +83,7 @@ const QUOTES: Readonly<Record<string, readonly string[]>> = {
     text`expand to ${size(calls.ANONYMOUS_GROWN_BYTES_MIN)}, or by a factor of ${calls.ANONYMOUS_GROWTH_MAX}`,
     text`${calls.REQUEST_LIMITS.unadmittedMax} open at a time`,
   ],
-  "docs/reference/formats.md": [
+  "docs/internals/formats.md": [
     text`at most ${size(RECORD_BYTES_MAX)} (${bytes(RECORD_BYTES_MAX)})`,
   ],
   "docs/reference/kafka.md": [text`${PRODUCERS_MAX} idempotent producers`],

@@ -62,7 +62,7 @@ export interface CopyRequest {
 /** Some frames of a copy, from `firstOffset` on: see `StoredFrames`. */
 export interface CopyPiece {
   readonly firstOffset: number;
-  /** Envelope and record as docs/reference/formats.md has them, without the length. Views; not changed afterwards. */
+  /** Envelope and record as docs/internals/formats.md has them, without the length. Views; not changed afterwards. */
   readonly frames: readonly Uint8Array[];
 }
 
@@ -108,7 +108,7 @@ export interface PeerHost extends RaftReceiver {
   join(request: JoinRequest, caller: Abortable): Promise<JoinAnswer>;
   /**
    * Takes a command for `_cluster` from a member that does not lead it: `metadata/catalogue-state.ts`
-   * has the bytes of both (docs/reference/formats.md; the clock in the command is the proposer's and is replaced).
+   * has the bytes of both (docs/internals/formats.md; the clock in the command is the proposer's and is replaced).
    *
    * @returns the outcome, encoded
    * @throws NOT_LEADER, NO_QUORUM (outcome none or unknown), FIELD_INVALID for what is no command

@@ -28,7 +28,7 @@ type Files = Map<string, Uint8Array>;
 const DEFAULT = { topicId: 1, replicaId: 2 };
 const CATALOGUE = { topicId: 0, replicaId: 1 };
 const NEWER = FEATURE_LEVEL + 1;
-/** Kinds of commands, as docs/reference/formats.md has them. */
+/** Kinds of commands, as docs/internals/formats.md has them. */
 const UPDATE_SERVER = 3;
 const RAISE = 11;
 

@@ -7,7 +7,7 @@ export interface ReleasedFolder {
   readonly name: string;
   /** Made by `tar -czf FILE data`. */
   readonly file: URL;
-  /** The cluster's feature level: see docs/reference/feature-levels.md. */
+  /** The cluster's feature level: see docs/reference/compatibility.md. */
   readonly featureLevel: number;
   readonly topics: readonly ReleasedTopic[];
   readonly deletedTopics: readonly string[];

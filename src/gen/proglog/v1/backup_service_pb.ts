@@ -904,7 +904,7 @@ export type CheckRestoreRequest = Message<"proglog.v1.CheckRestoreRequest"> & {
   endOffset: bigint;
 
   /**
-   * Expected checksum of the records in the range, as docs/reference/formats.md defines it.
+   * Expected checksum of the records in the range, as docs/internals/formats.md defines it.
    *
    * @generated from field: fixed32 checksum = 6;
    */
@@ -1083,7 +1083,7 @@ export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PUR
  * only need to read records should use LogService.
  *
  * Blocks and states are byte strings that are passed unchanged from one cluster to another.
- * Their encoding is described in docs/reference/formats.md. Every method can fail with the
+ * Their encoding is described in docs/internals/formats.md. Every method can fail with the
  * common errors of LogService.
  *
  * A partitioned topic is captured, read and restored one partition at a time, under names

@@ -11,7 +11,7 @@ import {
   wordOf,
 } from "../../../base/codec.ts";
 
-/* The values of a group's parts in the catalogue. They are a released format: see docs/reference/formats.md. */
+/* The values of a group's parts in the catalogue. They are a released format: see docs/internals/formats.md. */
 
 /** Begins every header. */
 export const GROUP_TYPE = wordOf("type of a Kafka group", { classic: 1, consumer: 2, share: 3 });

@@ -477,7 +477,7 @@ export type CopyRangeResponse = Message<"proglog.internal.v1.CopyRangeResponse">
   firstOffset: bigint;
 
   /**
-   * Frames without their length: envelope and record, as docs/reference/formats.md has
+   * Frames without their length: envelope and record, as docs/internals/formats.md has
    * them. Batches are sent whole, and from feature level 16 on so are runs of removed records.
    * The receiver verifies every checksum.
    *
@@ -648,7 +648,7 @@ export type ProposeRequest = Message<"proglog.internal.v1.ProposeRequest"> & {
   hello?: Hello | undefined;
 
   /**
-   * As docs/reference/formats.md has it; its clock is replaced by that of the leader.
+   * As docs/internals/formats.md has it; its clock is replaced by that of the leader.
    *
    * @generated from field: bytes command = 2;
    */

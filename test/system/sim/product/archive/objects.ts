@@ -1,4 +1,4 @@
-/** Reads the objects of an archive as docs/reference/formats.md describes them, without the product's code. */
+/** Reads the objects of an archive as docs/internals/formats.md describes them, without the product's code. */
 
 export type ObjectKind = "head" | "part" | "list of parts" | "list of topics";
 
