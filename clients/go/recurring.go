@@ -103,7 +103,7 @@ func (t *Topic) Schedule(ctx context.Context, name string, times Recurrence, val
 	}
 }
 
-// schedule is the state of one call of Schedule. ADR 89 explains its rules.
+// schedule is the state of one call of Schedule. ADR 70 explains its rules.
 type schedule struct {
 	topic                      *Topic
 	name, expression, timeZone string

@@ -12,7 +12,7 @@ import { bytesOf, type Decoded, INTEGER, listOf, optional, struct, TEXT } from "
 import { GRANTS } from "./grants.ts";
 
 /*
- * A ticket is a signed statement that its creator was authenticated, for reads of one stream (ADR 53):
+ * A ticket is a signed statement that its creator was authenticated, for reads of one stream (ADR 52):
  *
  *     proglog-ticket-BASE64URL([format u8 = 1][start of the public key: 8 bytes][TICKET][Ed25519 signature])
  *

@@ -1,5 +1,5 @@
 /*
- * Tells the damage of one object from a failure of the store (ADR 78). A store with checksums of its own never returns
+ * Tells the damage of one object from a failure of the store (ADR 64). A store with checksums of its own never returns
  * changed bytes: it fails the read, with the same errors as in an outage.
  */
 

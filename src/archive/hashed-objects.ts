@@ -1,6 +1,6 @@
 /*
  * Parts, lists of parts and state objects, whose keys end with the SHA-256 hash of their bytes. No object is overwritten,
- * so a damaged one is repaired with a *copy* named `KEY-1`, `KEY-2` and so on. Heads name only `KEY` (ADR 78).
+ * so a damaged one is repaired with a *copy* named `KEY-1`, `KEY-2` and so on. Heads name only `KEY` (ADR 64).
  */
 
 import { hasReason } from "../base/errors.ts";

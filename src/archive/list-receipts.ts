@@ -1,6 +1,6 @@
 /*
  * Evidence that a cluster has saved a list of topics and tokens. Without it, an archive that has lost its newest list would
- * look like an older one, with revoked tokens or with none (ADR 78).
+ * look like an older one, with revoked tokens or with none (ADR 64).
  */
 
 import { bytesEqual, encodeText } from "../base/bytes.ts";

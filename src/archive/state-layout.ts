@@ -1,5 +1,5 @@
 /*
- * Decides which bytes of a large topic state an upload must write (ADR 62). It does no I/O.
+ * Decides which bytes of a large topic state an upload must write (ADR 31). It does no I/O.
  *
  * A state is cut into chunks at positions that depend only on the preceding 32 bytes. Inserting or removing bytes
  * therefore changes only the chunks around the edit, and all other chunks can stay in the objects that already hold them.

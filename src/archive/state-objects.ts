@@ -33,7 +33,7 @@ const OBJECT_NAME = /^[0-9a-f]{64}$/;
 
 /**
  * Stores the large states of one topic in objects that consecutive heads share, so that an upload writes only what has
- * changed (ADR 62). The head keeps an outline of the state, which is enough to plan a restore.
+ * changed (ADR 31). The head keeps an outline of the state, which is enough to plan a restore.
  */
 export class StateObjects {
   readonly #store: ArchiveStore;

@@ -108,7 +108,7 @@ export function madeByNewer(
 
 /**
  * Checks an invariant. Only a bug may make it fail, never a caller's input or corruption on disk. A server quarantines the
- * partition in which it fails, or exits if it does not concern a single topic (ADR 46).
+ * partition in which it fails, or exits if it does not concern a single topic (ADR 3).
  *
  * @param values replace each `%s` in `message`. Unlike a template literal, they cost nothing while the invariant holds
  */

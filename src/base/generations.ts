@@ -1,4 +1,4 @@
-/* The IDs of a topic that has grown, and of its partitions (ADR 73). */
+/* The IDs of a topic that has grown, and of its partitions (ADR 57). */
 
 import { partitionIdOf } from "./partitions.ts";
 

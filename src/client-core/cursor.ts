@@ -57,7 +57,7 @@ export function parseCursor(text: string): Cursor | undefined {
 }
 
 /**
- * Extends a cursor by the partitions that have been added to its topic (ADR 73).
+ * Extends a cursor by the partitions that have been added to its topic (ADR 57).
  * @param metadata of the error with which a server has refused the cursor's ID
  * @returns undefined if that error has another cause
  */

@@ -1,5 +1,5 @@
 /*
- * Lets one worker take part in a consumer group of a partitioned topic (ADR 58). The worker has `concurrency` slots and a
+ * Lets one worker take part in a consumer group of a partitioned topic (ADR 27). The worker has `concurrency` slots and a
  * queue of the partitions that may have records:
  *
  * 1. One FindReadyPartitions at a time fills the queue. It is called when a slot has nothing to do, and otherwise at most

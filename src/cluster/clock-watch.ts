@@ -35,7 +35,7 @@ interface Options {
 }
 
 /**
- * Decides whether this node's wall clock may be used to remove what has expired (ADR 16). It is in doubt after it has jumped
+ * Decides whether this node's wall clock may be used to remove what has expired (ADR 76). It is in doubt after it has jumped
  * ahead, as without a battery or with a wrong time service, and while it disagrees with the peers.
  */
 export class ClockWatch {

@@ -48,7 +48,7 @@ export interface NodeOptions {
    */
   readonly onFailure: (error: unknown) => void;
   /**
-   * What happens when an assertion about one topic fails (ADR 46). A server quarantines the topic's partition. The default
+   * What happens when an assertion about one topic fails (ADR 3). A server quarantines the topic's partition. The default
    * calls {@link onFailure}, so that no test or simulation can overlook the bug.
    */
   readonly onBrokenInvariant?: "quarantine" | "fail";

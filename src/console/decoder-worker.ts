@@ -1,4 +1,4 @@
-/* Decodes records away from the page. Only this script may compile code, and it has neither the token nor a network (ADR 74). */
+/* Decodes records away from the page. Only this script may compile code, and it has neither the token nor a network (ADR 34). */
 import { type Decoder, decoderOf } from "../schemas/decoder.ts";
 import type { Schema } from "../schemas/framing.ts";
 import { RecentSchemas } from "../schemas/recent-schemas.ts";

@@ -28,7 +28,7 @@ export type RejoiningReplica = NodePartition & { readonly conf: ConfState };
  *     end                        when its log has an entry of the new term or a later one, it has
  *                                all committed entries again that it had acknowledged
  *
- * ADR 20 has the reasons.
+ * ADR 66 has the reasons.
  */
 export class Rejoining {
   readonly #node: RaftNode;

@@ -1,4 +1,4 @@
-/* This file loads the libraries for Avro and Protobuf. Import it only when there is a registry (ADR 74). */
+/* This file loads the libraries for Avro and Protobuf. Import it only when there is a registry (ADR 34). */
 import { shortened } from "../base/errors.ts";
 import { avroReader } from "./avro.ts";
 import { type Decoded, FRAME_BYTES, type Schema } from "./framing.ts";

@@ -1,5 +1,5 @@
 /*
- * The addresses that a client of the external listener is given (ADR 99). Servers use only their main addresses among
+ * The addresses that a client of the external listener is given (ADR 4). Servers use only their main addresses among
  * themselves. The server that has the client's connection replaces them, by server ID, just before it responds.
  */
 import { ProglogError } from "../base/errors.ts";

@@ -2,7 +2,7 @@ import type { Logger } from "../base/environment.ts";
 import { InvariantError, ProglogError } from "../base/errors.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
 
-/** Quarantines the partition of a request in which an assertion has failed, or else stops the server (ADR 46). */
+/** Quarantines the partition of a request in which an assertion has failed, or else stops the server (ADR 3). */
 export type OnBrokenInvariant = (error: InvariantError, partition?: PartitionAddress) => void;
 
 /** Converts anything that an operation throws into an error of our table, and logs the unexpected ones. */

@@ -1,4 +1,4 @@
-/* The operations on the stored schedules of recurring jobs (ADR 89). */
+/* The operations on the stored schedules of recurring jobs (ADR 70). */
 import { elementAt } from "../base/errors.ts";
 import { hasEnded } from "../topics/jobs/job.ts";
 import { keyOfSchedule, scheduledTimeOf } from "../topics/schedules/occurrences.ts";

@@ -1,5 +1,5 @@
 /*
- * Records that `log repair --quarantine` has replaced with placeholders (ADR 79). A placeholder is the frame of a removed
+ * Records that `log repair --quarantine` has replaced with placeholders (ADR 66). A placeholder is the frame of a removed
  * record, so empty files next to the segment's store distinguish it from compaction:
  *
  *     NNN.log.quarantined-FIRST-END   another replica may still have the records of [FIRST, END)

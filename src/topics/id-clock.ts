@@ -1,6 +1,6 @@
 import { TIME_AHEAD_US_MAX } from "./append-times.ts";
 
-/** The times by which a command measures the age of record IDs (ADR 16). They are part of its entry. */
+/** The times by which a command measures the age of record IDs (ADR 76). They are part of its entry. */
 export interface IdClock {
   /** The leader's wall clock. */
   readonly clockUs: number;

@@ -25,7 +25,7 @@ import { Matrix } from "./matrix/matrix.ts";
 import { PARTITION } from "./matrix/requests.ts";
 
 // The access matrix: every entrance × credential × encoding × direct or forwarded, on real servers. The entrances come
-// from the generated descriptors and the server's routes. docs/adr/0039-access-fails-closed.md says how a new one joins.
+// from the generated descriptors and the server's routes. matrix/README.md says how a new one joins.
 // The main and the external listener take turns.
 
 /** `ONLY=Receive` checks the entrances with that text in their name. */

@@ -248,7 +248,7 @@ test("a header that cannot be sent is the call's fault, not its connection's", a
   assert.equal(sessions.length, 1);
 });
 
-// Bun's server keeps what others send back while one stream has no window (docs/adr/0008-http2-flow-control-on-bun.md).
+// Bun's server keeps what others send back while one stream has no window (docs/adr/0023-http2-engine.md).
 test("a request that nobody reads holds up no other on its connection", async (t) => {
   const { address, sessions } = await startPeer(t, (stream, headers) => {
     if (headers["x-stuck"] !== undefined) return;

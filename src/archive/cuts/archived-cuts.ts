@@ -1,4 +1,4 @@
-/* The consistent cuts of one cluster in an archive (ADR 94): `CLUSTER/cuts/heads/` and `CLUSTER/cuts/states/`. */
+/* The consistent cuts of one cluster in an archive (ADR 63): `CLUSTER/cuts/heads/` and `CLUSTER/cuts/states/`. */
 import { codecOf, decodeWith } from "../../base/codec.ts";
 import type { CutPartition, TakenCut } from "../../topics/transactions/cut.ts";
 import { ExactRanges } from "../../topics/transactions/ranges.ts";

@@ -1,4 +1,4 @@
-/* The consistent cut of `proglog backup` (ADR 94). */
+/* The consistent cut of `proglog backup` (ADR 63). */
 import { timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";

@@ -1,4 +1,4 @@
-/* The consistent cut of `proglog restore` (ADR 94): which one it uses, and what it says about it. */
+/* The consistent cut of `proglog restore` (ADR 63): which one it uses, and what it says about it. */
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import {
   CutChoice,

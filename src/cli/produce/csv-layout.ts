@@ -1,7 +1,7 @@
 import { CsvError, type Options, parse } from "csv-parse/sync";
 import { LineError } from "./line-splitter.ts";
 
-/* Finds the separator and the header of CSV from its first lines (ADR 71). */
+/* Finds the separator and the header of CSV from its first lines (ADR 5). */
 
 export interface CsvOptions {
   /** Whether quotes enclose cells. Otherwise they are ordinary characters. */

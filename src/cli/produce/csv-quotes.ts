@@ -6,7 +6,7 @@ export const QUOTING_OFF_HINT = "If quotes are ordinary characters, add --quotin
 
 const WARNINGS_MAX = 10;
 
-/** Reports rows that are valid, but whose quotes may have been meant in the other way (ADR 71). */
+/** Reports rows that are valid, but whose quotes may have been meant in the other way (ADR 5). */
 export class QuoteCheck {
   readonly #separator: string;
   readonly #output: ParserOutput;

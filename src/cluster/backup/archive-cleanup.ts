@@ -14,7 +14,7 @@ const TIDY_RETRY_MS = 60_000;
 const TIDIED_SIDE_BY_SIDE = 8;
 
 /**
- * Deletes what has expired in the archive, once an hour (ADR 41). It runs beside the uploads, which never wait for it, and
+ * Deletes what has expired in the archive, once an hour (ADR 65). It runs beside the uploads, which never wait for it, and
  * leaves every head of a topic to the next upload. Each step begins with a read index, so a server that is cut off from
  * its cluster deletes nothing.
  */

@@ -1,5 +1,5 @@
 /*
- * A consistent cut across partitions. ADR 94 gives the reasons.
+ * A consistent cut across partitions. ADR 63 gives the reasons.
  *
  * | step | file | what happens |
  * | --- | --- | --- |

@@ -50,7 +50,7 @@ interface SourcesOptions {
   readonly signal: AbortSignal;
 }
 
-/** Gets the frames for a repair from the other replicas, and decides when none of them has a record (ADR 79). */
+/** Gets the frames for a repair from the other replicas, and decides when none of them has a record (ADR 66). */
 export class RepairSources {
   readonly #context: NodeContext;
   readonly #topic: string;

@@ -1,5 +1,5 @@
 /*
- * Keeps the journal short (ADR 90). A *round* runs whenever the journal has grown by `checkpointBytes`, and every second
+ * Keeps the journal short (ADR 1). A *round* runs whenever the journal has grown by `checkpointBytes`, and every second
  * while it is longer than `journalBytesMax`:
  *
  * 1. It checkpoints the replicas that have many bytes in the journal.

@@ -10,7 +10,7 @@ interface Reclamation {
   readonly toSave: readonly number[];
 }
 
-/** Decides how to free the journal's files with few checkpoints and few copies (ADR 90). */
+/** Decides how to free the journal's files with few checkpoints and few copies (ADR 1). */
 export function planReclamation({ files, replicas }: JournalUsage): Reclamation {
   let copyThrough: number | undefined;
   let excessBytes = 0;

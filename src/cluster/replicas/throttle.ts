@@ -39,7 +39,7 @@ interface ThrottleOptions {
 }
 
 /**
- * Limits the rate of appends while checkpoints cannot keep up with them (ADR 90). The rate falls as the journal grows, and
+ * Limits the rate of appends while checkpoints cannot keep up with them (ADR 1). The rate falls as the journal grows, and
  * topics share it equally, so only the busiest ones wait.
  */
 export class Throttle implements RateLimit {

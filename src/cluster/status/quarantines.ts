@@ -4,7 +4,7 @@
 import type { CatalogueState } from "../../metadata/catalogue-state.ts";
 import type { ServerReport } from "../cluster-view.ts";
 
-/** A replica that is out of service until its server restarts (ADR 46). */
+/** A replica that is out of service until its server restarts (ADR 3). */
 export interface Quarantine {
   readonly nodeId: string;
   readonly topicId: number;

@@ -1,5 +1,5 @@
 /*
- * Decides whether a transaction may grow in a partition that this server leads (ADR 96).
+ * Decides whether a transaction may grow in a partition that this server leads (ADR 95).
  *
  * | part of the room that is used | what is admitted |
  * | --- | --- |

@@ -3,7 +3,7 @@
  * as many voters as any of them. Every attempt must also find the same coordinator, even if replication factors change
  * in between. A request therefore always goes to its first topic, the *home*. The home may record another partition as
  * the transaction's *delegate*, and then passes every attempt on to it (ADR 82). The home of a transaction that settles
- * deliveries is their partition. It then takes part like any other, and holds the records for the delegate (ADR 97).
+ * deliveries is their partition. It then takes part like any other, and holds the records for the delegate (ADR 75).
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";

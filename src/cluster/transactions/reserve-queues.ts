@@ -19,7 +19,7 @@ interface Queue {
 }
 
 /**
- * Gives the last part of a budget to one transaction at a time, the oldest first, so that it can end and make room (ADR 96).
+ * Gives the last part of a budget to one transaction at a time, the oldest first, so that it can end and make room (ADR 95).
  * Only a transaction that is still sending is ever told to abort. An idle one may be prepared, as in a checkpoint of Flink.
  */
 export class ReserveQueues {

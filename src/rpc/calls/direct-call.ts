@@ -40,7 +40,7 @@ const CONNECT_OK = envelopeOf(endStreamFlag, encoder.encode("{}"));
 /**
  * A call on the direct path: from the connection to the method, without objects that the call does not need. It reads
  * its request as it arrives, and writes the response: header, messages and end, each once. The subclasses differ in
- * how they read the request and call the method. docs/adr/0009-direct-path.md has the reasons.
+ * how they read the request and call the method. docs/adr/0004-one-port.md has the reasons.
  */
 export abstract class DirectCall<M extends Route["method"] = Route["method"]> extends Call {
   declare readonly route: Route & { readonly method: M };

@@ -21,7 +21,7 @@ import {
 import { type Page, toTopicRequest, writePageToken } from "../fields.ts";
 import { sumGroup, sumHistory, sumMembers } from "./group-sums.ts";
 
-/* The responses of GroupService for a partitioned topic, made from those of its partitions (ADR 58). */
+/* The responses of GroupService for a partitioned topic, made from those of its partitions (ADR 27). */
 
 export interface AcceptsPartitions {
   readonly includesPartitions: boolean;

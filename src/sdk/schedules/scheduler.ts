@@ -1,4 +1,4 @@
-/** Appends the occurrences of one schedule, and keeps its definition stored. ADR 89 explains the rules. */
+/** Appends the occurrences of one schedule, and keeps its definition stored. ADR 70 explains the rules. */
 import { pause } from "../../base/pause.ts";
 import { AdminCalls } from "../admin/calls.ts";
 import { countOf, type Json } from "../admin/json.ts";

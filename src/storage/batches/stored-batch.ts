@@ -1,5 +1,5 @@
 /*
- * A stored batch holds many records as one batch of Kafka's format (ADR 68). Raft entries and frames contain the same bytes:
+ * A stored batch holds many records as one batch of Kafka's format (ADR 69). Raft entries and frames contain the same bytes:
  *
  *     [offset count][bytes of the records in our format][bytes of Kafka's records when decompressed]
  *     [length of the supplement][supplement: see `supplement.ts`][Kafka's batch: see `kafka-format.ts`]

@@ -1,5 +1,5 @@
 /*
- * A call for one job (ADR 88).
+ * A call for one job (ADR 70).
  *
  * | step | file | what happens |
  * | --- | --- | --- |

@@ -23,7 +23,7 @@ export interface DeferredChange {
 const DEFERRED = struct({ offset: INTEGER, lane: INTEGER, dueMs: optional(INTEGER) });
 
 /**
- * What the position, the lanes and the open records of a consumer group do not tell about its jobs (ADR 88). It is a part
+ * What the position, the lanes and the open records of a consumer group do not tell about its jobs (ADR 70). It is a part
  * of `GroupState`. A job that is simply done leaves nothing here.
  */
 export class JobLedger {

@@ -1,5 +1,5 @@
 /*
- * The registration of a schedule (ADR 89). The server stores definitions, and the libraries' schedulers append the jobs.
+ * The registration of a schedule (ADR 70). The server stores definitions, and the libraries' schedulers append the jobs.
  *
  * | step | file | what happens |
  * | --- | --- | --- |

@@ -39,7 +39,7 @@ const OPENING = struct({
 export interface Enlistment {
   readonly key: TransactionKey;
   readonly opening: Decoded<typeof OPENING> | undefined;
-  /** The transaction has begun, so the limits for new ones do not apply (ADR 96). It needs feature level 19. */
+  /** The transaction has begun, so the limits for new ones do not apply (ADR 95). It needs feature level 19. */
   readonly usesReserve?: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** What consistent cuts (ADR 94) keep in one replica. None of it is replicated. */
+/** What consistent cuts (ADR 63) keep in one replica. None of it is replicated. */
 export class CutHooks {
   /** While this is set, the leader proposes no command of a transaction. */
   hold: Promise<void> | undefined;

@@ -1,4 +1,4 @@
-/* What a cluster reports of a consistent cut (ADR 94). BackupService passes these encodings on, so they never change. */
+/* What a cluster reports of a consistent cut (ADR 63). BackupService passes these encodings on, so they never change. */
 import {
   BYTES,
   type Decoded,

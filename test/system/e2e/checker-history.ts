@@ -53,7 +53,7 @@ export class History {
   readonly #topics = new Map<string, TopicHistory>();
   /** Producers whose records must stand in the order of their numbers. */
   readonly #ordered: ReadonlySet<number>;
-  /** Some clock was wrong: append times leave that of one that was ahead, see docs/adr/0016. */
+  /** Some clock was wrong: append times leave that of one that was ahead, see ADR 76. */
   wereClocksWrong = false;
 
   constructor(topics: readonly string[], orderedProducers: Iterable<number>) {

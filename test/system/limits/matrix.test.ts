@@ -13,7 +13,7 @@ import { ProbedServer } from "./matrix/probed-server.ts";
 import { ROWS, SELECTED_ROWS } from "./matrix/rows.ts";
 
 // The limits matrix: every entrance × caller × manner of sending, on a real server with small budgets. This file checks
-// that the budgets count what the server retains. docs/adr/0061-limits-matrix.md says how to add a row.
+// that the budgets count what the server retains. test/system/limits/README.md says how to add a row.
 // The connections of each flood alternate between the main and the external listener.
 
 let server: ProbedServer;

@@ -30,7 +30,7 @@ async function run(seed: number, attacks: readonly string[]) {
 }
 
 // Goal: a restore that exits with 0 equals its source, and what is intact or repairable can be restored.
-// Method: see docs/adr/0038-model-of-the-whole-product.md.
+// Method: see product/README.md.
 for (const seed of seedsFromEnv([2])) {
   test(`a restore from an attacked archive is exact or fails (seed ${seed}, servers ${serverCountOf(seed)})`, async () => {
     await run(seed, FEW);

@@ -126,7 +126,7 @@ async function readReplica(
       isWhole,
       () => `${place}: a batch of ${topic.key} is torn at ${offset}`,
     );
-    // A topic leaves the time of a clock that was far ahead: docs/adr/0016.
+    // A topic leaves the time of a clock that was far ahead: ADR 76.
     world.violations.expect(
       record.appendTimeUs >= timeUs || world.machines.some(({ wall }) => wall.wasWrong),
       () => `${place}: time goes back in ${topic.key} at ${offset}`,

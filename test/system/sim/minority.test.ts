@@ -10,7 +10,7 @@ import { CHECKS, MINORITY_COUNTS, type MinorityOptions } from "./product/minorit
 import { runProduct, serverCountOf } from "./product/run.ts";
 
 // Goal: while a minority of the servers stays faulty, every client makes progress within a bounded time.
-// Method: see docs/adr/0038-model-of-the-whole-product.md.
+// Method: see product/README.md.
 
 /** Each of these runs fails with version 0.12.1. Even seeds have three servers, and odd ones five. */
 const REGRESSIONS = [

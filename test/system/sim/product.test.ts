@@ -34,7 +34,7 @@ async function resultOf(seed: number, isKafkaOnly = false): Promise<ProductResul
 
 // Goal: where features meet, an acknowledged record is readable exactly once, a restore equals the state at its time,
 // and nobody sees or changes what they may not.
-// Method: see docs/adr/0038-model-of-the-whole-product.md.
+// Method: see product/README.md.
 for (const seed of seedsFromEnv(SEEDS)) {
   test(`all features keep their promises together (seed ${seed}, servers ${serverCountOf(seed)})`, async () => {
     await resultOf(seed);

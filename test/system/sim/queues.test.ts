@@ -3,7 +3,7 @@
 // @schedule own-process
 
 // Goal: a job that fails, crashes its worker or cannot be decoded delays only its own key, and healthy jobs finish without
-// an operator. Method: see docs/adr/0038-model-of-the-whole-product.md.
+// an operator. Method: see product/README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-"""Finds the leaders of partitions, so that calls need not be forwarded (ADR 49).
+"""Finds the leaders of partitions, so that calls need not be forwarded (ADR 92).
 
 The response to a forwarded call names the leader. That server is then sought in the background,
 with health checks that carry no token. Until it is found, and again after any doubt, calls take

@@ -2,7 +2,7 @@
 
 The latest record of the schedule's key names the last occurrence, and the next one is appended on
 the condition that this key is unchanged. The caller alternates between `next` and `commit`, so that
-its middleware runs in its own context. ADR 89 explains the stored definition.
+its middleware runs in its own context. ADR 70 explains the stored definition.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Runs a handler on the records of a consumer group.
 
 A topic with one partition gets a member for each unit of concurrency. For a partitioned topic
-(ADR 58), the worker has that many slots, and polls for the partitions that have records. Each of
+(ADR 27), the worker has that many slots, and polls for the partitions that have records. Each of
 those waits for a slot, and has a *turn*: it receives and works until it is empty or another waits.
 """
 

@@ -1,5 +1,5 @@
 // Generated from src/sdk/schedules/scheduler.ts by "npm run generate". Do not edit.
-/** Appends the occurrences of one schedule, and keeps its definition stored. ADR 89 explains the rules. */
+/** Appends the occurrences of one schedule, and keeps its definition stored. ADR 70 explains the rules. */
 import { pause } from "../../base/pause.js";
 import { AdminCalls } from "../admin/calls.js";
 import { countOf } from "../admin/json.js";

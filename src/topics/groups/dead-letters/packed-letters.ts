@@ -16,7 +16,7 @@ export interface PackedBytes {
 }
 
 /**
- * The compact form of a consumer group's dead letters and of the lanes that they block (ADR 87). It is a part of
+ * The compact form of a consumer group's dead letters and of the lanes that they block (ADR 86). It is a part of
  * `GroupState`, and is deterministic like it. Since feature level 18.
  *
  *     ASIDE --- pack ---> dead --- retry ---> retried --- unpack ---> WAITING

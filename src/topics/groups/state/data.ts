@@ -41,7 +41,7 @@ export interface GroupCounters {
   failures?: FailureContext | undefined;
   /** The number of the topic's partitions times that of its consumer groups. It is set like `failures`. */
   sharerCount?: number;
-  /** Tells which records stay in flight until a transaction ends (ADR 97). It is set like `failures`. */
+  /** Tells which records stay in flight until a transaction ends (ADR 75). It is set like `failures`. */
   holds?: { isHeld(offset: number, deliveryId: number): boolean } | undefined;
 }
 

@@ -2,7 +2,7 @@ import type { Scene } from "./scene.ts";
 
 /*
  * The vocabulary of the limits matrix. A protocol is a file of rows, and each row has a sender that knows the protocol.
- * docs/adr/0061-limits-matrix.md says how to add one.
+ * test/system/limits/README.md says how to add one.
  */
 
 export const MANNERS = [

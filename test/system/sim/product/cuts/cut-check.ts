@@ -1,4 +1,4 @@
-/* What a restore to a consistent cut must have (ADR 94). These rules use only the histories and the command's output. */
+/* What a restore to a consistent cut must have (ADR 63). These rules use only the histories and the command's output. */
 import type { ActorContext } from "../actor-context.ts";
 import { describe, type Entry, type TopicHistory } from "../history.ts";
 import type { Transaction } from "../transactions/checker.ts";

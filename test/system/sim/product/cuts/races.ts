@@ -14,7 +14,7 @@ import { CutDrill } from "./drill.ts";
 /** Shorter than a hold, and longer than a transaction. */
 const MARK_DELAY_MS = 600;
 
-/** The orders of events against which ADR 94 has a defence. */
+/** The orders of events against which ADR 63 has a defence. */
 export const CUT_RACES = {
   async "a transaction runs between the marks of a cut"(stage) {
     const { left, right, native } = stage;
