@@ -101,3 +101,29 @@ test("the index of the architecture decisions links to every ADR", () => {
   const decisions = PAGES.filter((page) => page.startsWith("docs/adr/"));
   assert.deepEqual(notLinkedFrom("docs/adr/README.md", decisions), []);
 });
+
+test("every ADR that a file cites exists, and a link to one shows its number", () => {
+  const decisions = PAGES.filter((page) => /^docs\/adr\/\d/.test(page));
+  const numbers = new Set(decisions.map((page) => Number.parseInt(posix.basename(page), 10)));
+  assert.equal(numbers.size, decisions.length, "two ADRs have the same number");
+
+  const broken: string[] = [];
+  let citationCount = 0;
+  for (const file of FILES.filter((file) => !file.startsWith("test/system/released/"))) {
+    const text = read(file);
+    // A citation can list several numbers, and can continue on the next line of a comment.
+    for (const [citation] of text.matchAll(/\bADRs?\s[\s*/#]*\d+(?:(?:,| and) \d+)*/g)) {
+      citationCount += 1;
+      const cited = citation.match(/\d+/g) ?? [];
+      if (cited.some((number) => !numbers.has(Number(number)))) broken.push(`${file}: ${citation}`);
+    }
+    for (const [path] of text.matchAll(/\bdocs\/adr\/\d[\w-]*(?:\.md)?/g)) {
+      if (!decisions.includes(path)) broken.push(`${file}: ${path}`);
+    }
+    for (const [link, shown, target] of text.matchAll(/\[ADR (\d+)\]\([^)\d]*(\d+)[^)]*\)/g)) {
+      if (Number(shown) !== Number(target)) broken.push(`${file}: ${link}`);
+    }
+  }
+  assert.ok(citationCount > 100, `found only ${citationCount} citations`);
+  assert.deepEqual(broken, []);
+});
