@@ -1,5 +1,5 @@
 /*
- * A backup (steps 1 to 4) and a restore (steps 5 to 10). ADR 31 gives the reasons.
+ * A backup (steps 1 to 4) and a restore (steps 5 to 10). ADRs 31 and 63 give the reasons.
  *
  * | step | file | what happens |
  * | --- | --- | --- |
