@@ -38,7 +38,7 @@ const ReasonTopicNotFound Reason = "TOPIC_NOT_FOUND"
 // ReasonTopicReplaced: The topic's ID does not match the `topic_id` in the request, for example because the topic was deleted and created again.
 const ReasonTopicReplaced Reason = "TOPIC_REPLACED"
 
-// ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. Clients before version 0.5.0 get this error when they open a producer, join a consumer group or read a whole topic. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added.
+// ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. Clients that do not support partitions get this error when they open a producer, join a consumer group or read a whole topic. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added.
 const ReasonPartitionRequired Reason = "PARTITION_REQUIRED"
 
 // ReasonKeysSpanPartitions: The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.
@@ -101,7 +101,7 @@ const ReasonJobChangesFull Reason = "JOB_CHANGES_FULL"
 // ReasonScheduleLimit: The partition has 1,000 schedules, or the topic has used its share of the server's memory for schedules. The libraries run such a schedule without storing it.
 const ReasonScheduleLimit Reason = "SCHEDULE_LIMIT"
 
-// ReasonGroupLimit: The topic would have more than 1,000 consumer groups. Below feature level 9, the limit is 100, and their combined limits must not exceed 100,000 `max_aside_records` (dead letters) or 1,000,000 `max_keys_behind` (blocked keys).
+// ReasonGroupLimit: The topic would have more than 1,000 consumer groups, or exceed a lower limit that applies until an upgrade is finalized.
 const ReasonGroupLimit Reason = "GROUP_LIMIT"
 
 // ReasonGroupAsideFull: The consumer group has reached its limit of dead letters (records set aside), or the memory for them, and has stopped delivering. Acknowledgements in the same call were still applied.

@@ -113,10 +113,10 @@ function targetOf(from: string, to: string): string {
   return from === to ? "" : posix.relative(posix.dirname(from), to);
 }
 
-/** Turns the paths of reference pages, as comments give them, into links. */
+/** Turns the paths of pages, as comments give them, into links. */
 function linkPaths(from: string, text: string): string {
   return text.replaceAll(
-    /docs\/reference\/([\w-]+\.md)/g,
+    /docs\/\w+\/([\w-]+\.md)/g,
     (path, name) => `[${name}](${targetOf(from, path)})`,
   );
 }

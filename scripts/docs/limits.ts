@@ -124,14 +124,14 @@ cluster should be within a few milliseconds of each other. See [Run a cluster](.
 | Records in a batch | ${flag("batch-records-max")} |
 | Size of a batch | ${flag("batch-bytes-max", size)}. With more than one replica, at most ${size(REPLICATED_BATCH_BYTES_MAX)}, including the headers that the server adds. |
 | Size of a request message | ${flag("request-bytes-max", size)} |
-| Idempotent producers per topic | ${PRODUCERS_MAX}. Opening another one evicts the producer that has been idle the longest. Callers with only \`append\` share [another ${PRODUCERS_MAX}](../operations/security.md#grants-on-keys). |
+| Idempotent producers per partition | ${PRODUCERS_MAX}. Opening another one evicts the producer that has been idle the longest. Callers with only \`append\` share [another ${PRODUCERS_MAX}](../operations/security.md#grants-on-keys). |
 | Producer ID | ${range(PRODUCER_ID)} characters |
 | Record ID | Up to ${RECORD_ID_LENGTH_MAX} characters. Those above U+FFFF, such as emoji, count twice. |
-| Record IDs per topic | ${RECORD_IDS_MAX}. Further ones evict the oldest IDs of the callers that have the most. |
+| Record IDs per partition | ${RECORD_IDS_MAX}. Further ones evict the oldest IDs of the callers that have the most. |
 | Recent batches per producer for which a retry returns the original result | ${IN_FLIGHT_MAX} |
 | Keys in the condition of a conditional append | ${calls.UNCHANGED_KEYS_MAX} |
 | How far back a conditional append can check keys | ${TOPIC.conflictWindowRecords.fallback} records by default, at most ${TOPIC.conflictWindowRecords.max} (\`conflict_window_records\` of the topic), and at most ${size(CONFLICT_BYTES_MAX)} of records |
-| Fencing scopes tracked individually per topic | ${FENCING_SCOPES_MAX}. Beyond that, the least recently used scope is evicted. A scope that is not tracked then needs a token at least as high as any evicted one. |
+| Fencing scopes tracked individually per partition | ${FENCING_SCOPES_MAX}. Beyond that, the least recently used scope is evicted. A scope that is not tracked then needs a token at least as high as any evicted one. |
 
 ## Reading
 
@@ -162,7 +162,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Automatic delay between attempts | Starts at ${time(GROUP.retryDelayMs.fallback)} by default (\`retry_delay\`), and doubles up to ${time(RETRY_DELAY_MS_MAX)} |
 | Delay that a member can request for a record | ${time(DELAY_MS_MAX)} |
 | Delay of an appended record | ${time(TOPIC.maxDelayMs.fallback)} by default (\`max_delay\`) |
-| Delayed records of a topic that are not due | ${WAITING_RECORDS_MAX} |
+| Delayed records of a partition that are not due | ${WAITING_RECORDS_MAX} |
 | Size of a delayed record | ${bytes(COPY_OVERHEAD_BYTES)} less than that of other records |
 | Stored [schedules](schedules.md) of a partition | ${SCHEDULE_LIMITS.count} |
 | Pending records (in flight or waiting for redelivery) | ${adjustable(GROUP.openMax)} (\`max_open_records\`) |

@@ -103,7 +103,7 @@ const TABLE = {
   },
   PARTITION_REQUIRED: {
     code: "failed_precondition",
-    when: "The topic is partitioned, and the request applies to one partition but does not select one. Clients before version 0.5.0 get this error when they open a producer, join a consumer group or read a whole topic. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added.",
+    when: "The topic is partitioned, and the request applies to one partition but does not select one. Clients that do not support partitions get this error when they open a producer, join a consumer group or read a whole topic. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added.",
     fix: "Upgrade the client, or name a partition in place of the topic, such as `events~3`. After a growth, keep your offsets, use the new `topicId`, and read the new partitions from their start.",
     metadata: ["topic", "topicId", "partitionCount", "partitioning"],
   },
@@ -230,8 +230,8 @@ const TABLE = {
   },
   GROUP_LIMIT: {
     code: "resource_exhausted",
-    when: "The topic would have more than 1,000 consumer groups. Below feature level 9, the limit is 100, and their combined limits must not exceed 100,000 `max_aside_records` (dead letters) or 1,000,000 `max_keys_behind` (blocked keys).",
-    fix: "Delete a consumer group. Below feature level 9, run `proglog cluster upgrade`, or lower that setting for one of the groups. The `limit` metadata is `groups` or the name of the setting.",
+    when: "The topic would have more than 1,000 consumer groups, or exceed a lower limit that applies until an upgrade is finalized.",
+    fix: "Delete a consumer group. After an upgrade, run `proglog cluster upgrade`. The `limit` metadata is `groups`, or the name of a setting to lower for one of the groups.",
     metadata: ["topic", "limit", "limitMax"],
   },
   GROUP_ASIDE_FULL: {

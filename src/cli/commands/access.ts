@@ -186,7 +186,7 @@ export const ACCESS_COMMANDS: readonly Command[] = [
     words: ["token", "revoke"],
     summary: "Revoke an access token and close the streams that use it.",
     examples: {
-      "proglog token revoke billing": "Revoke the token on all servers within a second.",
+      "proglog token revoke billing": "Revoke the token, on all servers within ten seconds.",
       "proglog token revoke billing --server 10.0.0.7:8400 --token-file admin":
         "Revoke it from another machine, using an administrator's token.",
     },

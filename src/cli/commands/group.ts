@@ -192,7 +192,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
     arguments: ARGUMENTS,
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
-      "A member is listed once it has received a record, and may still be listed after it has stopped. The host and the process are part of the ID that the member chooses, so they are unknown for browsers and for clients before version 0.10.0.",
+      "A member is listed once it has received a record, and may still be listed after it has stopped. The host and the process are part of the ID that the member chooses, so they are unknown for browsers.",
     ],
     async call(server, input, context) {
       const { group = create(GroupSchema), members } = await getWithMembers(server, input);

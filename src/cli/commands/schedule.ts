@@ -18,7 +18,7 @@ export const SCHEDULE_COMMANDS: readonly Command[] = [
     arguments: [TOPIC_ARGUMENT],
     flags: [OUTPUT_FLAG],
     details: [
-      "The libraries store a schedule when its scheduler starts, from version 0.14.0 and feature level 18 on. It is overdue if no scheduler has appended its next run a minute after that was due. To see how the last run ended, pass its job to `proglog job get`.",
+      "The libraries store a schedule when its scheduler starts. It is overdue if no scheduler has appended its next run a minute after that was due. To see how the last run ended, pass its job to `proglog job get`.",
     ],
     async call({ groups }, input, context) {
       const topic = input.argument("TOPIC");

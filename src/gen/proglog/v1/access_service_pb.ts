@@ -17,8 +17,6 @@ export const file_proglog_v1_access_service: GenFile = /*@__PURE__*/
 /**
  * Grant gives permissions on a set of topics.
  *
- * READ, APPEND and WORK require a cluster at feature level 9 or higher.
- *
  * @generated from message proglog.v1.Grant
  */
 export type Grant = Message<"proglog.v1.Grant"> & {
@@ -1001,7 +999,7 @@ export const AccessService: GenService<{
    * loses access to the stream. Requires the READ permission on the key.
    *
    * Errors:
-   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster is below feature level 9.
+   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster's feature level is too low.
    *
    * @generated from rpc proglog.v1.AccessService.CreateTicket
    */

@@ -34,7 +34,7 @@ export type CaptureTopicRequest = Message<"proglog.v1.CaptureTopicRequest"> & {
 
   /**
    * True if the caller can read a state with the setting `compression`. Otherwise the state
-   * omits that setting, so that versions before 0.9.0 can read it.
+   * omits that setting.
    *
    * @generated from field: bool accept_compression = 3;
    */
@@ -49,7 +49,7 @@ export type CaptureTopicRequest = Message<"proglog.v1.CaptureTopicRequest"> & {
 
   /**
    * True if the caller can read a state with the setting `transactions`. Otherwise the state
-   * omits that setting, so that versions before 0.11.0 can read it.
+   * omits that setting.
    *
    * @generated from field: bool accept_transactions = 5;
    */
@@ -135,7 +135,7 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
   partLists: boolean;
 
   /**
-   * Time at which the topic was created. Servers of version 0.2.0 return 0.
+   * Time at which the topic was created.
    *
    * @generated from field: int64 create_time_unix_us = 10;
    */
@@ -156,8 +156,7 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
   stateObjects: boolean;
 
   /**
-   * True if the cluster has ever had a token or a grant. Servers before version 0.12.0 do not
-   * set it.
+   * True if the cluster has ever had a token or a grant.
    *
    * @generated from field: optional bool guarded = 16;
    */
@@ -366,7 +365,7 @@ export type ReadBlockResponse = Message<"proglog.v1.ReadBlockResponse"> & {
 
   /**
    * Offset up to which the responding replica was compacted, or 0 if it was still removing
-   * records. Servers of version 0.2.0 do not set this field.
+   * records.
    *
    * @generated from field: optional uint64 clean_offset = 4;
    */
@@ -424,7 +423,7 @@ export const TakeCutRequestSchema: GenMessage<TakeCutRequest> = /*@__PURE__*/
 export type TakeCutResponse = Message<"proglog.v1.TakeCutResponse"> & {
   /**
    * The cut, in encoded form. It is empty if no transaction has used a topic that the caller
-   * may consume, or if the cluster is below feature level 19.
+   * may consume.
    *
    * @generated from field: bytes cut = 1;
    */
@@ -961,16 +960,16 @@ export type CheckRestoreResponse = Message<"proglog.v1.CheckRestoreResponse"> & 
   firstOffset: bigint;
 
   /**
-   * True from feature level 12 on. Below it, EndRestore ignores `first_offset`, and the topic
-   * is compacted up to the end of the last block that lacks a record.
+   * True if the cluster's feature level supports an exact end. Otherwise EndRestore ignores
+   * `first_offset`, and the topic is compacted up to the end of the last block that lacks a
+   * record.
    *
    * @generated from field: bool exact_end = 5;
    */
   exactEnd: boolean;
 
   /**
-   * True from feature level 16 on: RestoreBlock accepts a block without records that has up to
-   * 16,777,216 offsets.
+   * True if RestoreBlock accepts a block without records that has up to 16,777,216 offsets.
    *
    * @generated from field: bool wide_blocks = 6;
    */
@@ -1035,15 +1034,14 @@ export type EndRestoreRequest = Message<"proglog.v1.EndRestoreRequest"> & {
 
   /**
    * Records before this offset are trimmed. A resumed restore has such records if the archived
-   * topic was trimmed in the meantime. It is ignored below feature level 12.
+   * topic was trimmed in the meantime.
    *
    * @generated from field: uint64 first_offset = 7;
    */
   firstOffset: bigint;
 
   /**
-   * The `sizes` that were captured with the state, if there are any. They are ignored below
-   * feature level 16.
+   * The `sizes` that were captured with the state, if there are any.
    *
    * @generated from field: bytes sizes = 8;
    */
@@ -1064,7 +1062,7 @@ export const EndRestoreRequestSchema: GenMessage<EndRestoreRequest> = /*@__PURE_
  */
 export type EndRestoreResponse = Message<"proglog.v1.EndRestoreResponse"> & {
   /**
-   * Size of the topic as retention counts it. It is not set below feature level 16.
+   * Size of the topic as retention counts it.
    *
    * @generated from field: optional uint64 counted_bytes = 1;
    */
@@ -1123,8 +1121,7 @@ export const BackupService: GenService<{
   /**
    * TakeCut captures all partitions so that each transaction is either complete or absent.
    * Commits pause for one round trip between the servers, and appends continue. The result
-   * describes the partitions on which the caller has the CONSUME permission. Servers before
-   * version 0.16.0 return UNIMPLEMENTED.
+   * describes the partitions on which the caller has the CONSUME permission.
    *
    * Errors:
    * - UNAVAILABLE (TRANSACTION_PENDING): the server has just taken another cut.
@@ -1162,8 +1159,7 @@ export const BackupService: GenService<{
   },
   /**
    * GetRestore returns the source from which a topic or a partition is, or was, restored. An
-   * interrupted restore is resumed from that source. Servers before version 0.12.0 return
-   * UNIMPLEMENTED.
+   * interrupted restore is resumed from that source.
    *
    * @generated from rpc proglog.v1.BackupService.GetRestore
    */

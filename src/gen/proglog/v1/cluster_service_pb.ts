@@ -478,8 +478,7 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
   problems: Problem[];
 
   /**
-   * Number of partitions. A topic that is not partitioned has one. Servers before 0.5.0
-   * return 0 in this field and the next two.
+   * Number of partitions. A topic that is not partitioned has one.
    *
    * @generated from field: uint32 partitions = 11;
    */
@@ -501,16 +500,15 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
 
   /**
    * Topics that do not exist, and that Kafka's clients have asked to be created on first use
-   * within the last ten minutes. Such clients wait until the topic is created. Each server
-   * that responds contributes up to 32 names, and servers before 0.7.0 contribute none.
+   * within the last ten minutes. Such clients wait until the topic is created. Each server that
+   * responds contributes up to 32 names.
    *
    * @generated from field: repeated string missing_topics = 14;
    */
   missingTopics: string[];
 
   /**
-   * The verification of the continuous archive. Not set if the cluster has no archive, or by
-   * servers before 0.8.0.
+   * The verification of the continuous archive. Not set if the cluster has no archive.
    *
    * @generated from field: proglog.v1.ArchiveSummary archive = 15;
    */
@@ -518,7 +516,7 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
 
   /**
    * How many more failures the cluster tolerates. Not set if that is unknown: a server that is
-   * not down is stale, has not responded or is older than 0.13.0, or a leader is being elected.
+   * not down is stale or has not responded, or a leader is being elected.
    *
    * @generated from field: proglog.v1.FailureTolerance failure_tolerance = 16;
    */
@@ -602,7 +600,7 @@ export type ArchiveSummary = Message<"proglog.v1.ArchiveSummary"> & {
 
   /**
    * The latest consistent cut that a restore of all topics can use. Not set if no server has
-   * reported it, or if the cluster is below feature level 19.
+   * reported it.
    *
    * @generated from field: proglog.v1.ArchiveCut cut = 4;
    */

@@ -163,40 +163,37 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
   lease?: Duration | undefined;
 
   /**
-   * Number of failed attempts after which a record is dead-lettered: 1 to 10,000 (100 below
-   * feature level 14). The default is 5. The last attempt is delivered on its own, so that a
-   * record is never dead-lettered because of another record. An expired lease counts as an
-   * attempt. From feature level 18 it does not use the last of several: see `max_expiries`.
+   * Number of failed attempts after which a record is dead-lettered: 1 to 10,000. The default
+   * is 5. The last attempt is delivered on its own, so that a record is never dead-lettered
+   * because of another record. An expired lease counts as an attempt, but not as the last of
+   * several: see `max_expiries`.
    *
    * @generated from field: optional uint32 max_attempts = 3;
    */
   maxAttempts?: number | undefined;
 
   /**
-   * Delay after the first failed attempt, if the member does not specify one: 0 to 10 min.
-   * It doubles with each attempt, up to 10 min. The default is 1 s. From feature level 18,
-   * jitter adds up to a quarter.
+   * Delay after the first failed attempt, if the member does not specify one: 0 to 10 min. It
+   * doubles with each attempt, up to 10 min. The default is 1 s. Jitter adds up to a quarter.
    *
    * @generated from field: google.protobuf.Duration retry_delay = 4;
    */
   retryDelay?: Duration | undefined;
 
   /**
-   * Maximum number of pending records, which are records in flight or awaiting redelivery:
-   * 1 to 10,000. The default is 1,000. At the limit, no new records are delivered. From
-   * feature level 7, records queued behind dead letters use less than a quarter of the
-   * limit; beyond that, their keys are tracked as blocked keys instead, as far as
-   * `max_keys_behind` allows. From feature level 18, a limited number of records with a retry
-   * delay of 1 s or more count against neither limit.
+   * Maximum number of pending records, which are records in flight or awaiting redelivery: 1 to
+   * 10,000. The default is 1,000. At the limit, no new records are delivered. Records queued
+   * behind dead letters use less than a quarter of the limit; beyond that, their keys are
+   * tracked as blocked keys instead, as far as `max_keys_behind` allows. A limited number of
+   * records with a retry delay of 1 s or more count against neither limit.
    *
    * @generated from field: optional uint32 max_open_records = 5;
    */
   maxOpenRecords?: number | undefined;
 
   /**
-   * Maximum number of dead letters: 1 to 1,000,000,000. At the limit, the group stops. If it
-   * is not set, only memory limits them. Below feature level 18, the default is 1,000 and the
-   * maximum is 10,000.
+   * Maximum number of dead letters: 1 to 1,000,000,000. At the limit, the group stops. If it is
+   * not set, only memory limits them.
    *
    * @generated from field: optional uint32 max_aside_records = 6;
    */
@@ -230,7 +227,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * If true, no records are delivered. Records in flight can still be settled, appends
-   * continue, and Receive waits. The default is false. Requires feature level 18.
+   * continue, and Receive waits. The default is false.
    *
    * @generated from field: optional bool paused = 10;
    */
@@ -238,8 +235,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * Number of leases that may expire while a record is isolated as the suspected cause of a
-   * crash. The record is then dead-lettered: 1 to 10,000. The default is 3. Requires feature
-   * level 18.
+   * crash. The record is then dead-lettered: 1 to 10,000. The default is 3.
    *
    * @generated from field: optional uint32 max_expiries = 11;
    */
@@ -248,7 +244,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
   /**
    * How long after its append workers postpone a record that they cannot decode, so that a
    * newer worker can take it: 0 to 7 days. After that, it counts as a failed attempt. The
-   * default is 0. Requires feature level 18.
+   * default is 0.
    *
    * @generated from field: google.protobuf.Duration decode_grace = 12;
    */
@@ -256,8 +252,8 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * With `holds_retention`, how long after its last failure a dead letter that blocks no key
-   * still holds retention: 0 to 100,000 days. The default is 0, which means until it is
-   * retried or skipped. Requires feature level 18.
+   * still holds retention: 0 to 100,000 days. The default is 0, which means until it is retried
+   * or skipped.
    *
    * @generated from field: google.protobuf.Duration dead_letter_hold = 13;
    */
@@ -411,8 +407,7 @@ export type GroupStatus = Message<"proglog.v1.GroupStatus"> & {
   heldBackRecords: bigint;
 
   /**
-   * Number of dead letters that block the later records of their keys. Not set by servers
-   * before 0.14.0.
+   * Number of dead letters that block the later records of their keys.
    *
    * @generated from field: optional uint64 blocking_aside_records = 30;
    */
@@ -426,8 +421,8 @@ export type GroupStatus = Message<"proglog.v1.GroupStatus"> & {
   discardedAsideRecords: bigint;
 
   /**
-   * The parts of `lag_records`. Not set while the server is still counting, if a partition is
-   * unknown, and by servers before 0.14.0.
+   * The parts of `lag_records`. Not set while the server is still counting, or if a partition
+   * is unknown.
    *
    * @generated from field: proglog.v1.JobCounts job_counts = 18;
    */
@@ -599,16 +594,16 @@ export type GetGroupResponse = Message<"proglog.v1.GetGroupResponse"> & {
   group?: Group | undefined;
 
   /**
-   * The members that have received records, most recent first, or for a partitioned topic
-   * those with the most records first. Members do not leave, so this includes up to 1,000
-   * that may have stopped. Servers before 0.5.0 return none.
+   * The members that have received records, most recent first, or for a partitioned topic those
+   * with the most records first. Members do not leave, so this includes up to 1,000 that may
+   * have stopped.
    *
    * @generated from field: repeated proglog.v1.GroupMember members = 2;
    */
   members: GroupMember[];
 
   /**
-   * Set if `include_lag_history` was set, except by servers before 0.5.0.
+   * Set if `include_lag_history` was set.
    *
    * @generated from field: proglog.v1.LagHistory lag_history = 3;
    */
@@ -1500,9 +1495,8 @@ export type Settlement = Message<"proglog.v1.Settlement"> & {
   delay?: Duration | undefined;
 
   /**
-   * For FAILED and SET_ASIDE: a human-readable explanation. Any length is accepted, but
-   * only the first 1,000 bytes are stored, or 200 below feature level 14. From feature level
-   * 18, it is also stored for RELEASED with a delay.
+   * For FAILED and SET_ASIDE: a human-readable explanation. Any length is accepted, but only
+   * the first 1,000 bytes are stored. It is also stored for RELEASED with a delay.
    *
    * @generated from field: string reason = 5;
    */
@@ -1721,7 +1715,7 @@ export type ReceiveResponse = Message<"proglog.v1.ReceiveResponse"> & {
 
   /**
    * The group's `max_attempts`. A record whose `attempt` has reached it becomes a dead letter
-   * if it fails. It is 0 if the response has no records, and from servers before 0.10.0.
+   * if it fails. It is 0 if the response has no records.
    *
    * @generated from field: uint32 max_attempts = 11;
    */
@@ -1744,7 +1738,7 @@ export type ReceiveResponse = Message<"proglog.v1.ReceiveResponse"> & {
 
   /**
    * True if a dead letter blocks the later records of its key, or with TOTAL order all later
-   * records. It is false if the response has no records, and from servers before 0.14.0.
+   * records. It is false if the response has no records.
    *
    * @generated from field: bool aside_blocks_key = 14;
    */
@@ -2146,8 +2140,8 @@ export type AsideRecord = Message<"proglog.v1.AsideRecord"> & {
   reason: string;
 
   /**
-   * The record, if `include_records` was set. It is absent if the record has been removed
-   * or is corrupt, and in responses of servers before 0.5.0.
+   * The record, if `include_records` was set. It is absent if the record has been removed or is
+   * corrupt.
    *
    * @generated from field: proglog.v1.ConsumedRecord record = 4;
    */
@@ -2162,7 +2156,7 @@ export type AsideRecord = Message<"proglog.v1.AsideRecord"> & {
 
   /**
    * Time of the last failure, in microseconds since the Unix epoch. Not set if the record has
-   * not failed, or failed below feature level 14.
+   * not failed.
    *
    * @generated from field: optional int64 fail_time_unix_us = 6;
    */
@@ -3675,10 +3669,10 @@ export const Outcome = {
   DONE: 1,
 
   /**
-   * Returns the record unprocessed. It is redelivered after `delay`, and the delivery does
-   * not count as an attempt. Later records of its key wait for it. From feature level 9,
-   * records with a delay of 1 s or more do not count against `max_open_records`, up to ten
-   * times that limit and at most 10,000 (up to 50,000 from feature level 18).
+   * Returns the record unprocessed. It is redelivered after `delay`, and the delivery does not
+   * count as an attempt. Later records of its key wait for it. Records with a delay of 1 s or
+   * more do not count against `max_open_records`, up to ten times that limit and at most
+   * 50,000. Many partitions or groups lower that maximum: see docs/reference/limits.md.
    *
    * @generated from enum value: OUTCOME_RELEASED = 2;
    */
@@ -3897,8 +3891,8 @@ export const UnknownCause = {
   MOVED_PAST: 3,
 
   /**
-   * The job is finished, but the group has no record of how. For example, it finished below
-   * feature level 18, or thousands of later jobs were canceled.
+   * The job is finished, but the group has no record of how. For example, thousands of later
+   * jobs were canceled.
    *
    * @generated from enum value: UNKNOWN_CAUSE_NOT_RECORDED = 4;
    */
@@ -3961,7 +3955,6 @@ export const UnknownCauseSchema: GenEnum<UnknownCause> = /*@__PURE__*/
  *   other than 0, must name a partition.
  * - A request that names the topic and has the field `include_partitions` must set it.
  *   Otherwise it fails with FAILED_PRECONDITION (PARTITION_REQUIRED), without any effect.
- *   Servers before 0.5.0 reject the field in requests that change a group.
  *
  * Any server accepts any request. Every method can fail with the common errors of
  * LogService, and with:
@@ -4011,10 +4004,10 @@ export const GroupService: GenService<{
     output: typeof ListGroupsResponseSchema;
   },
   /**
-   * ListKafkaGroups lists the consumer groups of Kafka's clients that have committed offsets
-   * in a topic or a partition, with their lag, sorted by name. Only the methods with "Kafka"
-   * in their name accept these groups. It does not wait for a partition that has no leader.
-   * It needs the action `consume` on the topic. Servers before 0.6.0 do not have this method.
+   * ListKafkaGroups lists the consumer groups of Kafka's clients that have committed offsets in
+   * a topic or a partition, with their lag, sorted by name. Only the methods with "Kafka" in
+   * their name accept these groups. It does not wait for a partition that has no leader. It
+   * needs the action `consume` on the topic.
    *
    * @generated from rpc proglog.v1.GroupService.ListKafkaGroups
    */
@@ -4024,10 +4017,9 @@ export const GroupService: GenService<{
     output: typeof ListKafkaGroupsResponseSchema;
   },
   /**
-   * GetKafkaGroup returns the state and the members of a consumer group of Kafka's clients,
-   * and its progress in a topic or a partition. It needs the action `consume` on that topic.
-   * The state and the members also need it on every topic that the members subscribe to.
-   * Servers before 0.10.0 have neither this method nor the next two.
+   * GetKafkaGroup returns the state and the members of a consumer group of Kafka's clients, and
+   * its progress in a topic or a partition. It needs the action `consume` on that topic. The
+   * state and the members also need it on every topic that the members subscribe to.
    *
    * Errors:
    * - NOT_FOUND (GROUP_NOT_FOUND): the group has no offset in the topic, and no member
@@ -4223,10 +4215,9 @@ export const GroupService: GenService<{
     output: typeof SkipAsideResponseSchema;
   },
   /**
-   * ListRetrying lists the records that have failed or were postponed, and that wait for
-   * their next attempt, in the same order as ListAside. To run or cancel one now, call
-   * RetryAside or SkipAside with `include_retrying`. Servers before 0.10.0 do not have this
-   * method, nor the next two.
+   * ListRetrying lists the records that have failed or were postponed, and that wait for their
+   * next attempt, in the same order as ListAside. To run or cancel one now, call RetryAside or
+   * SkipAside with `include_retrying`.
    *
    * @generated from rpc proglog.v1.GroupService.ListRetrying
    */
@@ -4236,8 +4227,8 @@ export const GroupService: GenService<{
     output: typeof ListRetryingResponseSchema;
   },
   /**
-   * ListSchedules lists the schedules of a topic's recurring jobs, by name. It reads no records.
-   * Servers before 0.14.0 do not have this method, nor the next two.
+   * ListSchedules lists the schedules of a topic's recurring jobs, by name. It reads no
+   * records.
    *
    * @generated from rpc proglog.v1.GroupService.ListSchedules
    */
@@ -4249,7 +4240,7 @@ export const GroupService: GenService<{
   /**
    * RegisterSchedule stores the definition of a schedule. The server appends no occurrences: a
    * scheduler does, and calls this method before each of them and every 20 seconds. It needs
-   * permission to append delayed records to the key `schedule:NAME`, and feature level 18.
+   * permission to append delayed records to the key `schedule:NAME`.
    *
    * A new definition replaces the stored one at once. One of the last eight that were replaced
    * applies again only when the stored one has not been registered for a minute.
@@ -4299,9 +4290,6 @@ export const GroupService: GenService<{
    * GetJob returns the state of a job, which is one record as one consumer group sees it.
    * With `wait`, it is a long poll for the end of the job. It needs the action `consume` on
    * the topic. Without `include_record`, `work` on the group is enough.
-   *
-   * Servers before 0.14.0 have neither this method nor the following ones. The three methods
-   * for one job need feature level 18.
    *
    * Errors:
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): no record has been appended at `offset` yet.

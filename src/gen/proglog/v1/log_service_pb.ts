@@ -109,8 +109,8 @@ export type ProduceRequest = Message<"proglog.v1.ProduceRequest"> & {
   fencingScope: string;
 
   /**
-   * IDs and due times of individual records, in ascending order of `index`, with at most
-   * one item for each record: up to 10,000 items. Requires feature level 9.
+   * IDs and due times of individual records, in ascending order of `index`, with at most one
+   * item for each record: up to 10,000 items.
    *
    * @generated from field: repeated proglog.v1.RecordOptions record_options = 13;
    */
@@ -403,10 +403,9 @@ export const OpenProducerRequestSchema: GenMessage<OpenProducerRequest> = /*@__P
  */
 export type OpenProducerResponse = Message<"proglog.v1.OpenProducerResponse"> & {
   /**
-   * The epoch to send in Producer. It is higher than every earlier epoch in this topic, so
-   * a producer that the topic has forgotten is rejected rather than mistaken for a new one.
-   * From feature level 8, it also differs from the epochs of other topics that had the same
-   * name. It is below 2^53.
+   * The epoch to send in Producer. It is higher than every earlier epoch in this topic, so a
+   * producer that the topic has forgotten is rejected rather than mistaken for a new one. It
+   * also differs from the epochs of other topics that had the same name. It is below 2^53.
    *
    * @generated from field: uint64 epoch = 1;
    */
@@ -598,8 +597,8 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
   topicId: bigint;
 
   /**
-   * True if the server applied `key` and `direction`. Servers of version 0.1.0 ignore both
-   * and return all records, oldest first.
+   * True if the server applied `key` and `direction`. A server that does not support them
+   * returns all records, oldest first.
    *
    * @generated from field: bool filtered = 7;
    */
@@ -991,9 +990,8 @@ export const LogService: GenService<{
    *   reports the key's zero-based index as `keyNumber`, and the record's `offset`.
    * - ABORTED (CONDITION_EXPIRED): `unchanged_since` is too old to be checked, or lies
    *   beyond the end of the topic.
-   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): `unchanged_keys`, `unchanged_since` and
-   *   `fencing_scope` require a cluster at feature level 4 or higher, and `record_options`
-   *   requires level 9.
+   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster's feature level is too low for
+   *   `unchanged_keys`, `unchanged_since`, `fencing_scope` or `record_options`.
    * - ABORTED (PRODUCER_FENCED): another client has opened a producer with the same ID.
    *
    * @generated from rpc proglog.v1.LogService.Produce

@@ -227,18 +227,18 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
   partitioning?: Partitioning | undefined;
 
   /**
-   * Stores the batches of Kafka's producers as they arrive, and compresses other records
-   * with zstd when their segment is closed. Readers get the same records either way, and the
-   * setting can be changed at any time. The default is false. Requires feature level 13.
+   * Stores the batches of Kafka's producers as they arrive, and compresses other records with
+   * zstd when their segment is closed. Readers get the same records either way, and the setting
+   * can be changed at any time. The default is false.
    *
    * @generated from field: optional bool compression = 22;
    */
   compression?: boolean | undefined;
 
   /**
-   * Allows transactions to append to the topic. If it is turned off, a transaction can
-   * continue only in the partitions that have its records already. Transactions can always
-   * consume the topic. The default is true. Requires feature level 15.
+   * Allows transactions to append to the topic. If it is turned off, a transaction can continue
+   * only in the partitions that have its records already. Transactions can always consume the
+   * topic. The default is true.
    *
    * @generated from field: optional bool transactions = 23;
    */
@@ -352,8 +352,7 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
   deduplication?: DeduplicationStatus | undefined;
 
   /**
-   * The topic was restored under the name that it had in the backup, with version 0.7.0 or
-   * later.
+   * The topic was restored under the name that it had in the backup.
    *
    * @generated from field: bool has_archived_name = 8;
    */
@@ -361,7 +360,7 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
 
   /**
    * The condition of the topic in the continuous archive. Not set if the cluster has no
-   * archive, or by servers before 0.8.0.
+   * archive.
    *
    * @generated from field: proglog.v1.ArchiveVerification archive_verification = 9;
    */
@@ -612,7 +611,7 @@ export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
 
   /**
    * For servers that forward a request of a Kafka client: see Topic.kafka_configs. They do not
-   * change `settings`. Requires feature level 11.
+   * change `settings`.
    *
    * @generated from field: repeated string kafka_configs = 3;
    */
@@ -1389,7 +1388,6 @@ export const TopicService: GenService<{
   /**
    * GetSchema returns a schema from the registry that the server's setting `schema-registry`
    * names, so that a web page can decode records. It needs the action `consume` on the topic.
-   * Servers before 0.10.0 do not have this method.
    *
    * Errors:
    * - NOT_FOUND (SCHEMA_NOT_FOUND): the registry lacks the schema, or one that it refers to.

@@ -101,7 +101,7 @@ export type TransactionAppend = Message<"proglog.v1.TransactionAppend"> & {
   /**
    * The IDs and delays of up to 10,000 records, in ascending order of `index`. They take effect
    * only if the transaction is committed. A record that repeats an ID is left out, and the rest
-   * is committed. Requires feature level 19.
+   * is committed.
    *
    * @generated from field: repeated proglog.v1.RecordOptions record_options = 4;
    */
@@ -116,9 +116,9 @@ export const TransactionAppendSchema: GenMessage<TransactionAppend> = /*@__PURE_
   messageDesc(file_proglog_v1_transaction_service, 1);
 
 /**
- * Keys of one partition that have no record at or after an offset. Records of open and
- * aborted transactions count too. The caller needs the `produce` or `read` permission on
- * the whole topic. Servers before 0.16.0 require `consume` instead of `read`.
+ * Keys of one partition that have no record at or after an offset. Records of open and aborted
+ * transactions count too. The caller needs the `produce` or `read` permission on the whole
+ * topic.
  *
  * There is one moment at which all conditions of a committed transaction held, and its own
  * records were already appended. Transactions are therefore serializable, also across
@@ -640,7 +640,7 @@ export const DeleteCoordinatorResponseSchema: GenMessage<DeleteCoordinatorRespon
 
 /**
  * TransactionService changes several topics atomically, and lets operators inspect and abort
- * transactions. Transactions require feature level 15.
+ * transactions.
  *
  * @generated from service proglog.v1.TransactionService
  */
