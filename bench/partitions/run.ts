@@ -1,5 +1,5 @@
 /**
- * What partitions cost, and how evenly they spread the work. docs/operations/sizing.md has the results. Linux only.
+ * What partitions cost, and how evenly they spread the work. README.md has the results. Linux only.
  *
  *   node bench/partitions/run.ts [--parts batches,shares,many] [--runtime bun] [--rounds 3] [--seconds 3]
  *     [--rate 24000] [--partitions 10000]

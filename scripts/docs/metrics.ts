@@ -24,6 +24,8 @@ export function metricsPage(): string {
     lines(
       "The metrics of a partitioned topic [combine its partitions](../operations/monitoring.md#partitioned-topics) on each",
       "server. Descriptions of other metrics that mention topics on a server apply to each partition.",
+      "Counts and sizes are added up, and ages and the lag of tails are the maximum. In the label `group`, backslashes and",
+      "control characters are escaped, and an ID of more than 200 characters is shortened and gets a hash.",
     ),
     lines(
       "The repository includes a [Grafana dashboard](../../deploy/grafana/proglog.json) and",

@@ -36,7 +36,8 @@ export async function unreadableTopics(
     // An upload writes a head before its first part.
     const hasParts = (await storedEnd(store, { clusterId, topicId })) > 0;
     if (damage !== undefined) found.push({ topicId, damage });
-    else if (hasParts) found.push({ topicId, damage: "It has records, but its heads are missing" });
+    else if (hasParts)
+      found.push({ topicId, damage: "It has records, but its manifests are missing" });
   }
   return found;
 }

@@ -525,7 +525,7 @@ async function tryToRepair(
     await repairParts(archive, source, damaged, limits);
   } catch (error) {
     if (!(error instanceof ProglogError)) throw error;
-    archive.damage = `${archive.damage ?? "A part is damaged"}. Its repair failed: ${messageOf(error)}`;
+    archive.damage = `${archive.damage ?? "A data object is damaged"}. Its repair failed: ${messageOf(error)}`;
   }
 }
 

@@ -109,7 +109,7 @@ export class TopicCheck {
     }
     if (head?.orphans !== undefined) {
       const key = `${archive.folder}parts/`;
-      const why = `a lost head listed records between offsets ${head.orphans.first} and ${head.orphans.end - 1} that cannot be restored without it`;
+      const why = `a lost manifest listed records between offsets ${head.orphans.first} and ${head.orphans.end - 1} that cannot be restored without it`;
       damage.set(key, { kind: "orphans", key, why, isCurrent: false });
     }
     const sorted = [...parts].sort(([left], [right]) => (left < right ? -1 : 1));

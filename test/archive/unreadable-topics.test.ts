@@ -18,7 +18,7 @@ test("a topic without an intact head is unreadable, unless it is known or delete
   for (const at of [0, 1]) topic.damage("heads", at);
   assert.match(await find(), /checksum mismatch$/);
   topic.lose("heads");
-  assert.equal(await find(), "It has records, but its heads are missing");
+  assert.equal(await find(), "It has records, but its manifests are missing");
   assert.equal(await find(known), "");
   await markDeleted(topic.store, "c", 1, 0);
   assert.equal(await find(), "");

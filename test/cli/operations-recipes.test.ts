@@ -63,6 +63,21 @@ proglog consume positions --format 'left %o\\n'`;
   assert.deepEqual(output.match(/^left .*$/gm), ["left 2", "left 3"]);
 });
 
+test("a topic is restored to a point in time, beside the original and in its place", async () => {
+  const mistake = `
+proglog serve --data-dir data 2>log & until proglog topic list >topics 2>&1; do sleep 0.2; done
+proglog topic create orders
+proglog produce orders -m right
+proglog produce orders -m wrong
+noon=$(proglog consume orders --count 1 --format '%d')
+`;
+  const restore = recipe("operations/restore", "point-in-time")
+    .replaceAll("/mnt/backup", "./backup")
+    .replaceAll("2026-11-23T12:00:00Z", "$noon");
+  const printed = await follow(`${mistake}${restore}proglog consume orders`);
+  assert.deepEqual(printed.match(/^(?:right|wrong)$/gm), ["right", "right"]);
+});
+
 /** Two of three records fail. */
 const FAILING = `
 proglog serve --data-dir data 2>log & until proglog topic list >topics 2>&1; do sleep 0.2; done

@@ -196,7 +196,7 @@ function problemsOf({ name, topicId, condition, damage, isLatestExact }: Verifie
   const subject = name === undefined ? `The topic with ID ${topicId}` : `Topic ${name}`;
   if (condition === "missing") {
     return [
-      `${subject} cannot be restored: its heads are missing, or its first backup has not begun`,
+      `${subject} cannot be restored: its manifests are missing, or its first backup has not begun`,
     ];
   }
   if (condition === "incomplete") {
