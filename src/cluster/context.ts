@@ -15,6 +15,7 @@ import type { ClockWatch } from "./clock-watch.ts";
 import type { MemberDirectory } from "./control/directory.ts";
 import type { LeaderPins } from "./control/leader-pins.ts";
 import type { LocalServer } from "./control/local-server.ts";
+import type { DiskSpace } from "./fitness/disk-space.ts";
 import type { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import type { NodeSettings } from "./node-options.ts";
 import type { NodeNetwork, PeerCalls } from "./peers/peers.ts";
@@ -34,6 +35,7 @@ export interface NodeContext {
   readonly journal: Journal;
   readonly unsynced: UnsyncedMark;
   readonly reserve: Reserve;
+  readonly space: DiskSpace;
   readonly network: NodeNetwork;
   readonly peers: PeerCalls;
   readonly directory: MemberDirectory;

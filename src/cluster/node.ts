@@ -43,6 +43,7 @@ import type { NodeContext, NodeListener } from "./context.ts";
 import { ControlLoop } from "./control/control-loop.ts";
 import { MemberDirectory, namingLogger } from "./control/directory.ts";
 import { LeaderPins } from "./control/leader-pins.ts";
+import { DiskSpace } from "./fitness/disk-space.ts";
 import { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import { KafkaLagSamples } from "./kafka/lag-samples.ts";
 import { KafkaStateMemory } from "./kafka/state-memory.ts";
@@ -174,7 +175,19 @@ export class Node implements NodeListener {
       waitingBytesMax: settings.waitingBytesMax,
       waitingCountMax: settings.waitingCountMax,
     });
+    const space: DiskSpace = new DiskSpace({
+      fs,
+      logger,
+      journal,
+      reserve,
+      server,
+      headroomBytesMax: settings.journalFileBytes,
+      hasPeers: () => state.members().length > 1,
+      isBlocked: () => replicas.isDiskFull,
+      onFailure: (error) => failure.report(error),
+    });
     const fitness = new FitnessMonitor({
+      space,
       clock,
       logger,
       journal,
@@ -216,6 +229,7 @@ export class Node implements NodeListener {
       journal,
       unsynced,
       reserve,
+      space,
       network,
       peers,
       directory,
@@ -325,6 +339,7 @@ export class Node implements NodeListener {
     this.#kafka.controllerChanged();
     this.work.fitness.start();
     await this.work.reserve.fill();
+    await this.work.space.check();
     if (this.#failure.reason !== undefined) throw this.#failure.error;
     checkpoints.poke();
     survey.isReady = true;
@@ -354,7 +369,7 @@ export class Node implements NodeListener {
     await this.work.catalogue.submit({ kind: "access", change });
   }
 
-  /** True while the disk has no room: appends are refused, reads go on. */
+  /** True while a write waits for disk space. */
   get isDiskFull(): boolean {
     return this.work.replicas.isDiskFull;
   }
@@ -421,6 +436,7 @@ export class Node implements NodeListener {
     return [
       this.#freshness,
       this.work.fitness,
+      this.work.space,
       this.#loop,
       this.#transactions,
       archiver,

@@ -390,6 +390,8 @@ export const PEER_VITALS_UNREACHED_SERVER_IDS_NUMBER = 3;
 export const PEER_VITALS_UNREACHED_SERVER_IDS_TAG = 0x1a;
 export const PEER_VITALS_DISK_FULL_NUMBER = 4;
 export const PEER_VITALS_DISK_FULL_TAG = 0x20;
+export const PEER_VITALS_ROOM_BYTES_NUMBER = 8;
+export const PEER_VITALS_ROOM_BYTES_TAG = 0x40;
 
 // proglog.internal.v1.ControlResponse
 export const PEER_CONTROL_RESPONSE_RECEIVED_BYTES_NUMBER = 1;

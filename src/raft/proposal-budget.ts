@@ -38,7 +38,7 @@ export class ProposalBudget {
   /** In all partitions together, as the next two. */
   inFlightBytes = 0;
   waitingCount = 0;
-  #waitingBytes = 0;
+  waitingBytes = 0;
   /** Nothing gets memory at once: the next partition waits for the common limit, or {@link hold} was called. */
   isBlocked = false;
   #isHeld = false;
@@ -87,7 +87,7 @@ export class ProposalBudget {
     const { bytes } = waiter;
     const { waitingBytesMax, waitingCountMax } = this.limits;
     const waitingCount = this.waitingCount;
-    const waitingBytes = this.#waitingBytes;
+    const waitingBytes = this.waitingBytes;
     const isOver = waitingCount > 0 && waitingBytes + bytes > waitingBytesMax;
     if (isOver || waitingCount >= waitingCountMax) {
       throw new ProglogError(
@@ -99,13 +99,13 @@ export class ProposalBudget {
     if (!this.#fits(bytes)) this.isBlocked = true;
     partition.waiting.push(waiter);
     if (!this.#slowedPartitions.has(partition)) this.#waitingPartitions.add(partition);
-    this.#waitingBytes += bytes;
+    this.waitingBytes += bytes;
     this.waitingCount += 1;
   }
 
   /** Called by partitions when a proposal does not wait any more. */
   forget(partition: PartitionBudget, { bytes }: BudgetWaiter): void {
-    this.#waitingBytes -= bytes;
+    this.waitingBytes -= bytes;
     this.waitingCount -= 1;
     if (partition.waiting.length > 0) return;
     this.#waitingPartitions.delete(partition);

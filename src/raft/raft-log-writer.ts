@@ -63,6 +63,11 @@ export class RaftLogWriter<B> {
     return this.#writes[0]?.beganTick;
   }
 
+  /** The first held write is urgent, so a {@link retry} can succeed while the disk is full. */
+  get mayUseReserve(): boolean {
+    return this.#writes.find(({ state }) => state === "held")?.isUrgent === true;
+  }
+
   /** A snapshot that the core has accepted is not installed yet. */
   get hasSnapshot(): boolean {
     return this.#writes.some(({ snapshot }) => snapshot !== undefined);

@@ -66,6 +66,7 @@ import type { InstallingReplica } from "./snapshot-installer.ts";
 import { SnapshotInstaller } from "./snapshot-installer.ts";
 import { SentSnapshots } from "./snapshots.ts";
 import { SoleCore } from "./sole-core.ts";
+import { type NodeSpace, SpaceGuard } from "./space-guard.ts";
 import type { ProposeOptions, RaftEnvelope, SnapshotStore, StateMachine } from "./state-machine.ts";
 
 const ROLE_NAMES = {
@@ -74,6 +75,9 @@ const ROLE_NAMES = {
   [CoreRole.preCandidate]: "candidate",
   [CoreRole.leader]: "leader",
 } as const;
+
+/** A larger entry never uses the journal's reserve on a follower. */
+const ROOM_MAKING_BYTES_MAX = 4_096;
 
 /** The state from which a replica is opened. The journal's later entries are applied to it. */
 export interface ReplicaStart {
@@ -92,6 +96,8 @@ export interface ReplicaStart {
   readonly mayHaveLost?: boolean;
   /** If the leader lacks entries that are committed here, its snapshot replaces them. Otherwise the replica stops. */
   readonly mayBeOverwritten?: boolean;
+  /** Absent: commands are refused only when a write has found no space. */
+  readonly space?: NodeSpace | undefined;
 }
 
 /** The leader lacks entries that are committed here, and its snapshot has not replaced them yet (ADR 66). */
@@ -133,6 +139,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   readonly #slot: CoreSlot;
   readonly #applier: Applier<O, C>;
   readonly #reconfiguration: Reconfiguration;
+  readonly #space: SpaceGuard | undefined;
 
   /** Entries that the core has accepted: the last ones of its next Ready. */
   #accepted: AcceptedEntry<Batch<O, C>>[] = [];
@@ -189,6 +196,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#node = node;
     this.#journal = journal;
     this.#machine = machine;
+    this.#space = start.space && new SpaceGuard(node, start.space, this);
     this.#installer = new SnapshotInstaller(this, snapshots, node.options.logger);
     this.sentSnapshots = new SentSnapshots(node, start.partitionId);
     this.#mayHaveLost = start.mayHaveLost === true;
@@ -256,7 +264,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#reconfiguration = new Reconfiguration({
       ...parts,
       slot: this.#slot,
-      machine,
+      machine: this,
       owner: {
         step: (input) => this.#step(input),
         processReady,
@@ -291,7 +299,14 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       const refusal = isRefusing ? draining() : this.refusal(makesRoom);
       if (refusal !== undefined) return Promise.reject(refusal);
     }
+    const noRoom = makesRoom ? undefined : this.#space?.refusal(this.#space.promisedBytes);
+    if (noRoom !== undefined) return Promise.reject(noRoom);
     return this.#proposals.add(command, options, this.#node.tick);
+  }
+
+  /** True while this node lacks the space for the partition's commands, except for those that make room. */
+  get isDiskFull(): boolean {
+    return this.#journal.isDiskFull || this.#machine.isDiskFull || this.#space?.isFull === true;
   }
 
   /** See `ReplicaJournal.hasSpareReserve`. */
@@ -366,10 +381,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       const isFull = this.#isOnlyVoter && isJournalFull;
       return isFull ? diskFull("there is no disk space for the journal") : this.#notLeader();
     }
-    if (this.#writer.isHeld && !(this.isSole && makesRoom)) return diskFull("the journal is full");
+    if (this.#writer.isHeld && !(makesRoom && this.#writer.mayUseReserve))
+      return diskFull("the journal is full");
     if (makesRoom) return undefined;
-    const isMachineFull = this.#machine.isDiskFull;
-    if (!isJournalFull && !isMachineFull) return undefined;
+    if (!this.isDiskFull) return this.#space?.refusal(0);
     // A quiesced leader gets no ticks, and so would not transfer its leadership.
     if (!this.isSole) this.#unquiesce();
     return diskFull(
@@ -500,6 +515,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // Entries that arrive faster than the disk writes them are dropped. The leader sends them again.
     const hasRoom = entries.length === 0 || this.#writer.isIdle || !this.#log.cache.isOver;
     if (!isWhole || !hasRoom) return;
+    const isCommitted = messageIndex(message) < messageCommit(message);
+    if (this.#space?.declines(payloads, isCommitted) && !this.#makeRoom(payloads)) return;
     if (!this.#node.options.proposalBudget.tryReplicate(this.partitionId, payloads)) return;
     this.#step((core) => {
       // Another entry with one of these indexes is staged: the core decides about that one first.
@@ -690,11 +707,15 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   /**
    * The disk is full: this write waits, and so do all later ones. In a partition with one member the commands in it are
    * rejected at once. Nobody else has seen their entries, so these are written without payloads, for which the
-   * reserve has room.
+   * reserve has room. In other partitions, only entries that make room may use the reserve.
    */
   #hold(write: LogWrite<Batch<O, C>>, error: ProglogError): void {
     this.#unquiesce();
-    if (!this.isSole) return;
+    if (!this.isSole) {
+      const commands = write.entries.filter(({ kind }) => kind === ENTRY_COMMAND);
+      write.isUrgent ||= this.#makeRoom(commands.flatMap(({ payload }) => payload ?? []));
+      return;
+    }
     for (const entry of write.isUrgent ? [] : write.entries) {
       if (entry.kind !== ENTRY_COMMAND) continue;
       const { batch } = entry;
@@ -702,6 +723,13 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       if (batch !== undefined) this.#proposals.reject(batch, error);
     }
     write.isUrgent = true;
+  }
+
+  /** Whether all of these entries are needed to free disk space. */
+  #makeRoom(payloads: readonly Uint8Array[]): boolean {
+    const makesRoom = (payload: Uint8Array) =>
+      payload.length <= ROOM_MAKING_BYTES_MAX && this.#machine.makesRoom?.(payload);
+    return payloads.every((payload) => payload.length === 0 || makesRoom(payload));
   }
 
   // --- Send ---
@@ -826,7 +854,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   #tick(): boolean {
     const { tick, limits } = this.#node;
-    if (this.#writer.isHeld && (this.isSole || !this.#journal.isDiskFull)) this.#writer.retry();
+    if (this.#writer.isHeld && (this.#writer.mayUseReserve || !this.#journal.isDiskFull))
+      this.#writer.retry();
     this.#reads.tick();
     if (this.#isOnlyVoter) this.freshness.confirm();
     else this.freshness.tick();

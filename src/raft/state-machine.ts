@@ -92,6 +92,8 @@ export interface StateMachine<O, C> {
    * The payload may be malformed. Absent: the machine may keep views of all.
    */
   keepsNoView?(payload: Uint8Array): boolean;
+  /** Whether a received entry may be needed to free disk space: see {@link ProposeOptions.makesRoom}. It may be malformed. */
+  makesRoom?(payload: Uint8Array): boolean;
   /** True for a command that may share an entry with others. */
   canShare(command: C): boolean;
   /**
@@ -192,6 +194,11 @@ export interface TrimmedCapture {
 export interface CopySource {
   /** Frames of the offsets in [firstOffset, endOffset), in order. */
   copy(firstOffset: number, endOffset: number): AsyncIterable<StoredFrames>;
+  /**
+   * @param makesRoom the snapshot lets the replica delete files
+   * @throws DISK_FULL if the disk cannot spare the space for so many more bytes
+   */
+  checkSpace?(bytes: number, makesRoom: boolean): Promise<void>;
   /** Whether it is time to {@link save} the progress. */
   isSaveDue(): boolean;
   /**

@@ -430,6 +430,19 @@ export function hasOnlyAppends(payload: Uint8Array): boolean {
   return payload[0] === COMMAND_VERSION && CONDITIONS_BY_KIND[payload[1] ?? 0] !== undefined;
 }
 
+/** The kinds of commands that a leader may propose while its disk is full. */
+const MAKING_ROOM: ReadonlySet<string> = new Set(["trim", "settings", "archived", "transaction"]);
+
+/** True for an entry with only such commands. The payload may be malformed. */
+export function makesRoom(payload: Uint8Array): boolean {
+  try {
+    return decodeEntry(payload).commands.every(({ kind }) => MAKING_ROOM.has(kind));
+  } catch {
+    // Applying the entry reports the error.
+    return false;
+  }
+}
+
 /** Decodes an entry's payload. @throws MalformedBytesError when it is not exactly what is known */
 export function decodeEntry(payload: Uint8Array): DecodedEntry {
   return decodeIfAppends(payload) ?? decodeOther(payload);

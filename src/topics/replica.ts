@@ -22,6 +22,7 @@ import {
   canShare,
   encodeEntry,
   hasOnlyAppends,
+  makesRoom,
   mayNeedKeys,
   type ProposedCommand,
 } from "./commands.ts";
@@ -203,6 +204,10 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
 
   keepsNoView(payload: Uint8Array): boolean {
     return hasOnlyAppends(payload);
+  }
+
+  makesRoom(payload: Uint8Array): boolean {
+    return makesRoom(payload);
   }
 
   canShare(command: ProposedCommand): boolean {
@@ -662,15 +667,20 @@ function olderSnapshot(startOffset: number): ProglogError {
 async function copyRecords(
   log: Log,
   range: { readonly startOffset: number; readonly nextOffset: number },
-  { copy, signal, isSaveDue, save }: CopySource,
+  { copy, signal, isSaveDue, save, checkSpace }: CopySource,
 ): Promise<void> {
   const { startOffset, nextOffset } = range;
   if (log.nextOffset < nextOffset) {
     // Before the first record is written: without this note a start would take records that are ahead of the journal
     // for a damaged journal.
     await save(extentFrom(await log.sync(), toOffset(startOffset)));
+    const [oldest] = log.segments();
+    const freesFiles =
+      oldest !== undefined && oldest.storeBytes > 0 && oldest.nextOffset <= startOffset;
     for await (const piece of copy(log.nextOffset, nextOffset)) {
       signal.throwIfAborted();
+      const bytes = piece.frames.reduce((sum, { length }) => sum + length, 0);
+      await checkSpace?.(bytes, freesFiles);
       log.appendCopied(piece);
       while (!log.hasRoom()) await log.whenRoom();
       if (isSaveDue()) await save(extentFrom(await log.sync(), toOffset(startOffset)));

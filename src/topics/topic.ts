@@ -77,6 +77,9 @@ export const REPLICATED_BATCH_BYTES_MAX = 120 * MIB;
 
 /** The memory that is accounted for a proposal and for each of its records, in addition to their bytes. */
 const PROPOSAL_BYTES = 256;
+
+/** A change of these settings can free disk space, so it is accepted while the disk is full. */
+const SPACE_SETTINGS = ["retentionAgeMs", "retentionBytes", "replicationFactor"] as const;
 const RECORD_OVERHEAD_BYTES = 64;
 
 type Entry = Omit<TopicInfo, "effectiveSettings"> & { readonly generations?: Generations };
@@ -508,7 +511,10 @@ export class TopicHandle implements Topic {
     const stamping = changes.stampWriter ?? 0;
     this.#stampingUpdates += stamping;
     try {
-      await this.#propose({ kind: "settings", changes, cleared }, "settings");
+      const makesRoom = SPACE_SETTINGS.some(
+        (name) => changes[name] !== undefined || cleared.includes(name),
+      );
+      await this.#propose({ kind: "settings", changes, cleared }, "settings", { makesRoom });
     } finally {
       this.#stampingUpdates -= stamping;
     }

@@ -196,6 +196,8 @@ test("Writes that a full disk and a stopped server keep from a majority are answ
   assert(full !== undefined && stopped !== undefined);
   cluster.kill(stopped.name);
   full.fs.setCapacity(full.fs.usedBytes);
+  // The leader has not learned of it. Otherwise it would refuse the writes at once.
+  node.work.space.received = () => {};
   const topic = node.topics.topic("events");
   const outcomes: string[] = [];
   const write = async () => {

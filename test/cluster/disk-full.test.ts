@@ -17,9 +17,11 @@ import {
   texts,
 } from "../support/simulated/node.ts";
 
-/** Appends batches of 10 to a topic until the disk is full. @returns what was acknowledged */
+/** Appends batches of 10 to a topic until a write fails. @returns what was acknowledged */
 async function fill(life: Life, name: string): Promise<string[]> {
   const acknowledged: string[] = [];
+  // As with a quota, nothing announces the end of the space.
+  life.fs.space = async () => undefined;
   await liveThrough(life, async () => {
     for (let number = 0; number < 5_000; number += 1) {
       const batch = Array.from({ length: 10 }, (_, at) => `${number}.${at} ${"x".repeat(200)}`);

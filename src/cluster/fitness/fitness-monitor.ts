@@ -4,6 +4,7 @@ import type { CatalogueState } from "../../metadata/catalogue-state.ts";
 import type { NodeFitness } from "../../raft/raft-node.ts";
 import type { SlowDisk } from "../cluster-view.ts";
 import type { NodeNetwork } from "../peers/peers.ts";
+import type { DiskSpace } from "./disk-space.ts";
 import { DiskWatch } from "./disk-watch.ts";
 import { LinkWatch } from "./link-watch.ts";
 import { CHECK_MS, Fitness, type Vitals } from "./vitals.ts";
@@ -17,6 +18,7 @@ const JOURNAL_AT_MAX_CHECKS = 5_000 / CHECK_MS;
 const HUNG_PEERS_MS = 2_500;
 
 interface MonitorOptions {
+  readonly space: DiskSpace;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly journal: Pick<Journal, "isDiskFull" | "meter" | "probe">;
@@ -72,11 +74,18 @@ export class FitnessMonitor implements NodeFitness {
     const unreached = this.#others.filter(
       (nodeId) => this.#options.network.isUp(nodeId) !== true || isLate(nodeId),
     );
-    const isFull = this.#options.journal.isDiskFull;
-    return { fitness: this.own, syncMs: Math.round(this.#disk.syncMs), unreached, isFull };
+    const { isFull, roomBytes } = this.#options.space;
+    return {
+      fitness: this.own,
+      syncMs: Math.round(this.#disk.syncMs),
+      unreached,
+      isFull,
+      roomBytes,
+    };
   }
 
   received(nodeId: string, vitals: Vitals): void {
+    this.#options.space.received(nodeId, vitals);
     this.#peers.set(nodeId, { vitals, check: this.#checkCount });
   }
 
@@ -91,8 +100,8 @@ export class FitnessMonitor implements NodeFitness {
   }
 
   isFull(nodeId: string): boolean {
-    const { journal, server } = this.#options;
-    if (nodeId === server.nodeId) return journal.isDiskFull;
+    const { space, server } = this.#options;
+    if (nodeId === server.nodeId) return space.isFull;
     return this.#peers.get(nodeId)?.vitals.isFull === true;
   }
 
@@ -132,6 +141,7 @@ export class FitnessMonitor implements NodeFitness {
   #check(lateMs: number): void {
     const { logger, network, isJournalAtMax, onCheck } = this.#options;
     onCheck();
+    void this.#options.space.check();
     this.#checkCount += 1;
     this.#atMaxCount = isJournalAtMax() ? this.#atMaxCount + 1 : 0;
     const reports = new Map<string, Vitals>();
@@ -139,7 +149,10 @@ export class FitnessMonitor implements NodeFitness {
       const vitals = this.#currentVitals(nodeId);
       if (vitals !== undefined) reports.set(nodeId, vitals);
       // It may return with a version that sends none.
-      else if (network.isUp(nodeId) !== true) this.#peers.delete(nodeId);
+      else if (network.isUp(nodeId) !== true) {
+        this.#peers.delete(nodeId);
+        this.#options.space.received(nodeId, undefined);
+      }
     }
     this.#checkDisk(reports, lateMs);
     this.#checkLinks(reports);

@@ -19,8 +19,10 @@ export interface Vitals {
   readonly syncMs: number;
   /** The members with which it is not in contact. */
   readonly unreached: readonly string[];
-  /** Its journal refuses entries because the disk is full. */
+  /** It refuses appends because the disk is full. */
   readonly isFull: boolean;
+  /** The size of the entries for which it has room. Absent or infinite: that is not known. */
+  readonly roomBytes?: number;
 }
 
 /** The interval at which a server checks its fitness. Durations are counted in checks, so a paused process loses none. */

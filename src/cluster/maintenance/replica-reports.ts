@@ -48,7 +48,7 @@ export class ReplicaReports {
    * removed that a consumer group or the archive still needs. Otherwise another replica takes over.
    */
   async isOutOfSpace(topic: OpenTopic): Promise<boolean> {
-    if (!isDiskFull(this.#node, topic)) return false;
+    if (!topic.partition.raft.isDiskFull) return false;
     const { entry, partition } = topic;
     const { voters } = partition.raft.conf;
     let writableCount = 0;
@@ -76,9 +76,4 @@ export class ReplicaReports {
       () => NO_REPORT,
     );
   }
-}
-
-/** Whether this node's replica of the topic lacks the space to write. */
-export function isDiskFull({ journal }: LocalNode, { partition }: OpenTopic): boolean {
-  return partition.machine.isDiskFull || journal.isDiskFull;
 }

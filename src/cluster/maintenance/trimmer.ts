@@ -11,7 +11,7 @@ import { trimByAge, trimBySize } from "../../topics/retention.ts";
 import type { TrimCause } from "../../topics/topic.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
-import { isDiskFull, type ReplicaReports } from "./replica-reports.ts";
+import type { ReplicaReports } from "./replica-reports.ts";
 
 export class Trimmer {
   readonly #node: LocalNode;
@@ -76,7 +76,7 @@ export class Trimmer {
     } as const;
     await this.#remove(topic, reports, trimBySize(sizes, retentionBytes, countedFrom), cause);
     const kept = sizesWithin(sizes, state.startOffset, state.nextOffset);
-    const mayRecord = this.#node.hasLevel(RETENTION_LEVEL) && !isDiskFull(this.#node, topic);
+    const mayRecord = this.#node.hasLevel(RETENTION_LEVEL) && !topic.partition.raft.isDiskFull;
     if (
       mayRecord &&
       topic.partition.raft.isLeaderReady &&

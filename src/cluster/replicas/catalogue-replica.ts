@@ -262,6 +262,11 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
     this.#clockWatch = clockWatch;
   }
 
+  /** A deletion can be stored only after all earlier entries. */
+  makesRoom(): boolean {
+    return true;
+  }
+
   encode(commands: readonly ProposedCatalogueCommand[], clockUs: number): Uint8Array {
     const [command] = commands;
     assertShared(

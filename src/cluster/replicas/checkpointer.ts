@@ -1,6 +1,7 @@
 import { NewerFormatError } from "../../base/bytes.ts";
 import { hasReason, isFatal, madeByNewer, type ProglogError } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
+import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import { type ConfState, type CoreProgress, encodeConfState, membersOf } from "../../raft/core.ts";
 import { LogContradictedError } from "../../raft/errors.ts";
 import { Replica, type ReplicaStart } from "../../raft/replica.ts";
@@ -21,6 +22,7 @@ import {
   writeCheckpoint,
   writeCopiedExtent,
 } from "../../storage/checkpoint.ts";
+import { diskFull } from "../../storage/errors.ts";
 import {
   CHECKPOINT_FINAL_NAME,
   CHECKPOINT_PENDING_NAME,
@@ -32,6 +34,9 @@ import { insist, orDiskFull } from "../waiting.ts";
 
 /** Interval at which a copy is synced, in milliseconds: a crash repeats at most so much of it. */
 const SAVED_MS = 500;
+
+/** A replica that lacks at most so many entries is about to store them. */
+const NEAR_ENTRIES = 2;
 
 const UNSAVED =
   "A checkpoint is waiting for the disk; the journal retains the changes until it is written";
@@ -87,7 +92,9 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     this.isUnsaved = isUnsaved;
     this.#hasCopied = found.hasCopied === true;
     this.#hasSecond = found.hasSecond === true;
-    this.raft = new Replica<O, C>(context.raft, machine, this, found);
+    // The catalogue may use the headroom: tokens, deletions and new servers depend on it.
+    const space = partitionId === CATALOGUE_PARTITION_ID ? undefined : context.space;
+    this.raft = new Replica<O, C>(context.raft, machine, this, { ...found, space });
     // A crash may have come between the checkpoint and its mark.
     if (!isUnsaved) context.journal.setCheckpoint(replicaId, appliedIndex, appliedTerm);
   }
@@ -284,7 +291,13 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     const appliedIndex = Math.min(savedIndex, this.raft.compactableIndex);
     if (!this.raft.isLeaderReady || isAlone || !this.#mayKeep) return appliedIndex;
     const keptFrom = this.#context.journal.firstIndex(this.replicaId) - 1;
-    return neededIndex(this.raft.status()?.progress ?? [], { keptFrom, appliedIndex });
+    // A replica with a full disk is better served by a snapshot, which lacks the trimmed records.
+    const progress = (this.raft.status()?.progress ?? []).filter(
+      ({ replicaId, match }) =>
+        match >= appliedIndex - NEAR_ENTRIES ||
+        !this.#context.raft.isFull(this.partitionId, replicaId),
+    );
+    return neededIndex(progress, { keptFrom, appliedIndex });
   }
 
   // --- A leader's snapshot ---
@@ -329,7 +342,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   }
 
   #copySource({ fromNode, fromReplica }: OfferedSnapshot, signal: AbortSignal): CopySource {
-    const { fs, clock, peers } = this.#context;
+    const { fs, clock, peers, space } = this.#context;
     const { partitionId, replicaId } = this;
     let savedMs = clock.monotonicMs();
     return {
@@ -338,6 +351,9 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
         const replicas = { fromReplica: replicaId, toReplica: fromReplica };
         const request = { partitionId, ...replicas, firstOffset, endOffset };
         return peers.copyRange(fromNode, request, { signal });
+      },
+      async checkSpace(bytes, makesRoom) {
+        if (!(await space.canCopy(bytes, makesRoom))) throw diskFull("copy the leader's records");
       },
       isSaveDue: () => clock.monotonicMs() - savedMs >= SAVED_MS,
       save: async (extent) => {

@@ -22,6 +22,8 @@ const PIECE_BYTES = MIB;
  * written, and a start needs a lock file. Best effort: other programs may take the released space first.
  */
 export class Reserve implements DiskReserve {
+  /** How much larger than its least size the file is: see `fitness/disk-space.ts`. */
+  extraBytes = 0;
   readonly #fs: FileSystem;
   readonly #random: Random;
   readonly #turns = new Serial();
@@ -31,14 +33,14 @@ export class Reserve implements DiskReserve {
     this.#random = random;
   }
 
-  /** Grows the reserve to its full size. @returns false when there is no room for that. @throws DISK_FAILED */
-  fill(): Promise<boolean> {
-    return this.#change("reserve disk space", () => this.#fill());
+  /** Grows the reserve to its least size plus `extraBytes`. @returns false when there is no room for that. @throws DISK_FAILED */
+  fill(extraBytes = 0): Promise<boolean> {
+    return this.#change("reserve disk space", () => this.#fill(extraBytes));
   }
 
   /** Releases a piece. @returns false when there is none left, or it cannot be released now. @throws DISK_FAILED */
-  spend(): Promise<boolean> {
-    return this.#change("release reserved disk space", () => this.#spend());
+  spend(bytes = PIECE_BYTES): Promise<boolean> {
+    return this.#change("release reserved disk space", () => this.#spend(bytes));
   }
 
   /** Does `work` again with a piece of the reserve when the disk has no space left for it. */
@@ -64,28 +66,32 @@ export class Reserve implements DiskReserve {
     });
   }
 
-  async #fill(): Promise<boolean> {
-    const bytes = (await this.#fs.isCopyOnWrite()) ? COPY_ON_WRITE_BYTES : RESERVE_BYTES;
+  async #fill(extraBytes: number): Promise<boolean> {
+    const leastBytes = (await this.#fs.isCopyOnWrite()) ? COPY_ON_WRITE_BYTES : RESERVE_BYTES;
+    const bytes = leastBytes + extraBytes;
     const file = await this.#fs.open(RESERVE_NAME, { mode: "create" });
     try {
-      for (let size = await file.size(); size < bytes; size = await file.size()) {
+      let size = await file.size();
+      for (; size < bytes; size = await file.size()) {
         // Zeros would take no space on some file systems.
         const piece = this.#random.bytes(Math.min(PIECE_BYTES, bytes - size));
         await file.write([piece], toPosition(size));
         // Unsynced data takes no space yet, and only pieces that were synced one by one can be released one by one.
         await file.sync();
       }
+      this.extraBytes = size - leastBytes;
     } finally {
       await file.close();
     }
     return true;
   }
 
-  async #spend(): Promise<boolean> {
+  async #spend(bytes: number): Promise<boolean> {
+    this.extraBytes = Math.max(0, this.extraBytes - bytes);
     if (!(await this.#fs.exists(RESERVE_NAME))) return false;
     const file = await this.#fs.open(RESERVE_NAME, { mode: "write" });
     try {
-      const rest = (await file.size()) - PIECE_BYTES;
+      const rest = (await file.size()) - bytes;
       if (rest > 0) {
         await file.truncate(rest);
         await file.sync();

@@ -202,14 +202,15 @@ export class Survey {
     this.#lagHistory.look();
     this.#node.kafkaLag.look(this.#node.clock.monotonicMs());
     this.#view.kafka.missingTopics.prune();
-    if (this.#node.clock.monotonicMs() >= this.#diskDueMs) await this.#lookAtDisk();
+    const isOutdated = this.disk?.isFull === !this.#node.space.isFull;
+    if (isOutdated || this.#node.clock.monotonicMs() >= this.#diskDueMs) await this.#lookAtDisk();
   }
 
   async #lookAtDisk(): Promise<void> {
-    const { clock, fs, settings, replicas } = this.#node;
+    const { clock, fs, replicas } = this.#node;
     this.#diskDueMs = clock.monotonicMs() + DISK_MS;
     const space = await fs.space();
-    const isFull = replicas.isDiskFull || (space?.freeBytes ?? 0) < settings.journalFileBytes;
+    const isFull = replicas.isDiskFull || this.#node.space.isFull;
     this.disk = space && { ...space, isFull };
   }
 

@@ -494,12 +494,36 @@ export function fromRoute({ partitionId, fromReplica, toReplica }: Route) {
   };
 }
 
-export function fromVitals({ fitness, syncMs, unreached, isFull }: Vitals) {
-  return { fitness, syncMs: BigInt(syncMs), unreachedServerIds: [...unreached], diskFull: isFull };
+export function fromVitals({
+  fitness,
+  syncMs,
+  unreached,
+  isFull,
+  roomBytes = Number.POSITIVE_INFINITY,
+}: Vitals) {
+  return {
+    fitness,
+    syncMs: BigInt(syncMs),
+    unreachedServerIds: [...unreached],
+    diskFull: isFull,
+    ...(Number.isFinite(roomBytes) && { roomBytes: BigInt(roomBytes) }),
+  };
 }
 
-function toVitals({ fitness, syncMs, unreachedServerIds, diskFull }: wire.Vitals): Vitals {
-  return { fitness, syncMs: Number(syncMs), unreached: unreachedServerIds, isFull: diskFull };
+function toVitals({
+  fitness,
+  syncMs,
+  unreachedServerIds,
+  diskFull,
+  roomBytes,
+}: wire.Vitals): Vitals {
+  return {
+    fitness,
+    syncMs: Number(syncMs),
+    unreached: unreachedServerIds,
+    isFull: diskFull,
+    ...(roomBytes !== undefined && { roomBytes: Number(roomBytes) }),
+  };
 }
 
 function toSlowDisk({ directory, syncMs, isStalled }: wire.SlowDisk): SlowDisk {

@@ -28,6 +28,8 @@ async function fillJournal(cluster: Several): Promise<void> {
   const { fs, node } = cluster.server("a");
   await cluster.clock.advance(100);
   fs.setCapacity(fs.usedBytes);
+  // As with a quota, nothing announces the end of the space.
+  fs.space = async () => undefined;
   // Refused batches use the journal, but no other file.
   const batch = { records: [new Uint8Array(200_000)], expectedNextOffset: 1e6 };
   while (!node.work.journal.isDiskFull)

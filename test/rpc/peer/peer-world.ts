@@ -144,7 +144,7 @@ export class FakeHost implements PeerHost {
 
   readonly peerVitals = new Map<string, unknown>();
   readonly fitness = {
-    vitals: { fitness: 2, syncMs: 500, unreached: ["three"], isFull: true },
+    vitals: { fitness: 2, syncMs: 500, unreached: ["three"], isFull: true, roomBytes: 0 },
     received: (nodeId: string, vitals: unknown) => void this.peerVitals.set(nodeId, vitals),
   };
   readonly pins: unknown[] = [];

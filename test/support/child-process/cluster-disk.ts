@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { mkdirSync, rmSync, statfsSync, truncateSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, statfsSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 /** What a small disk can be formatted with, and its smallest size. */
@@ -50,7 +50,8 @@ export class SmallDisk {
     const bytes = bavail * bsize - leftMib * 2 ** 20;
     if (bytes <= 0) return;
     try {
-      run("fallocate", "-l", `${bytes}`, this.#ballast);
+      const taken = statSync(this.#ballast, { throwIfNoEntry: false })?.size ?? 0;
+      run("fallocate", "-o", `${taken}`, "-l", `${bytes}`, this.#ballast);
     } catch {
       // Blocks that hold the map of the file itself are not counted before: what could be had is taken.
     }

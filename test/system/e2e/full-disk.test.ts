@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { existsSync, readdirSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { ConnectError } from "@connectrpc/connect";
 import { DISK_KINDS, type DiskKind, SmallDisk } from "../../support/child-process/cluster-disk.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
@@ -19,12 +20,17 @@ type Clients = Pick<ReturnType<ServerProcess["clients"]>, "log" | "topics">;
 /** Appends until the disk is full. @returns how many records were acknowledged */
 async function fill({ log }: Clients, topic: string): Promise<number> {
   const records = Array.from({ length: 64 }, (_, at) => ({ value: Buffer.alloc(8_000, `${at} `) }));
-  for (let acknowledged = 0; ; acknowledged += records.length) {
+  for (let acknowledged = 0, refusals = 0; ; ) {
     try {
       await log.produce({ topic, records }, { timeoutMs: 20_000 });
+      acknowledged += records.length;
+      refusals = 0;
     } catch (error) {
       assert.match(ConnectError.from(error).message, /no disk space|no room|disk is full/);
-      return acknowledged;
+      // The first refusals may rest on an estimate, which the next measurement corrects.
+      refusals += 1;
+      if (refusals === 4) return acknowledged;
+      await setTimeout(100);
     }
   }
 }
@@ -41,6 +47,8 @@ for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
       disk.fill(32);
       const acknowledged = await fill(first, "large");
       assert.ok(acknowledged > 0);
+      // Another program takes the space that the server has left.
+      disk.fill();
       await server.kill();
       server = await ServerProcess.start(join(disk.dir, "data"), { flags: FLAGS });
       const { log, topics } = server.clients();

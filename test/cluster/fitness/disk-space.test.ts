@@ -1,0 +1,126 @@
+// @tiers ci
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { hasReason } from "../../../src/base/errors.ts";
+import { KIB, MIB } from "../../../src/base/units.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll } from "../../support/simulated/node.ts";
+
+const settings = {
+  journalFileBytes: 2 * MIB,
+  checkpointBytes: 64 * MIB,
+  journalBytesMax: 256 * MIB,
+  topicInFlightBytesMax: 256 * KIB,
+  topicDefaults: { ...DEFAULT_TOPIC_SETTINGS, maxSegmentBytes: MIB },
+};
+const records = [new Uint8Array(50 * KIB)];
+
+/** Three servers with disks of these sizes. Their journals only grow, so they run out of space with the logs. */
+async function start(t: TestContext, sizesMib: readonly number[]): Promise<Several> {
+  const cluster = await Several.three(1, { settings });
+  t.after(() => cluster.closeAll());
+  for (const [at, { fs }] of cluster.running().entries()) fs.setCapacity((sizesMib[at] ?? 0) * MIB);
+  await cluster.create("events");
+  await cluster.append("default", "before");
+  await cluster.clock.advance(1_000);
+  return cluster;
+}
+
+/** Appends until nothing is acknowledged for five seconds. @returns the acknowledged bytes, and the last error */
+async function load(cluster: Several, bytesMax = Number.POSITIVE_INFINITY) {
+  const result = { bytes: 0, error: undefined as unknown };
+  let lastMs = cluster.clock.monotonicMs();
+  const acknowledged = () => {
+    result.bytes += 50 * KIB;
+    lastMs = cluster.clock.monotonicMs();
+  };
+  while (cluster.clock.monotonicMs() - lastMs < 5_000 && result.bytes < bytesMax) {
+    const topic = cluster.leader("events")?.node.topics.topic("events");
+    topic?.produce({ records }).then(acknowledged, (error) => {
+      result.error = error;
+    });
+    await cluster.clock.advance(20);
+  }
+  return result;
+}
+
+/** Another program takes all free space. */
+function fillDisks(cluster: Several): void {
+  for (const { fs } of cluster.running()) fs.setCapacity(fs.usedBytes);
+}
+
+const REMEDIES = {
+  async "a trim"(cluster: Several) {
+    const topic = (await cluster.leads("events")).node.topics.topic("events");
+    await cluster.run(topic.trim(topic.status().nextOffset));
+  },
+  async "a deletion"(cluster: Several) {
+    await cluster.run((await cluster.leads("_cluster")).node.topics.delete("events"));
+  },
+  async "a shorter retention"(cluster: Several) {
+    const { topics } = (await cluster.leads("events")).node;
+    await cluster.run(topics.update("events", { retentionAgeMs: 1_000 }, []));
+  },
+  async "more space"(cluster: Several) {
+    for (const { fs } of cluster.running()) fs.setCapacity(200 * MIB);
+  },
+};
+
+const CAUSES = {
+  "appends have filled equal disks": (t: TestContext) => start(t, [20, 20, 20]),
+  async "appends have filled two of three unequal disks"(t: TestContext) {
+    const cluster = await start(t, [20, 32, 200]);
+    assert.ok((await load(cluster)).bytes > 11 * MIB, "one full disk stopped the cluster");
+    return cluster;
+  },
+  async "another program has filled the disks during appends"(t: TestContext) {
+    const cluster = await start(t, [200, 200, 200]);
+    await load(cluster, 8 * MIB);
+    fillDisks(cluster);
+    return cluster;
+  },
+};
+
+for (const [cause, prepare] of Object.entries(CAUSES)) {
+  for (const [remedy, apply] of Object.entries(REMEDIES)) {
+    test(`all servers recover by ${remedy} after ${cause}`, async (t) => {
+      const cluster = await prepare(t);
+      const { error } = await load(cluster);
+      assert.ok(hasReason(error, "DISK_FULL"), `${error}`);
+      await apply(cluster);
+      await cluster.until(() => cluster.running().every(({ node }) => !node.work.space.isFull));
+      await cluster.clock.advance(2_000);
+      await cluster.append("default", "after");
+      await cluster.clock.advance(2_000);
+      for (const { node, failures } of cluster.running()) {
+        assert.deepEqual(await readAll(node, "default"), ["before", "after"]);
+        assert.deepEqual(failures, []);
+      }
+    });
+  }
+}
+
+test("a trim works after one disk has filled up while another server is down", async (t) => {
+  const cluster = await start(t, [200, 16, 200]);
+  cluster.kill("c");
+  const { error } = await load(cluster);
+  assert.ok(hasReason(error, "DISK_FULL"), `${error}`);
+  await REMEDIES["a trim"](cluster);
+  await cluster.clock.advance(5_000);
+  await cluster.append("events", "after");
+});
+
+test("followers whose journals are full store trims and deletions without a reserve file", async (t) => {
+  const cluster = await start(t, Array(3).fill(Number.POSITIVE_INFINITY));
+  await cluster.append("events", "old");
+  for (const { fs } of cluster.running())
+    fs.failNext({ op: "write", path: /\.free$/, times: 1e6 }, "ENOSPC");
+  const topic = (await cluster.leads("default")).node.topics.topic("default");
+  topic.produce({ records: Array(50).fill(records[0]) }).catch(() => {});
+  await cluster.until(() => cluster.running().every(({ node }) => node.work.journal.isDiskFull));
+  await cluster.clock.advance(3_000);
+  await REMEDIES["a trim"](cluster);
+  await REMEDIES["a deletion"](cluster);
+});
