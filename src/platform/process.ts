@@ -113,8 +113,10 @@ export function isUnderTestRunner({ NODE_ENV, NODE_TEST_CONTEXT } = process.env)
   return NODE_ENV === "test" || NODE_TEST_CONTEXT !== undefined;
 }
 
-/** POLLERR and POLLHUP, the same on Linux and macOS. They are told without being asked for. */
+/** POLLERR and POLLHUP, the same on Linux and macOS. */
 const GONE = 0x08 | 0x10;
+/** macOS reports nothing about a descriptor unless an event is requested. */
+const POLLOUT = 0x04;
 
 const LOOK_MS = 250;
 
@@ -156,6 +158,7 @@ async function loadPoll(): Promise<((descriptor: number) => number) | undefined>
       // struct pollfd: int fd, short events, short revents.
       const entry = new Int16Array(4);
       new Int32Array(entry.buffer)[0] = descriptor;
+      entry[2] = POLLOUT;
       symbols.poll(ptr(entry), 1, 0);
       return entry[3] ?? 0;
     };
