@@ -12,8 +12,8 @@ export const NODE = join(ROOT, "node_modules/node/bin/node");
 export const INSTALLED = "node_modules/.package-lock.json";
 
 /**
- * "server" selects the runtime dependencies and Bun. Bun is a development dependency, so that
- * those who install proglog as a package do not download it.
+ * "server" selects the runtime dependencies and the package `bun`, which is a development dependency because it has an
+ * install script.
  *
  * @typedef {"server" | "all"} Scope
  */

@@ -1,6 +1,6 @@
 /**
  * Makes the npm package `dist/proglog-VERSION.tgz`: JavaScript in a few files, with all that it needs. Only the optional
- * addon for CRC-32C is installed with it, and a command starts in half the time that hundreds of modules take. Publish
+ * dependencies are installed with it, and a command starts in half the time that hundreds of modules take. Publish
  * this file, never the checkout.
  */
 import { execFileSync } from "node:child_process";

@@ -5,7 +5,7 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { cpSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -15,6 +15,7 @@ import { fromTier, isAtLeast } from "../../support/tier.ts";
 import { OLDEST_NODE, oldestNode } from "../runtime/oldest-node.ts";
 import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
+import { Job, oldNodeDirectory } from "./job.ts";
 import { RELEASE } from "./release-folder.ts";
 
 // Goal: each installation works on each runtime. Method: install outside the checkout, tail a record with the command,
@@ -95,6 +96,44 @@ test("the tarball", (t) => checkPackage(t, join(RELEASE, `proglog-${VERSION}.tgz
 
 test("a git URL", fromTier("release"), async (t) => {
   await checkPackage(t, `git+${pathToFileURL(await clone(t, "--bare"))}`);
+});
+
+const SOURCES = {
+  "the tarball": async () => join(RELEASE, `proglog-${VERSION}.tgz`),
+  "a git URL": async (t: TestContext) => `git+${pathToFileURL(await clone(t, "--bare"))}`,
+};
+
+for (const [source, flags, command] of [
+  ["the tarball", "--ignore-scripts", "npx proglog"],
+  ["the tarball", "--global --prefix global", "global/bin/proglog"],
+  ["a git URL", "--no-audit", "npx proglog"],
+] as const) {
+  test(`Node.js 20 serves after npm install ${flags} of ${source}`, async (t) => {
+    const cwd = createProject(t);
+    const withoutBun = (process.env["PATH"] ?? "")
+      .split(delimiter)
+      .filter((directory) => !directory.includes("node_modules"));
+    const PATH = [oldNodeDirectory(), ...withoutBun].join(delimiter);
+    const env = { ...process.env, PATH, SOURCE: await SOURCES[source](t) };
+    await new Job(t, `npm install ${flags} "$SOURCE"`, { cwd, env }).output();
+    const run = (words: string) =>
+      new Job(t, `${command} ${words}`, { cwd, env: { PATH, HOME: cwd } });
+    const server = run("serve --listen 127.0.0.1:0");
+    const address = await server.printed(/^listening on (\S+)\n/m);
+    await run(`produce default -m hello --server ${address}`).output();
+    assert.equal(await run(`consume default --server ${address}`).output(), "hello\n");
+    server.signalGroup("SIGINT");
+    await server.status;
+    assert.match(server.stderr, /The server has stopped/);
+  });
+}
+
+test("the package installs the version of Bun that the tests use", () => {
+  const { devDependencies, optionalDependencies } = JSON.parse(
+    readFileSync("package.json", "utf8"),
+  );
+  for (const [name, version] of Object.entries(optionalDependencies))
+    if (name.startsWith("@oven/")) assert.equal(version, devDependencies.bun, name);
 });
 
 test("a clone", fromTier("release"), async (t) => {
