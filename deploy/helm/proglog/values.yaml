@@ -60,7 +60,7 @@ storage:
   # Defaults to the Kubernetes cluster's default storage class.
   className: ""
 
-# If this is empty, each server requests 250m of CPU and 1Gi of memory, and has a memory limit of 1Gi. Any other value
+# If this is empty, each server requests one core and 1Gi of memory, and has a memory limit of 1Gi. Any other value
 # replaces all three defaults. The server derives its memory budgets from the limit, which should be at least 256Mi.
 resources: {}
 clusterDomain: cluster.local

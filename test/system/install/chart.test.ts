@@ -76,7 +76,7 @@ test("values become settings, and wrong ones are refused with their names", () =
 test("resources of the user replace the default ones, and are not merged with them", () => {
   const resourcesOf = (rendered: string) =>
     /^ {10}resources:\n((?: {12}.*\n)+)/m.exec(rendered)?.[1]?.replace(/\s+/g, " ").trim();
-  assert.equal(resourcesOf(render()), "requests: cpu: 250m memory: 1Gi limits: memory: 1Gi");
+  assert.equal(resourcesOf(render()), "requests: cpu: 1 memory: 1Gi limits: memory: 1Gi");
   assert.equal(resourcesOf(render("resources.requests.memory=4Gi")), "requests: memory: 4Gi");
 });
 

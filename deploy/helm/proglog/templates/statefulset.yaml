@@ -181,7 +181,7 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- else }}
             requests:
-              cpu: 250m
+              cpu: 1
               memory: 1Gi
             limits:
               memory: 1Gi
