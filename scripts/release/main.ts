@@ -62,6 +62,7 @@ function writeCompanions(dir: string): void {
   }
   mkdirSync(join(dir, "examples"));
   copyFileSync("deploy/systemd/proglog.service", join(dir, "examples/proglog.service"));
+  copyFileSync("deploy/prometheus/alerts.yml", join(dir, "examples/alerts.yml"));
   copyFileSync("deploy/proglog.toml", join(dir, "examples/proglog.toml"));
 }
 

@@ -102,7 +102,7 @@ const TABLE = {
     isUsable: () => succeeds("sh", "-c", 'test -x "$(pg_config --bindir)/pg_ctl"'),
     source: debian("postgresql"),
   },
-  promtool: { source: { unpack: "prometheus" } },
+  promtool: { commands: ["promtool", "prometheus"], source: { unpack: "prometheus" } },
   python: {
     commands: ["python3"],
     isUsable: () => succeeds("python3", "-c", "import pip"),
@@ -120,6 +120,7 @@ const TABLE = {
   },
   // The `script` of other systems takes different flags.
   script: { isUsable: () => process.platform === "linux", source: debian("bsdutils") },
+  systemd: { commands: ["systemctl"], source: debian("systemd") },
   "systemd-analyze": { source: debian("systemd") },
   zsh: { source: debian("zsh") },
 } satisfies Record<string, Program>;

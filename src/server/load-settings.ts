@@ -111,6 +111,7 @@ export function resolveSettings(sources: SettingSources): LoadedSettings {
   const settings = values as Settings;
   const fault = faultTogether(settings);
   if (fault !== undefined) throw new SettingError(fault);
+  warnings.push(...clusterWarnings(settings));
   return {
     settings,
     origins: origins as Record<SettingName, Origin>,
@@ -205,6 +206,15 @@ function faultTogether(settings: Settings): string | undefined {
     );
   }
   return externalFault(settings);
+}
+
+/** Cluster settings that are accepted, but are usually a mistake. */
+function clusterWarnings({ join, listen }: Settings): string[] {
+  const isRemote = join.some((seed) => seed.kind === "srv" || !isLoopback(seed.host));
+  if (!isRemote || !isLoopback(listen.host)) return [];
+  return [
+    `--join names other machines, but they cannot connect to ${printHostPort(listen)}: set --listen 0.0.0.0:${listen.port}`,
+  ];
 }
 
 function externalFault(settings: Settings): string | undefined {

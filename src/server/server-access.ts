@@ -21,7 +21,8 @@ import {
 import { LastUsable } from "./last-usable.ts";
 import { guardOf } from "./load-settings.ts";
 import type { Settings } from "./settings.ts";
-import { readTlsFiles, warnOfDates, warnOfUsage } from "./tls-files.ts";
+import { readTlsFiles } from "./tls-files.ts";
+import { warnOfTls } from "./tls-warnings.ts";
 
 /** Between two checks whether files have changed. */
 const LOOK_MS = 2_000;
@@ -146,12 +147,7 @@ export class ServerAccess {
   }
 
   #warnOfCertificates(): void {
-    if (this.tls === undefined) return;
-    const isClustered = this.#settings.join.length > 0;
-    const warnings = [
-      ...warnOfDates(this.tls, this.#clock.wallUs() / 1_000),
-      ...warnOfUsage(this.tls, isClustered),
-    ];
+    const warnings = warnOfTls(this.#settings, this.tls, this.#clock.wallUs() / 1_000);
     for (const warning of warnings) this.#logger.warn(warning);
   }
 

@@ -3,7 +3,6 @@ import { createSecureContext, type SecureContextOptions } from "node:tls";
 import type { MetricSource, MetricTable } from "../base/environment.ts";
 import { messageOf } from "../base/errors.ts";
 import { encodingOf } from "../base/text.ts";
-import { EXPIRES_SOON_MS } from "../cluster/status/problems.ts";
 import type { TlsMaterial } from "../http/port.ts";
 import { describeUnreadable } from "../platform/platform-errors.ts";
 import { readSettingsFile } from "../platform/settings-files.ts";
@@ -73,71 +72,9 @@ function checkUsable(options: SecureContextOptions, files: string): void {
   }
 }
 
-/**
- * Warnings about certificates that have expired or are not valid yet. The server starts all the same, but TLS
- * connections fail, and clients mostly report no more than that.
- *
- * @param nowMs milliseconds since 1970
- */
-export function warnOfDates({ cert, clientCa = "" }: TlsMaterial, nowMs: number): string[] {
-  const chain = certificatesIn(cert).flatMap((certificate, at) => {
-    const fault = dateFault(certificate, nowMs);
-    const name = `${at === 0 ? "The certificate" : `Certificate ${at + 1}`} of --tls-cert`;
-    if (fault !== undefined) return [`${name} ${fault}: clients will reject it`];
-    const endMs = Date.parse(certificate.validTo);
-    return endMs - nowMs > EXPIRES_SOON_MS
-      ? []
-      : [`${name} expires at ${printDay(endMs)}: replace it`];
-  });
-  // A bundle may keep old ones beside those in use.
-  const faults = certificatesIn(clientCa).map((certificate) => dateFault(certificate, nowMs));
-  if (faults[0] === undefined || faults.includes(undefined)) return chain;
-  return [
-    ...chain,
-    `The CA of --tls-client-ca ${faults[0]}: all client certificates will be rejected`,
-  ];
-}
-
-/** Extended key usages, as certificates have them. */
-const FOR_SERVERS = "1.3.6.1.5.5.7.3.1";
-const FOR_CLIENTS = "1.3.6.1.5.5.7.3.2";
-
-/**
- * Warnings about a certificate that is not meant for what the server does with it.
- * @param isClustered it is shown to other servers too
- */
-export function warnOfUsage({ cert, clientCa }: TlsMaterial, isClustered: boolean): string[] {
-  // Without the extension it is good for everything.
-  const usage = certificatesIn(cert)[0]?.keyUsage;
-  if (usage === undefined) return [];
-  const warnings: string[] = [];
-  if (!usage.includes(FOR_SERVERS)) {
-    warnings.push(
-      "The certificate of --tls-cert is not valid for server authentication (no serverAuth): clients will reject it",
-    );
-  }
-  if (isClustered && clientCa !== undefined && !usage.includes(FOR_CLIENTS)) {
-    warnings.push(
-      "The certificate of --tls-cert is not valid for client authentication (no clientAuth), but this server presents it to its peers: " +
-        "they will reject its connections and consider it down. Issue a certificate with extendedKeyUsage serverAuth,clientAuth",
-    );
-  }
-  return warnings;
-}
-
-function certificatesIn(pem: string | Buffer): X509Certificate[] {
+export function certificatesIn(pem: string | Buffer): X509Certificate[] {
   const blocks = `${pem}`.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   return blocks.map((block) => new X509Certificate(block));
-}
-
-function dateFault({ validFrom, validTo }: X509Certificate, nowMs: number): string | undefined {
-  const [startMs, endMs] = [Date.parse(validFrom), Date.parse(validTo)];
-  if (nowMs > endMs) return `expired at ${printDay(endMs)}`;
-  return nowMs < startMs ? `is not valid before ${printDay(startMs)}` : undefined;
-}
-
-function printDay(timeMs: number): string {
-  return new Date(timeMs).toISOString().replace(".000Z", "Z");
 }
 
 export const TLS_METRICS = {

@@ -9,7 +9,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { resolveSettings, SettingError } from "../../src/server/load-settings.ts";
-import { readTlsFiles, warnOfDates, warnOfUsage } from "../../src/server/tls-files.ts";
+import { readTlsFiles } from "../../src/server/tls-files.ts";
+import { warnOfDates, warnOfUsage } from "../../src/server/tls-warnings.ts";
 import { type Certificates, makeCertificates } from "../support/certificates.ts";
 import { fromTier } from "../support/tier.ts";
 
@@ -142,18 +143,19 @@ test("certificates that are not valid now are warned of, and used", async () => 
   put("two.pem", `${made.ca}${made.stranger.cert}`);
   const tls = await read({ ca: "two.pem" });
   assert.ok(tls !== undefined);
-  const [soon, ...rest] = warnOfDates(tls, Date.now());
+  const settings = { "tls-client-ca": "two.pem", "cluster-ca": "" };
+  const [soon, ...rest] = warnOfDates(settings, tls, Date.now());
   assert.match(soon ?? "", /^The certificate of --tls-cert expires at 20[-T:\d]+Z: replace it$/);
   assert.deepEqual(rest, []);
   const weekMs = 7 * 86_400_000;
-  const [late, ca, ...others] = warnOfDates(tls, Date.now() + weekMs);
+  const [late, ca, ...others] = warnOfDates(settings, tls, Date.now() + weekMs);
   assert.match(late ?? "", /^The certificate of --tls-cert expired at 20[-T:\d]+Z: clients /);
   assert.match(
     ca ?? "",
-    /^The CA of --tls-client-ca expired at .*: all client certificates will be rejected$/,
+    /^The CA of --tls-client-ca expired at .*: all certificates that it has signed will be rejected$/,
   );
   assert.deepEqual(others, []);
-  const [early] = warnOfDates(tls, Date.now() - weekMs);
+  const [early] = warnOfDates(settings, tls, Date.now() - weekMs);
   assert.match(early ?? "", /^The certificate of --tls-cert is not valid before 20[-T:\d]+Z: /);
 });
 

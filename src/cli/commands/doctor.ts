@@ -19,7 +19,8 @@ import { diskFileSystem } from "../../platform/disk-file-system.ts";
 import { describePlatformError } from "../../platform/platform-errors.ts";
 import { isAlive, openFilesMax } from "../../platform/process.ts";
 import { loadSettings, SettingError } from "../../server/load-settings.ts";
-import { readTlsFiles, warnOfDates } from "../../server/tls-files.ts";
+import { readTlsFiles } from "../../server/tls-files.ts";
+import { warnOfDates } from "../../server/tls-warnings.ts";
 import { versionInfo } from "../../server/version.ts";
 import { holderOf } from "../../storage/folder-lock.ts";
 import { readNodeFile } from "../../storage/node-file.ts";
@@ -237,7 +238,7 @@ async function* examineSettings(
       yield fine("certificates", "none configured");
       return;
     }
-    const faults = warnOfDates(tls, Date.now());
+    const faults = warnOfDates(loaded.settings, tls, Date.now());
     const fix = "Replace the certificate file. A running server reloads it automatically.";
     for (const what of faults) yield problem("certificates", what, fix);
     if (faults.length === 0) yield fine("certificates", "valid for at least two more weeks");

@@ -13,7 +13,8 @@ import {
 } from "../../server/log-level-request.ts";
 import { choice } from "../../server/setting-types.ts";
 import { envNameOf, SETTING_NAMES, type SettingName, settingOf } from "../../server/settings.ts";
-import { readTlsFiles, warnOfDates, warnOfUsage } from "../../server/tls-files.ts";
+import { readTlsFiles } from "../../server/tls-files.ts";
+import { warnOfTls } from "../../server/tls-warnings.ts";
 import { holderOf } from "../../storage/folder-lock.ts";
 import {
   type Command,
@@ -121,11 +122,7 @@ export const serveCommand: Command = {
       const tls = await readTlsFiles(settings);
       await readClusterProofs(settings);
       await readAccessRules(settings, new SystemClock(), SILENT_LOGGER);
-      const isClustered = settings.join.length > 0;
-      const faults =
-        tls === undefined
-          ? []
-          : [...warnOfDates(tls, Date.now()), ...warnOfUsage(tls, isClustered)];
+      const faults = warnOfTls(settings, tls, Date.now());
       for (const warning of [...warnings, ...faults]) context.say(`Warning: ${warning}`);
       context.say("The configuration is valid");
       return;

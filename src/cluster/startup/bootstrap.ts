@@ -19,11 +19,10 @@ import type {
 } from "../peers/peers.ts";
 import type { CatalogueClient } from "../replicas/catalogue-replica.ts";
 import { catalogueReplica, makeTopicsDir, refuseLostJournal } from "../replicas/replica-files.ts";
+import { WaitLog } from "./wait-log.ts";
 
 /** Time between two rounds over the seeds. */
 const ROUND_MS = 500;
-/** Rounds between two lines in the log that say what is missing. */
-const ROUNDS_PER_LINE = 20;
 const ASK_TIMEOUT_MS = 2_000;
 
 /** Addresses of an invitation that are kept: enough to find a cluster. */
@@ -195,7 +194,7 @@ function refuseOtherSeeds(theirs: readonly string[], ours: readonly string[]): v
   if (theirs.length === ours.length && theirs.every((seed, at) => seed === ours[at])) return;
   throw new ProglogError(
     "CLUSTER_NOT_FOUNDED",
-    `Cannot let another server bootstrap the cluster: it lists ${theirs.length} seeds, but this server lists ` +
+    `Cannot let another server bootstrap the cluster: it lists ${theirs.length} seeds, which differ from those of this server: ` +
       `${ours.length === 0 ? "none" : ours.join(", ")}. Use the same --join and --bootstrap-expect on all servers`,
   );
 }
@@ -221,54 +220,61 @@ export async function awaitFounder(
   isInvited: () => boolean,
   signal: AbortSignal,
 ): Promise<"found" | "join"> {
-  const { clock, logger, server } = context;
-  for (let round = 0; ; round += 1) {
+  const { clock, server } = context;
+  const log = new WaitLog(context, "Waiting for the servers that bootstrap the cluster");
+  for (;;) {
     signal.throwIfAborted();
     if (isInvited()) return "join";
-    const { answers, silent } = await askFounders(context, "", signal);
+    const { answers, silent, problems } = await askFounders(context, "", signal);
     if (answers.some(({ clusterId }) => clusterId !== "")) return "join";
-    if (silent.length === 0 && (await isElected(context, answers, signal))) return "found";
+    const why = silent.length > 0 ? problems.join("; ") : await campaign(context, answers, signal);
+    if (why === undefined) return "found";
     const missing = silent.length === 0 ? "" : `, ${silent.length} of which did not respond`;
     context.onWaiting?.(
       `the ${server.founders.length} servers that bootstrap the cluster${missing}`,
     );
-    if (round % ROUNDS_PER_LINE === 0) {
-      logger.info("Waiting for the servers that bootstrap the cluster", {
-        seeds: server.founders.join(","),
-        silent: silent.join(","),
-      });
-    }
+    log.report({ seeds: server.founders.join(","), silent: silent.join(","), why });
     await pauseUnlessAborted(clock, ROUND_MS, signal);
   }
 }
 
-/** True when this server is to found the cluster, and has the votes of all. */
-async function isElected(
+/**
+ * Asks for the votes of all servers, if this is the one to create the cluster.
+ * @returns why it was not elected; undefined if it was
+ */
+async function campaign(
   context: FounderContext,
   answers: readonly GenesisAnswer[],
   signal: AbortSignal,
-): Promise<boolean> {
+): Promise<string | undefined> {
   const { nodeId, founders } = context.server;
   const ids = new Set(answers.map((answer) => answer.nodeId));
-  // Two names of one server are not two servers.
-  if (ids.size < founders.length || !ids.has(nodeId)) return false;
+  if (ids.size < founders.length) return "Two addresses in --join lead to the same server";
+  if (!ids.has(nodeId))
+    return "No address in --join leads to this server, and the listed servers have no cluster yet";
   const votedFor = answers.find(({ promisedNodeId }) => promisedNodeId !== "")?.promisedNodeId;
-  if ((votedFor ?? [...ids].sort()[0]) !== nodeId) return false;
-  const { answers: votes } = await askFounders(context, nodeId, signal);
-  return (
-    votes.length === founders.length &&
-    votes.every(({ promisedNodeId, clusterId }) => promisedNodeId === nodeId && clusterId === "")
+  const candidate = votedFor ?? [...ids].sort()[0];
+  if (candidate !== nodeId)
+    return `Server ${candidate} has not created the cluster yet. See the other servers' logs`;
+  const { answers: votes, problems } = await askFounders(context, nodeId, signal);
+  if (problems.length > 0) return problems.join("; ");
+  const isElected = votes.every(
+    ({ promisedNodeId, clusterId }) => promisedNodeId === nodeId && clusterId === "",
   );
+  return isElected
+    ? undefined
+    : "The servers have voted for different ones. Use the same --join on all of them. If none has created a cluster, empty their data directories";
 }
 
 /** @param founderId asks for votes for this server; empty: asks only what is known */
 async function askFounders(
-  { peers, server, logger }: FounderContext,
+  { peers, server }: FounderContext,
   founderId: string,
   signal: AbortSignal,
-): Promise<{ readonly answers: GenesisAnswer[]; readonly silent: string[] }> {
+) {
   const answers: GenesisAnswer[] = [];
   const silent: string[] = [];
+  const problems: string[] = [];
   const { founders: seeds, newClusterId: clusterId } = server;
   const options = { timeoutMs: ASK_TIMEOUT_MS, signal };
   await Promise.all(
@@ -277,11 +283,18 @@ async function askFounders(
         answers.push(await peers.promiseGenesis(seed, { founderId, clusterId, seeds }, options));
       } catch (error) {
         silent.push(seed);
-        logger.debug("A seed did not respond", { seed, why: `${error}` });
+        problems.push(problemOf(seed, error));
       }
     }),
   );
-  return { answers, silent };
+  return { answers, silent, problems };
+}
+
+function problemOf(address: string, error: unknown): string {
+  const advice = hasReason(error, "DEADLINE_EXCEEDED")
+    ? ". Check the firewall, and this address in --join"
+    : "";
+  return `${address}: ${messageOf(error)}${advice}`;
 }
 
 // --- Joining ---
@@ -289,8 +302,6 @@ async function askFounders(
 const PAUSE_MS_MIN = 200;
 const PAUSE_MS_MAX = 2_000;
 const JOIN_TIMEOUT_MS = 10_000;
-/** Rounds over all seeds between two lines in the log. */
-const JOIN_ROUNDS_PER_LINE = 10;
 
 /** No other answer will come after these. */
 const REFUSALS = ["CLUSTER_FOREIGN", "SERVER_ID_TAKEN", "SERVER_REMOVED", "SERVER_TOO_OLD"];
@@ -313,9 +324,11 @@ export async function joinCluster(
   addresses: () => readonly string[],
   signal: AbortSignal,
 ): Promise<JoinAnswer> {
-  const { peers, clock, logger } = context;
+  const { peers, clock } = context;
+  const log = new WaitLog(context, "Waiting to join the cluster");
   const backoff = new Backoff(NO_JITTER, PAUSE_MS_MIN, PAUSE_MS_MAX);
-  for (let round = 0; ; round += 1) {
+  for (;;) {
+    const problems: string[] = [];
     let why = "no address is known";
     const queue = [...addresses()];
     const asked = new Set<string>();
@@ -331,19 +344,16 @@ export async function joinCluster(
         const { nodeId, leaderAddress } = error instanceof ProglogError ? error.metadata : {};
         // Seeds may name all servers, this one too: then another one's answer says more.
         if (reason === "CLUSTER_NOT_FOUNDED" && nodeId === request.nodeId) {
-          if (asked.size === 1)
-            why = `${address} is this server's own address; specify another server`;
+          why = `${address} is this server's own address; name another server in --join`;
           continue;
         }
-        why = `${address}: ${messageOf(error)}`;
+        problems.push(problemOf(address, error));
         // Only the leader can let a server join.
         if (reason === "NOT_LEADER" && leaderAddress !== undefined) queue.unshift(leaderAddress);
       }
     }
     signal.throwIfAborted();
-    if (round % JOIN_ROUNDS_PER_LINE === 0) {
-      logger.info("Waiting to join the cluster", { why });
-    }
+    log.report({ why: problems.join("; ") || why });
     await pauseUnlessAborted(clock, backoff.nextDelayMs(), signal);
   }
 }

@@ -1,14 +1,14 @@
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import type { Abortable } from "../../base/abortable.ts";
-import { ProglogError, platformCode } from "../../base/errors.ts";
+import { ProglogError } from "../../base/errors.ts";
 import type { HttpCall, HttpCalls } from "../../http/client.ts";
 import type { ResponseEnding, ResponseReader } from "../../http/http2/client-connection.ts";
-import { ConnectionError } from "../../http/http2/frames.ts";
 import { withSlack } from "../../service/limits.ts";
 import { AttemptError } from "../../service/routing/errors.ts";
 import { EnvelopeReader, encodedOf, piecesOf } from "../calls/envelope.ts";
 import { toHeaders } from "../calls/protocol.ts";
 import { ForwardedError } from "../forward/forwarded-error.ts";
+import { describeConnectionFailure } from "./connection-failures.ts";
 
 /* gRPC between servers: forwarded calls, calls between nodes, copies, and Raft's streams. */
 
@@ -231,8 +231,7 @@ export function toCallError(thrown: unknown, address: string): ProglogError {
   if (thrown instanceof ProglogError) return thrown;
   const cause = thrown instanceof AttemptError ? thrown.cause : thrown;
   if (cause instanceof ProglogError) return cause;
-  const told = cause instanceof ConnectionError ? cause.message : "the connection was lost";
-  const why = platformCode(cause) ?? told;
+  const why = describeConnectionFailure(cause, thrown instanceof AttemptError && thrown.isSent);
   return new ProglogError("SERVER_UNREACHABLE", `Cannot reach the server at ${address}: ${why}`, {
     metadata: { address },
     cause: thrown,

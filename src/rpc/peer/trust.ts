@@ -9,7 +9,7 @@ import {
   proofOf,
 } from "../../access/cluster-proofs.ts";
 import { AbortSource } from "../../base/abortable.ts";
-import { ProglogError } from "../../base/errors.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
 import {
   type AuthenticateRequest,
   AuthenticateRequestSchema,
@@ -20,6 +20,9 @@ import { FieldSection, type HttpConnection } from "../../http/stream.ts";
 import type { PeerTrust } from "../../service/access/guard.ts";
 import { decodeRequest } from "../protobuf.ts";
 import { callFields, GrpcStream } from "./client.ts";
+
+const SAME_SECRET = "Give all servers the same --cluster-secret-file";
+const DIFFERENT_SECRET = `it uses a different cluster secret. ${SAME_SECRET}`;
 
 /** Proves to the other end of a new connection that this is a server of the cluster. */
 export interface PeerIntroduction {
@@ -70,7 +73,7 @@ export class ServerTrust implements PeerTrust, PeerIntroduction {
       const { authorities, isOptional } = this.#options.proofs();
       if (isOptional || this.#proven.has(connection)) return undefined;
       if (isSigned(connection, authorities)) return undefined;
-      return unproven("it has not authenticated as a server of this cluster");
+      return unproven(`it has not authenticated as a server of this cluster. ${this.#requirement}`);
     }
     // A cluster of several servers continues without proofs. A single server needs no peers.
     if (!this.#options.isGuarded() || this.#options.addresses().length > 1) return undefined;
@@ -83,7 +86,9 @@ export class ServerTrust implements PeerTrust, PeerIntroduction {
   checkAddress(connection: HttpConnection, address: string | undefined): void {
     if (address === undefined || !this.isConfigured || this.#proven.has(connection)) return;
     if (this.#options.proofs().isOptional || this.#isCertified(connection, address)) return;
-    throw unproven(`its certificate is not valid for ${address}`);
+    throw unproven(
+      `its certificate is not valid for ${address}. Correct its --advertise or --tls-cert`,
+    );
   }
 
   /** Handles the proof of another server. @throws SERVER_UNPROVEN, UNIMPLEMENTED */
@@ -107,7 +112,7 @@ export class ServerTrust implements PeerTrust, PeerIntroduction {
     this.#challenges.delete(connection);
     const [callerNonce, ownNonce] = challenge;
     const isRight = isProof(proof, secrets, "caller", ownNonce, callerNonce);
-    if (!isRight) throw unproven("it uses a different cluster secret");
+    if (!isRight) throw unproven(DIFFERENT_SECRET);
     this.#proven.add(connection);
     return {};
   }
@@ -124,12 +129,21 @@ export class ServerTrust implements PeerTrust, PeerIntroduction {
     try {
       const answer = await ask(connection, { nonce });
       const isRight = isProof(answer.proof, secrets, "called", nonce, answer.nonce);
-      if (!isRight) throw unproven("it uses a different cluster secret");
+      if (!isRight) throw unproven(DIFFERENT_SECRET);
       await ask(connection, { proof: proofOf(secret, "caller", answer.nonce, nonce) });
     } catch (cause) {
       if (isOptional) return;
+      if (hasReason(cause, "SERVER_UNPROVEN")) throw cause;
+      if (hasReason(cause, "UNIMPLEMENTED"))
+        throw unproven(`it has no cluster secret. ${SAME_SECRET}`, cause);
       throw unproven("it failed to authenticate as a server of this cluster", cause);
     }
+  }
+
+  get #requirement(): string {
+    return this.#options.proofs().secrets.length > 0
+      ? SAME_SECRET
+      : "Give all servers the same --cluster-ca, and a --tls-cert that this CA has signed for serverAuth and clientAuth";
   }
 
   #isCertified(connection: HttpConnection, address: string): boolean {

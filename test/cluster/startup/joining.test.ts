@@ -76,7 +76,7 @@ test("A server that names only itself says so while it waits, and can still be a
   const { cluster: view } = await cluster.start("a");
   const waiting = cluster.begin("b", { join: ["b:7420"] });
   await cluster.clock.advance(1_000);
-  const why = "b:7420 is this server's own address; specify another server";
+  const why = "b:7420 is this server's own address; name another server in --join";
   const line = `info Waiting to join the cluster ${JSON.stringify({ why })}`;
   assert.ok(cluster.server("b").lines.includes(line), cluster.server("b").lines.join("\n"));
   await cluster.run(view.addServer("b:7420", {}));

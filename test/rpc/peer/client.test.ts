@@ -114,7 +114,10 @@ test("nobody there: nothing was done, and the platform says why", async () => {
     const { message, reason } = toCallError(thrown, address);
     assert.deepEqual(
       [reason, message],
-      ["SERVER_UNREACHABLE", "Cannot reach the server at 127.0.0.1:1: ECONNREFUSED"],
+      [
+        "SERVER_UNREACHABLE",
+        "Cannot reach the server at 127.0.0.1:1: ECONNREFUSED. Nothing listens there. If that server is running, compare its --listen with this address in --join or --advertise",
+      ],
     );
     return true;
   });

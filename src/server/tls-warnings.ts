@@ -1,0 +1,154 @@
+/** Finds TLS settings with which a server starts, but clients or other servers cannot connect. */
+import type { X509Certificate } from "node:crypto";
+import { isIP } from "node:net";
+import { getCACertificates } from "node:tls";
+import { EXPIRES_SOON_MS } from "../cluster/status/problems.ts";
+import type { TlsMaterial } from "../http/port.ts";
+import type { Settings } from "./settings.ts";
+import { certificatesIn } from "./tls-files.ts";
+
+/**
+ * These are not errors, because a proxy may present another certificate, and other servers may trust other CAs.
+ * @param nowMs milliseconds since 1970
+ */
+export function warnOfTls(
+  settings: Settings,
+  tls: TlsMaterial | undefined,
+  nowMs: number,
+): string[] {
+  if (tls === undefined) {
+    return settings["cluster-ca"] === ""
+      ? []
+      : ["--cluster-ca cannot authenticate servers without TLS: set --tls-cert and --tls-key too"];
+  }
+  const isClustered = settings.join.length > 0;
+  const chain = certificatesIn(tls.cert);
+  return [
+    ...warnOfDates(settings, tls, nowMs),
+    ...warnOfUsage(tls, isClustered),
+    ...warnOfHosts(settings, chain),
+    ...(isClustered ? warnOfIssuer(settings, chain, tls) : []),
+  ];
+}
+
+function warnOfHosts(settings: Settings, [certificate]: readonly X509Certificate[]): string[] {
+  if (certificate === undefined) return [];
+  const advertised = {
+    "--advertise": settings.advertise ?? (settings.join.length > 0 ? settings.listen : undefined),
+    "--external-advertise": settings["external-advertise"],
+    "--kafka-advertise": settings["kafka-advertise"],
+  };
+  return Object.entries(advertised).flatMap(([flag, address]) => {
+    if (address === undefined || isValidFor(certificate, address.host)) return [];
+    const names = certificate.subjectAltName ?? "it has no subjectAltName";
+    return `The certificate of --tls-cert is not valid for the advertised host ${address.host} (${names}): correct ${flag}, or use a certificate for that host`;
+  });
+}
+
+function isValidFor(certificate: X509Certificate, host: string): boolean {
+  // Certificates contain neither the final dot of a name nor the zone of an IPv6 address.
+  const name = host.replace(/\.$|%.*/, "");
+  return (isIP(name) === 0 ? certificate.checkHost(name) : certificate.checkIP(name)) !== undefined;
+}
+
+function warnOfIssuer(
+  settings: Settings,
+  chain: readonly X509Certificate[],
+  { clientCa }: TlsMaterial,
+): string[] {
+  const authorities = certificatesIn(clientCa ?? getCACertificates().join(""));
+  const isTrusted = (certificate: X509Certificate) =>
+    authorities.some(
+      ({ subject, publicKey }) => certificate.issuer === subject && certificate.verify(publicKey),
+    );
+  const problem = (ca: string) =>
+    `The certificate of --tls-cert is not signed by ${ca}, so other servers with these settings will reject it`;
+  if (!chain.some(isTrusted)) {
+    return clientCa === undefined
+      ? [
+          `${problem("a CA that the system trusts")}: set --cluster-ca to the servers' CA. If that CA also signs other certificates, use --tls-client-ca with --cluster-secret-file instead`,
+        ]
+      : [`${problem(`the CA of ${caFlagsOf(settings)}`)}: use the same CA for all servers`];
+  }
+  // `isSigned` does not follow a chain when it authenticates a server.
+  const needsIssuer = settings["cluster-ca"] !== "" && settings["cluster-secret-file"] === "";
+  return needsIssuer && !chain.slice(0, 1).some(isTrusted)
+    ? [`${problem("the CA of --cluster-ca itself")}: add the intermediate CA to that file`]
+    : [];
+}
+
+type CaSettings = Pick<Settings, "tls-client-ca" | "cluster-ca">;
+
+/** The flags whose files make up {@link TlsMaterial.clientCa}. */
+function caFlagsOf(settings: CaSettings): string {
+  return (["tls-client-ca", "cluster-ca"] as const)
+    .filter((name) => settings[name] !== "")
+    .map((name) => `--${name}`)
+    .join(" or ");
+}
+
+/**
+ * Warnings about certificates that have expired or are not valid yet. The server starts all the same, but TLS
+ * connections fail, and clients mostly report no more than that.
+ *
+ * @param nowMs milliseconds since 1970
+ */
+export function warnOfDates(
+  settings: CaSettings,
+  { cert, clientCa = "" }: TlsMaterial,
+  nowMs: number,
+): string[] {
+  const chain = certificatesIn(cert).flatMap((certificate, at) => {
+    const fault = dateFault(certificate, nowMs);
+    const name = `${at === 0 ? "The certificate" : `Certificate ${at + 1}`} of --tls-cert`;
+    if (fault !== undefined) return [`${name} ${fault}: clients will reject it`];
+    const endMs = Date.parse(certificate.validTo);
+    return endMs - nowMs > EXPIRES_SOON_MS
+      ? []
+      : [`${name} expires at ${printDay(endMs)}: replace it`];
+  });
+  // A bundle may keep old ones beside those in use.
+  const faults = certificatesIn(clientCa).map((certificate) => dateFault(certificate, nowMs));
+  if (faults[0] === undefined || faults.includes(undefined)) return chain;
+  return [
+    ...chain,
+    `The CA of ${caFlagsOf(settings)} ${faults[0]}: all certificates that it has signed will be rejected`,
+  ];
+}
+
+/** Extended key usages, as certificates have them. */
+const FOR_SERVERS = "1.3.6.1.5.5.7.3.1";
+const FOR_CLIENTS = "1.3.6.1.5.5.7.3.2";
+
+/**
+ * Warnings about a certificate that is not meant for what the server does with it.
+ * @param isClustered it is shown to other servers too
+ */
+export function warnOfUsage({ cert, clientCa }: TlsMaterial, isClustered: boolean): string[] {
+  // Without the extension it is good for everything.
+  const usage = certificatesIn(cert)[0]?.keyUsage;
+  if (usage === undefined) return [];
+  const warnings: string[] = [];
+  if (!usage.includes(FOR_SERVERS)) {
+    warnings.push(
+      "The certificate of --tls-cert is not valid for server authentication (no serverAuth): clients will reject it",
+    );
+  }
+  if (isClustered && clientCa !== undefined && !usage.includes(FOR_CLIENTS)) {
+    warnings.push(
+      "The certificate of --tls-cert is not valid for client authentication (no clientAuth), but this server presents it to its peers: " +
+        "they will reject its connections and consider it down. Issue a certificate with extendedKeyUsage serverAuth,clientAuth",
+    );
+  }
+  return warnings;
+}
+
+function dateFault({ validFrom, validTo }: X509Certificate, nowMs: number): string | undefined {
+  const [startMs, endMs] = [Date.parse(validFrom), Date.parse(validTo)];
+  if (nowMs > endMs) return `expired at ${printDay(endMs)}`;
+  return nowMs < startMs ? `is not valid before ${printDay(startMs)}` : undefined;
+}
+
+function printDay(timeMs: number): string {
+  return new Date(timeMs).toISOString().replace(".000Z", "Z");
+}
