@@ -124,7 +124,7 @@ cluster should be within a few milliseconds of each other. See [Run a cluster](.
 | Records in a batch | ${flag("batch-records-max")} |
 | Size of a batch | ${flag("batch-bytes-max", size)}. With more than one replica, at most ${size(REPLICATED_BATCH_BYTES_MAX)}, including the headers that the server adds. |
 | Size of a request message | ${flag("request-bytes-max", size)} |
-| Idempotent producers per partition | ${PRODUCERS_MAX}. Opening another one evicts the producer that has been idle the longest. Callers with only \`append\` share [another ${PRODUCERS_MAX}](../operations/security.md#grants-on-keys). |
+| Idempotent producers per partition | ${PRODUCERS_MAX}. Opening another one evicts the producer that has been idle the longest. Callers with only \`append\` share [another ${PRODUCERS_MAX}](access-rules.md#callers-that-may-only-append). |
 | Producer ID | ${range(PRODUCER_ID)} characters |
 | Record ID | Up to ${RECORD_ID_LENGTH_MAX} characters. Those above U+FFFF, such as emoji, count twice. |
 | Record IDs per partition | ${RECORD_IDS_MAX}. Further ones evict the oldest IDs of the callers that have the most. |

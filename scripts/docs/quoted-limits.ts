@@ -77,7 +77,7 @@ const QUOTES: Readonly<Record<string, readonly string[]>> = {
     text`waits up to ${WAIT}`,
     text`requests of up to ${REQUEST_SIZE}`,
   ],
-  "docs/operations/security.md": [
+  "docs/reference/access-rules.md": [
     text`remembers ${PRODUCERS_MAX} such producers`,
     text`${calls.SUBSCRIPTIONS_MAX} more than the limit on streams`,
     text`expand to ${size(calls.ANONYMOUS_GROWN_BYTES_MIN)}, or by a factor of ${calls.ANONYMOUS_GROWTH_MAX}`,
