@@ -28,7 +28,11 @@ export default defineConfig({
       pagefind: { ranking: { pageLength: 0.75, termFrequency: 1 } },
       customCss: ["./src/style.css"],
       expressiveCode: {
-        defaultProps: { frame: "code" },
+        defaultProps: {
+          frame: "code",
+          // Programs wrap in a narrow column. Output and diagrams scroll, which keeps their alignment.
+          overridesByLang: { "ts,js,python,go,java,rust,sh": { wrap: true } },
+        },
         frames: { extractFileNameFromCode: false },
         shiki: { langAlias: { haproxy: "txt" } },
       },

@@ -36,8 +36,8 @@ export function convertPage(path: string, markdown: string, links: Links): [stri
     convertCode(code[index] ?? ""),
   );
 
-  // Design decisions and old releases would crowd the manual out of the search results.
-  const isSearched = !/^docs\/adr\/\d|changelog/i.test(path);
+  // Pages for contributors and old releases would crowd the manual out of the search results.
+  const isSearched = /^docs\/(?:start|concepts|guides|operations|reference)\//.test(path);
   const head = JSON.stringify({ title: title.replaceAll("`", ""), pagefind: isSearched });
   return [
     `${slugOf(path) || "index"}.${tabbed === linked ? "md" : "mdx"}`,

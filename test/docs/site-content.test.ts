@@ -25,6 +25,16 @@ test("the site has every page of the manual", () => {
   );
 });
 
+test("the search covers only the manual", () => {
+  const searched = [...collectContent("/").pages]
+    .filter(([, text]) => text.includes('"pagefind":true'))
+    .map(([name]) => name.split(/[/.]/)[0]);
+  assert.deepEqual(
+    new Set(searched),
+    new Set(["start", "concepts", "guides", "operations", "reference"]),
+  );
+});
+
 test("links become URLs, but code and other hosts are left alone", () => {
   const kept =
     "[c](https://example.com/c.md) [d](#d) `e[0](f)`\n\n```go\ng[int](h) <!-- $1 -->\n```\n";
