@@ -32,7 +32,7 @@ var (
 
 // leaders sends calls straight to the leader of their partition. A forwarded response names the leader, and a health
 // check finds it in the background. Until then, and after any doubt, calls take the usual route. The rule is described
-// in docs/guides/other-languages.md.
+// in docs/reference/client-protocol.md.
 type leaders struct {
 	transport *transport
 	scheme    string

@@ -7,18 +7,12 @@ import {
   TOPIC_SETTINGS as TOPIC,
 } from "../../src/base/setting-definitions.ts";
 import { HTTP_LIMITS } from "../../src/http/limits.ts";
-import { DELAY_MS_MAX } from "../../src/service/groups.ts";
 import * as calls from "../../src/service/limits.ts";
 import { RECORD_BYTES_MAX } from "../../src/storage/scan.ts";
 import { MESSAGES_MAX } from "../../src/streams/writer.ts";
-import { WAITING_RECORDS_MAX } from "../../src/topics/delays/table.ts";
-import { REASON_BYTES_MAX } from "../../src/topics/groups/failures.ts";
-import { POSTPONED_MAX } from "../../src/topics/groups/state/data.ts";
-import { RECORD_ID_LENGTH_MAX, TOPIC_NAME_LENGTH } from "../../src/topics/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
-import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
 import { ABORTED_RANGES_KEPT } from "../../src/topics/transactions/eraser.ts";
 import { bytes, field, range, serverSetting, size, text, time } from "./quantities.ts";
 
@@ -26,7 +20,6 @@ const RECORD_SIZE = size(TOPIC.maxRecordBytes.fallback);
 const REQUEST_SIZE = size(serverSetting("request-bytes-max").fallback);
 const BATCH_SIZE = size(serverSetting("batch-bytes-max").fallback);
 const BATCH_RECORDS = serverSetting("batch-records-max").fallback;
-const STREAMS = serverSetting("streams-max").fallback;
 const KEY_SIZE = bytes(field("ConsumeRequest", "key", "bytes").max);
 const WAIT = time(calls.CONSUME_WAIT_MS_MAX);
 
@@ -36,38 +29,18 @@ const QUOTES: Readonly<Record<string, readonly string[]>> = {
   "docs/concepts/consumer-groups.md": [
     text`for ${time(GROUP.leaseMs.fallback)} by default`,
     text`up to ${time(RETRY_DELAY_MS_MAX)}`,
-    text`of up to ${time(DELAY_MS_MAX)}`,
-    text`at most ${POSTPONED_MAX} records`,
-    text`can have ${WAITING_RECORDS_MAX} of them`,
-    text`first ${bytes(REASON_BYTES_MAX)} of the failure reason`,
   ],
   "docs/operations/compaction.md": [text`Above ${ABORTED_RANGES_KEPT} ranges`],
-  "docs/concepts/keys.md": [
-    text`Keys of up to ${KEY_SIZE}`,
-    text`allows ${STREAMS} tails`,
-    text`each of up to ${field("GetLatestRequest", "keys", "list").max} keys`,
-    text`condition can have up to ${calls.UNCHANGED_KEYS_MAX}`,
-    text`${size(CONFLICT_BYTES_MAX)}. If`,
-    text`up to ${TOPIC.conflictWindowRecords.max}`,
-  ],
+  "docs/concepts/keys.md": [text`Keys of up to ${KEY_SIZE}`],
   "docs/concepts/partitions.md": [text`has up to ${PARTITION_COUNT_MAX}`],
-  "docs/concepts/producers.md": [
-    text`up to ${IN_FLIGHT_MAX} batches in flight`,
-    text`up to ${PRODUCERS_MAX} producers`,
-    text`of up to ${RECORD_ID_LENGTH_MAX} characters`,
-    text`at most ${RECORD_IDS_MAX} IDs`,
-  ],
-  "docs/concepts/records-and-topics.md": [
-    text`record can be up to ${RECORD_SIZE}`,
-    text`${range(TOPIC_NAME_LENGTH)} characters`,
-    text`up to ${BATCH_RECORDS} records and ${BATCH_SIZE}`,
-    text`waits up to ${WAIT}`,
-  ],
+  "docs/concepts/producers.md": [text`at most ${RECORD_IDS_MAX} IDs`],
+  "docs/concepts/records-and-topics.md": [text`record can be up to ${RECORD_SIZE}`],
+  "docs/reference/client-protocol.md": [text`up to ${IN_FLIGHT_MAX} batches in flight`],
   "docs/concepts/replication.md": [
     text`${TOPIC.replicationFactor.fallback} by default, and at most ${TOPIC.replicationFactor.max}`,
   ],
-  "docs/guides/browsers.md": [text`beyond ${calls.SUBSCRIPTIONS_MAX} subscriptions`],
-  "docs/guides/http.md": [
+  "docs/reference/libraries.md": [text`beyond ${calls.SUBSCRIPTIONS_MAX} subscriptions`],
+  "docs/reference/http.md": [
     text`up to ${REQUEST_SIZE} and ${MESSAGES_MAX} messages`,
     text`holds ${BATCH_RECORDS} records`,
     text`${BATCH_SIZE} including keys`,

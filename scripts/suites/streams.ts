@@ -27,7 +27,7 @@ const SOURCE_DIR = "test/system/conformance/streams";
 const FILES = ["suite", "client"];
 
 /**
- * There are no forks, as docs/guides/http.md says. The tests of expiry are a step that runs alone, because a stream lives
+ * There are no forks, as docs/reference/http.md says. The tests of expiry are a step that runs alone, because a stream lives
  * only half a second longer than they sleep. CI also leaves out the random tests, which have no fixed seed.
  */
 const LEFT_OUT = ["Fork ", "TTL Expiration", ...(isAtLeast("release") ? [] : ["Property-Based"])];

@@ -53,7 +53,7 @@ async function documentTeller(address: string, producerId: string): Promise<Tell
   );
   const source = [IMPORTS, ...found, "export { append, transfer };\n"]
     .join("")
-    .replace(/^const servers = .*$/m, `const servers = ["http://${address}"];`)
+    .replace(/^const servers = [^;]*;/m, `const servers = ["http://${address}"];`)
     .replaceAll("billing-1", producerId);
   const program = `dist/clients/typescript/${producerId}.ts`;
   mkdirSync("dist/clients/typescript", { recursive: true });
