@@ -404,3 +404,9 @@ function putU64(bytes: Uint8Array, at: number, value: number): void {
 function u64(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) + readU32(bytes, at + 4) * 2 ** 32;
 }
+
+/** Messages of these types must not overtake each other, or the follower rejects them. */
+export function mayCarryEntries(message: CoreMessage): boolean {
+  const type = messageType(message);
+  return type === CoreMessageType.append || type === CoreMessageType.snapshot;
+}

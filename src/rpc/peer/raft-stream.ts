@@ -10,8 +10,7 @@ import {
   PeerService,
 } from "../../gen/proglog/internal/v1/peer_service_pb.ts";
 import type { HttpClient } from "../../http/client.ts";
-import { CoreMessageType } from "../../raft/core.ts";
-import { messageType } from "../../raft/core-messages.ts";
+import { mayCarryEntries } from "../../raft/core-messages.ts";
 import type { RaftEnvelope, RaftTransport } from "../../raft/state-machine.ts";
 import { decodeRequest } from "../protobuf.ts";
 import { type GrpcStream, openGrpc, toCallError } from "./client.ts";
@@ -42,7 +41,14 @@ export class PeerLink {
   readonly #context: PeerContext;
   readonly #control: PeerStream;
   readonly #payload: PeerStream;
-  /** When it last answered on a stream from here, and sent something on its own; on the monotonic clock. */
+  /**
+   * The time for which this server has listened to the peer. It advances only with the checks of the streams, so a delay
+   * of this process, during which nothing could be read, is not taken for silence of the peer.
+   */
+  #listenedMs = 0;
+  /** The latest check, on the monotonic clock. */
+  #checkedMs = 0;
+  /** When it last answered on a stream from here, and sent something on its own; in {@link #listenedMs}. */
   #answeredMs: number | undefined;
   #receivedMs: number | undefined;
   /** Of the process that sent it. */
@@ -83,8 +89,8 @@ export class PeerLink {
 
   /** True when the time since then is no longer than a peer may be silent. */
   #isRecent(timeMs: number): boolean {
-    const { clock, limits } = this.#context;
-    return clock.monotonicMs() - timeMs <= limits.pingIntervalMs + limits.pingTimeoutMs;
+    const { limits } = this.#context;
+    return this.#listenedMs - timeMs <= limits.pingIntervalMs + limits.pingTimeoutMs;
   }
 
   /** It accepts our messages. */
@@ -94,10 +100,7 @@ export class PeerLink {
 
   /** @returns false when it was dropped */
   send(envelope: RaftEnvelope): boolean {
-    // Everything that may carry entries uses the same stream, so that it stays in order.
-    const type = messageType(envelope.message);
-    const isBulk = type === CoreMessageType.append || type === CoreMessageType.snapshot;
-    return (isBulk ? this.#payload : this.#control).send(envelope);
+    return (mayCarryEntries(envelope.message) ? this.#payload : this.#control).send(envelope);
   }
 
   /** For messages with entries; see {@link RaftTransport.whenRoom}. */
@@ -113,7 +116,7 @@ export class PeerLink {
 
   /** Something has arrived on a stream of the peer. A process that has just started does not wait for a pause to end. */
   received(processNonce: bigint): void {
-    this.#receivedMs = this.#context.clock.monotonicMs();
+    this.#receivedMs = this.#listenedMs;
     if (processNonce === this.#processNonce) return;
     this.#processNonce = processNonce;
     this.#control.forgetLosses();
@@ -143,6 +146,12 @@ export class PeerLink {
   }
 
   // For its streams.
+
+  onCheck(intervalMs: number): void {
+    const nowMs = this.#context.clock.monotonicMs();
+    this.#listenedMs += Math.min(nowMs - this.#checkedMs, intervalMs);
+    this.#checkedMs = nowMs;
+  }
 
   /** The address of the peer; undefined: it is no member, and nothing waits for it. */
   get address(): string | undefined {
@@ -178,7 +187,7 @@ export class PeerLink {
       const middleUs = (clock.wallUs() + Number(response.echoedClockUnixUs)) / 2;
       this.clockOffsetUs = Math.round(Number(response.clockUnixUs) - middleUs);
     }
-    this.#answeredMs = clock.monotonicMs();
+    this.#answeredMs = this.#listenedMs;
     this.#takenSinceMs ??= this.#answeredMs;
     this.#isLost = false;
     this.hasDuplicateId = false;
@@ -330,6 +339,7 @@ class PeerStream {
       this.#rest("idle");
       return;
     }
+    this.#link.onCheck(this.#checkMs);
     this.#checksSincePing += 1;
     if (this.#unansweredChecks > 0) {
       this.#unansweredChecks += 1;

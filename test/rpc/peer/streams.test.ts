@@ -230,6 +230,16 @@ test("a peer that answers and cannot reach this server is down, and the log says
   assert.deepEqual(said().slice(1), ["A peer can reach this server again"]);
 });
 
+test("a delay of this process does not make a peer count as down", async (t) => {
+  const world = new PeerWorld(t);
+  const limits = { ...QUICK, pingIntervalMs: 100, pingTimeoutMs: 400 };
+  const one = await world.start("one", { limits });
+  await world.start("two", { limits });
+  await eventually("the peer to be up", () => one.network.isUp("two") === true);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * limits.pingTimeoutMs);
+  assert.equal(one.network.isUp("two"), true);
+});
+
 /** No pause between two dials ends within a test. */
 const PATIENT = { ...QUICK, backoffMsMin: 3_600_000, backoffMsMax: 3_600_000 };
 
