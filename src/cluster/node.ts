@@ -169,12 +169,19 @@ export class Node implements NodeListener {
     const directory = new MemberDirectory(server, state, network);
     const logger = namingLogger(options.logger, state, directory);
     const hasLevel = (level: number) => state.featureLevel >= level;
-    const proposalBudget = new ProposalBudget({
-      bytesMax: settings.inFlightBytesMax,
-      partitionBytesMax: settings.topicInFlightBytesMax,
-      waitingBytesMax: settings.waitingBytesMax,
-      waitingCountMax: settings.waitingCountMax,
-    });
+    const topicOf = (partitionId: number) => {
+      const name = state.byId(partitionId)?.name ?? "";
+      return parsePartitionName(name)?.topic ?? name;
+    };
+    const proposalBudget = new ProposalBudget(
+      {
+        bytesMax: settings.inFlightBytesMax,
+        partitionBytesMax: settings.topicInFlightBytesMax,
+        waitingBytesMax: settings.waitingBytesMax,
+        waitingCountMax: settings.waitingCountMax,
+      },
+      topicOf,
+    );
     const space: DiskSpace = new DiskSpace({
       fs,
       logger,
@@ -279,10 +286,7 @@ export class Node implements NodeListener {
       clock,
       logger,
       journalBytesMax: settings.journalBytesMax,
-      topicOf: (partitionId) => {
-        const name = state.byId(partitionId)?.name ?? "";
-        return parsePartitionName(name)?.topic ?? name;
-      },
+      topicOf,
       needsCheckpoint: (partitionId) => replicas.topic(partitionId)?.partition.isDirty === true,
     });
     this.#scrubber = new Scrubber(local);

@@ -8,6 +8,8 @@ export interface FlushSample {
   readonly endedMs: number | undefined;
   /** The latency so far of the flush in flight; undefined if there is none. */
   readonly pendingMs: number | undefined;
+  /** The size of those flushes, and of the other load. */
+  readonly bytes: number;
 }
 
 /** Measures the latency of the journal's disk. */
@@ -17,6 +19,8 @@ export class FlushMeter {
   #dueMs: number | undefined;
   #sumMs = 0;
   #count = 0;
+  #pendingBytes = 0;
+  #bytes = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -29,20 +33,29 @@ export class FlushMeter {
 
   begin(nowMs: number, bytes: number): void {
     this.#dueMs = nowMs + bytes / BYTES_PER_MS;
+    this.#pendingBytes = bytes;
   }
 
   end(nowMs: number): void {
     if (this.#dueMs === undefined) return;
     this.#sumMs += Math.max(0, nowMs - this.#dueMs);
     this.#count += 1;
+    this.#bytes += this.#pendingBytes;
     this.#dueMs = undefined;
+  }
+
+  /** Counts bytes that reach the disk without passing through the journal. */
+  addLoad(bytes: number): void {
+    this.#bytes += bytes;
   }
 
   takeSample(): FlushSample {
     const endedMs = this.#count === 0 ? undefined : this.#sumMs / this.#count;
+    const bytes = this.#bytes;
+    this.#bytes = 0;
     this.#sumMs = 0;
     this.#count = 0;
-    if (this.#dueMs === undefined) return { endedMs, pendingMs: undefined };
-    return { endedMs, pendingMs: Math.max(0, this.#clock.monotonicMs() - this.#dueMs) };
+    if (this.#dueMs === undefined) return { endedMs, pendingMs: undefined, bytes };
+    return { endedMs, pendingMs: Math.max(0, this.#clock.monotonicMs() - this.#dueMs), bytes };
   }
 }

@@ -239,8 +239,13 @@ export class JournalWriter {
   }
 
   async #makeRoom(): Promise<void> {
-    if (await this.files.prepare(() => this.#nextBytes(), this.#isNextUrgent())) return;
-    if (!this.files.isOutOfSpace) return;
+    const { clock } = this.#options;
+    // A disk can also stall while it allocates a file.
+    this.meter.begin(clock.monotonicMs(), 0);
+    const hasRoom = await this.files
+      .prepare(() => this.#nextBytes(), this.#isNextUrgent())
+      .finally(() => this.meter.end(clock.monotonicMs()));
+    if (hasRoom || !this.files.isOutOfSpace) return;
     if (!this.#isNextUrgent()) this.#refuseWaiting();
     else if (this.#isClosing) this.#giveUp();
     else

@@ -1,5 +1,6 @@
 import type { CoreMessage } from "./core.ts";
 import { appendAfter, messageIndex } from "./core-messages.ts";
+import type { BudgetWaiter, PartitionBudget } from "./proposal-budget.ts";
 
 /** An append message with entries, and how many bytes of payload belong to each of them. */
 export interface Append {
@@ -10,12 +11,16 @@ export interface Append {
 /**
  * The append messages to one replica, in the order of the log, each entry once. The core limits the number of
  * messages in flight, and does not know their payloads. This limits the bytes: messages beyond the window wait here,
- * as descriptors.
+ * as descriptors. So do those beyond the budget that all partitions share for the replica's node.
  */
 export class AppendQueue {
   /** The replica that gets them. */
   readonly to: number;
   readonly #windowBytes: number;
+  readonly #budget: PartitionBudget;
+  readonly #onRoom: () => void;
+  /** The request of the first message to the budget. */
+  #claim: (BudgetWaiter & { isGranted: boolean }) | undefined;
   /** In flight: the index before the first entry of each message, and that of its last one. */
   #sent: { readonly before: number; readonly last: number; readonly bytes: number }[] = [];
   #sentBytes = 0;
@@ -27,7 +32,10 @@ export class AppendQueue {
   /** The replica was asked whether it has the entry with this index. */
   askedIndex: number | undefined;
 
-  constructor(to: number, windowBytes: number) {
+  /** @param onRoom called when the budget has room for a message that had to wait */
+  constructor(to: number, windowBytes: number, budget: PartitionBudget, onRoom: () => void) {
+    this.#budget = budget;
+    this.#onRoom = onRoom;
     this.to = to;
     this.#windowBytes = windowBytes;
   }
@@ -44,7 +52,23 @@ export class AppendQueue {
   get isFull(): boolean {
     const { first } = this;
     if (first === undefined || this.#sentBytes === 0) return false;
-    return this.#sentBytes + bytesOf(first) > this.#windowBytes;
+    return this.#claim?.isGranted === false || this.#sentBytes + bytesOf(first) > this.#windowBytes;
+  }
+
+  /** Takes room for the first message. @returns that message, unless it has to wait */
+  claimFirst(): Append | undefined {
+    const { first } = this;
+    if (first === undefined || this.isFull) return undefined;
+    if (this.#claim === undefined) {
+      const start = () => {
+        claim.isGranted = true;
+        queueMicrotask(this.#onRoom);
+      };
+      const claim = { bytes: bytesOf(first), isGranted: false, start };
+      claim.isGranted = this.#budget.request(claim);
+      this.#claim = claim;
+    }
+    return this.#claim.isGranted ? first : undefined;
   }
 
   /**
@@ -70,7 +94,7 @@ export class AppendQueue {
     return true;
   }
 
-  /** {@link first} has left. */
+  /** The message of {@link claimFirst} has left. */
   sent(): void {
     const append = this.#unsent.shift();
     if (append === undefined) return;
@@ -78,6 +102,7 @@ export class AppendQueue {
     const bytes = bytesOf(append);
     this.#sent.push({ before, last: before + append.sizes.length, bytes });
     this.#sentBytes += bytes;
+    this.#claim = undefined;
   }
 
   /** The replica has all entries up to `index`. */
@@ -86,6 +111,7 @@ export class AppendQueue {
     for (const { last, bytes } of this.#sent) {
       if (last > index) break;
       this.#sentBytes -= bytes;
+      this.#budget.finish(bytes);
       count += 1;
     }
     if (count > 0) this.#sent.splice(0, count);
@@ -93,6 +119,10 @@ export class AppendQueue {
 
   /** A message is lost, or none is wanted any more: the core starts again from the entry that it needs. */
   clear(): void {
+    const claim = this.#claim;
+    if (claim?.isGranted === false) this.#budget.withdraw(claim);
+    this.#budget.leave(this.#budget.inFlightBytes);
+    this.#claim = undefined;
     this.#sent = [];
     this.#sentBytes = 0;
     this.#unsent = [];

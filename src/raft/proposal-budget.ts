@@ -1,4 +1,12 @@
 import { ProglogError } from "../base/errors.ts";
+import { KIB } from "../base/units.ts";
+import { DrainWindow } from "./drain-window.ts";
+
+/** A topic may have this much in flight whatever the window, so that small appends do not wait for an import. */
+const TOPIC_RESERVE_BYTES = 128 * KIB;
+
+/** A partition that finishes nothing for this many ticks is stalled. A saturated disk takes much less. */
+const STALLED_TICKS = 50;
 
 interface BudgetLimits {
   /** Bytes in flight in all partitions together. */
@@ -10,6 +18,17 @@ interface BudgetLimits {
   /** Waiting proposals in all partitions together. */
   readonly waitingCountMax: number;
 }
+
+/** Entries wait for a follower without their payloads, so they need no memory. */
+const ONLY_WINDOW: BudgetLimits = {
+  bytesMax: Number.POSITIVE_INFINITY,
+  partitionBytesMax: Number.POSITIVE_INFINITY,
+  waitingBytesMax: Number.POSITIVE_INFINITY,
+  waitingCountMax: Number.POSITIVE_INFINITY,
+};
+
+/** A follower's target latency is this multiple of that of proposals, so that it can catch up under load. */
+const FOLLOWER_TARGETS = 4;
 
 /** A proposal that needs memory, and may have to wait for it. */
 export interface BudgetWaiter {
@@ -26,24 +45,41 @@ export interface RateLimit {
   tryReplicate(partitionId: number, bytes: number): boolean;
 }
 
+/** What the active partitions of one topic share. */
+interface TopicAccount {
+  readonly name: string;
+  readonly active: Set<PartitionBudget>;
+  /** Those with waiting proposals, the next one first. */
+  readonly waiting: Set<PartitionBudget>;
+  inFlightBytes: number;
+}
+
 /**
- * Limits the memory that proposals hold until they are written.
+ * Limits the proposals that are in flight, until they are written: by their memory, and by the time that they take to drain
+ * ({@link DrainWindow}). Overload therefore waits here, where topics take turns, and not in the journals and on the links,
+ * which serve in the order of arrival (ADR 83).
  *
- * Each partition has its own share, and its proposals get memory in order. Partitions that wait for the common limit take
- * turns. A proposal that is larger than a limit gets its memory when no other one has any. Beyond the limits proposals
- * wait, and beyond the limits for waiting they are refused, so clients see the overload and memory does not run out.
+ * A partition's proposals start in order. One that is larger than a limit starts when no other one is in flight. Beyond the
+ * limits proposals wait, and beyond the limits for waiting they are refused, so memory does not run out.
  */
 export class ProposalBudget {
   readonly limits: BudgetLimits;
-  /** In all partitions together, as the next two. */
+  readonly window = new DrainWindow();
+  /** In all partitions together, as the next three. */
   inFlightBytes = 0;
+  /** The bytes of stalled partitions. They do not count for the window, or one partition could stop the others. */
+  stalledBytes = 0;
   waitingCount = 0;
   waitingBytes = 0;
   /** Nothing gets memory at once: the next partition waits for the common limit, or {@link hold} was called. */
   isBlocked = false;
   #isHeld = false;
-  /** Partitions with waiting proposals, the next one first. */
-  readonly #waitingPartitions = new Set<PartitionBudget>();
+  readonly #topicOf: (partitionId: number) => string;
+  /** The topics with partitions that have had proposals since the last tick. */
+  readonly #topics = new Map<string, TopicAccount>();
+  readonly #followers = new Map<string, ProposalBudget>();
+  /** Topics with waiting proposals, the next one first. */
+  readonly #waitingTopics = new Set<TopicAccount>();
   /** Set by {@link limitRate}. */
   rateLimit: RateLimit | undefined;
   /** Partitions whose next proposal the rate limit has refused. They rejoin the others at the next {@link limitRate}. */
@@ -51,8 +87,49 @@ export class ProposalBudget {
   #isAdmitting = false;
   #admitsAgain = false;
 
-  constructor(limits: BudgetLimits) {
+  constructor(limits: BudgetLimits, topicOf: (partitionId: number) => string = String) {
     this.limits = limits;
+    this.#topicOf = topicOf;
+  }
+
+  get isWindowFull(): boolean {
+    return this.inFlightBytes - this.stalledBytes >= this.window.bytes;
+  }
+
+  /** Call it at each tick of the node. */
+  tick(elapsedMs: number, targetMs = this.window.targetMs): void {
+    this.window.adjust(elapsedMs, targetMs);
+    for (const budget of this.#followers.values())
+      budget.tick(elapsedMs, FOLLOWER_TARGETS * targetMs);
+    for (const { name, active } of this.#topics.values()) {
+      for (const partition of active) partition.tick();
+      if (active.size === 0) this.#topics.delete(name);
+    }
+    this.admit();
+  }
+
+  /**
+   * The budget for the entries that were sent to another node and are not in its journal yet. A majority does not wait for
+   * its slowest follower, so the window of the proposals does not limit the queue there.
+   */
+  forFollower(nodeId: string): ProposalBudget {
+    const budget = this.#followers.get(nodeId) ?? new ProposalBudget(ONLY_WINDOW, this.#topicOf);
+    this.#followers.set(nodeId, budget);
+    return budget;
+  }
+
+  /** Called by a partition that becomes active. */
+  join(partition: PartitionBudget): TopicAccount {
+    const name = this.#topicOf(partition.partitionId);
+    const topic = this.#topics.get(name) ?? {
+      name,
+      active: new Set(),
+      waiting: new Set(),
+      inFlightBytes: 0,
+    };
+    this.#topics.set(name, topic);
+    topic.active.add(partition);
+    return topic;
   }
 
   /** While held no proposal gets memory: all wait, or are refused. */
@@ -66,7 +143,7 @@ export class ProposalBudget {
   /** Sets or removes the limit. Call it again whenever the limit may admit proposals that it has refused. */
   limitRate(limit: RateLimit | undefined): void {
     this.rateLimit = limit;
-    for (const partition of this.#slowedPartitions) this.#waitingPartitions.add(partition);
+    for (const partition of this.#slowedPartitions) this.#enqueue(partition);
     this.#slowedPartitions.clear();
     this.admit();
   }
@@ -78,18 +155,22 @@ export class ProposalBudget {
     return bytes === 0 || this.rateLimit.tryReplicate(partitionId, bytes);
   }
 
-  forPartition(partitionId = 0): PartitionBudget {
-    return new PartitionBudget(this, partitionId);
+  /** @param onDelay called after each tick in which the partition had bytes in flight, and finished none */
+  forPartition(partitionId = 0, onDelay = () => {}): PartitionBudget {
+    return new PartitionBudget(this, partitionId, onDelay);
   }
 
   /** Called by partitions when there is no memory for a proposal now. @throws RATE_LIMITED when too many wait */
   queue(partition: PartitionBudget, waiter: BudgetWaiter): void {
     const { bytes } = waiter;
-    const { waitingBytesMax, waitingCountMax } = this.limits;
+    const { bytesMax, waitingBytesMax, waitingCountMax } = this.limits;
     const waitingCount = this.waitingCount;
     const waitingBytes = this.waitingBytes;
-    const isOver = waitingCount > 0 && waitingBytes + bytes > waitingBytesMax;
-    if (isOver || waitingCount >= waitingCountMax) {
+    // The memory that the window leaves unused is available for waiting, so the window never causes a refusal.
+    const spareBytes = partition.fitsWindow(bytes) ? 0 : Math.max(0, bytesMax - this.inFlightBytes);
+    const excessBytes = waitingBytes + bytes - spareBytes;
+    const isOver = waitingCount > 0 && excessBytes > waitingBytesMax;
+    if (isOver || (waitingCount >= waitingCountMax && excessBytes >= 0)) {
       throw new ProglogError(
         "RATE_LIMITED",
         `Cannot accept ${bytes} more bytes: ${waitingCount} calls with ${waitingBytes} bytes are already queued`,
@@ -98,7 +179,7 @@ export class ProposalBudget {
     }
     if (!this.#fits(bytes)) this.isBlocked = true;
     partition.waiting.push(waiter);
-    if (!this.#slowedPartitions.has(partition)) this.#waitingPartitions.add(partition);
+    if (!this.#slowedPartitions.has(partition)) this.#enqueue(partition);
     this.waitingBytes += bytes;
     this.waitingCount += 1;
   }
@@ -108,7 +189,7 @@ export class ProposalBudget {
     this.waitingBytes -= bytes;
     this.waitingCount -= 1;
     if (partition.waiting.length > 0) return;
-    this.#waitingPartitions.delete(partition);
+    this.#dequeue(partition);
     this.#slowedPartitions.delete(partition);
   }
 
@@ -127,33 +208,53 @@ export class ProposalBudget {
     }
   }
 
-  /** Starts one proposal of each partition in turn, until a partition is stopped by the common limit. */
+  /** Starts one proposal of each topic in turn, until one is stopped by the common limit. */
   #admitRound(): void {
     if (this.#isHeld) return;
     this.isBlocked = false;
-    for (const partition of this.#waitingPartitions) {
+    for (const topic of this.#waitingTopics) {
+      this.#admitOne(topic);
+      if (this.isBlocked) return;
+    }
+  }
+
+  /** Starts the proposal of the topic's first partition that has room. */
+  #admitOne(topic: TopicAccount): void {
+    for (const partition of topic.waiting) {
       const [next] = partition.waiting;
       if (next === undefined) continue;
       if (!this.#fits(next.bytes)) {
         this.isBlocked = true;
         return;
       }
+      if (this.isWindowFull && topic.inFlightBytes >= TOPIC_RESERVE_BYTES) return;
       if (!partition.fits(next.bytes)) continue;
+      this.#dequeue(partition);
       if (this.rateLimit?.tryPropose(partition.partitionId, next.bytes) === false) {
-        this.#waitingPartitions.delete(partition);
         this.#slowedPartitions.add(partition);
         continue;
       }
       partition.waiting.shift();
       this.forget(partition, next);
       partition.enter(next.bytes);
-      if (partition.waiting.length > 0) {
-        // Behind the other partitions: the loop over the set reaches it again.
-        this.#waitingPartitions.delete(partition);
-        this.#waitingPartitions.add(partition);
-      }
+      // The partition and its topic move behind the others, where the loop over the topics reaches them again.
+      if (partition.waiting.length > 0) this.#enqueue(partition);
+      if (this.#waitingTopics.delete(topic)) this.#waitingTopics.add(topic);
       next.start();
+      return;
     }
+  }
+
+  #enqueue(partition: PartitionBudget): void {
+    const topic = partition.activate();
+    topic.waiting.add(partition);
+    this.#waitingTopics.add(topic);
+  }
+
+  #dequeue(partition: PartitionBudget): void {
+    const topic = partition.activate();
+    topic.waiting.delete(partition);
+    if (topic.waiting.size === 0) this.#waitingTopics.delete(topic);
   }
 
   #fits(bytes: number): boolean {
@@ -168,10 +269,48 @@ export class PartitionBudget {
   readonly #proposalBudget: ProposalBudget;
   inFlightBytes = 0;
   readonly partitionId: number;
+  readonly #onDelay: () => void;
+  /** Undefined while the partition is not active. */
+  #topic: TopicAccount | undefined;
+  /** The ticks for which it has had bytes in flight, and has finished none. */
+  #busyTicks = 0;
+  #isStalled = false;
 
-  constructor(proposalBudget: ProposalBudget, partitionId: number) {
+  constructor(proposalBudget: ProposalBudget, partitionId: number, onDelay: () => void) {
     this.partitionId = partitionId;
     this.#proposalBudget = proposalBudget;
+    this.#onDelay = onDelay;
+  }
+
+  /** Makes the partition active, until a tick finds it without proposals. */
+  activate(): TopicAccount {
+    this.#topic ??= this.#proposalBudget.join(this);
+    return this.#topic;
+  }
+
+  /** Called by the proposal budget while the partition is active. */
+  tick(): void {
+    if (this.inFlightBytes > 0) {
+      this.#busyTicks += 1;
+      if (this.#busyTicks >= STALLED_TICKS) this.stall();
+      if (this.#busyTicks > 1) this.#onDelay();
+    } else if (this.waiting.length === 0) {
+      this.#topic?.active.delete(this);
+      this.#topic = undefined;
+    }
+  }
+
+  /** Takes the bytes in flight out of the window until some of them finish. */
+  stall(): void {
+    if (this.#isStalled) return;
+    this.#isStalled = true;
+    this.#proposalBudget.stalledBytes += this.inFlightBytes;
+  }
+
+  #resume(): void {
+    if (this.#isStalled) this.#proposalBudget.stalledBytes -= this.inFlightBytes;
+    this.#isStalled = false;
+    this.#busyTicks = 0;
   }
 
   /**
@@ -182,16 +321,15 @@ export class PartitionBudget {
   request(waiter: BudgetWaiter): boolean {
     const { bytes } = waiter;
     const all = this.#proposalBudget;
-    // This runs for each call. Calls of other methods would cost more than all of it.
+    this.activate();
     if (
       !all.isBlocked &&
       this.waiting.length === 0 &&
-      (this.inFlightBytes === 0 || this.inFlightBytes + bytes <= all.limits.partitionBytesMax) &&
+      this.fits(bytes) &&
       (all.inFlightBytes === 0 || all.inFlightBytes + bytes <= all.limits.bytesMax) &&
       all.rateLimit?.tryPropose(this.partitionId, bytes) !== false
     ) {
-      this.inFlightBytes += bytes;
-      all.inFlightBytes += bytes;
+      this.enter(bytes);
       return true;
     }
     all.queue(this, waiter);
@@ -200,18 +338,41 @@ export class PartitionBudget {
 
   fits(bytes: number): boolean {
     const { partitionBytesMax } = this.#proposalBudget.limits;
-    return this.inFlightBytes === 0 || this.inFlightBytes + bytes <= partitionBytesMax;
+    const hasMemory = this.inFlightBytes === 0 || this.inFlightBytes + bytes <= partitionBytesMax;
+    return hasMemory && this.fitsWindow(bytes);
+  }
+
+  /** The last proposal may exceed the window. A stalled partition has a window of its own. */
+  fitsWindow(bytes: number): boolean {
+    const { isWindowFull, window } = this.#proposalBudget;
+    if (!isWindowFull) return this.inFlightBytes < window.bytes;
+    return (this.#topic?.inFlightBytes ?? 0) + bytes <= TOPIC_RESERVE_BYTES;
+  }
+
+  /** See {@link DrainWindow.committed}. */
+  committed(latencyMs: number): void {
+    this.#proposalBudget.window.committed(latencyMs);
   }
 
   /** Takes memory at once, also beyond the limits. */
   enter(bytes: number): void {
+    if (this.#isStalled) this.#proposalBudget.stalledBytes += bytes;
     this.inFlightBytes += bytes;
+    this.activate().inFlightBytes += bytes;
     this.#proposalBudget.inFlightBytes += bytes;
   }
 
+  /** Returns the memory of proposals that were written. */
+  finish(bytes: number): void {
+    this.#resume();
+    this.#proposalBudget.window.drained(bytes);
+    this.leave(bytes);
+  }
+
+  /** Returns memory without counting it as progress. */
   leave(bytes: number): void {
-    this.inFlightBytes -= bytes;
-    this.#proposalBudget.inFlightBytes -= bytes;
+    this.enter(-bytes);
+    if (this.inFlightBytes === 0) this.#resume();
     this.#proposalBudget.admit();
   }
 

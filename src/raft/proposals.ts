@@ -88,14 +88,13 @@ export type Batch<O, C> = readonly Proposal<O, C>[];
 
 interface ProposedEntry<O, C> {
   readonly batch: Batch<O, C>;
-  /** When it was made; undefined if the partition had no other member. */
-  readonly madeMs: number | undefined;
+  readonly madeMs: number;
 }
 
 /**
  * The proposals of one replica, from the call to the answer:
  *
- *     waiting    for memory, which all partitions of the node share (proposal budget)
+ *     waiting    for room in the proposal budget, which all partitions of the node share
  *     shared     for the next entry
  *     proposed   in an entry, until something is applied at its index
  *
@@ -106,6 +105,7 @@ export class ProposalQueue<O, C> {
   readonly #budget: PartitionBudget;
   readonly #machine: Pick<StateMachine<O, C>, "written" | "buffered" | "canShare">;
   readonly #timing: EntryTiming;
+  readonly #clock: Clock;
   readonly #owner: ProposalOwner<O, C>;
   readonly #pacing: EntryPacing;
   readonly #waiting = new Set<Proposal<O, C>>();
@@ -137,6 +137,7 @@ export class ProposalQueue<O, C> {
     this.#budget = budget;
     this.#machine = machine;
     this.#timing = timing;
+    this.#clock = clock;
     this.#owner = owner;
     this.#pacing = new EntryPacing(clock, () => this.#proposeSoon());
   }
@@ -267,7 +268,7 @@ export class ProposalQueue<O, C> {
 
   /** Its entry is made. Call this before the core gets the entry, which may be applied at once. */
   propose(batch: Batch<O, C>): void {
-    this.#proposed.push({ batch, madeMs: this.#owner.isSole ? undefined : this.#pacing.made() });
+    this.#proposed.push({ batch, madeMs: this.#pacing.made() });
     for (const proposal of batch) proposal.isProposed = true;
   }
 
@@ -281,7 +282,8 @@ export class ProposalQueue<O, C> {
     assert(outcomes.length === length, "%s outcomes for %s commands", outcomes.length, length);
     const entry = this.#takeProposed(batch);
     if (entry === undefined) return;
-    if (entry.madeMs !== undefined) {
+    this.#budget.committed(this.#clock.monotonicMs() - entry.madeMs);
+    if (!this.#owner.isSole) {
       let concurrency = length + this.#shared.length;
       for (const other of this.#proposed) concurrency += other.batch.length;
       this.#pacing.applied(entry.madeMs, concurrency);
@@ -312,6 +314,14 @@ export class ProposalQueue<O, C> {
   /** Rejects the proposals that wait for memory. */
   rejectWaiting(errorOf: () => ProglogError): void {
     for (const proposal of this.#waiting) this.#abandon(proposal, errorOf());
+  }
+
+  /** The entries in flight are late. Without leadership or disk space they may never finish, so nothing must wait for them. */
+  delayed(): void {
+    const refusal = this.#owner.refusal(false);
+    if (refusal === undefined) return;
+    this.#budget.stall();
+    this.rejectWaiting(() => refusal);
   }
 
   /** Rejects all proposals that were made at that tick or earlier, since no entry makes progress. */
@@ -368,7 +378,9 @@ export class ProposalQueue<O, C> {
     written.then(
       () => {
         this.#isWriteWatched = false;
-        this.#leave(bytes);
+        if (this.#isStopped) return;
+        this.#bytes -= bytes;
+        this.#budget.finish(bytes);
         this.#leaveWhenWritten();
       },
       () => {}, // The machine has told its owner, who stops this.

@@ -7,8 +7,6 @@ import { ENTRY_COMMAND, type LogEntry } from "./entries.ts";
 export interface LogWrite<B> {
   /** The core's number for it; 0: the core does not wait for it. */
   readonly job: number;
-  /** The node's tick at which it was begun. */
-  readonly beganTick: number;
   readonly entries: readonly LogEntry<B>[];
   readonly snapshot: CoreSnapshot | undefined;
   readonly hardState: HardState;
@@ -58,11 +56,6 @@ export class RaftLogWriter<B> {
     return this.#writes.length === 0;
   }
 
-  /** Tick at which the oldest write in progress was begun. */
-  get oldestTick(): number | undefined {
-    return this.#writes[0]?.beganTick;
-  }
-
   /** The first held write is urgent, so a {@link retry} can succeed while the disk is full. */
   get mayUseReserve(): boolean {
     return this.#writes.find(({ state }) => state === "held")?.isUrgent === true;
@@ -84,7 +77,6 @@ export class RaftLogWriter<B> {
     entries: readonly LogEntry<B>[],
     hardState: HardState,
     makesRoom: boolean,
-    tick: number,
   ): void {
     const { snapshot, appendJob: job } = ready;
     const { term, vote } = this.hardState;
@@ -97,7 +89,6 @@ export class RaftLogWriter<B> {
     const isChange = entries.some(({ kind }) => kind !== ENTRY_COMMAND);
     const write: LogWrite<B> = {
       job,
-      beganTick: tick,
       entries,
       snapshot,
       hardState,

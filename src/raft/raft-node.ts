@@ -23,10 +23,12 @@ export const DEFAULT_RAFT_LIMITS = {
   heartbeatTicks: 2,
   /** Append messages in flight to one replica. */
   inflightMessagesMax: 64,
+  /** Bytes of their payloads, unless there is one message. */
+  inflightBytesMax: 8 * MIB,
   /** Bytes of descriptors in one message. */
   messageDescriptorBytesMax: 4 * KIB,
-  /** Bytes of payloads in one message, unless it has one entry. Twice as many may be in flight to one replica. */
-  messagePayloadBytesMax: 4 * MIB,
+  /** Bytes of payloads in one message, unless it has one entry. */
+  messagePayloadBytesMax: MIB,
   /** Milliseconds for which an append message may be held if no commit waits for it: see `HeldAppends`. */
   appendHoldMs: 5,
   /**
@@ -37,8 +39,6 @@ export const DEFAULT_RAFT_LIMITS = {
   cachesBytesMax: 64 * MIB,
   /** Applied payloads that a leader keeps for replicas that are a little behind. */
   keptBytesMax: 2 * MIB,
-  /** Ticks after which a write that has not ended means that the disk hangs. */
-  diskHungTicks: 50,
   /** Ticks without work after which a partition quiesces. */
   idleTicks: 50,
   /** The same while more than `awakeCountMax` partitions are awake, whose heartbeats would otherwise fill the node. */
@@ -98,8 +98,8 @@ export interface NodeFitness {
   isStalled(nodeId: string): boolean;
   /** The node's journal has no room for entries. */
   isFull(nodeId: string): boolean;
-  /** The disks of most other nodes hang, or are full like this one, so they would lead no better. */
-  readonly arePeersHung: boolean;
+  /** This node's disk finishes no write, while those of its peers do. */
+  readonly isDiskStalled: boolean;
 }
 
 /** Gets the events of a node's replicas. Its methods must not throw. */
@@ -155,9 +155,6 @@ const CROWDED_WAKES_PER_TICK = 5;
 /** A leader that gets only every fourth tick still sends heartbeats before a follower with all ticks campaigns. */
 const TICK_STRIDE_MAX = 4;
 
-/** So many ticks the node's disk counts as hung after a partition has reported it. The partition reports it at each tick. */
-const HUNG_TICKS = 2;
-
 /** What all partitions of a node share: ticks, the transport, and which of them are quiesced. */
 export class RaftNode implements RaftReceiver {
   readonly limits: RaftLimits;
@@ -187,7 +184,6 @@ export class RaftNode implements RaftReceiver {
   #core: RaftCore | undefined;
   /** Ticks since the start. */
   tick = 0;
-  #hungUntilTick = 0;
   #lastTickMs = 0;
   #cancelTimer: (() => void) | undefined;
 
@@ -223,21 +219,9 @@ export class RaftNode implements RaftReceiver {
     return this.#awake.size > awakeCountMax ? crowdedIdleTicks : idleTicks;
   }
 
-  /**
-   * True when a write to the disk takes too long: then no partition of this node can lead. Each partition asks at each tick.
-   * One that finds it out tells all others, which may have no write in flight, and be quiesced.
-   * This is the last resort: the control loop normally transfers the leaderships before.
-   *
-   * @param oldestWriteTick the tick at which the partition's oldest write in flight was begun
-   */
-  isDiskHung(oldestWriteTick: number | undefined): boolean {
-    if (this.options.fitness?.arePeersHung === true) return false;
-    const wasHung = this.tick <= this.#hungUntilTick;
-    const beganTick = oldestWriteTick ?? this.tick;
-    if (this.tick - beganTick <= this.limits.diskHungTicks) return wasHung;
-    this.#hungUntilTick = this.tick + HUNG_TICKS * this.#tickStride;
-    if (!wasHung) for (const partition of this.#partitions.values()) partition.wake();
-    return true;
+  /** While true, no replica campaigns, and a leader steps down if the control loop has failed to transfer its leadership. */
+  get isDiskStalled(): boolean {
+    return this.options.fitness?.isDiskStalled === true;
   }
 
   start(): void {
@@ -429,10 +413,12 @@ export class RaftNode implements RaftReceiver {
 
   #onTimer(): void {
     const nowMs = this.options.clock.monotonicMs();
-    const due = Math.floor((nowMs - this.#lastTickMs) / this.limits.tickMs);
+    const elapsedMs = nowMs - this.#lastTickMs;
+    const due = Math.floor(elapsedMs / this.limits.tickMs);
     this.#lastTickMs = nowMs;
     this.#schedule();
     try {
+      this.options.proposalBudget.tick(elapsedMs);
       for (let left = Math.min(Math.max(due, 1), TICKS_MADE_UP_MAX); left > 0; left -= 1) {
         this.#tickAll();
       }

@@ -40,7 +40,7 @@ interface ReconfigurationOptions {
     RaftLog<unknown>,
     "confChangeAbove" | "lastConfChange" | "termAt" | "lastIndex" | "endIndex"
   >;
-  readonly writer: Pick<RaftLogWriter<unknown>, "isIdle" | "oldestTick">;
+  readonly writer: Pick<RaftLogWriter<unknown>, "isIdle">;
   readonly applier: Pick<Applier<unknown, unknown>, "index" | "coreIndex">;
   readonly machine: { readonly isDiskFull: boolean };
   readonly owner: ReconfigurationOwner;
@@ -182,7 +182,7 @@ export class Reconfiguration {
 
   /** Transfers the leadership, or steps down, when this node's disk is full or hangs. */
   evict(): void {
-    const isHung = this.#node.isDiskHung(this.#writer.oldestTick);
+    const isHung = this.#node.isDiskStalled;
     if (!isHung && !this.#node.options.journal.isDiskFull && !this.#machine.isDiskFull) return;
     const { tick, limits, options } = this.#node;
     const next = this.#eviction.next(tick, isHung, limits.electionTicks);

@@ -155,6 +155,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** The node's tick at which an entry was applied last. */
   #appliedTick = 0;
+  /** The node's tick since which there have been entries in flight. A wait for the proposal budget comes before it. */
+  #proposingTick = 0;
   /** Membership at {@link appliedIndex}. */
   conf: ConfState;
   /** The partition has no other member. */
@@ -206,7 +208,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const { tracer } = node.options;
     this.#traces = tracer && new EntryTraces(tracer);
     this.#proposals = new ProposalQueue<O, C>(
-      proposalBudget.forPartition(this.partitionId),
+      proposalBudget.forPartition(this.partitionId, () => this.#proposals.delayed()),
       machine,
       node.entryTiming,
       clock,
@@ -342,6 +344,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       else for (const proposal of batch) this.proposeEntry([proposal], makesRoom);
       return;
     }
+    if (this.#proposals.proposedCount === 0) this.#proposingTick = this.#node.tick;
     this.#proposals.propose(batch);
     this.#unquiesce();
     // Messages that have arrived may have ended this replica's leadership.
@@ -649,7 +652,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (accepted.length > 0) this.#traces?.proposed(entries);
     const makesRoom = accepted.some((entry) => entry.makesRoom);
     for (const entry of entries) entry.buffer?.retain();
-    this.#writer.add(ready, entries, this.hardState, makesRoom, this.#node.tick);
+    this.#writer.add(ready, entries, this.hardState, makesRoom);
     // A snapshot extends the log only when it has been written.
     const hasCommitted = this.hardState.commit <= this.#log.endIndex || this.#writer.hasSnapshot;
     assert(hasCommitted, "The commit index is beyond the end of the log");
@@ -872,7 +875,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // A majority answers, but it does not store the entries, or they cannot be applied here.
     const { unstoredTicksMax, tickMs } = limits;
     const isStuck = !this.isSole && this.#proposals.proposedCount > 0;
-    if (isStuck && tick - this.#appliedTick >= unstoredTicksMax) {
+    if (isStuck && tick - Math.max(this.#appliedTick, this.#proposingTick) >= unstoredTicksMax) {
       const error = notStored(this.partitionId, unstoredTicksMax * tickMs);
       this.#proposals.rejectSince(tick - unstoredTicksMax, error);
     }
@@ -884,7 +887,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       // A read wakes the leader. Its outcome is of no interest.
       if (this.#quiescence.tickFollower() || this.#isForgottenLearner)
         this.readIndex().catch(() => {});
-      return !this.#node.isDiskHung(this.#writer.oldestTick);
+      return !this.#node.isDiskStalled;
     }
     this.#reconfiguration.leaveJoint();
     if (this.isSole) {

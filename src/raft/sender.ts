@@ -20,9 +20,6 @@ import { HeldAppends } from "./held-appends.ts";
 import type { PayloadSource } from "./payloads.ts";
 import type { RaftNode, RaftNodeOptions } from "./raft-node.ts";
 
-/** Messages of the largest size that may be in flight to one replica: one travels while the other is journalled. */
-const LARGE_MESSAGES_MAX = 2;
-
 /** The payloads of the entries of a message, as in `RaftEnvelope`. */
 export interface Payloads {
   readonly payloads: readonly Uint8Array[];
@@ -40,8 +37,8 @@ export interface SendingReplica {
 }
 
 /** The part of a node that is needed here. */
-interface SendingNode extends Pick<RaftNode, "limits" | "whenRoom" | "inTurn"> {
-  readonly options: Pick<RaftNodeOptions, "journal" | "clock">;
+interface SendingNode extends Pick<RaftNode, "limits" | "nodeOf" | "whenRoom" | "inTurn"> {
+  readonly options: Pick<RaftNodeOptions, "journal" | "clock" | "proposalBudget">;
 }
 
 /**
@@ -142,12 +139,17 @@ export class RaftSender {
   }
 
   #queueTo(to: number): AppendQueue {
-    let queue = this.#queues.get(to);
-    if (queue === undefined) {
-      const { messagePayloadBytesMax } = this.#node.limits;
-      queue = new AppendQueue(to, LARGE_MESSAGES_MAX * messagePayloadBytesMax);
-      this.#queues.set(to, queue);
-    }
+    const known = this.#queues.get(to);
+    if (known !== undefined) return known;
+    const { limits, options } = this.#node;
+    const { partitionId } = this.#replica;
+    const budget = options.proposalBudget
+      .forFollower(this.#node.nodeOf(partitionId, to) ?? "")
+      .forPartition(partitionId);
+    const queue: AppendQueue = new AppendQueue(to, limits.inflightBytesMax, budget, () =>
+      this.#sendNext(queue),
+    );
+    this.#queues.set(to, queue);
     return queue;
   }
 
@@ -197,7 +199,7 @@ export class RaftSender {
   /** Sends what can be sent now. The rest follows when its payloads are read, or when there is room. */
   #sendNext(queue: AppendQueue): void {
     if (this.#waiting.has(queue)) return;
-    for (let next = queue.first; next !== undefined && !queue.isFull; next = queue.first) {
+    for (let next = queue.claimFirst(); next !== undefined; next = queue.claimFirst()) {
       const payloads = this.#fromMemory(next);
       // There is another leader's entry now, and the core knows about it.
       if (payloads === "gone") queue.clear();
@@ -235,7 +237,7 @@ export class RaftSender {
   /** Sends the first message of a queue, with payloads from the journal. */
   async #sendWhenRoom(queue: AppendQueue): Promise<void> {
     await this.#node.whenRoom(this.#replica.partitionId, queue.to);
-    const next = queue.first;
+    const next = queue.claimFirst();
     if (next === undefined) return;
     let read: Payloads | "gone" | undefined;
     // The core may have started again from another entry meanwhile.

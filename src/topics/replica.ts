@@ -657,6 +657,9 @@ function olderSnapshot(startOffset: number): ProglogError {
   );
 }
 
+/** A copy waits for the disk after this many bytes. The journal would otherwise wait behind the sync of all of them. */
+const UNSYNCED_COPY_BYTES = 2 * MIB;
+
 /**
  * Copies to `log` the records that it lacks from `startOffset` to `nextOffset`, as another replica sends them, and
  * syncs them. Continues where an earlier attempt has ended.
@@ -677,12 +680,18 @@ async function copyRecords(
     const [oldest] = log.segments();
     const freesFiles =
       oldest !== undefined && oldest.storeBytes > 0 && oldest.nextOffset <= startOffset;
+    let unsyncedBytes = 0;
     for await (const piece of copy(log.nextOffset, nextOffset)) {
       signal.throwIfAborted();
       const bytes = piece.frames.reduce((sum, { length }) => sum + length, 0);
       await checkSpace?.(bytes, freesFiles);
       log.appendCopied(piece);
       while (!log.hasRoom()) await log.whenRoom();
+      unsyncedBytes += bytes;
+      if (unsyncedBytes >= UNSYNCED_COPY_BYTES) {
+        await log.sync();
+        unsyncedBytes = 0;
+      }
       if (isSaveDue()) await save(extentFrom(await log.sync(), toOffset(startOffset)));
     }
   }

@@ -20,7 +20,12 @@ const MESSAGE_BYTES = 64 * KIB;
 async function behind(entries: number, entryBytes: number, limits: Partial<RaftLimits> = {}) {
   const cluster = await RaftCluster.started({
     seed: 2,
-    limits: { keptBytesMax: 0, messagePayloadBytesMax: MESSAGE_BYTES, ...limits },
+    limits: {
+      keptBytesMax: 0,
+      messagePayloadBytesMax: MESSAGE_BYTES,
+      inflightBytesMax: 2 * MESSAGE_BYTES,
+      ...limits,
+    },
   });
   const leader = cluster.leader ?? assert.fail();
   const slow = cluster.followers[0] ?? assert.fail();

@@ -12,6 +12,7 @@ function crowded(count: number, isUp = true) {
   const clock = new SimClock();
   const options = {
     clock,
+    proposalBudget: { tick() {} },
     members: { nodeOf: () => "peer", isUp: () => isUp },
     limits: { crowdCount: 10 },
   };

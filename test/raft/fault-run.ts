@@ -53,9 +53,10 @@ export class FaultRun {
       ...(voters === undefined ? {} : { voters }),
       limits: {
         idleTicks: this.#chance(0.5) ? 5 : 50,
-        diskHungTicks: 20,
         snapshotTicksMax: 30,
-        messagePayloadBytesMax: this.#chance(0.3) ? 24 : 4096,
+        ...(this.#chance(0.3)
+          ? { messagePayloadBytesMax: 24, inflightBytesMax: 48 }
+          : { messagePayloadBytesMax: 4096, inflightBytesMax: 8192 }),
         cacheBytesMax: this.#chance(0.3) ? 64 : 1 << 20,
         keptBytesMax: this.#chance(0.5) ? 16 : 1 << 20,
       },
@@ -268,11 +269,15 @@ export class FaultRun {
 
   #troubleDisk(): void {
     if (this.#isQuiet) return;
-    const { journal } = this.#pick();
+    const { journal, fitness } = this.#pick();
     const isHang = this.#chance(0.5);
+    this.#cluster.clock.schedule(2000, () => {
+      fitness.isDiskStalled = journal.isHung && !this.#isQuiet;
+    });
     if (isHang) journal.isHung = true;
     else journal.fill();
     this.#cluster.clock.schedule(this.#between(500, 6000), () => {
+      fitness.isDiskStalled = false;
       journal.isHung = false;
       journal.isDiskFull = false;
     });

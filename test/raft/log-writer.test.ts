@@ -21,7 +21,7 @@ function setUp() {
   });
   const write = (term: number, job = term) => {
     const hardState = { term, vote: 0, commit: 0 };
-    writer.add({ appendJob: job }, [], hardState, false, job);
+    writer.add({ appendJob: job }, [], hardState, false);
   };
   /** The core's jobs that are done, in the order in which it is told. */
   const takeDone = () => {
@@ -38,10 +38,8 @@ test("the core is told of its jobs in their order, whatever order they end in", 
   const [first, second, third] = handed;
   second?.done();
   assert.deepEqual(takeDone(), []);
-  assert.equal(writer.oldestTick, 1);
   first?.done();
   assert.deepEqual(takeDone(), [1, 2]);
-  assert.equal(writer.oldestTick, 3);
   // Nothing is to be written for this one, but it comes after what is before it.
   write(3, 4);
   assert.equal(handed.length, 3);

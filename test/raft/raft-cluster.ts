@@ -46,6 +46,12 @@ export class Member {
   node: RaftNode | undefined;
   partition: Replica<string, string> | undefined;
   replicaFailures = 0;
+  readonly fitness = {
+    of: () => 0,
+    isStalled: () => false,
+    isFull: () => false,
+    isDiskStalled: false,
+  };
   /** Of its partition, to be broken. */
   core: CorePartition | undefined;
   #coreOfLife: PassingCore | undefined;
@@ -115,6 +121,7 @@ export class Member {
         },
         whenRoom: (nodeId) => cluster.whenRoom(nodeId),
       },
+      fitness: this.fitness,
       journal: this.journal,
       buffers: poisoningPool(),
       proposalBudget: new ProposalBudget(ADMISSION),

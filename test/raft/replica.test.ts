@@ -609,10 +609,13 @@ test("a leader whose disk is full hands over; what others have of its entries is
 });
 
 test("a leader whose disk hangs steps down, and does not try to lead until it works", async () => {
-  const cluster = await RaftCluster.started({ limits: { ...PATIENT, diskHungTicks: 10 } });
+  const cluster = await RaftCluster.started({ limits: PATIENT });
   const old = leaderOf(cluster);
   old.journal.isHung = true;
   const call = old.propose("a");
+  await cluster.run(8000);
+  assert.equal(leaderOf(cluster), old, "a long write alone is no reason to step down");
+  old.fitness.isDiskStalled = true;
   await cluster.run(6000);
   const next = leaderOf(cluster);
   assert.notEqual(next, old);
@@ -620,6 +623,7 @@ test("a leader whose disk hangs steps down, and does not try to lead until it wo
   await cluster.run(6000);
   assert.equal(partitionOf(leaderOf(cluster)).term, term, "it disturbs the others");
   old.journal.isHung = false;
+  old.fitness.isDiskStalled = false;
   await cluster.run(2000);
   assert.match(await settled(call), /did a|NOT_LEADER none/);
   for (const { machine } of cluster.members) {

@@ -14,6 +14,7 @@ import {
 } from "../../src/raft/core-messages.ts";
 import { describePayload } from "../../src/raft/entries.ts";
 import { EntryCache } from "../../src/raft/entry-cache.ts";
+import { ProposalBudget } from "../../src/raft/proposal-budget.ts";
 import { DEFAULT_RAFT_LIMITS } from "../../src/raft/raft-node.ts";
 import { RaftSender, type SendingReplica } from "../../src/raft/sender.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
@@ -81,8 +82,22 @@ function setUp(options: { messageBytesMax?: number; holdMs?: number } = {}) {
     dropped: (to) => dropped.push(to),
   };
   const node = {
-    limits: { ...DEFAULT_RAFT_LIMITS, messagePayloadBytesMax: messageBytesMax },
-    options: { journal, clock },
+    limits: {
+      ...DEFAULT_RAFT_LIMITS,
+      messagePayloadBytesMax: messageBytesMax,
+      inflightBytesMax: 2 * messageBytesMax,
+    },
+    options: {
+      journal,
+      clock,
+      proposalBudget: new ProposalBudget({
+        bytesMax: 0,
+        partitionBytesMax: 0,
+        waitingBytesMax: 0,
+        waitingCountMax: 0,
+      }),
+    },
+    nodeOf: () => "follower",
     whenRoom: () => parts.room,
     inTurn: (_from: unknown, _to: number, work: () => Promise<void>) => work(),
   };

@@ -14,8 +14,6 @@ const CURRENT_CHECKS = 1_500 / CHECK_MS;
 const RECOVERY_CHECKS = 30_000 / CHECK_MS;
 /** A server whose journal stays at its maximum size for so many checks counts as slow. */
 const JOURNAL_AT_MAX_CHECKS = 5_000 / CHECK_MS;
-/** Peers whose disks take so long would lead no better than a server whose disk hangs. */
-const HUNG_PEERS_MS = 2_500;
 
 interface MonitorOptions {
   readonly space: DiskSpace;
@@ -78,6 +76,7 @@ export class FitnessMonitor implements NodeFitness {
     return {
       fitness: this.own,
       syncMs: Math.round(this.#disk.syncMs),
+      bytesPerSecond: this.#disk.bytesPerSecond,
       unreached,
       isFull,
       roomBytes,
@@ -114,11 +113,8 @@ export class FitnessMonitor implements NodeFitness {
     return this.#links.broken.includes(nodeId);
   }
 
-  get arePeersHung(): boolean {
-    if ((this.#disk.peersMs ?? 0) >= HUNG_PEERS_MS) return true;
-    if (!this.#options.journal.isDiskFull) return false;
-    const fullCount = [...this.#peers.values()].filter(({ vitals }) => vitals.isFull).length;
-    return fullCount > 0 && 2 * fullCount >= this.#peers.size;
+  get isDiskStalled(): boolean {
+    return this.own === Fitness.stalled;
   }
 
   /** Undefined unless this server's disk is slow or stalled. */
@@ -177,9 +173,7 @@ export class FitnessMonitor implements NodeFitness {
   #checkDisk(reports: ReadonlyMap<string, Vitals>, lateMs: number): void {
     const { journal, logger, dataDir: directory } = this.#options;
     const before = this.slowDisk;
-    const peersMs = [...reports.values()].map(({ syncMs }) => syncMs);
-    const hasSlowPeer = [...reports.values()].some(({ fitness }) => fitness === Fitness.slow);
-    this.#disk.check(journal.meter.takeSample(), peersMs, lateMs, hasSlowPeer);
+    this.#disk.check(journal.meter.takeSample(), [...reports.values()], lateMs);
     if (this.#disk.needsProbe) this.#probe();
     const now = this.slowDisk;
     if (now?.isStalled === before?.isStalled) return;

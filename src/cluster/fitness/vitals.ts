@@ -17,6 +17,8 @@ export interface Vitals {
   readonly fitness: number;
   /** The latest latency of its journal's disk. */
   readonly syncMs: number;
+  /** What its journal has recently written. It is 0 before version 0.17.0. */
+  readonly bytesPerSecond: number;
   /** The members with which it is not in contact. */
   readonly unreached: readonly string[];
   /** It refuses appends because the disk is full. */

@@ -342,15 +342,18 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   }
 
   #copySource({ fromNode, fromReplica }: OfferedSnapshot, signal: AbortSignal): CopySource {
-    const { fs, clock, peers, space } = this.#context;
+    const { fs, clock, journal, peers, space } = this.#context;
     const { partitionId, replicaId } = this;
     let savedMs = clock.monotonicMs();
     return {
       signal,
-      copy(firstOffset, endOffset) {
+      async *copy(firstOffset, endOffset) {
         const replicas = { fromReplica: replicaId, toReplica: fromReplica };
         const request = { partitionId, ...replicas, firstOffset, endOffset };
-        return peers.copyRange(fromNode, request, { signal });
+        for await (const piece of peers.copyRange(fromNode, request, { signal })) {
+          for (const { length } of piece.frames) journal.meter.addLoad(length);
+          yield piece;
+        }
       },
       async checkSpace(bytes, makesRoom) {
         if (!(await space.canCopy(bytes, makesRoom))) throw diskFull("copy the leader's records");

@@ -497,6 +497,7 @@ export function fromRoute({ partitionId, fromReplica, toReplica }: Route) {
 export function fromVitals({
   fitness,
   syncMs,
+  bytesPerSecond,
   unreached,
   isFull,
   roomBytes = Number.POSITIVE_INFINITY,
@@ -504,6 +505,7 @@ export function fromVitals({
   return {
     fitness,
     syncMs: BigInt(syncMs),
+    bytesPerSecond: BigInt(bytesPerSecond),
     unreachedServerIds: [...unreached],
     diskFull: isFull,
     ...(Number.isFinite(roomBytes) && { roomBytes: BigInt(roomBytes) }),
@@ -513,6 +515,7 @@ export function fromVitals({
 function toVitals({
   fitness,
   syncMs,
+  bytesPerSecond,
   unreachedServerIds,
   diskFull,
   roomBytes,
@@ -520,6 +523,7 @@ function toVitals({
   return {
     fitness,
     syncMs: Number(syncMs),
+    bytesPerSecond: Number(bytesPerSecond),
     unreached: unreachedServerIds,
     isFull: diskFull,
     ...(roomBytes !== undefined && { roomBytes: Number(roomBytes) }),

@@ -21,6 +21,7 @@ function setUp(usedMib: number) {
     waitingCountMax: 1e9,
   };
   const proposalBudget = new ProposalBudget(limits);
+  proposalBudget.window.bytes = limits.bytesMax;
   const lines: string[] = [];
   const log = (message: string) => void lines.push(message);
   const throttle = new Throttle({

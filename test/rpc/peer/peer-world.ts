@@ -144,7 +144,14 @@ export class FakeHost implements PeerHost {
 
   readonly peerVitals = new Map<string, unknown>();
   readonly fitness = {
-    vitals: { fitness: 2, syncMs: 500, unreached: ["three"], isFull: true, roomBytes: 0 },
+    vitals: {
+      fitness: 2,
+      syncMs: 500,
+      bytesPerSecond: 7_000_000,
+      unreached: ["three"],
+      isFull: true,
+      roomBytes: 0,
+    },
     received: (nodeId: string, vitals: unknown) => void this.peerVitals.set(nodeId, vitals),
   };
   readonly pins: unknown[] = [];

@@ -1,0 +1,44 @@
+import { MIB } from "../base/units.ts";
+
+/** How long a proposal should wait behind those before it. */
+const QUEUE_MS = 50;
+
+/** Two batches of Kafka's default size, so that one is written while the other is replicated. */
+const BYTES_MIN = MIB;
+
+/** The rate is averaged over this multiple of the target latency, because proposals finish in bursts. */
+const AVERAGED_TARGETS = 4;
+
+/**
+ * The bytes that a node should have in flight: as many as its disks and links have recently finished within the target
+ * latency. More would only lengthen the queues that all topics share. By Little's law, the window grows while proposals
+ * take less than the target, and shrinks while they take longer.
+ */
+export class DrainWindow {
+  bytes = BYTES_MIN;
+  #drainedBytes = 0;
+  /** The lowest latency so far, which is not caused by queues. */
+  #fastestMs: number | undefined;
+
+  drained(bytes: number): void {
+    this.#drainedBytes += bytes;
+  }
+
+  /** An entry was applied this long after it was made. */
+  committed(latencyMs: number): void {
+    this.#fastestMs = Math.min(this.#fastestMs ?? latencyMs, latencyMs);
+  }
+
+  /** Even without a queue, an entry waits for the flush in progress before its own. */
+  get targetMs(): number {
+    return QUEUE_MS + 2 * (this.#fastestMs ?? 0);
+  }
+
+  /** @param elapsedMs since the previous call */
+  adjust(elapsedMs: number, targetMs: number): void {
+    const pastMs = AVERAGED_TARGETS * targetMs;
+    const bytes = (this.bytes * pastMs + this.#drainedBytes * targetMs) / (pastMs + elapsedMs);
+    this.bytes = Math.max(BYTES_MIN, bytes);
+    this.#drainedBytes = 0;
+  }
+}
