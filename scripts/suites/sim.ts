@@ -21,6 +21,7 @@
  *   --fault NAME  with --minority, uses only this fault (test/system/sim/product/minority/faults.ts); may be repeated
  *   --check NAME  with --minority, runs only this check (test/system/sim/product/minority/features.ts); may be repeated
  *   --episodes N  with --minority, how often faults begin and are repaired in each run; default 2
+ *   --overload    runs only the part of that model in which an import saturates disks or links, and nothing else may fail
  *   --boundary B  with --product, --kafka or --transactions, starts the counters just below 2^B; needs Node.js
  *   --truncate NAME  with --boundary, cuts a counter to 32 bits (test/system/sim/product/boundaries/truncations.ts)
  *   --seconds S   the simulated time for which the clients of that model work under faults; default 60
@@ -50,6 +51,7 @@ const { values: options } = parseArgs({
     archive: { type: "boolean" },
     attack: { type: "string", multiple: true },
     minority: { type: "boolean" },
+    overload: { type: "boolean" },
     fault: { type: "string", multiple: true },
     check: { type: "string", multiple: true },
     episodes: { type: "string" },
@@ -101,7 +103,9 @@ const minority =
           waitsMs.set(kind, Math.max(ms, waitsMs.get(kind) ?? 0)),
       }
     : undefined;
+const overload = options.overload ? {} : undefined;
 const isProduct =
+  overload !== undefined ||
   minority !== undefined ||
   options.product === true ||
   isKafkaOnly ||
@@ -168,11 +172,12 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     isTransactionsOnly,
     attacks,
     minority,
+    overload,
     ...(options.seconds && { workMs: 1_000 * integer(options.seconds, "seconds") }),
   });
   for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
   const verdict = violations.length === 0 ? "ok" : "FAILED";
-  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly, isSettingsOnly, minority })}`;
+  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly, isSettingsOnly, minority, overload })}`;
   process.stdout.write(`seed ${seed}: ${verdict} (${facts})\n`);
   for (const text of violations.slice(0, VIOLATIONS_SHOWN)) process.stdout.write(`  ${text}\n`);
   return violations;
@@ -180,7 +185,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka, --growth, --queues, --settings, --transactions, --minority or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth, --queues, --settings, --transactions, --minority, --overload or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }

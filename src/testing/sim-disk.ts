@@ -125,6 +125,8 @@ export class SimFileNode extends SimEntry<FileChange> {
   #synced: GrowingBytes | undefined;
   /** How often the system could not write back what it had taken; each open file is told once. */
   lostWriteBacks = 0;
+  /** The bytes that the next sync has to move to the device. */
+  dirtyBytes = 0;
 
   constructor(content: Uint8Array = new Uint8Array(0)) {
     super();

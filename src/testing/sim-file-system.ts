@@ -16,6 +16,8 @@ interface SimWork<T> {
   readonly fail?: (code: string) => void;
   /** False: it cannot fail for want of room. Absent: it can. */
   readonly needsRoom?: boolean;
+  /** The bytes that it moves from the page cache to the device. */
+  readonly deviceBytes?: number;
 }
 
 export { SimCrash } from "./sim-faults.ts";
@@ -46,7 +48,11 @@ interface SimOptions {
   /** The disk. Default: an empty one. */
   readonly tree?: SimTree;
   /** What an operation waits for after it has happened and before it is durable. Default: nothing. */
-  readonly latency?: (op: SimOperation, path: string) => Promise<void> | undefined;
+  readonly latency?: (
+    op: SimOperation,
+    path: string,
+    deviceBytes: number,
+  ) => Promise<void> | undefined;
 }
 
 /**
@@ -285,7 +291,9 @@ export class SimFileSystem implements FileSystem {
           const end = Math.min(this.#room(node) - at, integerFrom(random, 0, bytes.length));
           node.write(bytes.subarray(0, Math.max(0, end)), at);
         };
+        if (!syncWrites) node.dirtyBytes += bytes.length;
         await run("write", {
+          deviceBytes: syncWrites ? bytes.length : 0,
           apply: () => {
             refuse("write", mode === "read");
             const isCopied = this.#isCopyOnWrite;
@@ -317,7 +325,10 @@ export class SimFileSystem implements FileSystem {
           },
         }),
       sync: async () => {
+        const deviceBytes = node.dirtyBytes;
+        node.dirtyBytes = 0;
         await run("sync", {
+          deviceBytes,
           apply: () => {
             const isLost = knownLosses < node.lostWriteBacks;
             knownLosses = node.lostWriteBacks;
@@ -422,7 +433,7 @@ export class SimFileSystem implements FileSystem {
     if (code !== undefined) work.fail?.(code);
     const value = code === undefined ? work.apply() : undefined;
     await this.#holdOf(op, path);
-    const latency = this.#latency?.(op, path);
+    const latency = this.#latency?.(op, path, work.deviceBytes ?? 0);
     if (latency !== undefined) await latency;
     await this.#pause();
     if (code !== undefined) throw simError(code, op, path);

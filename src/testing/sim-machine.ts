@@ -110,6 +110,9 @@ export class Machine {
   slowness = 1;
   /** Extra latency of writes to files of topics. */
   fileDelayMs = 0;
+  /** The bandwidth of the disk. Syncs use it one after the other. */
+  diskBytesPerMs = Number.POSITIVE_INFINITY;
+  #diskBusyUntilMs = 0;
   #isDiskFull = false;
   /** Its disk fails in this life. */
   #isDiskBroken = false;
@@ -124,7 +127,7 @@ export class Machine {
     this.address = `${parts.name}:7420`;
     this.#random = makeRandom(parts.seed);
     this.disk = new SimFileSystem(makeRandom(parts.seed + 1), {
-      latency: (op, path) => this.#latency(op, path),
+      latency: (op, path, deviceBytes) => this.#latency(op, path, deviceBytes),
     });
   }
 
@@ -310,16 +313,26 @@ export class Machine {
     life.finish();
   }
 
-  #latency(op: string, path: string): Promise<void> | undefined {
+  #latency(op: string, path: string, deviceBytes: number): Promise<void> | undefined {
     if (op !== "write" && op !== "sync" && op !== "syncDir") return undefined;
     const spreadMs = DISK_MS_MAX - DISK_MS_MIN;
     const isFile = op === "write" && path.startsWith(TOPICS_DIR);
     const delayMs =
-      (DISK_MS_MIN + this.#random() * spreadMs) * this.slowness + (isFile ? this.fileDelayMs : 0);
+      (DISK_MS_MIN + this.#random() * spreadMs) * this.slowness +
+      (isFile ? this.fileDelayMs : 0) +
+      this.#queueTransfer(deviceBytes);
     const { life } = this;
     return new Promise((resolve) =>
       this.#parts.clock.schedule(delayMs, life ? () => life.clock.whenRunning(resolve) : resolve),
     );
+  }
+
+  /** @returns the time until the device has written these bytes, after those that it already has to write */
+  #queueTransfer(bytes: number): number {
+    if (bytes === 0) return 0;
+    const nowMs = this.#parts.clock.monotonicMs();
+    this.#diskBusyUntilMs = Math.max(this.#diskBusyUntilMs, nowMs) + bytes / this.diskBytesPerMs;
+    return this.#diskBusyUntilMs - nowMs;
   }
 
   /** No simulated fault loses synced data on a majority, so a replica that reports such a loss is wrong. */

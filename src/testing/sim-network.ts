@@ -18,6 +18,8 @@ export interface LinkSettings {
   readonly bytesPerMs: number;
   /** Bytes of entries that may wait for the link; as long as no more than half of them do, one message may be larger. */
   readonly queueBytesMax: number;
+  /** Control messages do not wait for the bandwidth, as on their own connection through a router with short queues. */
+  readonly isControlSeparate?: boolean;
 }
 
 export const GOOD_LINK: LinkSettings = {
@@ -61,6 +63,8 @@ export interface NetworkPort {
 /** Something on its way. */
 interface Transit {
   readonly bytes: number;
+  /** A ping, or a message of Raft that cannot carry entries. */
+  readonly isControl?: boolean;
   /** For the trace. */
   readonly label: string;
   arrive(): void;
@@ -244,7 +248,9 @@ export class SimNetwork {
     const spreadMs = settings.latencyMsMax - settings.latencyMsMin;
     const latencyMs = settings.latencyMsMin + this.random() * spreadMs;
     let atMs = link.busyUntilMs + latencyMs;
-    if (item.broken === undefined && this.random() < settings.reorderChance) {
+    if (item.isControl && settings.isControlSeparate) {
+      atMs = nowMs + settings.latencyMsMax;
+    } else if (item.broken === undefined && this.random() < settings.reorderChance) {
       atMs += this.random() * settings.reorderMsMax;
     } else {
       atMs = Math.max(atMs, link.lastArrivalMs);

@@ -2,6 +2,7 @@ import type { Clock } from "../base/environment.ts";
 import type { NetworkedNode, NodeNetwork, PeerSelf } from "../cluster/peers/peers.ts";
 import type { HttpConnection, StreamHandler } from "../http/stream.ts";
 import { crc32 } from "../platform/crc32.ts";
+import { mayCarryEntries } from "../raft/core-messages.ts";
 import type { RaftEnvelope } from "../raft/state-machine.ts";
 import { addLength, SimCalls } from "./sim-calls.ts";
 import { SimLifeClock } from "./sim-clock.ts";
@@ -126,6 +127,7 @@ export class SimPort implements NodeNetwork, NetworkPort {
     const { partitionId, fromReplica, toReplica, message } = envelope;
     return this.network.transit(this, target, {
       bytes: size,
+      isControl: !mayCarryEntries(message),
       label: `${partitionId}/${fromReplica}>${toReplica} ${size} ${crc32(message)}`,
       arrive: () => deliverEnvelope(sent, (got) => target.#receive(this, self, nodeId, got)),
     });
@@ -205,7 +207,7 @@ export class SimPort implements NodeNetwork, NetworkPort {
     if (missedCount > 0 && missedCount % UNANSWERED_PINGS_MAX === 0) this.broke(target.address);
     const self = this.#self();
     const carry = (from: SimPort, to: SimPort, arrive: () => void) =>
-      this.network.transit(from, to, { bytes: PING_BYTES, label: "ping", arrive });
+      this.network.transit(from, to, { bytes: PING_BYTES, isControl: true, label: "ping", arrive });
     const wallUs = this.clock.wallUs();
     const vitals = this.#node?.fitness?.vitals;
     carry(this, target, () => {

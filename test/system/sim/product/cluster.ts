@@ -7,6 +7,7 @@ import { ProglogError } from "../../../../src/base/errors.ts";
 import { SERVER_ID_HEADER } from "../../../../src/base/routing-headers.ts";
 import { type ServerConnection, serverConnection } from "../../../../src/cli/server-connection.ts";
 import type { Node } from "../../../../src/cluster/node.ts";
+import { DEFAULT_NODE_SETTINGS } from "../../../../src/cluster/node-options.ts";
 import type { RaftCore } from "../../../../src/raft/core.ts";
 import type { PeerIntroduction } from "../../../../src/rpc/peer/trust.ts";
 import type { Platform } from "../../../../src/sdk/transport/fetch-calls.ts";
@@ -46,6 +47,8 @@ interface ClusterOptions {
   /** How often the servers read their archive back. Default: never. */
   readonly verifyIntervalMs?: number;
   readonly retentionIntervalMs?: number;
+  /** The journals have the sizes of real servers, and there is no archive. */
+  readonly isForBulk?: boolean;
   readonly random: () => number;
   readonly core: RaftCore;
   /** Called when a server fails without a cause. */
@@ -98,6 +101,7 @@ export class Cluster {
     serverCount,
     hasSmallCache,
     isOutdated,
+    isForBulk,
     hasZones = false,
     verifyIntervalMs = 0,
     retentionIntervalMs = RETENTION_INTERVAL_MS,
@@ -117,6 +121,8 @@ export class Cluster {
     this.outdated = new Set(isOutdated ? names : []);
     this.hasCompression = !isOutdated;
     this.hasZones = hasZones;
+    if (isForBulk) for (const name of names) this.otherArchives.set(name, undefined);
+    const { journalFileBytes, checkpointBytes, journalBytesMax } = DEFAULT_NODE_SETTINGS;
     const join = serverCount === 1 ? [] : names.map((name) => `${name}:7420`);
     this.machines = names.map((name) => {
       return new Machine({
@@ -132,6 +138,7 @@ export class Cluster {
         networkOf: (port) => port,
         settings: {
           retentionIntervalMs,
+          ...(isForBulk && { journalFileBytes, checkpointBytes, journalBytesMax }),
           ...(hasSmallCache && { topicRecentBytesMax: 1_000 }),
         },
       });

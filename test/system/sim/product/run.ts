@@ -19,6 +19,7 @@ import {
   TRANSACTION_FEATURES,
 } from "./features.ts";
 import { type MinorityOptions, minorityFeatures } from "./minority/features.ts";
+import { type Overload, overload } from "./overload/feature.ts";
 import { replace, simulateProcess } from "./process.ts";
 import { observeSteps } from "./transactions/steps.ts";
 
@@ -62,6 +63,8 @@ export interface ProductOptions {
   readonly attacks?: readonly string[] | undefined;
   /** Runs only {@link minorityFeatures}, on three or five servers. */
   readonly minority?: MinorityOptions | undefined;
+  /** Runs only an {@link overload}, on three servers. The seed draws what this leaves out. */
+  readonly overload?: Partial<Overload> | undefined;
   /** Replaces {@link WORK_MS}. */
   readonly workMs?: number;
   /** A file that gets every command, fault and violation. */
@@ -79,10 +82,10 @@ export interface ProductResult {
 
 export function serverCountOf(
   seed: number,
-  { isKafkaOnly, isSettingsOnly, minority }: ProductOptions = {},
+  { isKafkaOnly, isSettingsOnly, minority, overload }: ProductOptions = {},
 ): number {
   if (minority !== undefined) return seed % 2 === 0 ? 3 : 5;
-  return isKafkaOnly || isSettingsOnly || seed % 2 === 0 ? 3 : 1;
+  return isKafkaOnly || isSettingsOnly || overload !== undefined || seed % 2 === 0 ? 3 : 1;
 }
 
 /** Runs all features of the product together, under the faults that the seed determines. */
@@ -106,6 +109,7 @@ export async function runProduct(
     report,
     isOutdated: options.isKafkaOnly === true && seed % 2 === 1,
     hasZones: options.isKafkaOnly === true,
+    isForBulk: options.overload !== undefined,
     hasSmallCache: seed % 4 >= 2,
     verifyIntervalMs: options.attacks === undefined ? DAY_MS : VERIFY_INTERVAL_MS,
     ...(options.isSettingsOnly && { retentionIntervalMs: MAINTENANCE_INTERVAL_MS }),
@@ -153,6 +157,7 @@ export async function runProduct(
 
 function featuresOf(world: ActorContext, options: ProductOptions): readonly Feature[] {
   if (options.minority !== undefined) return minorityFeatures(world, options.minority);
+  if (options.overload !== undefined) return [overload(options.overload)];
   if (options.script !== undefined) return [options.script];
   if (options.attacks !== undefined) return archiveFeatures(options.attacks);
   if (options.isSettingsOnly) return [SETTINGS];
@@ -169,8 +174,8 @@ async function play(world: ActorContext, options: ProductOptions): Promise<void>
   const { actors } = world;
   actors.push(...featuresOf(world, options).map((feature) => feature.create(world)));
   for (const actor of actors) await actor.prepare?.();
-  // Scripts, attacks on the archive and faulty minorities end the run themselves.
-  if ((options.attacks ?? options.script ?? options.minority) === undefined)
+  // Scripts, attacks on the archive, faulty minorities and overloads end the run themselves.
+  if ((options.attacks ?? options.script ?? options.minority ?? options.overload) === undefined)
     world.cluster.clock.schedule(options.workMs ?? WORK_MS, () => {
       world.isEnding = true;
     });

@@ -12,6 +12,9 @@ import { firstOffsetOf } from "./boundaries/start.ts";
 import type { Cluster } from "./cluster.ts";
 import { describe, type Entry, fromWire, type Moment, TopicHistory } from "./history.ts";
 
+/** Topics with this prefix are too large for a history. Their actors check them. */
+export const UNWATCHED_PREFIX = "bulk-";
+
 const READ_LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 24 };
 
 interface Watched {
@@ -72,7 +75,8 @@ export class Witness {
     let isReading = false;
     for (const machine of this.#cluster.machines) {
       for (const open of this.#cluster.nodeOf(machine)?.work.replicas.topics() ?? []) {
-        if (open.entry.name === TRANSACTIONS_TOPIC_NAME) continue;
+        const { name } = open.entry;
+        if (name === TRANSACTIONS_TOPIC_NAME || name.startsWith(UNWATCHED_PREFIX)) continue;
         const watched = this.#watched.get(open.entry.id) ?? this.#add(open);
         if (watched.isReading || open.partition.raft.lastCommandIndex <= watched.index) continue;
         isReading = true;

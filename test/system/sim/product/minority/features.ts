@@ -127,7 +127,8 @@ const minority = ({ faults, checks, episodeCount = 2, onWait }: MinorityOptions)
   },
 });
 
-async function prepare({ world, hosts, replicationFactor }: Stage): Promise<void> {
+/** Creates the token and the topics of the {@link CHECKS}. */
+export async function prepare({ world, hosts, replicationFactor }: Stage): Promise<void> {
   const admin = world.pick(hosts).services(world.cluster.administratorToken);
   world.applicationToken ||= await createApplicationToken(admin);
   const partitionCounts = {

@@ -39,6 +39,6 @@ export const latency: Check = (stage) => {
   return Promise.all(keys.map(measure));
 };
 
-function median(values: readonly number[]): number {
+export function median(values: readonly number[]): number {
   return values.toSorted((left, right) => left - right)[values.length >> 1] ?? 0;
 }
