@@ -1,4 +1,5 @@
 import { createHmac, randomBytes, timingSafeEqual, X509Certificate } from "node:crypto";
+import { isIP } from "node:net";
 import { parseHostPort } from "../base/text.ts";
 import type { ClientConnection } from "./access-control.ts";
 
@@ -83,8 +84,19 @@ const CHECKED = new WeakMap<
 export function isFor(connection: ClientConnection, address: string): boolean {
   const host = parseHostPort(address)?.host;
   const certificate = certificateOf(connection);
-  if (host === undefined || certificate === undefined) return false;
-  return certificate.checkHost(host) !== undefined || certificate.checkIP(host) !== undefined;
+  return host !== undefined && certificate !== undefined && isValidFor(certificate, host);
+}
+
+/** Whether a certificate includes a host name or an IP address. */
+export function isValidFor(certificate: X509Certificate, host: string): boolean {
+  // Certificates contain neither the final dot of a name nor the zone of an IPv6 address.
+  const name = host.replace(isIP(host) === 0 ? /\.$/ : /%.*/, "");
+  try {
+    return (certificate.checkHost(name) ?? certificate.checkIP(name)) !== undefined;
+  } catch {
+    // `checkIP` throws for anything but an IP address, and `checkHost` for a malformed name.
+    return false;
+  }
 }
 
 const CERTIFICATES = new WeakMap<ClientConnection, X509Certificate>();

@@ -1,7 +1,7 @@
 /** Finds TLS settings with which a server starts, but clients or other servers cannot connect. */
 import type { X509Certificate } from "node:crypto";
-import { isIP } from "node:net";
 import { getCACertificates } from "node:tls";
+import { isValidFor } from "../access/cluster-proofs.ts";
 import { EXPIRES_SOON_MS } from "../cluster/status/problems.ts";
 import type { TlsMaterial } from "../http/port.ts";
 import type { Settings } from "./settings.ts";
@@ -43,12 +43,6 @@ function warnOfHosts(settings: Settings, [certificate]: readonly X509Certificate
     const names = certificate.subjectAltName ?? "it has no subjectAltName";
     return `The certificate of --tls-cert is not valid for the advertised host ${address.host} (${names}): correct ${flag}, or use a certificate for that host`;
   });
-}
-
-function isValidFor(certificate: X509Certificate, host: string): boolean {
-  // Certificates contain neither the final dot of a name nor the zone of an IPv6 address.
-  const name = host.replace(/\.$|%.*/, "");
-  return (isIP(name) === 0 ? certificate.checkHost(name) : certificate.checkIP(name)) !== undefined;
 }
 
 function warnOfIssuer(

@@ -135,6 +135,11 @@ const DISAGREEMENTS: Record<string, readonly [member: Flags, joiner: Flags, expe
     /Add this host to its --tls-cert/,
   ],
   "a peer's expired certificate": [{ ...CA, ...pair("expired") }, CORRECT, /renew its --tls-cert/],
+  "an advertised name that the certificate lacks": [
+    CORRECT,
+    { ...CORRECT, advertise: "localhost:1" },
+    /not valid for localhost:1. Correct its --advertise/,
+  ],
   "no TLS": [CORRECT, {}, /--tls-cert/],
   "a peer without TLS": [{}, CORRECT, /--tls-cert/],
   "another secret": [
