@@ -240,7 +240,7 @@ const REFUSALS: Readonly<Record<string, (place: Place) => string>> = {
   InvalidBucketName: ({ bucket }) => `"${bucket}" is not a valid bucket name`,
   AccessDenied: ({ action, bucket }) =>
     `access denied. Grant the credentials ${ACTIONS[action]}${action === "read" ? " and s3:ListBucket" : ""} ` +
-    `on the bucket "${bucket}"`,
+    `on the bucket "${bucket}", or correct AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY`,
   AllAccessDisabled: ({ bucket }) =>
     `the service has disabled all access to the bucket "${bucket}"`,
   InvalidAccessKeyId: ({ host }) => `${host} does not recognize the access key ID. Check ${KEYS}`,

@@ -79,7 +79,9 @@ describe("a real service", () => {
     useKey({ id: "GK000000000000000000000000", secret: "0".repeat(64) });
     await refusal(/access denied\. .* reports: Forbidden: No such key: \*\*\*\)$/);
     useKey({ id, secret: "0".repeat(64) });
-    await refusal(/access denied\. .* reports: Forbidden: Invalid signature\)$/);
+    await refusal(
+      /access denied\. .*AWS_SECRET_ACCESS_KEY .* reports: Forbidden: Invalid signature\)$/,
+    );
     useKey(garage.key);
     assert.equal(textOf(await (await open()).get("none")), undefined);
   });
