@@ -256,25 +256,32 @@ func (h *health) findFault(url string) error {
 	return errSilent
 }
 
-// askHealth makes a health check without a token. It returns the ID of a serving server. isUp is also true if a proxy or
-// a rate limit has refused the check.
-func askHealth(ctx context.Context, via pools, url string) (id string, isUp bool) {
+type healthAnswer struct {
+	// serverID is empty unless the server is serving.
+	serverID, clusterID string
+	// isUp is also true if a proxy or a rate limit has refused the check.
+	isUp bool
+}
+
+// askHealth makes a health check without a token.
+func askHealth(ctx context.Context, via pools, url string) healthAnswer {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url+"/grpc.health.v1.Health/Check", nil)
 	if err != nil {
-		return "", false
+		return healthAnswer{}
 	}
 	request.Header.Set("Content-Type", "application/proto")
 	response, err := via.roundTrip(request)
 	if err != nil {
-		return "", false
+		return healthAnswer{}
 	}
 	defer response.Body.Close()
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 16))
 	if response.StatusCode != http.StatusOK || len(body) != len(serving) {
-		return "", response.StatusCode < 500
+		return healthAnswer{isUp: response.StatusCode < 500}
 	}
-	if !bytes.Equal(body, serving) {
-		return "", false
+	answer := healthAnswer{clusterID: response.Header.Get(clusterIDHeader), isUp: bytes.Equal(body, serving)}
+	if answer.isUp {
+		answer.serverID = response.Header.Get(serverIDHeader)
 	}
-	return response.Header.Get(serverIDHeader), true
+	return answer
 }

@@ -187,7 +187,7 @@ func (l *leaders) probe(id string, urls []string) string {
 	var probes sync.WaitGroup
 	for _, url := range urls {
 		probes.Go(func() {
-			if got, _ := askHealth(ctx, l.transport.calls, url); got == id {
+			if askHealth(ctx, l.transport.calls, url).serverID == id {
 				found <- url
 				cancel()
 			}

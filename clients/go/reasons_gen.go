@@ -224,7 +224,7 @@ const ReasonDraining Reason = "DRAINING"
 // ReasonNotLeader: This server is not the topic's leader.
 const ReasonNotLeader Reason = "NOT_LEADER"
 
-// ReasonWrongServer: The request has a `proglog-server-id` header that names a different server.
+// ReasonWrongServer: The request has a `proglog-server-id` header that names a different server, or a `proglog-cluster-id` header that names a different cluster.
 const ReasonWrongServer Reason = "WRONG_SERVER"
 
 // ReasonNoQuorum: The topic has no leader, its leader cannot reach a quorum (a majority of the voters), or this server is stale.
@@ -665,7 +665,8 @@ func (r Reason) triesNextServer() bool {
 		ReasonNotLeader,
 		ReasonNoQuorum,
 		ReasonDiskFailed,
-		ReasonAccessUnknown:
+		ReasonAccessUnknown,
+		ReasonWrongServer:
 		return true
 	}
 	return false

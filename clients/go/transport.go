@@ -59,6 +59,7 @@ type transport struct {
 	// On the connection of the calls, a probe could wait behind megabytes of records.
 	calls, probes pools
 	health        *health
+	cluster       *clusterChoice
 	leaders       *leaders
 	// isHTTP1 is set once a proxy has responded without HTTP/2, which bidirectional streams need.
 	isHTTP1 atomic.Bool
@@ -96,13 +97,13 @@ func newTransport(c *Client, urls []string) *transport {
 	t := &transport{client: c, urls: urls, connections: map[*connection]struct{}{}}
 	t.calls, t.probes = t.newPools(), t.newPools()
 	t.health = &health{client: c, urls: urls, probe: t.probe, records: map[string]*healthRecord{}}
+	t.cluster = newClusterChoice(t)
 	t.leaders = newLeaders(t)
 	return t
 }
 
 func (t *transport) probe(ctx context.Context, url string) bool {
-	_, isUp := askHealth(ctx, t.probes, url)
-	return isUp
+	return askHealth(ctx, t.probes, url).isUp
 }
 
 // pools holds the connections for both schemes.
@@ -275,8 +276,10 @@ func (t *transport) attemptAt(
 	header, err := t.exchangeWith(ctx, watched, server, id, c, size, send)
 	if err == nil {
 		t.health.heard(server)
+		t.cluster.hasResponse.Store(true)
 	} else if err.isUnavailable() {
 		t.health.failed(err)
+		t.cluster.failed(server, err)
 	}
 	return header, err
 }
@@ -297,12 +300,20 @@ func (t *transport) exchangeWith(
 	}
 	limited, cancel := context.WithDeadline(watched, end)
 	defer cancel()
+	clusterID, fault := t.cluster.check(limited, server)
+	if fault != "" && ctx.Err() == nil {
+		return nil, &Error{Code: "unavailable", Message: "cannot call " + server + ": " + fault, Retryable: true}
+	}
 	header := http.Header{}
+	if clusterID != "" {
+		header.Set(clusterIDHeader, clusterID)
+	}
 	if id != "" {
 		header.Set(serverIDHeader, id)
 	}
 	var usedToken string
-	if t.client.token != nil {
+	// After a timeout during the survey, the call fails below without being sent.
+	if t.client.token != nil && limited.Err() == nil {
 		token, err := t.client.token(limited)
 		usedToken = token
 		if err != nil && ctx.Err() != nil {

@@ -475,8 +475,8 @@ const TABLE = {
   WRONG_SERVER: {
     code: "unavailable",
     retry: "after-backoff",
-    when: "The request has a `proglog-server-id` header that names a different server.",
-    fix: "Send the request to one of the configured servers, without the header.",
+    when: "The request has a `proglog-server-id` header that names a different server, or a `proglog-cluster-id` header that names a different cluster.",
+    fix: "Send the request to another of the configured servers, without `proglog-server-id`.",
   },
   NO_QUORUM: {
     code: "unavailable",

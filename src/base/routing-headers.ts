@@ -7,3 +7,9 @@ export const FORWARDED_TO_HEADER = "proglog-forwarded-to";
  * In the response to a health check: the ID of the server. In a request: the ID of the only server that may accept it.
  */
 export const SERVER_ID_HEADER = "proglog-server-id";
+
+/**
+ * In the response to a health check: the ID of the server's cluster. In a request: the ID of the only cluster that may
+ * accept it. See `client-core/cluster-choice.ts`.
+ */
+export const CLUSTER_ID_HEADER = "proglog-cluster-id";

@@ -165,6 +165,7 @@ const EXIT_OF_NAME: Readonly<Partial<Record<ErrorCode, number>>> = {
 
 /** For errors that are not from proglog: the connection, a proxy, another server. */
 const EXIT_OF_CODE: Readonly<Partial<Record<Code, number>>> = {
+  [Code.FailedPrecondition]: EXIT.refused,
   [Code.NotFound]: EXIT.notFound,
   [Code.Unavailable]: EXIT.unavailable,
   [Code.DeadlineExceeded]: EXIT.unavailable,

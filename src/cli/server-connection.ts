@@ -91,7 +91,8 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
   // A runtime presents its certificate before it has verified the server.
   const connectForProbe = (url: string) =>
     context.connect(url, urls.includes(url) ? tls : anonymousTls);
-  const checks = healthChecks(urls, connectForProbe, new SystemClock());
+  const warn = (message: string) => context.say(`Warning: ${message}`);
+  const checks = healthChecks(urls, connectForProbe, new SystemClock(), warn);
   const connect = (url: string) => {
     const source = token ?? (urls.includes(url) ? ownToken(url, tls, context, onFound) : undefined);
     return checks.watched(url, context.connect(url, tls, source));

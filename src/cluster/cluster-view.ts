@@ -95,6 +95,10 @@ export interface ServerReport {
   readonly slowDisk?: SlowDisk;
   /** Its view of the cluster may be out of date, so it sends its clients away. */
   readonly isStale?: boolean;
+  /** With an empty data directory, it would create a cluster without asking another server. */
+  readonly bootstrapsAlone?: boolean;
+  /** Servers of another cluster expect one of their members at its address. */
+  readonly isAddressClaimed?: boolean;
   /** When its certificate expires, in milliseconds since 1970; undefined: it has none. */
   readonly certificateExpireMs: number | undefined;
   /** Members that it sees as down. */
@@ -275,6 +279,9 @@ export interface Problem {
     | "archiveDamaged"
     | "transactionOpen"
     | "retentionDiffers"
+    | "addressTaken"
+    | "addressClaimed"
+    | "joinMissing"
     | "externalAddressMissing"
     | "archiveFailing";
   /** Empty: it is not one server's. */

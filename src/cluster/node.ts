@@ -109,7 +109,7 @@ export class Node implements NodeListener {
    * A new node that is to join a cluster waits until it is a member and has the catalogue.
    *
    * @throws DATA_DIR_LOCKED, DATA_DIR_INVALID, JOURNAL_CORRUPT, STORE_CORRUPT, DISK_FULL, DISK_FAILED,
-   *   CLUSTER_FOREIGN, SERVER_ID_TAKEN, SERVER_REMOVED; what `signal` was aborted with
+   *   SERVER_ID_TAKEN, SERVER_REMOVED; what `signal` was aborted with
    */
   static async open(options: NodeOptions): Promise<Node> {
     const settings = { ...DEFAULT_NODE_SETTINGS, ...options.settings };

@@ -1,7 +1,7 @@
 import type { Credentials } from "../access/access-control.ts";
 import type { TraceHeaders } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
-import { SERVER_ID_HEADER } from "../base/routing-headers.ts";
+import { CLUSTER_ID_HEADER, SERVER_ID_HEADER } from "../base/routing-headers.ts";
 import type { HttpConnection, HttpHeaders, HttpStream } from "../http/stream.ts";
 import { fieldText } from "../http/stream.ts";
 import type { ServerContext } from "../service/context.ts";
@@ -91,6 +91,10 @@ export class HttpOrigin implements Origin {
 
   get addressee(): string | undefined {
     return fieldText(this.headers, SERVER_ID_HEADER);
+  }
+
+  get clusterId(): string | undefined {
+    return fieldText(this.headers, CLUSTER_ID_HEADER);
   }
 
   get isForOwner(): boolean {

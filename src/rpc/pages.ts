@@ -299,12 +299,12 @@ const STREAM_HEADERS = [
 const ALLOWED_HEADERS = [
   ...[...cors.allowedHeaders, "Authorization", "Idempotency-Key", "Traceparent", "Tracestate"],
   ...[...STREAM_HEADERS, "If-None-Match", "Producer-Id", "Stream-Seq"],
-  ...["Proglog-Delay", "Proglog-Not-Before"],
+  ...["Proglog-Cluster-Id", "Proglog-Delay", "Proglog-Not-Before"],
 ].join(", ");
 const ALLOWED_METHODS = [...cors.allowedMethods, "HEAD", "PUT", "DELETE"].join(", ");
 const EXPOSED_HEADERS = [
   ...[...cors.exposedHeaders, ...STREAM_HEADERS, "ETag", "Idempotent-Replayed", "Location"],
-  "Proglog-Partition",
+  ...["Proglog-Cluster-Id", "Proglog-Partition"],
   ...["Producer-Expected-Seq", "Producer-Received-Seq"],
   ...["Stream-Cursor", "Stream-Next-Offset", "Stream-SSE-Data-Encoding", "Stream-Up-To-Date"],
 ].join(", ");

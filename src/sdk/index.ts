@@ -90,7 +90,7 @@ export function connect(
   if (urls[1]) {
     // A page that cannot load the checks still fails over after timeouts.
     calls.loading = import("./transport/health-checks.ts").then(
-      (checks) => checks.watchHealth(calls),
+      (checks) => checks.watchHealth(calls, options.logger),
       () => {},
     );
   }

@@ -31,12 +31,13 @@ export function connect(
     throw new TypeError(`Cannot use ${direct} as direct: expected true, false or a function`);
   }
   const platform: Platform = [fetch ?? systemFetch, clock, random];
+  const tryConnecting = fetch === undefined ? isReachable : undefined;
   const calls =
     direct === false
       ? new FetchCalls(urls, token, ...platform)
-      : new LeaderCalls(urls, options, fetch === undefined ? isReachable : undefined, ...platform);
+      : new LeaderCalls(urls, options, tryConnecting, ...platform);
   Object.assign(calls, { sendGrowing });
-  const log = new Connected(watchHealth(calls), timeoutMs, options);
+  const log = new Connected(watchHealth(calls, options.logger, tryConnecting), timeoutMs, options);
   // A simulation must not depend on its machine.
   if (clock === undefined) log.host.process = thisProcess;
   return log;

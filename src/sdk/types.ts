@@ -531,6 +531,7 @@ export interface Logger {
 }
 
 export interface LogDetails {
+  /** Empty if the message concerns the whole client. */
   readonly topic: string;
   readonly group?: string;
   readonly partition?: number | undefined;

@@ -41,7 +41,7 @@ export function connect(
 ): Log {
   const [urls, timeoutMs] = readOptions(url, options);
   const calls = new FetchCalls(urls, options.token, ...platform);
-  return new WorkerdLog(watchHealth(calls), timeoutMs, options);
+  return new WorkerdLog(watchHealth(calls, options.logger), timeoutMs, options);
 }
 
 /** The calls that one request has in progress on one topic, or one of its transactions. */

@@ -182,6 +182,7 @@ export class ApiServer {
       stats,
       errors: this.#errors,
       serverId: () => service.nodeId,
+      clusterId: () => service.clusterId,
       externalAddresses: (nodeId) => node.cluster?.externalAddressOf(nodeId) ?? "",
     });
     this.#streams = new StreamServer(
@@ -288,11 +289,7 @@ function servicesOf(
   const forReflection = reflection ? reflectionServices([...descs, Health]) : [];
   return [
     ...own,
-    serve(
-      Health,
-      healthService(state, names, () => server.service.nodeId),
-      false,
-    ),
+    serve(Health, healthService(state, names, server.service), false),
     ...forReflection.map(([desc, methods]) => serve(desc, methods, false)),
     ...(peers === undefined ? [] : [peers.service]),
   ];

@@ -85,7 +85,7 @@ const SETTINGS = {
   join: setting("Cluster", SEEDS, NONE, [
     "Addresses of servers in the cluster to join.",
     "They are tried until one accepts this server. Host names are resolved on every connection attempt, and `srv:_proglog._tcp.example.com` expands to the servers in those SRV records.",
-    "Ignored once the server has joined.",
+    "Keep it on every server of a cluster, including the first one: without it, a server that has lost its data creates a second cluster.",
   ]),
   advertise: setting("Cluster", DIALLED, undefined, [
     "Address that clients and other servers use to reach this server.",
@@ -103,6 +103,7 @@ const SETTINGS = {
   "bootstrap-expect": setting("Cluster", BOOTSTRAP_COUNT, 0, [
     "Bootstrap a new cluster once this many servers are running.",
     "All of them must be listed in `--join` and have the same settings. One creates the cluster, and the others join it.",
+    "If one of them already belongs to a cluster, this server joins that cluster.",
     "If this is 0 or not set, a server without `--join` creates a single-server cluster.",
   ]),
   zone: setting("Cluster", LABEL, "", [

@@ -78,6 +78,8 @@ export interface ServerContext {
   readonly draining: AbortSignal;
   /** Returns the ID of this server; undefined while it is starting. */
   readonly serverId?: (() => string | undefined) | undefined;
+  /** Returns the ID of this server's cluster; empty while it is starting. */
+  readonly clusterId?: (() => string) | undefined;
   readonly externalAddresses?: ExternalAddresses | undefined;
   /** Without a guard, every caller may do everything. */
   readonly guard?: Guard | undefined;

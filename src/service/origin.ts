@@ -23,6 +23,8 @@ export interface Origin {
   readonly forwardedPartitionId: number | undefined;
   /** The ID of the only server that may accept the request; undefined if any may. */
   readonly addressee?: string | undefined;
+  /** The ID of the only cluster that may accept the request. */
+  readonly clusterId?: string | undefined;
   /** The forwarding server claims that its caller is anonymous. */
   readonly isForAnonymous: boolean;
   /** The forwarding server claims that its caller is an end user. {@link forwardedWriter} names it. */

@@ -72,6 +72,7 @@ export class SimPort implements NodeNetwork, NetworkPort {
   }
 
   hasDuplicateId = (): boolean => false;
+  isAddressTaken = (): boolean => false;
 
   isUp(nodeId: string): boolean | undefined {
     if (nodeId === this.#self().nodeId) return true;

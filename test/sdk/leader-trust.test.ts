@@ -237,7 +237,10 @@ test("a command that uses a server's administrator token calls no other server",
       file("admin-token", `# For the server at ${seed}. \n${TOKEN}\n`);
       return { PROGLOG_DATA_DIR: dir, PROGLOG_SERVER: isListed ? `${seed},${leader}` : seed };
     };
-    assert.equal((await withCommand(t, PLAIN, asAdministrator, false)).connections, 0);
+    const { connections, requests } = await withCommand(t, PLAIN, asAdministrator, false);
+    // A listed server is only asked for its cluster, without the token.
+    if (isListed) assert.deepEqual([...requests], ["Check"]);
+    else assert.equal(connections, 0);
   }
 });
 

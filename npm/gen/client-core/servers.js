@@ -14,6 +14,7 @@ export const ELSEWHERE = new Set([
     "NO_QUORUM",
     "DISK_FAILED",
     "ACCESS_UNKNOWN",
+    "WRONG_SERVER",
 ]);
 /** True if the server could not be reached, or could not reach the partition. */
 export function isUnavailable({ isRetryable, reason }) {

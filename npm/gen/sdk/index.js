@@ -16,7 +16,7 @@ export function connect(url, options = {}, ...platform) {
     const calls = new FetchCalls(urls, options.token, ...platform);
     if (urls[1]) {
         // A page that cannot load the checks still fails over after timeouts.
-        calls.loading = import("./transport/health-checks.js").then((checks) => checks.watchHealth(calls), () => { });
+        calls.loading = import("./transport/health-checks.js").then((checks) => checks.watchHealth(calls, options.logger), () => { });
     }
     return new Connected(calls, timeoutMs, options);
 }

@@ -450,6 +450,7 @@ export interface Logger {
     error(message: string, details: LogDetails): void;
 }
 export interface LogDetails {
+    /** Empty if the message concerns the whole client. */
     readonly topic: string;
     readonly group?: string;
     readonly partition?: number | undefined;

@@ -35,8 +35,8 @@ const CONNECTION_CODES: readonly Code[] = [
 const UNSENT = new Error("the call was not sent");
 
 /** The error of a call that no server has processed, and that another server may accept. */
-export function unsentError(message: string): ConnectError {
-  return new ConnectError(message, Code.Unavailable, undefined, undefined, UNSENT);
+export function unsentError(message: string, code = Code.Unavailable): ConnectError {
+  return new ConnectError(message, code, undefined, undefined, UNSENT);
 }
 
 export function failureOf(thrown: unknown): Failure {
@@ -152,7 +152,8 @@ const TLS_REFUSALS: KnownErrors = {
     CERT_UNTRUSTED: UNTRUSTED,
     CERT_HAS_EXPIRED: "the server's certificate has expired; replace it on the server",
     CERT_NOT_YET_VALID: "the server's certificate is not valid yet",
-    ERR_TLS_CERT_ALTNAME_INVALID: "the server's certificate is not valid for this host name",
+    ERR_TLS_CERT_ALTNAME_INVALID:
+      "the server's certificate is not valid for this host name; use one of its names in --server",
   },
   // Alerts that the other side sends before it closes. Runtimes have no code of their own for these.
   messages: [

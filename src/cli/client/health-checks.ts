@@ -1,14 +1,10 @@
-/** Applies `client-core/address-health.ts` to the connections of a command. */
+/** Applies `client-core/address-health.ts` and `client-core/cluster-choice.ts` to the connections of a command. */
 import type { DescMethod } from "@bufbuild/protobuf";
-import {
-  Code,
-  ConnectError,
-  createClient,
-  createContextKey,
-  type Transport,
-} from "@connectrpc/connect";
+import { Code, ConnectError, createContextKey, type Transport } from "@connectrpc/connect";
 import type { Clock } from "../../base/environment.ts";
+import { CLUSTER_ID_HEADER } from "../../base/routing-headers.ts";
 import { AddressHealth, isRepeatableMethod, quietMsOf } from "../../client-core/address-health.ts";
+import { ClusterChoice } from "../../client-core/cluster-choice.ts";
 import { isUnavailable } from "../../client-core/servers.ts";
 import {
   Health,
@@ -41,27 +37,48 @@ export function healthChecks(
   urls: readonly string[],
   connectForProbe: (url: string) => Connection,
   clock: Clock,
+  warn: (message: string) => void = () => {},
 ) {
   /** On the connection of the calls, a probe could wait behind megabytes of records. */
   const probing = new Map<string, Connection>();
-  const probe = async (url: string, signal: AbortSignal) => {
+  const ask = async (url: string, signal: AbortSignal) => {
     const connection = probing.get(url) ?? connectForProbe(url);
     probing.set(url, connection);
     try {
-      const { status } = await createClient(Health, connection.transport).check({}, { signal });
-      return status === Status.SERVING;
+      const { header, message } = await connection.transport.unary(
+        Health.method.check,
+        signal,
+        undefined,
+        undefined,
+        {},
+      );
+      return {
+        isServing: message.status === Status.SERVING,
+        clusterId: header.get(CLUSTER_ID_HEADER),
+      };
     } catch (thrown) {
       if (probing.get(url) === connection) probing.delete(url);
       connection.close();
-      return REFUSALS.includes(failureOf(thrown).code);
+      return { isServing: REFUSALS.includes(failureOf(thrown).code), clusterId: null };
     }
   };
+  const probe = async (url: string, signal: AbortSignal) => (await ask(url, signal)).isServing;
+  const identify = async (url: string, signal: AbortSignal) => {
+    const { isServing, clusterId } = await ask(url, signal);
+    return clusterId ?? (isServing ? "" : undefined);
+  };
+  const cluster: ClusterChoice = new ClusterChoice(urls, identify, clock, (message) => {
+    // Otherwise, the command fails with the same message.
+    if (!cluster.isUndecided) warn(message);
+  });
   const health = new AddressHealth(urls, probe, clock);
   const closing = new AbortController();
   return {
-    /** Makes the calls of a connection fail as soon as its address fails a check. */
+    /** Makes the calls of a connection fail as soon as its address fails a check or leads to another cluster. */
     watched: (url: string, connection: Connection): Connection =>
-      health.hasAlternative(url) ? watched(health, url, connection, closing.signal) : connection,
+      health.hasAlternative(url)
+        ? watched(health, cluster, url, connection, closing.signal)
+        : connection,
     close(): void {
       closing.abort();
       for (const connection of probing.values()) connection.close();
@@ -71,6 +88,7 @@ export function healthChecks(
 
 function watched(
   health: AddressHealth,
+  cluster: ClusterChoice,
   url: string,
   connection: Connection,
   closing: AbortSignal,
@@ -88,6 +106,11 @@ function watched(
     // Nothing would send such a stream to another server.
     const isFixed = !isRepeatable && !["unary", "server_streaming"].includes(method.methodKind);
     mayClose &&= isRepeatable || method.methodKind === "unary";
+    const conflict = await cluster.check(url, signal);
+    closing.throwIfAborted();
+    // No retry helps until somebody has stopped one of the clusters.
+    if (cluster.isUndecided) throw unsentError(`${conflict}`, Code.FailedPrecondition);
+    if (conflict !== undefined) throw unsentError(conflict);
     if (!isFixed && health.needsCheck(url, isRepeatable)) {
       const fault = await health.check(url, AbortSignal.any([signal, closing]));
       closing.throwIfAborted();
@@ -100,10 +123,12 @@ function watched(
       try {
         const result = await work;
         health.heard(url);
+        cluster.heard();
         return result;
       } catch (thrown) {
         const failure = failureOf(thrown);
         if (!own?.aborted && isUnavailable(failure)) health.failed(failure);
+        cluster.failed(url, failure);
         if (!ending.signal.aborted) throw thrown;
         // After lost packets, a connection stays stalled for longer than its server.
         if (mayClose && waitingCount === 1) connection.close();
@@ -116,14 +141,29 @@ function watched(
     return { signal, waitFor };
   }
 
+  function withCluster(header: ConstructorParameters<typeof Headers>[0]): Headers {
+    const headers = new Headers(header);
+    if (cluster.id !== undefined) headers.set(CLUSTER_ID_HEADER, cluster.id);
+    return headers;
+  }
+
   const transport: Transport = {
-    async unary(method, own, ...call) {
+    async unary(method, own, timeoutMs, header, ...call) {
       const { signal, waitFor } = await begin(method, own);
-      return await waitFor(connection.transport.unary(method, signal, ...call));
+      return await waitFor(
+        connection.transport.unary(method, signal, timeoutMs, withCluster(header), ...call),
+      );
     },
     async stream(method, own, timeoutMs, header, input, values) {
       const { signal, waitFor } = await begin(method, own, values?.get(IS_WAITING));
-      const opening = connection.transport.stream(method, signal, timeoutMs, header, input, values);
+      const opening = connection.transport.stream(
+        method,
+        signal,
+        timeoutMs,
+        withCluster(header),
+        input,
+        values,
+      );
       const response = await waitFor(opening);
       const messages = response.message[Symbol.asyncIterator]();
       const next = () => waitFor(messages.next());

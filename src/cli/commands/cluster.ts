@@ -86,6 +86,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
     details: [
       "The server that receives the request collects the status of all the others. A server is up when it can reach the others and they can reach it.",
       "--check also exits with code 4 while a server keeps records that the other servers have lost. It names their topics and offsets.",
+      "--check also exits with code 4 if a server of another cluster has taken the address of a member. A member without --join is only a warning.",
       "A topic with a replication factor of 1 or 2 has a single voter, and is unavailable while that server restarts. --check lists such topics and exits with code 4. In a cluster of one or two servers, every topic has a single voter, so --check lists them but exits with code 0.",
     ],
     async call(server, input, context) {

@@ -334,6 +334,18 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "address",
     "Set --external-listen on all servers or on none, and give each its own --external-advertise. After an upgrade, run proglog cluster upgrade.",
   ],
+  [ProblemKind.ADDRESS_TAKEN]: [
+    "address",
+    "Stop the server at that address, and back up its data directory. Then start it with an empty data directory and --join.",
+  ],
+  [ProblemKind.ADDRESS_CLAIMED]: [
+    "address",
+    "If this server belongs here, remove the member with this address from the other cluster.",
+  ],
+  [ProblemKind.JOIN_MISSING]: [
+    "join",
+    "Give every server the same --join list and --bootstrap-expect. A server keeps its data when you add them.",
+  ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",
     "List the dead letters with proglog group dead-letters, then run proglog group retry or proglog group skip. If an internal check failed, report the bug with the error in the leader's log instead.",

@@ -86,6 +86,11 @@ export class LocalServer {
     return this.#options.bootstrapExpect === 0 ? [] : this.seeds.toSorted();
   }
 
+  /** True if its settings let it create a cluster without asking another server. */
+  get bootstrapsAlone(): boolean {
+    return this.seeds.length === 0 || this.founders.length === 1;
+  }
+
   /**
    * Where ids of topics begin in a cluster that it founds: by the random number that its folder was made
    * with, so that the answer is the same when the catalogue's first checkpoint, which says it, is lost.

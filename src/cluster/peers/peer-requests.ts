@@ -71,6 +71,10 @@ export class PeerRequestHandler implements PeerHost {
     return !this.#node.catalogue.state.isRemoved(nodeId);
   }
 
+  addressClaimed(): void {
+    this.#survey.addressClaim.renew();
+  }
+
   receive(fromNode: string, envelope: RaftEnvelope): boolean {
     return this.#node.raft.receive(fromNode, envelope);
   }

@@ -104,6 +104,8 @@ export interface PeerHost extends RaftReceiver {
    * they were removed.
    */
   admits(nodeId: string): boolean;
+  /** Reports that a server of another cluster has called this one as its peer, and was refused. */
+  addressClaimed?(): void;
   /** @throws CLUSTER_NOT_FOUNDED, CLUSTER_FOREIGN, SERVER_ID_TAKEN, SERVER_REMOVED, NOT_LEADER, NO_QUORUM */
   join(request: JoinRequest, caller: Abortable): Promise<JoinAnswer>;
   /**
@@ -220,6 +222,8 @@ export interface NodeNetwork {
   isUp(nodeId: string): boolean | undefined;
   /** Some peer says that another process is this server, and none takes this one's messages. */
   hasDuplicateId(): boolean;
+  /** True if the last attempt to connect to the node has reached a server of another cluster. */
+  isAddressTaken(nodeId: string): boolean;
   /** What the peer's clock is ahead of ours, in microseconds; undefined: not known. */
   clockOffsetUs(nodeId: string): number | undefined;
   close(): Promise<void>;
@@ -249,6 +253,7 @@ export function offlineNetwork(): NodeNetwork {
     attach() {},
     isUp: () => undefined,
     hasDuplicateId: () => false,
+    isAddressTaken: () => false,
     clockOffsetUs: () => undefined,
     async close() {},
   };

@@ -73,7 +73,7 @@ export class Bootstrap {
    *
    * @param firstTopicId where ids of topics begin in a cluster that this server founds
    * @param signal aborted when the server is to stop before it has begun
-   * @throws JOURNAL_CORRUPT when the journal was lost; CLUSTER_FOREIGN, SERVER_ID_TAKEN, SERVER_REMOVED
+   * @throws JOURNAL_CORRUPT when the journal was lost; SERVER_ID_TAKEN, SERVER_REMOVED
    */
   async openCatalogue(firstTopicId: number, signal: AbortSignal): Promise<void> {
     const { fs, journal, server } = this.#context;
@@ -209,7 +209,7 @@ interface FounderContext {
 
 /**
  * Waits until the servers that the seeds name have elected the founder of the cluster: the one with the lowest id, with the
- * votes of all of them. Also ends when one of them already belongs to a cluster.
+ * votes of all of them. Also ends when some of them already belong to a cluster, unless they belong to different ones.
  *
  * @param isInvited true when a member has asked this server to join its cluster
  * @returns whether this server founds the cluster, or joins one
@@ -226,8 +226,12 @@ export async function awaitFounder(
     signal.throwIfAborted();
     if (isInvited()) return "join";
     const { answers, silent, problems } = await askFounders(context, "", signal);
-    if (answers.some(({ clusterId }) => clusterId !== "")) return "join";
-    const why = silent.length > 0 ? problems.join("; ") : await campaign(context, answers, signal);
+    const clusterIds = new Set(answers.map(({ clusterId }) => clusterId).filter((id) => id !== ""));
+    if (clusterIds.size === 1) return "join";
+    if (clusterIds.size > 1)
+      problems.push("The servers in --join belong to different clusters. Stop the wrong one");
+    const why =
+      problems.length > 0 ? problems.join("; ") : await campaign(context, answers, signal);
     if (why === undefined) return "found";
     const missing = silent.length === 0 ? "" : `, ${silent.length} of which did not respond`;
     context.onWaiting?.(
@@ -303,15 +307,15 @@ const PAUSE_MS_MIN = 200;
 const PAUSE_MS_MAX = 2_000;
 const JOIN_TIMEOUT_MS = 10_000;
 
-/** No other answer will come after these. */
-const REFUSALS = ["CLUSTER_FOREIGN", "SERVER_ID_TAKEN", "SERVER_REMOVED", "SERVER_TOO_OLD"];
+/** These refusals are final. CLUSTER_FOREIGN is not, because another cluster may have taken the address of one member. */
+const REFUSALS = ["SERVER_ID_TAKEN", "SERVER_REMOVED", "SERVER_TOO_OLD"];
 
 /**
  * Asks members, again and again, until one lets this server join; repeating it later says where the server
  * is now. Seeds that cannot be reached or have no leader are tried again for ever: they may be starting.
  *
  * @param addresses servers to ask, one after the other; called at each round, since members move
- * @throws CLUSTER_FOREIGN, SERVER_ID_TAKEN, SERVER_REMOVED, SERVER_TOO_OLD: no other answer will come; what
+ * @throws SERVER_ID_TAKEN, SERVER_REMOVED, SERVER_TOO_OLD: no other answer will come; what
  *   `signal` was aborted with
  */
 export async function joinCluster(
@@ -412,6 +416,7 @@ async function ask(
     if (hasReason(error, "SERVER_REMOVED")) throw server.removedError(error);
     const isSilent =
       hasReason(error, "SERVER_UNREACHABLE") ||
+      hasReason(error, "CLUSTER_FOREIGN") ||
       hasReason(error, "DEADLINE_EXCEEDED") ||
       hasReason(error, "NO_QUORUM");
     return isSilent ? "silent" : "unsure";

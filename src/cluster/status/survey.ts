@@ -28,6 +28,7 @@ import { LoadHistory } from "./load-history.ts";
 import { catalogueProblemsOf, misplacementProblemsOf } from "./placement-problems.ts";
 import { type Answer, externalProblemsOf, problemsOf, retentionProblemsOf } from "./problems.ts";
 import { type Quarantine, quarantinesOf } from "./quarantines.ts";
+import { AddressClaim, addressTakenProblem, secondClusterWarningsOf } from "./second-cluster.ts";
 import { clusterTolerance, localTolerance } from "./tolerance.ts";
 
 const ANSWER_MS = 1_000;
@@ -45,6 +46,7 @@ export class Survey {
   isReady = false;
   disk: DiskState | undefined;
   readonly loadHistory: LoadHistory;
+  readonly addressClaim: AddressClaim;
   readonly histories: Histories = {
     load: async (topic) => {
       const { state } = this.#node.catalogue;
@@ -73,6 +75,7 @@ export class Survey {
   ) {
     this.#meter = new LoadMeter(node, callCount);
     this.loadHistory = new LoadHistory(node, view, this.#meter);
+    this.addressClaim = new AddressClaim(node.clock, node.logger);
     this.#lagHistory = new LagHistory(node);
     this.#node = node;
     this.#view = view;
@@ -115,6 +118,8 @@ export class Survey {
       disk: this.disk,
       ...(slowDisk && { slowDisk }),
       ...(this.#view.freshness.isStale && { isStale: true }),
+      ...(this.#node.server.bootstrapsAlone && { bootstrapsAlone: true }),
+      ...(this.addressClaim.isActive && { isAddressClaimed: true }),
       certificateExpireMs: this.#node.server.certificateExpireMs,
       downNodes: down.map(({ nodeId }) => nodeId),
       leaderless: topicSetOf(this.#view.leaderless()),
@@ -239,11 +244,14 @@ export class Survey {
     const underReplicated = this.#underReplicated(answers, quarantines);
     const unexplained = statusOf(leaderless, underReplicated);
     const names = { leaderless: leaderless.names, underReplicated: underReplicated.names };
+    const taken = members.filter(({ nodeId }) => this.#node.network.isAddressTaken(nodeId));
     const problems = [
+      ...taken.map(addressTakenProblem),
       ...problemsOf(unexplained, members, answers, nowMs, quarantines, names),
       ...misplacementProblemsOf(this.#view.layout(), this.#node.hasLevel(PINNED_PLACEMENT_LEVEL)),
       ...externalProblemsOf(members, this.#view, this.#node.hasLevel(EXTERNAL_ADDRESS_LEVEL)),
       ...retentionProblemsOf(members, this.#node.catalogue.state),
+      ...secondClusterWarningsOf(members, reports),
     ];
     const tolerance = clusterTolerance(this.#node, reports);
     // Without a leader, nobody has confirmed that the planned voters of a partition are its actual ones.

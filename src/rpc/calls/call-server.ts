@@ -57,6 +57,7 @@ export class CallServer {
       logger,
       memoryPressure,
       serverId,
+      clusterId,
     } = shared;
     const { draining } = state;
     const deadlines = new DeadlineWatch(clock);
@@ -73,6 +74,7 @@ export class CallServer {
       logger,
       memoryPressure,
       serverId,
+      clusterId,
     };
     this.admission = new Admission(this.context, hook);
     this.#routes = routesOf(services, stats, limits);

@@ -80,6 +80,8 @@ export function greeted(hello: Hello | undefined, host: PeerHost): Hello {
     );
   }
   if (clusterId !== self.clusterId) {
+    // A server that is joining this cluster may not have stored its ID yet.
+    if (clusterId !== "") host.addressClaimed?.();
     throw new ProglogError(
       "CLUSTER_FOREIGN",
       `Cannot accept peer messages: the sender belongs to cluster "${clusterId}", but this server belongs to cluster "${self.clusterId}"`,

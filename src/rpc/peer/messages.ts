@@ -541,6 +541,8 @@ export function fromServerReport(report: ServerReport) {
     ...(disk && { disk: toDiskMessage(disk) }),
     certificateExpireMs: BigInt(certificateExpireMs),
     isStale: report.isStale === true,
+    bootstrapsAlone: report.bootstrapsAlone === true,
+    isAddressClaimed: report.isAddressClaimed === true,
     ...(report.slowDisk && {
       slowDisk: { ...report.slowDisk, syncMs: BigInt(report.slowDisk.syncMs) },
     }),
@@ -580,6 +582,8 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     disk: fromDiskMessage(disk),
     certificateExpireMs: certificateExpireMs === 0n ? undefined : Number(certificateExpireMs),
     ...(message.isStale && { isStale: true }),
+    ...(message.bootstrapsAlone && { bootstrapsAlone: true }),
+    ...(message.isAddressClaimed && { isAddressClaimed: true }),
     ...(message.slowDisk && { slowDisk: toSlowDisk(message.slowDisk) }),
     downNodes: downServerIds,
     leaderless: toTopicSet(message.leaderless),

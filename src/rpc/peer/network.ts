@@ -89,6 +89,10 @@ export class PeerNetwork implements NodeNetwork, RaftTransport {
     );
   }
 
+  isAddressTaken(nodeId: string): boolean {
+    return this.#links.get(nodeId)?.isAddressTaken === true;
+  }
+
   clockOffsetUs(nodeId: string): number | undefined {
     return this.#links.get(nodeId)?.clockOffsetUs;
   }

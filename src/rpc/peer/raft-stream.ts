@@ -61,6 +61,8 @@ export class PeerLink {
   #isToldSilent = false;
   /** It reports another process with the id of this server. */
   hasDuplicateId = false;
+  /** A server of another cluster responds at its address. */
+  isAddressTaken = false;
   /** The time by which its clock is ahead of ours; undefined: not known. */
   clockOffsetUs: number | undefined;
   /** The last logged state of each stream. */
@@ -191,6 +193,7 @@ export class PeerLink {
     this.#takenSinceMs ??= this.#answeredMs;
     this.#isLost = false;
     this.hasDuplicateId = false;
+    this.isAddressTaken = false;
     if (this.#told[name] !== "up") {
       this.#told[name] = "up";
       logger.info("A peer is connected", { peer: this.#nodeId, stream: name });
@@ -213,6 +216,7 @@ export class PeerLink {
     else logger.warn("A peer is not connected", fields);
     this.#told[name] = "down";
     this.hasDuplicateId = reason === "SERVER_ID_IN_USE";
+    this.isAddressTaken = reason === "CLUSTER_FOREIGN";
     if (!this.isTaken) {
       this.#isLost = true;
       this.#takenSinceMs = undefined;

@@ -9,7 +9,7 @@ import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import { onAbort } from "../../base/abortable.ts";
 import { ProglogError, shortened } from "../../base/errors.ts";
-import { SERVER_ID_HEADER } from "../../base/routing-headers.ts";
+import { CLUSTER_ID_HEADER, SERVER_ID_HEADER } from "../../base/routing-headers.ts";
 import { KIB } from "../../base/units.ts";
 import { untilAborted, Wakeup } from "../../base/wakeup.ts";
 import { file_google_rpc_error_details } from "../../gen/google/rpc/error_details_pb.ts";
@@ -31,19 +31,20 @@ import type { Method } from "../method.ts";
 /**
  * `grpc.health.v1.Health`, by the local names of its methods. All services have the same state.
  * @param services their names; "" is the whole server
- * @param serverId returns the ID of this server; undefined while it is starting
+ * @param self the IDs of this server and its cluster, which are undefined and empty while it is starting
  */
 export function healthService(
   state: ServingState,
   services: readonly string[],
-  serverId: () => string | undefined,
+  self: { readonly nodeId: string | undefined; readonly clusterId: string },
 ): Readonly<Record<string, Method>> {
   const known = new Set(["", ...services]);
   const status = () => (state.isServing ? Status.SERVING : Status.NOT_SERVING);
   return {
     check: ownUnary(Health.method.check, async ({ service }, call) => {
-      const id = serverId();
-      if (id !== undefined) call.responseHeader.set(SERVER_ID_HEADER, id);
+      const { nodeId, clusterId } = self;
+      if (nodeId !== undefined) call.responseHeader.set(SERVER_ID_HEADER, nodeId);
+      if (clusterId !== "") call.responseHeader.set(CLUSTER_ID_HEADER, clusterId);
       if (known.has(service)) return { status: status() };
       const why = `Cannot check the health of service "${service}": the service does not exist`;
       throw new ProglogError("SERVICE_NOT_FOUND", why, { metadata: { service } });

@@ -228,9 +228,11 @@ export class FetchCalls implements ReadCalls {
 /** What `fetch` threw, or the body that it gave: both have lost the connection, or never made one. */
 export function toLogError(thrown: unknown, server?: string): LogError {
   if (thrown instanceof LogError) return thrown;
-  const { code, cause } = (thrown ?? {}) as { readonly code?: unknown; readonly cause?: unknown };
-  const inner = (cause ?? {}) as { readonly code?: unknown };
-  const known = [code, inner.code].find((one) => typeof one === "string") ?? textOf(thrown);
+  const { code, cause } = (thrown ?? {}) as {
+    readonly code?: unknown;
+    readonly cause?: { readonly code?: unknown };
+  };
+  const known = [code, cause?.code].find((one) => typeof one === "string") ?? textOf(thrown);
   const why = `${known} ${textOf(cause)}`.trim();
   const where = server ? ` ${server}` : "";
   return new LogError(`Cannot call${where}: ${why}${hintFor(server)}`, {

@@ -88,9 +88,10 @@ export class Admission {
     context.startMs = this.#server.clock.monotonicMs();
     entrance.stats.activeCount += 1;
     try {
-      // This check comes first: a server of another cluster would otherwise report that the credentials are invalid.
-      const { addressee } = context.origin;
+      // These checks come first: a server of another cluster would otherwise report that the credentials are invalid.
+      const { addressee, clusterId } = context.origin;
       if (addressee !== undefined && addressee !== this.#server.serverId?.()) throw wrongServer();
+      if (clusterId !== undefined) checkCluster(clusterId, this.#server.clusterId?.() ?? "");
       context.deadlineMs = context.origin.deadlineMs();
       const decision = this.#server.guard?.enter(context);
       // The budgets depend on the caller, so a call is admitted when that is known.
@@ -418,4 +419,14 @@ function wrongServer(): ProglogError {
   const message =
     "Cannot accept the request: its proglog-server-id header names a different server";
   return new ProglogError("WRONG_SERVER", message, { metadata: { outcome: "none" } });
+}
+
+/** The call cannot wait for a starting server, because that server may be about to create another cluster. */
+function checkCluster(expectedId: string, clusterId: string): void {
+  if (clusterId === "") {
+    throw new ProglogError("STARTING", "Cannot serve the request yet: the server is starting");
+  }
+  if (clusterId === expectedId) return;
+  const message = `Cannot accept the request: this server belongs to cluster ${clusterId}, but the client uses another cluster`;
+  throw new ProglogError("WRONG_SERVER", message, { metadata: { outcome: "none", clusterId } });
 }

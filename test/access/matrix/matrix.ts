@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Action } from "../../../src/access/grants.ts";
-import { SERVER_ID_HEADER } from "../../../src/base/routing-headers.ts";
+import { CLUSTER_ID_HEADER, SERVER_ID_HEADER } from "../../../src/base/routing-headers.ts";
 import { FORWARDED_HEADER, PARTITION_HEADER } from "../../../src/frontend/http-origin.ts";
 import { AccessService } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
@@ -384,7 +384,7 @@ export class Matrix {
     ];
     const otherAction = rule === "sight" ? [] : all(`all-but-${rule}`, DENIED);
     const misdirected = TOPIC_ACTIONS.some((action) => action === rule)
-      ? [this.#misdirected()]
+      ? [SERVER_ID_HEADER, CLUSTER_ID_HEADER].map((header) => this.#misdirected(header))
       : [];
     return [
       ...anonymous,
@@ -396,10 +396,10 @@ export class Matrix {
   }
 
   /** A caller that may do everything, but means a server of another cluster. */
-  #misdirected(): Column {
+  #misdirected(header: string): Column {
     const credential = this.cluster.credential("token", "only-admin");
-    const headers = { ...credential.headers, [SERVER_ID_HEADER]: "another" };
-    const name = "the ID of another server";
+    const headers = { ...credential.headers, [header]: "another" };
+    const name = `another ${header}`;
     return [{ ...credential, name, headers }, /^(?:WRONG_SERVER|HTTP 503)$/];
   }
 

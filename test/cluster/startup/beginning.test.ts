@@ -112,19 +112,19 @@ test("a node asks one seed after the other until it may join", async () => {
 
 test("a node that can never join fails at once, and one that stops ends its wait", async () => {
   const clock = new SimClock();
-  const foreign = async () => {
-    throw new ProglogError("CLUSTER_FOREIGN", "Cannot join: it has another cluster's data");
+  const removed = async () => {
+    throw new ProglogError("SERVER_REMOVED", "Cannot join: the server was removed");
   };
   const controller = new AbortController();
   const addresses = () => ["a:1"];
   const { signal } = controller;
   const refused = joinCluster(
-    { clock, logger, peers: { join: foreign } },
+    { clock, logger, peers: { join: removed } },
     REQUEST,
     addresses,
     signal,
   );
-  await assert.rejects(refused, { reason: "CLUSTER_FOREIGN" });
+  await assert.rejects(refused, { reason: "SERVER_REMOVED" });
   const silent = async () => {
     throw new ProglogError("NO_QUORUM", "Cannot join: there is no leader");
   };

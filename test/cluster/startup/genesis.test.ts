@@ -127,3 +127,89 @@ test("A server whose folder was wiped returns as a new one and loses nothing", a
   await cluster.until(() => node.topics.topic("default").status().nextOffset === 2);
   assert.deepEqual(await cluster.run(readAll(node, "default")), ["one", "two"]);
 });
+
+const NAMES = ["a", "b", "c"];
+
+async function bootstrapped(): Promise<Several> {
+  const cluster = new Several();
+  await cluster.run(Promise.all(NAMES.map((name) => cluster.begin(name, TOGETHER))));
+  await cluster.until(() => cluster.isReplicated("default") && cluster.isReplicated("_cluster"));
+  return cluster;
+}
+
+function loseDisk(cluster: Several, name: string): void {
+  cluster.kill(name);
+  cluster.server(name).fs = new SimFileSystem(makeRandom(9));
+}
+
+for (const lost of NAMES) {
+  test(`Emptied server ${lost} waits while the others are down, and then joins them`, async () => {
+    const cluster = await bootstrapped();
+    const { clusterId } = cluster.node(lost).cluster;
+    const others = NAMES.filter((name) => name !== lost);
+    for (const name of others) cluster.kill(name);
+    loseDisk(cluster, lost);
+    const opening = cluster.begin(lost, TOGETHER);
+    for (const name of others) {
+      await cluster.clock.advance(20_000);
+      assert.equal(cluster.server(lost).opened, undefined);
+      await cluster.start(name, TOGETHER);
+    }
+    assert.equal((await cluster.run(opening)).cluster.clusterId, clusterId);
+  });
+}
+
+test("Two emptied servers create no cluster, whether the third is down or up", async () => {
+  const cluster = await bootstrapped();
+  cluster.kill("c");
+  for (const name of ["a", "b"]) loseDisk(cluster, name);
+  for (const name of ["a", "b"]) cluster.begin(name, TOGETHER).catch(() => {});
+  await cluster.clock.advance(20_000);
+  await cluster.start("c", TOGETHER);
+  await cluster.clock.advance(20_000);
+  assert.equal(cluster.running().length, 1);
+});
+
+test("A new server waits while its seeds belong to different clusters", async () => {
+  const cluster = await bootstrapped();
+  loseDisk(cluster, "a");
+  await cluster.start("a", { join: [] });
+  const opening = cluster.begin("d", TOGETHER);
+  await cluster.clock.advance(10_000);
+  cluster.kill("a");
+  assert.equal((await cluster.run(opening)).cluster.clusterId, cluster.node("b").cluster.clusterId);
+});
+
+for (const [taken, moved] of [
+  ["a", "b"],
+  ["b", "c"],
+  ["c", "a"],
+] as const) {
+  test(`A member announces its new address although another cluster has that of ${taken}`, async () => {
+    const cluster = await bootstrapped();
+    loseDisk(cluster, taken);
+    await cluster.start(taken, { join: [] });
+    cluster.kill(moved);
+    const { cluster: view } = await cluster.start(moved, { ...TOGETHER, address: "elsewhere:9" });
+    await cluster.until(() => view.members().some(({ address }) => address === "elsewhere:9"));
+    assert.deepEqual(
+      NAMES.flatMap((name) => cluster.server(name).failures),
+      [],
+    );
+  });
+}
+
+test("A stranger that claims the address of a running server is refused, and stops nothing", async () => {
+  const cluster = await bootstrapped();
+  const { identity } = await cluster.start("x", { join: [] });
+  const { peers } = cluster.server("x").life?.port ?? assert.fail();
+  const claim = { ...identity, address: "a:7420", zone: "", version: "", featureLevel: 1 };
+  for (const seed of SEEDS) {
+    const asNew = cluster.run(peers.join(seed, { ...claim, clusterId: "" }));
+    await assert.rejects(asNew, /is running at that address/);
+    await assert.rejects(cluster.run(peers.join(seed, claim)), { reason: "CLUSTER_FOREIGN" });
+  }
+  await cluster.clock.advance(20_000);
+  assert.deepEqual(cluster.server("a").failures, []);
+  assert.deepEqual((await cluster.run(cluster.node("a").cluster.survey())).problems, []);
+});

@@ -129,7 +129,10 @@ export class Several {
     const [first] = this.servers.values();
     const join = options.join ?? (first === server ? [] : [first?.address ?? ""]);
     const cluster: ClusterOptions = {
-      join,
+      // By default, the founder has a seed once it runs, so that the status does not warn about it.
+      get join() {
+        return options.join === undefined && first === server && server.opened ? [address] : join;
+      },
       bootstrapExpect: options.bootstrapExpect ?? 0,
       address: () => address,
       zone: options.zone ?? "",

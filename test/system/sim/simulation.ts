@@ -243,6 +243,7 @@ class Simulation implements ClientContext {
       peers: port.peers,
       attach: (node) => port.attach(node),
       hasDuplicateId: () => false,
+      isAddressTaken: () => false,
       isUp: (nodeId) => port.isUp(nodeId),
       clockOffsetUs: (nodeId) => port.clockOffsetUs(nodeId),
       close: () => port.close(),

@@ -167,6 +167,7 @@ TRIES_NEXT_SERVER: Final = frozenset(
         "NO_QUORUM",
         "DISK_FAILED",
         "ACCESS_UNKNOWN",
+        "WRONG_SERVER",
     }
 )
 

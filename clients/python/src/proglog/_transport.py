@@ -15,6 +15,7 @@ from typing import TypeAlias, TypeVar
 from google.protobuf.message import Message
 
 from ._arguments import Duration, check_function, to_flag, to_positive_seconds
+from ._cluster_choice import CLUSTER_ID_HEADER, ClusterChoice
 from ._connections import HEALTH_CHECK, SERVING, TLS, Connections, Credentials, to_origin
 from ._errors import LogError, is_unavailable, timed_out, to_report, with_outcome
 from ._health import Health
@@ -140,6 +141,7 @@ class Transport:
         # On the connection of the calls, a probe could wait behind megabytes of records.
         self._probes = Connections(options.credentials)
         self._health = Health(self._urls, self._probe, self._retire)
+        self._cluster = ClusterChoice(self._urls, self._identify, self.warn)
         leaders = Leaders(self._connections, self._urls, options.trusts, self.warn)
         self._leaders = leaders if options.is_direct else None
 
@@ -227,14 +229,21 @@ class Transport:
         leaders = self._leaders if partition and method in _LEADER_METHODS else None
 
         async def send(url: str, *more: tuple[str, str]) -> M:
+            sent = (*headers, *more, *await self._cluster.headers(url, deadline))
+
             def call() -> Awaitable[tuple[bytes, dict[str, str | bytes]]]:
                 timeout = max(0.001, deadline - monotonic())
                 path = f"/proglog.v1.{method}"
-                return self._connections.call(url, path, body, timeout, (*headers, *more))
+                return self._connections.call(url, path, body, timeout, sent)
 
-            encoded, fields = await self._health.watch(
-                url, call, is_repeatable=is_repeatable, is_idle=wait > 0
-            )
+            try:
+                encoded, fields = await self._health.watch(
+                    url, call, is_repeatable=is_repeatable, is_idle=wait > 0
+                )
+            except LogError as error:
+                self._cluster.failed(url, error)
+                raise
+            self._cluster.heard()
             hint = fields.get("proglog-forwarded-to")
             if leaders is not None and (hint is not None or not more):
                 leaders.learn(partition, url, hint)
@@ -280,13 +289,22 @@ class Transport:
             await asyncio.sleep(backoff.next())
 
     async def _probe(self, url: str) -> bool:
+        is_serving, _ = await self._ask_health(url)
+        return is_serving
+
+    async def _identify(self, url: str) -> str | None:
+        is_serving, cluster = await self._ask_health(url)
+        return cluster if cluster or is_serving else None
+
+    async def _ask_health(self, url: str) -> tuple[bool, str]:
+        """Return whether the address is serving, and its cluster ID, which may be empty."""
         try:
-            response, _ = await self._probes.call(
+            response, fields = await self._probes.call(
                 url, HEALTH_CHECK, b"", ANSWER_SECONDS, is_anonymous=url not in self._urls
             )
         except LogError as error:
-            return error.code in _REFUSALS
-        return response == SERVING
+            return error.code in _REFUSALS, ""
+        return response == SERVING, str(fields.get(CLUSTER_ID_HEADER, ""))
 
     def _retire(self, url: str) -> None:
         """After lost packets, a connection stays stalled for longer than its server."""

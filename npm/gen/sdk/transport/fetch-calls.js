@@ -164,8 +164,7 @@ export function toLogError(thrown, server) {
     if (thrown instanceof LogError)
         return thrown;
     const { code, cause } = (thrown ?? {});
-    const inner = (cause ?? {});
-    const known = [code, inner.code].find((one) => typeof one === "string") ?? textOf(thrown);
+    const known = [code, cause?.code].find((one) => typeof one === "string") ?? textOf(thrown);
     const why = `${known} ${textOf(cause)}`.trim();
     const where = server ? ` ${server}` : "";
     return new LogError(`Cannot call${where}: ${why}${hintFor(server)}`, {

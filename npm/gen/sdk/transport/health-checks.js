@@ -1,8 +1,14 @@
 // Generated from src/sdk/transport/health-checks.ts by "npm run generate". Do not edit.
-/** Applies `client-core/address-health.ts` to every request of a client. A page loads this only if it has several URLs. */
+/**
+ * Applies `client-core/address-health.ts` and `client-core/cluster-choice.ts` to every request of a client. A page loads this
+ * only if it has several URLs.
+ */
 import { onAbort } from "../../base/abortable.js";
+import { CLUSTER_ID_HEADER } from "../../base/routing-headers.js";
 import { AddressHealth, isRepeatableMethod, quietMsOf } from "../../client-core/address-health.js";
+import { ClusterChoice } from "../../client-core/cluster-choice.js";
 import { decodeError, LogError } from "../log-error.js";
+import { report } from "../logging.js";
 import { SLOW_LINE_BYTES_PER_MS } from "./fetch-calls.js";
 /** A HealthCheckResponse has two bytes: a tag, and the status. */
 const STATUS_BYTES = "2";
@@ -10,6 +16,8 @@ const SERVING = 1;
 /** A smaller body arrives together with its header, and delays no probe. */
 const SMALL_BYTES = 16_384;
 const SLOW_UPLOADS_MS = 60_000;
+/** The timeout of the probe that follows a failed request of a page. */
+const PAGE_PROBE_MS = 2_000;
 /** Calls `grpc.health.v1.Health/Check` without a token. @returns no status if the response is not that of a health check */
 export async function askHealth(send, url, signal) {
     const answer = await send(`${url}/grpc.health.v1.Health/Check`, {
@@ -24,13 +32,40 @@ export async function askHealth(send, url, signal) {
         return { answer };
     return { answer, isServing: new Uint8Array(await answer.arrayBuffer())[1] === SERVING };
 }
-/** Makes the calls to an address fail as soon as it fails a check, so that they are retried elsewhere. */
-export function watchHealth(calls) {
-    const { send, clock, urls } = calls;
-    const probe = async (url, signal) => {
-        const { answer, isServing } = await askHealth(send, url, signal);
+/**
+ * Makes the calls to an address fail as soon as it fails a check or leads to another cluster, so that they are retried
+ * elsewhere.
+ * @param tryConnecting precedes each probe of a survey. See `isReachable`
+ */
+export function watchHealth(calls, logger, tryConnecting) {
+    const { send, clock, servers, urls } = calls;
+    const isPage = "location" in globalThis;
+    /** The CORS rules of an older server, which reports no cluster, do not allow a page to name one. */
+    const olderUrls = new Set();
+    const ask = async (url, signal) => {
         // A proxy or a rate limit may refuse the probes of a healthy server.
-        return isServing ?? answer.status < 500;
+        const { answer, isServing = answer.status < 500 } = await askHealth(send, url, signal);
+        const clusterId = answer.headers.get(CLUSTER_ID_HEADER) ?? (isServing ? "" : undefined);
+        if (isPage && clusterId === "")
+            olderUrls.add(url);
+        else
+            olderUrls.delete(url);
+        return { isServing, clusterId };
+    };
+    const probe = async (url, signal) => (await ask(url, signal)).isServing;
+    const identify = async (url, signal) => {
+        // The result does not matter, because `fetch` may use a proxy.
+        await tryConnecting?.(url, signal).catch(() => { });
+        signal.throwIfAborted();
+        return (await ask(url, signal)).clusterId;
+    };
+    const warn = (text) => report({ host: { logger } }, "warn", text, { topic: "" });
+    const cluster = new ClusterChoice(urls, identify, clock, warn);
+    // The error of a stream is in its body, which `send` does not decode.
+    const leave = servers.leave.bind(servers);
+    servers.leave = (url, failure, signal) => {
+        cluster.failed(url, failure);
+        return leave(url, failure, signal);
     };
     const health = new AddressHealth(urls, probe, clock);
     /**
@@ -41,6 +76,10 @@ export function watchHealth(calls) {
     const sendWatched = async (url, method, ...[target, init]) => {
         // Every append of this client has a producer.
         const isRepeatable = method.startsWith("LogService/Produce") || isRepeatableMethod(method);
+        const conflict = await cluster.check(url, init.signal);
+        if (conflict !== undefined)
+            throw unavailable(url, conflict, false);
+        init.signal.throwIfAborted();
         if (health.needsCheck(url, isRepeatable)) {
             const fault = await health.check(url, init.signal);
             if (fault !== undefined)
@@ -70,7 +109,15 @@ export function watchHealth(calls) {
         };
         const { length } = init.body;
         const mayDelayProbes = length > SMALL_BYTES && url.startsWith("https:");
-        const sent = send(target, { ...init, signal: ending.signal });
+        const headers = new Headers(init.headers);
+        if (cluster.id && !olderUrls.has(url))
+            headers.set(CLUSTER_ID_HEADER, cluster.id);
+        const sent = send(target, { ...init, headers, signal: ending.signal });
+        if (isPage && cluster.id) {
+            // A browser does not say whether CORS has refused the request.
+            const askVersion = async () => ending.signal.aborted || ask(url, AbortSignal.timeout(PAGE_PROBE_MS));
+            sent.catch(askVersion).catch(() => olderUrls.delete(url));
+        }
         const answer = await waitFor(sent, mayDelayProbes ? length : 0);
         if (answer.status >= 500) {
             const text = await waitFor(answer.text());
@@ -79,6 +126,7 @@ export function watchHealth(calls) {
         }
         if (!answer.ok)
             return answer;
+        cluster.heard();
         health.heard(url);
         const isSmall = Number(answer.headers.get("content-length") ?? SMALL_BYTES) < SMALL_BYTES;
         const reader = isSmall ? undefined : answer.body?.getReader();

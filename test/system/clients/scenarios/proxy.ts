@@ -8,6 +8,8 @@ const SEEN_BYTES_MAX = 2 ** 16;
 export class Proxies {
   /** In both directions together. */
   relayedBytes = 0;
+  /** The servers to which new connections are relayed. */
+  addresses: readonly string[] = [];
   readonly #listeners = new Map<number, Server>();
   readonly #sockets = new Set<Socket>();
   /** For each server, how many more bytes of its responses are relayed. */
@@ -19,8 +21,9 @@ export class Proxies {
 
   static async start(addresses: readonly string[]): Promise<Proxies> {
     const proxies = new Proxies();
-    for (const [at, address] of addresses.entries()) {
-      const relay = (client: Socket) => proxies.#relay(client, address, at);
+    proxies.addresses = addresses;
+    for (const at of addresses.keys()) {
+      const relay = (client: Socket) => proxies.#relay(client, at);
       proxies.#listeners.set(await freePort(), createServer({ noDelay: true }, relay));
       proxies.#allowedBytes.push(0);
       proxies.#seen.push("");
@@ -69,10 +72,10 @@ export class Proxies {
     }
   }
 
-  #relay(client: Socket, address: string, at: number): void {
+  #relay(client: Socket, at: number): void {
     const server = connect({
       host: "127.0.0.1",
-      port: Number(address.split(":")[1]),
+      port: Number(this.addresses[at]?.split(":")[1]),
       noDelay: true,
     });
     for (const [socket, other] of [

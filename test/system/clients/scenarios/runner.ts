@@ -61,6 +61,8 @@ class Run {
   readonly #started = new Map<string, Operation>();
   readonly #handlings = new Handlings();
   #stale: Awaited<ReturnType<typeof startStaleServer>> | undefined;
+  /** The proxies of the step `addresses`. */
+  #listed: Proxies | undefined;
   #routedCount = 0;
   #isOver = false;
   /** Why the step that is being repeated has not succeeded yet. */
@@ -126,6 +128,7 @@ class Run {
       driver.send({ op: "close", client: `${this.#topic}/${client}` });
     }
     this.#stale?.close();
+    await this.#listed?.set("refuse");
     await this.#proxies.set("refuse");
   }
 
@@ -186,6 +189,7 @@ class Run {
       const server = step.of && (await this.#servers.leaderOf(this.#topic));
       return this.#proxies.dropResponses(step.afterBytes, server);
     }
+    if ("addresses" in step) return await this.#setAddresses(step);
     if ("relayedBytes" in step) {
       const [bytes, [min, max]] = [this.#proxies.relayedBytes, step.relayedBytes];
       return assert.ok(bytes >= min && bytes <= max, `The proxy has relayed ${bytes} bytes`);
@@ -244,8 +248,21 @@ class Run {
     assert.ok(supervisor.crashCount <= step.crashesMax, `${supervisor.crashCount} crashes`);
   }
 
+  async #setAddresses({ addresses }: Extract<Step, { addresses: unknown }>): Promise<void> {
+    const own = this.#servers.addresses[0] as string;
+    const other = await this.#servers.otherCluster(this.#topic);
+    const byName = { own, other, silent: own, dead: `127.0.0.1:${await freePort()}` };
+    const targets = addresses.map((name) => byName[name]);
+    this.#listed ??= await Proxies.start(targets);
+    this.#listed.addresses = targets;
+    await this.#listed.set("pass");
+    for (const [at, name] of addresses.entries())
+      if (name === "silent") this.#listed.dropResponses(0, at);
+  }
+
   async #urls(via: unknown): Promise<readonly unknown[]> {
     const { urls } = this.#proxies;
+    if (via === "addresses") return this.#listed?.urls ?? [];
     if (via === "tls") return [await this.#servers.tlsUrl()];
     if (via === "proxy-first") return [...urls, ...this.#servers.urls];
     if (via === "stale" || via === "stale-first") {

@@ -115,6 +115,8 @@ export type Step =
   | { readonly proxy: "pass" | "refuse" }
   /** The proxy relays only requests, and keeps its connections open. `of` limits this to the topic's leader. */
   | { readonly proxy: "drop-responses"; readonly of?: "leader"; readonly afterBytes?: number }
+  /** Sets the cluster to which each address of `via: "addresses"` leads, and cuts their connections. Both have the topic. */
+  | { readonly addresses: readonly ("own" | "other" | "dead" | "silent")[] }
   /** Checks how many bytes the proxy has relayed in both directions together. */
   | { readonly relayedBytes: readonly [min: number, max: number] }
   /** Holds back the next request that contains this text, which by default is the name of partition 0. */

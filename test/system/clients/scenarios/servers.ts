@@ -34,6 +34,7 @@ export class Servers {
   /** The server that `kill` ends. Clients list it first. */
   readonly #first: ClusterNode;
   #tls: Promise<ServerProcess> | undefined;
+  #other: Promise<ServerProcess> | undefined;
 
   private constructor(cluster: ClusterProcesses) {
     this.#cluster = cluster;
@@ -103,6 +104,16 @@ export class Servers {
   async tlsUrl(): Promise<string> {
     this.#tls ??= this.#startTls();
     return `https://${(await this.#tls).address}`;
+  }
+
+  /** @returns the address of another cluster, which has this topic and requires no token */
+  async otherCluster(topic: string): Promise<string> {
+    const flags = ["--sync", "none"];
+    this.#other ??= ServerProcess.start(join(this.#cluster.dir, "data-other"), { flags });
+    const { address } = await this.#other;
+    const log = connect(`http://${address}`, { timeoutMs: PATIENCE_MS });
+    await log.createTopic(topic).finally(() => log.close());
+    return address;
   }
 
   /** @returns the index of a server that does not lead the topic */
@@ -179,7 +190,8 @@ export class Servers {
 
   async close(): Promise<void> {
     await this.log.close();
-    await Promise.all([this.#cluster.close(), this.#tls?.then((server) => server.kill())]);
+    const killed = [this.#tls, this.#other].map((one) => one?.then((server) => server.kill()));
+    await Promise.all([this.#cluster.close(), ...killed]);
     if (this.hasFailures) console.log(`The logs of the servers are in ${this.#cluster.dir}/logs`);
     else removeFolder(this.#cluster.dir);
   }

@@ -12,6 +12,7 @@ import { PARTITIONS } from "./partitions.ts";
 import { READS } from "./reads.ts";
 import { SCHEDULES } from "./schedules.ts";
 import { TRANSACTIONS } from "./transactions.ts";
+import { TWO_CLUSTERS } from "./two-clusters.ts";
 import { WORKERS } from "./workers.ts";
 
 export const SCENARIOS: readonly Scenario[] = [
@@ -29,4 +30,5 @@ export const SCENARIOS: readonly Scenario[] = [
   FAILOVERS,
   TRANSACTIONS,
   HEALTH,
+  TWO_CLUSTERS,
 ].flat();
