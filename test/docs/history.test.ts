@@ -1,0 +1,40 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { globSync, readFileSync } from "node:fs";
+import { test } from "node:test";
+
+// Goal: the pages for users describe the current version, and only the compatibility page describes earlier ones.
+
+/** Benchmarks name the version that was measured. */
+const EXEMPT = ["docs/reference/compatibility.md", "docs/reference/benchmarks.md"];
+
+/** These pages still have history to remove. */
+const KNOWN_GAPS = /^docs\/reference\/(?:kafka|kafka-settings|share-groups)\.md$/;
+
+const CHANGELOG = ["CHANGELOG.md", "CHANGELOG-early.md"]
+  .map((path) => readFileSync(path, "utf8"))
+  .join("");
+const EARLIER_VERSIONS = new Set(CHANGELOG.match(/(?<=^## )[\d.]+$/gm)?.slice(1));
+
+/** The earlier versions and numbered feature levels that a page names. */
+function historyIn(markdown: string): string[] {
+  const prose = markdown.replaceAll(/\]\([^)]*\)/g, "").replaceAll(/\s+/g, " ");
+  const versions = prose.match(/\d+(?:\.\d+)+/g) ?? [];
+  const levels = prose.match(/(?<!zstd at )\blevels? \d+/gi) ?? [];
+  return [...versions.filter((version) => EARLIER_VERSIONS.has(version)), ...levels];
+}
+
+test("versions and feature levels are found, but not addresses or compression levels", () => {
+  const text = "Before 0.2.0. See [feature level](a.md)\n13, 10.0.1.0 and zstd at level 1.";
+  assert.deepEqual(historyIn(text), ["0.2.0", "level 13"]);
+});
+
+test("only the compatibility page names earlier versions and feature levels", () => {
+  const pages = globSync("docs/{start,concepts,guides,operations,reference}/**/*.md");
+  assert.notDeepEqual(pages, []);
+  const mentions = pages
+    .filter((page) => !EXEMPT.includes(page) && !KNOWN_GAPS.test(page))
+    .flatMap((page) => historyIn(readFileSync(page, "utf8")).map((found) => `${page}: ${found}`));
+  assert.deepEqual(mentions, []);
+});
