@@ -17,6 +17,7 @@ import type { LeaderPins } from "./control/leader-pins.ts";
 import type { LocalServer } from "./control/local-server.ts";
 import type { DiskSpace } from "./fitness/disk-space.ts";
 import type { FitnessMonitor } from "./fitness/fitness-monitor.ts";
+import type { ShareDeliveries } from "./kafka/share-deliveries.ts";
 import type { NodeSettings } from "./node-options.ts";
 import type { NodeNetwork, PeerCalls } from "./peers/peers.ts";
 import type { Reserve } from "./startup/reserve.ts";
@@ -41,6 +42,7 @@ export interface NodeContext {
   readonly directory: MemberDirectory;
   readonly fitness: FitnessMonitor;
   readonly pins: LeaderPins;
+  readonly shareDeliveries: ShareDeliveries;
   readonly raft: RaftNode;
   readonly openSegments: OpenSegments;
   readonly writeBuffer: WriteBuffer;

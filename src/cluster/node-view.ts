@@ -358,12 +358,13 @@ export class NodeView implements ClusterView {
         : placement?.replicas.find(({ nodeId }) => nodeId === targetNodeId)?.replicaId;
     const isVoter = target !== undefined && partition.raft.conf.voters.includes(target);
     if (!isVoter) throw notAVoter(topic, targetNodeId);
-    const { directory, pins } = this.#node;
+    const { directory, pins, shareDeliveries } = this.#node;
     const chosen = directory.nodeOf(partition.partitionId, target) ?? targetNodeId;
     const pin = (term: number) => pins.setOn(chosen, { partitionId: partition.partitionId, term });
     // The pin is sent ahead, so that the new leader's balancer cannot act before it arrives.
     const term = partition.raft.term + (target === partition.replicaId ? 0 : 1);
-    await Promise.all([pin(term), partition.raft.transferLeadership(target)]);
+    const transfer = () => partition.raft.transferLeadership(target);
+    await Promise.all([pin(term), shareDeliveries.pauseFor(partition.partitionId, transfer)]);
     if (partition.raft.term !== term) await pin(partition.raft.term);
     const leader = this.#node.directory.leaderOf(partition);
     if (leader === undefined) throw notAVoter(topic, targetNodeId);

@@ -46,6 +46,7 @@ import { LeaderPins } from "./control/leader-pins.ts";
 import { DiskSpace } from "./fitness/disk-space.ts";
 import { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import { KafkaLagSamples } from "./kafka/lag-samples.ts";
+import { ShareDeliveries } from "./kafka/share-deliveries.ts";
 import { KafkaStateMemory } from "./kafka/state-memory.ts";
 import { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { Retention } from "./maintenance/retention.ts";
@@ -242,6 +243,10 @@ export class Node implements NodeListener {
       directory,
       fitness,
       pins: new LeaderPins({ server, peers, logger }),
+      shareDeliveries: new ShareDeliveries(
+        clock,
+        (id) => this.work.replicas.topic(id)?.partition.machine.state.groups,
+      ),
       raft,
       buffers,
       hasLevel,
@@ -376,6 +381,12 @@ export class Node implements NodeListener {
   /** True while a write waits for disk space. */
   get isDiskFull(): boolean {
     return this.work.replicas.isDiskFull;
+  }
+
+  /** Call it before {@link handOver}, while calls are still served. See `ShareDeliveries.stop`. */
+  stopShareDeliveries(): Promise<void> | undefined {
+    const led = this.work.replicas.all().filter(({ raft }) => raft.role === "leader");
+    return this.work.shareDeliveries.stop(led.map(({ partitionId }) => partitionId));
   }
 
   /**

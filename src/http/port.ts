@@ -73,10 +73,11 @@ export interface PortOptions extends Omit<PortContext, "limits"> {
   /** With it the port speaks TLS only, without it plaintext only. */
   readonly tls?: TlsMaterial;
   readonly limits?: Partial<HttpLimits>;
-  /** Takes over a paused connection that speaks Kafka's protocol. Without it, the port speaks only HTTP. */
-  readonly onKafka?: ((socket: Socket) => void) | undefined;
-  /** Once it is aborted, new Kafka connections are reset. */
-  readonly draining?: AbortSignal;
+  /**
+   * Takes over a paused connection that speaks Kafka's protocol. Without it, the port speaks only HTTP. The socket gets
+   * the method `reset`, because a TLS socket cannot reset its TCP connection.
+   */
+  readonly onKafka?: ((socket: Socket & { reset(): void }) => void) | undefined;
 }
 
 /** Closes connections of HTTP/1.1 whose peers are gone. HTTP/2 has PING. */
@@ -246,7 +247,11 @@ export class Port {
   #leaveConnections(): void {
     for (const { http1 } of this.#listeners) http1.close();
     this.#http2.close();
-    for (const socket of this.#unknown.keys()) socket.destroy();
+    for (const socket of this.#unknown.keys()) {
+      // A TLS socket is listed after the accepted socket that carries it.
+      if (this.#sockets.has(socket)) resetSocket(socket);
+      else socket.destroy();
+    }
   }
 
   /** Resolves when all connections that are open now are closed. */
@@ -346,24 +351,29 @@ export class Port {
     const isCandidate = bare !== undefined && this.#candidates.has(bare);
     if (protocol === "http2") {
       this.#http2.accept(socket, isCandidate ? () => this.#candidates.delete(bare) : undefined);
-    } else if (isCandidate) bare.destroy();
+    } else if (isCandidate) resetSocket(bare);
     else if (protocol === "kafka") this.#acceptKafka(socket, bare);
     else listener.http1.accept(socket);
   }
 
-  /** franz-go retries after a reset. It takes an orderly close for wrong TLS settings, and gives up its partitions. */
   #acceptKafka(socket: Socket, bare: Socket | undefined): void {
-    if (this.#options.draining?.aborted && bare?.destroyed === false) resetSocket(bare);
-    else this.#options.onKafka?.(socket);
+    const reset = () => {
+      if (bare !== undefined && !socket.writableEnded && !socket.destroyed) resetSocket(bare);
+      socket.destroy();
+    };
+    this.#options.onKafka?.(Object.assign(socket, { reset }));
   }
 
-  /** @returns false when there are too many connections; then it is closed already. */
+  /**
+   * The port refuses connections with a reset. Some clients take an orderly close for wrong TLS settings, and do not retry.
+   * @returns false when there are too many connections; then it is closed already.
+   */
   #track(socket: Socket): boolean {
     socket.on("error", () => {}); // "close" follows
     const isFull = this.#sockets.size >= this.#limits.connectionsMax && !this.#dropAnonymous();
     if (isFull && !this.#isCandidate(socket)) {
       this.#countRefusal();
-      socket.destroy();
+      resetSocket(socket);
       return false;
     }
     const closed = Promise.withResolvers<void>();
@@ -400,8 +410,8 @@ export class Port {
       }
       this.#sockets.delete(bare);
       this.#countRefusal();
+      resetSocket(bare);
       socket.destroy();
-      bare.destroy();
       return true;
     }
     return false;
@@ -419,7 +429,7 @@ export class Port {
       this.#candidates.delete(oldest);
       this.#sockets.delete(oldest);
       this.#countRefusal();
-      oldest.destroy();
+      resetSocket(oldest);
     }
     this.#candidates.add(socket);
     return true;

@@ -46,15 +46,13 @@ export interface Session {
   countMemory(): void;
   /** Those of the library that the client has named in ApiVersions; undefined before that request. */
   codecs: Codecs | undefined;
-  /** That library is librdkafka, or wraps it. */
-  isLibrdkafka: boolean;
   /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
   readonly ending: Abortable;
   /** Logs the limit for which a request waits. */
   logDelay(error: ProglogError): void;
   /** Reads no more requests, and closes the connection `delayMs` after the responses to those in flight. */
   finish(delayMs?: number): void;
-  /** Closes the connection at once. */
+  /** Resets the connection at once. */
   destroy(): void;
 }
 

@@ -11,6 +11,7 @@ import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { Origin } from "../service/origin.ts";
 import { tooLargeError } from "../service/request-errors.ts";
 import { type Api, SMALL_REQUEST_BYTES } from "./api.ts";
+import { isServedWhileStale } from "./apis/coordinator.ts";
 import { authenticate } from "./apis/sasl.ts";
 import { UNSUPPORTED_VERSION_RESPONSE } from "./apis/versions.ts";
 import { KafkaCall, type KafkaContext, type Session } from "./call.ts";
@@ -19,7 +20,7 @@ import { FetchOrder } from "./fetch/order.ts";
 import { FetchSession } from "./fetch/session.ts";
 import { KafkaOrigin } from "./origin.ts";
 import { RequestBody } from "./request-body.ts";
-import { type KafkaSocket, SocketInput, writeParts } from "./socket.ts";
+import { type AcceptedSocket, SocketInput, writeParts } from "./socket.ts";
 import { encodeResponse } from "./wire/encode.ts";
 import { API_VERSIONS_KEY } from "./wire/schema.ts";
 
@@ -39,9 +40,9 @@ export interface ConnectionHost extends KafkaContext {
   readonly random: Random;
   readonly apis: ReadonlyMap<number, Api>;
   /** Logs why a connection is closed, since the protocol cannot tell the client. */
-  logClosing(socket: KafkaSocket, error: ProglogError): void;
+  logClosing(socket: AcceptedSocket, error: ProglogError): void;
   /** Logs the limit for which a request waits. */
-  logDelay(socket: KafkaSocket, error: ProglogError): void;
+  logDelay(socket: AcceptedSocket, error: ProglogError): void;
 }
 
 /**
@@ -55,9 +56,10 @@ export interface ConnectionHost extends KafkaContext {
  * 5. The response is sent after those of all earlier requests.
  *
  * A request that cannot be answered closes the connection, which is the only error that the protocol has for it.
+ * docs/reference/kafka.md lists the causes under "Temporary refusals".
  */
 export class KafkaConnection implements Session {
-  readonly socket: KafkaSocket;
+  readonly socket: AcceptedSocket;
   readonly number: number;
   origin: Origin;
   authenticated: string | undefined;
@@ -66,7 +68,6 @@ export class KafkaConnection implements Session {
   readonly fetches: FetchSession;
   shares: Session["shares"];
   codecs: Session["codecs"];
-  isLibrdkafka = false;
   readonly ending = new AbortSource();
   readonly #host: ConnectionHost;
   readonly #input: SocketInput;
@@ -91,13 +92,15 @@ export class KafkaConnection implements Session {
   };
   #queuedBytes = 0;
   #isFinishing = false;
+  /** A request other than ApiVersions has got its response. */
+  #hasServed = false;
   #closingDelayMs = 0;
   /** Requests whose API has not returned yet. */
   #servingCount = 0;
   #activeMs: number;
   #cancelTimer = (): void => {};
 
-  constructor(socket: KafkaSocket, host: ConnectionHost, number: number) {
+  constructor(socket: AcceptedSocket, host: ConnectionHost, number: number) {
     this.number = number;
     this.fetches = new FetchSession(host.random);
     this.socket = socket;
@@ -115,7 +118,7 @@ export class KafkaConnection implements Session {
     const { server, service } = this.#host;
     this.#closeWhenIdle();
     try {
-      await service.kafka.whenServed(this.#closed);
+      await service.kafka.whenServed(this.ending);
       this.#closeWhenStale();
       while (!this.#isFinishing && (await this.#serveNext())) {}
     } catch (thrown) {
@@ -129,7 +132,7 @@ export class KafkaConnection implements Session {
     this.#cancelTimer();
     if (this.#closingDelayMs > 0)
       await pauseUnlessAborted(server.clock, this.#closingDelayMs, this.#closed);
-    if (this.#closed.reason === undefined) this.socket.end();
+    this.#endOutput();
     await pauseUnlessAborted(server.clock, LINGER_MS, this.#closed);
     this.socket.destroy();
   }
@@ -148,7 +151,7 @@ export class KafkaConnection implements Session {
   destroy(): void {
     this.finish();
     this.#input.end(true);
-    this.socket.destroy();
+    this.socket.reset();
     this.#onClosed();
   }
 
@@ -161,6 +164,10 @@ export class KafkaConnection implements Session {
     if (head === undefined) return false;
     const version = head.readInt16BE(2);
     const api = this.#apiOf(head.readInt16BE(0), version);
+    if (this.#host.service.kafka.freshness.isStale && !isServedWhileStale(api, version)) {
+      this.destroy();
+      return false;
+    }
     if (size > api.bytesMax) throw tooLargeError(api.bytesMax);
     while (!this.#hasRoomFor(api, size)) await this.#progress.wait();
     if (!api.outlivesClient && this.#closed.reason !== undefined) return false;
@@ -293,6 +300,7 @@ export class KafkaConnection implements Session {
       if (this.#closed.reason === undefined) isSent = await this.#send(call, frame);
     }
     if (!isSent) call.onUnsent?.();
+    else if (call.method !== "kafka/ApiVersions") this.#hasServed = true;
     call.close();
     this.#inFlight.delete(call);
     this.#progress.wake();
@@ -349,8 +357,18 @@ export class KafkaConnection implements Session {
     }
   }
 
+  /**
+   * An orderly close lets the client read its last responses. Before the first one, franz-go takes it for missing TLS or
+   * SASL settings and fails its records, whereas it retries after a reset.
+   */
+  #endOutput(): void {
+    if (this.#closed.reason !== undefined) return;
+    if (this.#hasServed) this.socket.end();
+    else this.socket.reset();
+  }
+
   #endResponses(): void {
-    if (this.#closed.reason === undefined) this.socket.end();
+    this.#endOutput();
     this.#onClosed();
   }
 
@@ -369,8 +387,7 @@ export class KafkaConnection implements Session {
    */
   #closeWhenStale(): void {
     const { freshness } = this.#host.service.kafka;
-    if (freshness.isStale) this.destroy();
-    else if (this.#closed.reason === undefined)
+    if (this.#closed.reason === undefined)
       this.#closed.whenAborted(freshness.subscribe(() => this.destroy()));
   }
 
@@ -378,8 +395,12 @@ export class KafkaConnection implements Session {
     const { clock } = this.#host.server;
     if (this.#servingCount > 0) this.#activeMs = clock.monotonicMs();
     const leftMs = this.#activeMs + IDLE_MS_MAX - clock.monotonicMs();
-    if (leftMs <= 0) this.destroy();
-    else this.#cancelTimer = clock.schedule(leftMs, () => this.#closeWhenIdle());
+    if (leftMs > 0) this.#cancelTimer = clock.schedule(leftMs, () => this.#closeWhenIdle());
+    else {
+      // Clients expect idle connections to be closed, but log a reset as an error.
+      this.#endOutput();
+      this.destroy();
+    }
   }
 }
 

@@ -26,7 +26,7 @@ import { transactionApis } from "./apis/transactions.ts";
 import { withApiVersions } from "./apis/versions.ts";
 import type { KafkaContext } from "./call.ts";
 import { type ConnectionHost, KafkaConnection } from "./connection.ts";
-import type { KafkaSocket } from "./socket.ts";
+import type { AcceptedSocket } from "./socket.ts";
 
 /** A client tends to have the same problem again at once. So each message and reason is logged at most this often. */
 const LOG_INTERVAL_MS = 10_000;
@@ -67,7 +67,7 @@ export class KafkaServer {
       ...transactionAdminApis(),
       ...fetchApis(),
       ...listOffsetsApis(),
-      ...coordinatorApis(warn),
+      ...coordinatorApis(random, warn),
       ...classicGroupApis(options.initialRebalanceDelayMs ?? 0),
       ...consumerGroupApis(),
       ...offsetApis(),
@@ -88,7 +88,7 @@ export class KafkaServer {
   }
 
   /** Takes over a paused socket. Resolves when the connection has ended, and never rejects. */
-  async serve(socket: KafkaSocket): Promise<void> {
+  async serve(socket: AcceptedSocket): Promise<void> {
     const connection = new KafkaConnection(socket, this.#host, this.#order.open());
     if (this.#host.server.draining.aborted) connection.finish();
     this.#connections.add(connection);
@@ -96,7 +96,7 @@ export class KafkaServer {
     this.#connections.delete(connection);
   }
 
-  #logClosing({ remoteAddress }: KafkaSocket, { message, reason }: ProglogError): void {
+  #logClosing({ remoteAddress }: AcceptedSocket, { message, reason }: ProglogError): void {
     if (UNLOGGED_REASONS.has(reason)) return;
     this.#warn("Closed a Kafka connection", { from: remoteAddress, reason, why: message });
   }

@@ -24,6 +24,12 @@ export interface KafkaSocket extends Connection {
   end(): unknown;
 }
 
+/** The server's end of a connection. */
+export interface AcceptedSocket extends KafkaSocket {
+  /** Destroys the socket with a TCP reset, unless its orderly shutdown has begun. */
+  reset(): void;
+}
+
 /**
  * Writes parts in order, and holds back the rest while the socket has more than `SMALL_HOLD_BYTES` queued. Bun would copy
  * all queued parts into new memory. Nothing else may be written to the socket meanwhile.

@@ -18,7 +18,7 @@ import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts"
 import { type ClientTls, type HttpCalls, HttpClient } from "../http/client.ts";
 import type { HttpConnection, HttpStream } from "../http/stream.ts";
 import type { KafkaServer } from "../kafka/kafka-server.ts";
-import type { KafkaSocket } from "../kafka/socket.ts";
+import type { AcceptedSocket } from "../kafka/socket.ts";
 import { CallServer } from "../rpc/calls/call-server.ts";
 import { ErrorMap } from "../rpc/calls/error-map.ts";
 import { answerUnknownMethod, ORIGIN } from "../rpc/connect/connect-server.ts";
@@ -135,7 +135,7 @@ export class ApiServer {
   /** For forwarded calls. */
   readonly #client: HttpClient;
   /** Takes over a paused connection that speaks Kafka's protocol; undefined if that is not served. */
-  readonly onKafka: ((socket: KafkaSocket) => void) | undefined;
+  readonly onKafka: ((socket: AcceptedSocket) => void) | undefined;
 
   constructor(options: ApiServerOptions) {
     const { access, clientTls, clock, corsOrigins = [], logger, onFatal } = options;

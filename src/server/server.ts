@@ -255,7 +255,6 @@ export class Server {
       isFromServer,
       isAnonymous: this.#api.isAnonymous,
       onKafka: this.#api.onKafka,
-      draining: this.#state.draining,
       ...(tls && { tls }),
       limits: { ...this.#memory.http, connectionsMax, serverConnectionsMax },
     });
@@ -424,6 +423,8 @@ export class Server {
    */
   async #handOverAndDrain(): Promise<void> {
     const node = this.#node;
+    const acknowledged = node?.stopShareDeliveries();
+    if (acknowledged !== undefined) await acknowledged;
     const early = node?.work.archiver.isArchived === false ? node.handOver() : undefined;
     if (early !== undefined) await atMost(this.#clock, EARLY_HAND_OVER_MS, early);
     this.#state.drain();

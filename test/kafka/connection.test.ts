@@ -6,8 +6,11 @@ import { get } from "node:https";
 import type { Socket } from "node:net";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { ProglogError } from "../../src/base/errors.ts";
+import { FreshnessState } from "../../src/base/freshness.ts";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { MIB } from "../../src/base/units.ts";
+import { KafkaView } from "../../src/cluster/kafka/kafka-view.ts";
 import { KnownAccess } from "../../src/cluster/known-access.ts";
 import { Node } from "../../src/cluster/node.ts";
 import * as MESSAGES from "../../src/kafka/gen/messages.ts";
@@ -20,6 +23,7 @@ import {
   SASL_HANDSHAKE,
 } from "../../src/kafka/gen/messages.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
+import { KafkaDirectory } from "../../src/service/kafka/directory.ts";
 import { Provider } from "../access/issuers.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
@@ -107,12 +111,7 @@ async function errorWhileStopping(
     assert.ok(delayMs > 0 && delayMs <= 1_000);
     expire?.();
     await earlier.closed;
-    const client = await connect();
-    (client.socket as Socket).on("error", (error: NodeJS.ErrnoException) => {
-      code = error.code;
-    });
-    client.send(API_VERSIONS, {});
-    await client.closed;
+    code = await errorOfRequest(await connect());
   });
   await server.stop();
   return code;
@@ -128,6 +127,39 @@ test("a server that stops answers a waiting Fetch, closes its connections and re
   assert.equal(await errorWhileStopping(t, server, connect), "ECONNRESET");
   await Promise.all([idle.closed, client.closed]);
   assert.deepEqual((await waiting).records, []);
+});
+
+/** Sends a request that gets no response. @returns the code of the connection's error */
+async function errorOfRequest(client: WireClient): Promise<string | undefined> {
+  let code: string | undefined;
+  (client.socket as Socket).on("error", (error: NodeJS.ErrnoException) => {
+    code = error.code;
+  });
+  client.send(METADATA, ALL_TOPICS);
+  await client.closed;
+  return code;
+}
+
+test("a connection that has not been served is reset, and any other is closed in order", async (t) => {
+  const { connect } = await startKafka(t);
+  const [negotiated, served] = [await connect(), await connect()];
+  await negotiated.call(API_VERSIONS, {}, 0);
+  await served.call(METADATA, ALL_TOPICS);
+  t.mock.method(KafkaView.prototype, "brokers", () => {
+    throw new ProglogError("RATE_LIMITED", "No memory is left");
+  });
+  assert.equal(await errorOfRequest(negotiated), "ECONNRESET");
+  assert.equal(await errorOfRequest(served), undefined);
+});
+
+test("a stale server resets new connections, and does not name itself as the coordinator", async (t) => {
+  const { connect } = await startKafka(t);
+  const freshness = new FreshnessState();
+  freshness.setStale(true);
+  t.mock.getter(KafkaDirectory.prototype, "freshness", () => freshness);
+  assert.equal(await errorOfRequest(await connect()), "ECONNRESET");
+  const { errorCode } = await (await connect()).call(MESSAGES.FIND_COORDINATOR, { key: "g" }, 0);
+  assert.equal(errorCode, CODES.COORDINATOR_NOT_AVAILABLE);
 });
 
 test("SASL", async (t) => {

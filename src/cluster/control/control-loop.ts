@@ -131,7 +131,7 @@ export class ControlLoop {
     this.#node = node;
     this.#view = view;
     this.#placer = new Placer(node, view);
-    this.#membership = new MembershipController(node.logger, node.catalogue);
+    this.#membership = new MembershipController(node.logger, node.catalogue, node.shareDeliveries);
     const nowMs = node.clock.monotonicMs();
     this.#ledMs = nowMs;
     this.#uniqueMs = nowMs;

@@ -55,7 +55,9 @@ export class LeaderMover {
       const progress = partition.raft.status()?.progress.find((one) => one.replicaId === target);
       if (progress?.state !== "replicate") return;
       if (!this.#balanced.mayTransfer(partitionId, targetNodeId, clock.monotonicMs())) return;
-      await this.transfer(partition, target);
+      await this.#node.shareDeliveries.pauseFor(partitionId, () =>
+        this.transfer(partition, target),
+      );
     });
     return transfers.length === 0;
   }

@@ -2,6 +2,7 @@ import type { Logger } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import type { PartitionPlacement, ReplicaPlace } from "../../metadata/members.ts";
 import type { ConfChange, ConfState, CoreStatus } from "../../raft/core.ts";
+import type { ShareDeliveries } from "../kafka/share-deliveries.ts";
 import type { CatalogueClient, CataloguePartition } from "../replicas/catalogue-replica.ts";
 import type { TopicPartition } from "../replicas/topic-partition.ts";
 
@@ -15,11 +16,13 @@ const CAUGHT_UP_ENTRIES = 256;
 export class MembershipController {
   readonly #logger: Logger;
   readonly #catalogue: CatalogueClient;
+  readonly #shareDeliveries: ShareDeliveries;
   readonly #busy = new Set<number>();
 
-  constructor(logger: Logger, catalogue: CatalogueClient) {
+  constructor(logger: Logger, catalogue: CatalogueClient, shareDeliveries: ShareDeliveries) {
     this.#logger = logger;
     this.#catalogue = catalogue;
+    this.#shareDeliveries = shareDeliveries;
   }
 
   /**
@@ -74,7 +77,9 @@ export class MembershipController {
         await raft.changeConf(step.changes);
         return false;
       case "transfer":
-        await raft.transferLeadership(step.toReplica);
+        await this.#shareDeliveries.pauseFor(partitionId, () =>
+          raft.transferLeadership(step.toReplica),
+        );
         return false;
       case "done":
         return await this.#tellLeft(partition, placement);

@@ -8,6 +8,7 @@ import type { TopicState } from "../../topics/topic-state.ts";
 import type { CommittedOffset, CommittedOffsets } from "./committed-offsets.ts";
 import type { MissingTopics } from "./missing-topics.ts";
 import type { SendingProducer } from "./producer-arrivals.ts";
+import type { ShareDeliveries } from "./share-deliveries.ts";
 
 export interface KafkaBroker {
   /** The Raft ID of the server's replica of the catalogue. It is small, never changes, and is never given twice. */
@@ -95,6 +96,7 @@ export interface KafkaCluster {
   readonly offsets: CommittedOffsets;
   readonly missingTopics: MissingTopics;
   readonly readReplicas: ReadReplicas;
+  readonly shareDeliveries: ShareDeliveries;
   /** The broker that leads the catalogue; undefined if none that is up is known to. */
   readonly controllerId: number | undefined;
   readonly topicSettings: {

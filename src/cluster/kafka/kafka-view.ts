@@ -9,6 +9,7 @@ import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { brokerIdOf, toBrokerId } from "./broker-id.ts";
+import { isBrokerUp } from "./broker-state.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
 import { configuredGroups, readGroupConfigs } from "./group-configs.ts";
 import { readLagHistory, readLags, readProgress } from "./group-lag.ts";
@@ -69,6 +70,10 @@ export class KafkaView implements KafkaCluster {
       address: server.kafkaAddress || server.address,
       zone,
     };
+  }
+
+  get shareDeliveries(): KafkaCluster["shareDeliveries"] {
+    return this.#node.shareDeliveries;
   }
 
   get controllerId(): number | undefined {
@@ -269,7 +274,7 @@ export class KafkaView implements KafkaCluster {
   }
 
   #isUp(nodeId: string): boolean {
-    return this.#node.directory.isUp(nodeId) !== false;
+    return isBrokerUp(this.#node, nodeId);
   }
 }
 

@@ -3,6 +3,7 @@ import { QUEUES_LEVEL } from "../../metadata/feature-levels.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { atMost } from "../waiting.ts";
 import { brokerIdOf } from "./broker-id.ts";
+import { isBrokerUp } from "./broker-state.ts";
 import { servesConsumers } from "./follower-reads.ts";
 import type { ReadReplicas } from "./kafka-cluster.ts";
 import { callServer } from "./peer-calls.ts";
@@ -34,12 +35,12 @@ export class ZoneReplicas implements ReadReplicas {
 
   async choose(partitionId: number, zone: string): Promise<number | undefined> {
     if (this.#isOwn(zone)) return undefined;
-    const { catalogue, directory } = this.#node;
+    const { catalogue } = this.#node;
     for (const { nodeId } of catalogue.state.byId(partitionId)?.replicas ?? []) {
       const member = catalogue.state.member(nodeId);
       // Version 0.14.0 has this level too. It refuses the call, and so offers nothing.
       if (member?.zone !== zone || member.featureLevel < QUEUES_LEVEL) continue;
-      if (member.state !== "active" || directory.isUp(nodeId) === false) continue;
+      if (member.state !== "active" || !isBrokerUp(this.#node, nodeId)) continue;
       const offer = this.#offerOf(nodeId);
       await offer.asked;
       if (offer.partitionIds.has(partitionId)) return brokerIdOf(member);
@@ -48,8 +49,8 @@ export class ZoneReplicas implements ReadReplicas {
   }
 
   brokerIdOf(nodeId: string): number | undefined {
-    const { catalogue, directory } = this.#node;
-    if (directory.isUp(nodeId) === false) return undefined;
+    const { catalogue } = this.#node;
+    if (!isBrokerUp(this.#node, nodeId)) return undefined;
     return brokerIdOf(catalogue.state.member(nodeId));
   }
 

@@ -1,3 +1,4 @@
+import type { Random } from "../../base/environment.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { DESCRIBE_BROKERS, FIND_GROUP_COORDINATOR } from "../../service/kafka/metadata.ts";
 import { FIND_TRANSACTION_COORDINATOR } from "../../service/kafka/transactions/coordination.ts";
@@ -20,10 +21,21 @@ const GROUP_CODES: ErrorCodes = {
 
 const TRANSACTION_CODES: ErrorCodes = { ...GROUP_CODES, byReason: TRANSACTIONS_REFUSED };
 
-export function coordinatorApis(warn: Warn): Api[] {
+/**
+ * kafka-go asks only the first of its addresses that accepts a connection, with version 0. So a stale server answers that
+ * request, and names another server. If that is not the coordinator, the client asks again.
+ */
+export function isServedWhileStale({ spec }: Api, version: number): boolean {
+  return spec.key === FIND_COORDINATOR.key && version === 0;
+}
+
+export function coordinatorApis(random: Random, warn: Warn): Api[] {
   return [
     api(FIND_COORDINATOR, async ({ coordinatorKeys, keyType }, call) => {
-      const found = await findCoordinator(keyType, call).catch((thrown: unknown) => {
+      const finding = call.service.kafka.freshness.isStale
+        ? guessCoordinator(random, call)
+        : findCoordinator(keyType, call);
+      const found = await finding.catch((thrown: unknown) => {
         logRefusal(thrown, call, warn);
         const codes = keyType === TRANSACTION_KEY ? TRANSACTION_CODES : GROUP_CODES;
         return { ...call.report(thrown, codes), nodeId: -1, port: -1 };
@@ -46,5 +58,21 @@ async function findCoordinator(keyType: number, call: KafkaCall) {
   const { brokers } = await call.run(DESCRIBE_BROKERS, undefined);
   const coordinator = brokers.find(({ id }) => id === leaderId);
   if (coordinator !== undefined) return brokerFields(coordinator, call);
-  throw new KafkaError("COORDINATOR_NOT_AVAILABLE", "NO_QUORUM", "No coordinator has been elected");
+  throw noCoordinator();
+}
+
+async function guessCoordinator(random: Random, call: KafkaCall) {
+  const { brokers } = await call.run(DESCRIBE_BROKERS, undefined);
+  const others = brokers.filter(({ id }) => id !== call.service.kafka.broker.id);
+  const guess = others[random.safeInteger() % others.length];
+  if (guess !== undefined) return brokerFields(guess, call);
+  throw noCoordinator();
+}
+
+function noCoordinator(): KafkaError {
+  return new KafkaError(
+    "COORDINATOR_NOT_AVAILABLE",
+    "NO_QUORUM",
+    "No coordinator has been elected",
+  );
 }

@@ -27,6 +27,8 @@ import { memberOf, reportOfGroup } from "../group-fields.ts";
 import { NO_UUID } from "../wire/schema.ts";
 import { producerOf } from "./transactions.ts";
 
+/** From this version on, clients know UNSTABLE_OFFSET_COMMIT (KIP-447). */
+const FETCH_VERSION_WITH_UNSTABLE = 7;
 const FETCH_VERSION_WITH_GROUPS = 8;
 /** From this version on, TxnOffsetCommit begins a transaction if none is open (KIP-890). */
 const BEGINNING_VERSION = 5;
@@ -58,11 +60,11 @@ const TEMPORARY_CODES: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * The result of a partition after which librdkafka always asks again. After other codes, it can stop reading the partition
+ * The result of a partition after which every client asks again. After other codes, librdkafka can stop reading the partition
  * until it is assigned again. If its assignment has changed meanwhile, it also adopts the offset despite the error: -1 would
  * trigger `auto.offset.reset`, whereas -1000 is its constant for "fetch the committed offset".
  */
-const LIBRDKAFKA_RETRY = { errorCode: KAFKA_CODES.UNSTABLE_OFFSET_COMMIT, committedOffset: -1_000 };
+const ASK_AGAIN = { errorCode: KAFKA_CODES.UNSTABLE_OFFSET_COMMIT, committedOffset: -1_000 };
 
 type CommitFields = OffsetCommitRequest["topics"][number]["partitions"][number];
 type GroupFetch = OffsetFetchRequest["groups"][number];
@@ -204,14 +206,17 @@ async function fetchOfGroup(
     }));
     return { groupId, errorCode, topics: all };
   }
+  const knowsUnstable = call.version >= FETCH_VERSION_WITH_UNSTABLE;
+  // Sarama ignores the group's code, and would ask this server again for as long as the connection lasts.
+  if (knowsUnstable && errorCode === KAFKA_CODES.NOT_COORDINATOR) call.session.finish();
   // Some clients look only at the errors of partitions, so an error of the group is given to each.
   const answered = wanted.map(({ found, indexes, reference, ...topic }) => {
     const failed = { committedOffset: -1, metadata: "", errorCode: errorCode || topic.errorCode };
     const offsets = found && byTopic.get(found.topic)?.map(fieldsOf);
     const partitions = offsets ?? indexes.map((partitionIndex) => ({ ...failed, partitionIndex }));
-    if (call.session.isLibrdkafka) {
+    if (knowsUnstable) {
       for (const one of partitions)
-        if (TEMPORARY_CODES.has(one.errorCode)) Object.assign(one, LIBRDKAFKA_RETRY);
+        if (TEMPORARY_CODES.has(one.errorCode)) Object.assign(one, ASK_AGAIN);
     }
     return { ...reference, partitions };
   });

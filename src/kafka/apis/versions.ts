@@ -25,7 +25,6 @@ export function withApiVersions(others: readonly Api[]): readonly Api[] {
     SPEC,
     async ({ clientSoftwareName }, call) => {
       call.session.codecs = codecsOfLibrary(clientSoftwareName);
-      call.session.isLibrdkafka = /rdkafka|^confluent-kafka-/.test(clientSoftwareName);
       return { apiKeys, ...(call.service.kafka.hasTransactions && FEATURES) };
     },
     { bytesMax: SMALL_REQUEST_BYTES },

@@ -39,6 +39,8 @@ const POLL_MS = 500;
 
 /** `share.acquire.mode=record_limit`, with which clients ask one server at a time. */
 const RECORD_LIMIT_MODE = 1;
+/** An earlier request cannot tell how its client asks. librdkafka sends those, and also asks one server at a time. */
+const VERSION_WITH_MODE = 2;
 
 interface Source {
   readonly partition: SessionPartition;
@@ -55,7 +57,7 @@ export class Acquisition {
   readonly #share: ShareRequest;
   readonly #limits: AcquireLimits;
   readonly #waitMs: number;
-  /** The client asks no other server while this request waits. */
+  /** The client may ask no other server while this request waits. */
   readonly #isInTurn: boolean;
   readonly #buffers: BorrowedBuffers;
   readonly #onStopped: (error: ProglogError) => void;
@@ -84,8 +86,8 @@ export class Acquisition {
       bytesMax: Math.max(1, call.responseBytesMax(Math.min(request.maxBytes, CONSUME_BYTES_MAX))),
     };
     this.#waitMs = Math.min(Math.max(request.maxWaitMs, 0), CONSUME_WAIT_MS_MAX);
-    // librdkafka's share consumer asks one server at a time.
-    this.#isInTurn = call.session.isLibrdkafka || request.shareAcquireMode === RECORD_LIMIT_MODE;
+    this.#isInTurn =
+      call.version < VERSION_WITH_MODE || request.shareAcquireMode === RECORD_LIMIT_MODE;
     this.#buffers = call.borrowBuffers();
     call.responseBuffers = this.#buffers;
     call.onUnsent = givingBack(this.#leases);
@@ -251,7 +253,7 @@ export class Acquisition {
     share.session.endTurn(partition);
     try {
       const records = await share.call.run(ACQUIRE, { ...share.address(partition), ...limits });
-      if (records.parts.length === 0) return undefined;
+      if (records === undefined || records.parts.length === 0) return undefined;
       partition.mayBeHeld = true;
       return { partition, records };
     } catch (thrown) {

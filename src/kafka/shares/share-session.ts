@@ -4,8 +4,8 @@ import type { ServerContext } from "../../service/context.ts";
 import { invalid } from "../../service/kafka/groups/errors.ts";
 import { checkShareMemberId } from "../../service/kafka/groups/share-group.ts";
 import { checkShareGroupId } from "../../service/kafka/shares/coordination.ts";
+import { shareMemberName } from "../../service/kafka/shares/records.ts";
 import type { ShareLease } from "../../service/kafka/shares/share-lease.ts";
-import { PRODUCER_ID } from "../../topics/names.ts";
 import { nextEpoch } from "../session-epochs.ts";
 
 /** The partitions of one session, and the memory of each. */
@@ -33,7 +33,7 @@ export interface SessionPartition {
 export class ShareSession {
   readonly group: string;
   readonly memberId: string;
-  /** Its name in the consumer groups, which shows operators the client's address. */
+  /** Its name in the consumer groups. */
   readonly member: string;
   /** When the member last got records, by the monotonic clock. */
   acquiredMs = Number.NEGATIVE_INFINITY;
@@ -51,8 +51,7 @@ export class ShareSession {
     checkShareMemberId(memberId);
     this.group = group;
     this.memberId = memberId;
-    const prefix = `kafka${host}`.slice(0, PRODUCER_ID.max - 1 - memberId.length);
-    this.member = `${prefix}-${memberId}`.replace(/[^\w.-]/g, "-");
+    this.member = shareMemberName(host, memberId);
   }
 
   get size(): number {

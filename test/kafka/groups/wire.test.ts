@@ -6,7 +6,6 @@ import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { KAFKA_CODES as CODES } from "../../../src/base/kafka-errors.ts";
 import {
-  API_VERSIONS,
   CONSUMER_GROUP_DESCRIBE,
   CONSUMER_GROUP_HEARTBEAT,
   DELETE_GROUPS,
@@ -277,18 +276,20 @@ test("the next coordinator keeps the generation and the offsets", async (t) => {
     is: 0,
   });
   assert.equal(await heartbeat(other, member), CODES.NOT_COORDINATOR);
-  assert.deepEqual(await committed(other, "g", "orders"), [CODES.NOT_COORDINATOR, -1]);
   assert.deepEqual(await listed(other), []);
 
-  const librdkafka = await connect(second);
-  await librdkafka.call(API_VERSIONS, { clientSoftwareName: "librdkafka" }, 3);
-  const topics = [{ name: "orders", partitionIndexes: [0] }];
-  assert.partialDeepStrictEqual(await librdkafka.call(OFFSET_FETCH, { groupId: "g", topics }, 7), {
-    errorCode: CODES.NOT_COORDINATOR,
-    topics: [
-      { partitions: [{ errorCode: CODES.UNSTABLE_OFFSET_COMMIT, committedOffset: -1_000 }] },
-    ],
-  });
+  const unnamed = await connect(second);
+  const request = { groupId: "g", topics: [{ name: "orders", partitionIndexes: [0] }] };
+  for (const [version, errorCode, committedOffset] of [
+    [6, CODES.NOT_COORDINATOR, -1],
+    [7, CODES.UNSTABLE_OFFSET_COMMIT, -1_000],
+  ]) {
+    assert.partialDeepStrictEqual(await unnamed.call(OFFSET_FETCH, request, version), {
+      errorCode: CODES.NOT_COORDINATOR,
+      topics: [{ partitions: [{ errorCode, committedOffset }] }],
+    });
+  }
+  await unnamed.closed;
 
   await joinAlone(client, "busy", ["orders"]);
   const waiting = join(await connect(first), "busy", ["orders"]);

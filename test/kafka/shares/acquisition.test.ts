@@ -107,6 +107,13 @@ test("a client that asks servers in turn waits briefly while it reads a backlog 
     assert.equal((await member.fetch({ shareAcquireMode: 1 })).afterMs, afterMs);
 });
 
+test("so does any client whose version cannot tell how it asks", async () => {
+  const member = start();
+  member.backlogProgress = 1;
+  member.call.version = 1;
+  assert.equal((await member.fetch()).afterMs, 1);
+});
+
 test("a fetch that has no memory to wait delays its response instead", async () => {
   const { call, fetch } = start();
   call.items.beginWaiting = () => new ProglogError("RATE_LIMITED", "No memory is left");

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SHARE_FETCH } from "../../../src/kafka/gen/messages.ts";
 import { ShareRequest } from "../../../src/kafka/shares/share-request.ts";
+import { SystemClock } from "../../../src/platform/runtime.ts";
 import { alter, createTopic, describe } from "../support/admin.ts";
 import { batchOf, produce } from "../support/batches.ts";
 import { startKafka } from "../support/server.ts";
@@ -157,4 +158,23 @@ test("failures in share groups", async (t) => {
     await assert.rejects(first.member.fetch());
     assert.deepEqual(await second.member.fetch({}, LONG_WAIT), ["0#1"]);
   });
+
+  await t.test(
+    "a server that stops still takes acknowledgements, but delivers nothing",
+    async (t) => {
+      await fill("stopping", ["a", "a"]);
+      const { member } = await start("stopping");
+      assert.deepEqual(await member.fetch(), ["0#1"]);
+      // The server's wait cannot expire while its time stands still.
+      const nowMs = performance.now();
+      const time = t.mock.method(SystemClock.prototype, "monotonicMs", () => nowMs);
+      const stopped = server.stop();
+      try {
+        assert.deepEqual(await member.fetch({ 0: "accept" }), []);
+      } finally {
+        time.mock.restore();
+        await stopped;
+      }
+    },
+  );
 });

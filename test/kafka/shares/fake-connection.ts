@@ -49,6 +49,7 @@ export class FakeConnection {
   backlogProgress = 0;
   readonly call = {
     clientId: "",
+    version: 2,
     access: {},
     server: { clock: this.clock, draining: new AbortController().signal },
     session: { socket: {}, logDelay() {} },

@@ -1,6 +1,8 @@
 /* The operations of a share group's member on one partition that this server leads. */
 import { KafkaError } from "../../../base/kafka-errors.ts";
+import { SHARE_MEMBER_PREFIX } from "../../../cluster/kafka/share-deliveries.ts";
 import { showsAppendTime } from "../../../topics/kafka-configs.ts";
+import { PRODUCER_ID } from "../../../topics/names.ts";
 import type { ReceivedRecords, ResponseMemory } from "../../../topics/topics.ts";
 import { type GroupRequest, useOfGroup } from "../../groups.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../../operation.ts";
@@ -8,6 +10,13 @@ import { expectedBytes } from "../../reserved-receive.ts";
 import { type AcknowledgementBatch, toSettlements } from "./acknowledgements.ts";
 import { ShareLease } from "./share-lease.ts";
 import { waitInTurn } from "./waiting-members.ts";
+
+/** The name of a member in the consumer groups, which shows operators the client's address. */
+export function shareMemberName(host: string, memberId: string): string {
+  const prefix = SHARE_MEMBER_PREFIX + host.replace(/^\//, "");
+  const name = `${prefix.slice(0, PRODUCER_ID.max - 1 - memberId.length)}-${memberId}`;
+  return name.replace(/[^\w.-]/g, "-");
+}
 
 export interface MemberRequest extends GroupRequest {
   readonly member: string;
@@ -18,6 +27,9 @@ export interface AcquireLimits {
   readonly bytesMax: number;
   readonly memory?: ResponseMemory;
 }
+
+/** How often a waiting member looks at a partition whose leader is about to move. */
+const PAUSED_POLL_MS = 50;
 
 const OF_MEMBER = withUse(AT_LEADER_ONLY, useOfGroup);
 
@@ -36,16 +48,20 @@ export interface SharedPartition {
 
 export const INSPECT = operation(
   OF_MEMBER,
-  async (node, request: MemberRequest): Promise<SharedPartition> => {
+  async (node, request: MemberRequest, { server }): Promise<SharedPartition> => {
     const { group, member } = request;
     const topic = node.topicOf(request);
     const { groups } = topic;
+    const isPaused = node.view.kafka.shareDeliveries.isPaused(topic.info.id);
     return {
-      isReady: groups.isReady(group),
+      isReady: !isPaused && groups.isReady(group),
       isHeld: groups.holdsAny(group, member),
       leaseMs: groups.settingsOf(group)?.leaseMs,
       expectedBytes: (limits) => expectedBytes(topic, { ...limits, group }),
-      waitInTurn: (listener) => waitInTurn(groups, group, listener),
+      waitInTurn: (listener) =>
+        isPaused
+          ? server.clock.schedule(PAUSED_POLL_MS, listener)
+          : waitInTurn(groups, group, listener),
     };
   },
 );
@@ -97,8 +113,8 @@ export interface Acquired extends AcquiredRecords {
   readonly isLastAttempt: boolean;
 }
 
-/** Leases records to the member, without waiting for any. */
-export const ACQUIRE: Operation<MemberRequest & AcquireLimits, Acquired> = {
+/** Leases records to the member, without waiting for any. Returns undefined while the leader is about to move. */
+export const ACQUIRE: Operation<MemberRequest & AcquireLimits, Acquired | undefined> = {
   ...OF_MEMBER,
   isWrite: true,
 
@@ -112,10 +128,11 @@ export const ACQUIRE: Operation<MemberRequest & AcquireLimits, Acquired> = {
       takesOnePerLane: true,
       triesOnce: true,
     };
-    const { received } = await context.keepingShare(() =>
-      groups.receive(call, context, context.server.draining),
+    const result = await node.view.kafka.shareDeliveries.unlessPaused(info.id, () =>
+      context.keepingShare(() => groups.receive(call, context, context.server.draining)),
     );
-    const { delivered, records } = received;
+    if (result === undefined) return undefined;
+    const { delivered, records } = result.received;
     const lease = new ShareLease(groups, request, delivered?.deliveryId ?? 0);
     if (context.reason !== undefined && delivered !== undefined) {
       // Unlike our own workers, a Kafka client cannot repeat a request to get the records of a lost response.
@@ -133,7 +150,7 @@ export const ACQUIRE: Operation<MemberRequest & AcquireLimits, Acquired> = {
   },
 
   meterResult(records, meter) {
-    meter.use("records", records.attempts.length);
+    meter.use("records", records?.attempts.length ?? 0);
     return records;
   },
 };

@@ -1,5 +1,5 @@
 import { EventEmitter } from "node:events";
-import type { KafkaSocket } from "../../../../../src/kafka/socket.ts";
+import type { AcceptedSocket } from "../../../../../src/kafka/socket.ts";
 import type { SimPort } from "../../../../../src/testing/sim-port.ts";
 
 /** What happens to a write besides the faults of its link: it is held for some milliseconds, or resets the connection. */
@@ -12,7 +12,7 @@ type Segment = Uint8Array | "end";
  * One end of a TCP connection between simulated machines. Segments arrive in order. Those that a cut link has dropped are
  * sent again, also after their sender has closed the socket, so a request can arrive long after its client gave up.
  */
-export class SimSocket extends EventEmitter implements KafkaSocket {
+export class SimSocket extends EventEmitter implements AcceptedSocket {
   bytesRead = 0;
   destroyed = false;
   readonly #port: SimPort;
@@ -62,6 +62,10 @@ export class SimSocket extends EventEmitter implements KafkaSocket {
   end(): void {
     this.#send("end");
     this.#isEnded = true;
+  }
+
+  reset(): void {
+    this.destroy();
   }
 
   destroy(): void {

@@ -1,0 +1,20 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SlowDisks, STALLED } from "../support/simulated/slow-disks.ts";
+
+test("a server with a stalled disk is neither a broker nor in sync, until it recovers", async () => {
+  const cluster = await SlowDisks.of();
+  const { kafka } = cluster.node("a").cluster;
+  const { id } = cluster.node("c").cluster.kafka.self;
+  const describe = async () => {
+    const [partition] = await cluster.run(kafka.partitions("default"));
+    return [partition?.replicas.length, partition?.inSync.includes(id), partition?.offline];
+  };
+  cluster.syncMs["c"] = STALLED;
+  await cluster.append("default", "x");
+  await cluster.until(() => kafka.brokers().length === 2, 10_000);
+  assert.deepEqual(await describe(), [3, false, [id]]);
+  cluster.syncMs["c"] = 10;
+  await cluster.until(() => kafka.brokers().length === 3, 10_000);
+  assert.deepEqual(await describe(), [3, true, []]);
+});
