@@ -67,6 +67,19 @@ export type Operation =
       readonly protocol: "classic" | "consumer";
       readonly count: number;
     }
+  /**
+   * Starts an application that runs until the driver ends, and responds at once. It sends the numbers 0, 1, 2 and so on to
+   * the partitions in turn, waits for each result, and pauses for 500 ms. It also reads the topic in a group. It notes each
+   * error, and continues with the same client if it can. Only Java's driver has `share`.
+   */
+  | {
+      readonly operation: "start";
+      readonly group: string;
+      readonly partitions: number;
+      readonly share: boolean;
+    }
+  /** Responds with the events of all applications since the last such request. */
+  | { readonly operation: "events" }
   /** Responds with the first offset of partition 0 whose timestamp is not lower. */
   | { readonly operation: "time"; readonly timestamp: number }
   /**
@@ -94,7 +107,17 @@ export type Request = Operation & {
   readonly topic: string;
 };
 
+export interface ApplicationEvent {
+  readonly topic: string;
+  readonly kind: "sent" | "received" | "producer error" | "consumer error";
+  /** The value of the record, or the error. */
+  readonly text: string;
+  /** In milliseconds since 1970. */
+  readonly time: number;
+}
+
 export interface Response {
+  readonly events?: readonly ApplicationEvent[];
   readonly offset?: number;
   readonly records?: readonly ConsumedRecord[];
   /** The error that the client reported. */

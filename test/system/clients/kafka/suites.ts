@@ -40,6 +40,12 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
     load: async () => (await import("./pending-offsets-suite.ts")).PENDING_OFFSETS_SUITE,
   },
   {
+    name: "refusals",
+    tiers: ["ci", "release"],
+    needs: ["go", "java", "python", "root", "ip", "mkfs"],
+    load: async () => (await import("./refusals/refusals-suite.ts")).REFUSALS_SUITE,
+  },
+  {
     name: "security",
     tiers: ["ci"],
     needs: CLIENT_PROGRAMS,

@@ -14,7 +14,10 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Function;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -52,6 +55,7 @@ public final class Driver {
       String group,
       String protocol,
       boolean explicit,
+      boolean share,
       int waitMs,
       long timestamp) {}
 
@@ -61,6 +65,16 @@ public final class Driver {
       int partition, long offset, String key, String value, List<Header> headers, Long timestamp) {}
 
   record Header(String name, String value) {}
+
+  record Event(String topic, String kind, String text, long time) {}
+
+  /** One round of an application's producer or consumer. */
+  interface Step {
+    void run(int number) throws Exception;
+  }
+
+  private static final BlockingQueue<Event> EVENTS = new LinkedBlockingQueue<>();
+  private static final Duration PAUSE = Duration.ofMillis(500);
 
   private Driver() {}
 
@@ -97,6 +111,8 @@ public final class Driver {
       case "time" -> findOffset(config, request);
       case "transaction" -> transact(config, request);
       case "share" -> readInShareGroup(config, request);
+      case "start" -> startApplication(config, request);
+      case "events" -> takeEvents();
       default -> throw new IllegalArgumentException("Unknown operation " + request.operation());
     };
   }
@@ -273,6 +289,59 @@ public final class Driver {
       var found = consumer.offsetsForTimes(Map.of(partition, request.timestamp())).get(partition);
       return Map.of("offset", found == null ? -1 : found.offset());
     }
+  }
+
+  private static Map<String, ?> startApplication(Map<String, Object> config, Request request) {
+    var producer = newProducer(config);
+    repeat(request, "producer", number -> {
+      var record = new ProducerRecord<>(request.topic(), number % request.partitions(), "key" + number % 20, "" + number);
+      producer.send(record).get();
+      note(request, "sent", record.value());
+    });
+    var poll = subscribe(config, request);
+    // The pause after each poll stands for work, during which a share consumer holds its records.
+    repeat(request, "consumer", number ->
+        poll.apply(Duration.ofSeconds(1)).forEach(record -> note(request, "received", record.value())));
+    return Map.of();
+  }
+
+  private static Function<Duration, ConsumerRecords<String, String>> subscribe(
+      Map<String, Object> config, Request request) {
+    config.put("group.id", request.group());
+    if (request.share()) {
+      var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+      consumer.subscribe(List.of(request.topic()));
+      return consumer::poll;
+    }
+    config.put("auto.offset.reset", "earliest");
+    var consumer = newConsumer(config);
+    consumer.subscribe(List.of(request.topic()));
+    return consumer::poll;
+  }
+
+  private static void repeat(Request request, String role, Step step) {
+    var thread = new Thread(() -> {
+      for (int number = 0; ; number++) {
+        try {
+          step.run(number);
+        } catch (Exception error) {
+          note(request, role + " error", describe(error));
+        }
+        LockSupport.parkNanos(PAUSE.toNanos());
+      }
+    });
+    thread.setDaemon(true);
+    thread.start();
+  }
+
+  private static void note(Request request, String kind, String text) {
+    EVENTS.add(new Event(request.topic(), kind, text, System.currentTimeMillis()));
+  }
+
+  private static Map<String, ?> takeEvents() {
+    List<Event> events = new ArrayList<>();
+    EVENTS.drainTo(events);
+    return Map.of("events", events);
   }
 
   private static KafkaProducer<String, String> newProducer(Map<String, Object> config) {

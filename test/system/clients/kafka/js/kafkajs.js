@@ -1,5 +1,6 @@
 /** The driver for kafkajs. */
 import kafkajs from "kafkajs";
+import { events, startApplication } from "./application.js";
 import { batchesOf, serve, tlsOptions, toText } from "./serve.js";
 
 function connect({ brokers, clientId, security }) {
@@ -107,4 +108,27 @@ function transaction(request) {
   });
 }
 
-await serve({ create, produce, assign: consume, group: consume, time, transaction });
+async function start(request) {
+  const { topic, group } = request;
+  const producer = connect(request).producer();
+  let isConnected = false;
+  const send = async (partition, value) => {
+    if (!isConnected) await producer.connect();
+    isConnected = true;
+    await producer.send({ topic, messages: [{ partition, value }] });
+  };
+  return startApplication(request, send, (onValue) =>
+    using(connect(request).consumer({ groupId: group }), async (consumer) => {
+      await consumer.subscribe({ topic, fromBeginning: true });
+      const eachMessage = async ({ message }) => onValue(message.value);
+      await new Promise((_, reject) => {
+        consumer.on(consumer.events.CRASH, ({ payload }) => {
+          if (!payload.restart) reject(payload.error);
+        });
+        consumer.run({ eachMessage }).catch(reject);
+      });
+    }),
+  );
+}
+
+await serve({ start, events, create, produce, assign: consume, group: consume, time, transaction });

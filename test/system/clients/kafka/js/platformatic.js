@@ -1,5 +1,6 @@
 /** The driver for @platformatic/kafka. */
 import { Admin, Consumer, Producer } from "@platformatic/kafka";
+import { events, startApplication } from "./application.js";
 import { batchesOf, serve, tlsOptions, toBytes, toText } from "./serve.js";
 
 /** By default the client claims producer ID 0, with which it cannot take over an existing transactional ID. */
@@ -118,4 +119,28 @@ function transaction(request) {
   });
 }
 
-await serve({ create, produce, assign, group, time, transaction });
+async function start(request) {
+  const { brokers, clientId, group, topic } = request;
+  const options = { bootstrapBrokers: brokers, clientId };
+  const producer = new Producer(options);
+  const send = (partition, value) => producer.send({ messages: [{ topic, partition, value }] });
+  return startApplication(request, send, async (onValue) => {
+    const consumer = new Consumer({ ...options, groupId: group });
+    const read = async () => {
+      const position = { mode: "committed", fallbackMode: "earliest" };
+      for await (const { value } of await consumer.consume({ topics: [topic], ...position }))
+        onValue(value);
+    };
+    try {
+      await new Promise((resolve, reject) => {
+        consumer.on("error", reject);
+        read().then(resolve, reject);
+      });
+    } finally {
+      // The error that has ended the consumer is the one to report.
+      consumer.close(true).catch(() => {});
+    }
+  });
+}
+
+await serve({ start, events, create, produce, assign, group, time, transaction });

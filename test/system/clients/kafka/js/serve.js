@@ -16,7 +16,7 @@ export async function serve(operations) {
   }
 }
 
-function describe(error) {
+export function describe(error) {
   const causes = [error.cause, ...(error.errors ?? [])].filter((cause) => cause instanceof Error);
   return [error.message, ...causes.map(describe)].join(", caused by ");
 }

@@ -2,12 +2,14 @@
 
 import asyncio
 from contextlib import asynccontextmanager
+from threading import Thread
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.abc import AbstractTokenProvider
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.errors import for_code
 
+from application import events, start_application
 from serve import connection_options, isolation_options, polled_records, send_arguments, serve
 
 BATCHING = {
@@ -108,7 +110,35 @@ def blocking(operation):
     return lambda request: asyncio.run(operation(request))
 
 
+def start(request):
+    topic, loop = request["topic"], asyncio.new_event_loop()
+    Thread(target=loop.run_forever, daemon=True).start()
+
+    def wait(coroutine):
+        return asyncio.run_coroutine_threadsafe(coroutine, loop).result()
+
+    async def started(client_class, *topics, **options):
+        client = client_class(*topics, **connection_options(request, TokenProvider), **options)
+        try:
+            await client.start()
+        except Exception:
+            await client.stop()
+            raise
+        return client
+
+    member = {"group_id": request["group"], "auto_offset_reset": "earliest"}
+    return start_application(
+        request,
+        lambda: wait(started(AIOKafkaProducer)),
+        lambda producer, index, value: wait(producer.send_and_wait(topic, value, partition=index)),
+        lambda: wait(started(AIOKafkaConsumer, topic, **member)),
+        lambda consumer: [wait(consumer.getone()).value],
+    )
+
+
 serve(
+    start=start,
+    events=events,
     create=blocking(create),
     produce=blocking(produce),
     assign=blocking(assign),

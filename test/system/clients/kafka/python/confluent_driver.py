@@ -14,6 +14,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from application import events, start_application
 from serve import consumed_record, headers_of, serve, to_bytes
 
 
@@ -25,6 +26,9 @@ def raise_authentication_error(error):
 
 def connection_config(request):
     config = {"bootstrap.servers": ",".join(request["brokers"]), "client.id": request["clientId"]}
+    # Wrappers report names of their own, so the server must not need to recognize this one.
+    if request["operation"] in ("group", "share", "start"):
+        config["client.software.name"] = "wrapper"
     security = request.get("security")
     if security is None:
         return config
@@ -165,7 +169,35 @@ def transaction(request):
     return {}
 
 
+def start(request):
+    config = connection_config(request)
+
+    def send(producer, partition, value):
+        errors = []
+        report = {"on_delivery": lambda error, _: errors.append(error)}
+        producer.produce(request["topic"], value, partition=partition, **report)
+        producer.flush()
+        if errors[0] is not None:
+            raise KafkaException(errors[0])
+
+    def subscribe():
+        options = {"group.id": request["group"], "auto.offset.reset": "earliest"}
+        consumer = Consumer(config | options)
+        consumer.subscribe([request["topic"]])
+        return consumer
+
+    def poll(consumer):
+        message = consumer.poll()
+        if message.error() is not None:
+            raise KafkaException(message.error())
+        return [message.value()]
+
+    return start_application(request, lambda: Producer(config), send, subscribe, poll)
+
+
 serve(
+    start=start,
+    events=events,
     create=create,
     produce=produce,
     assign=assign,

@@ -9,6 +9,7 @@ consumer = Consumer(
     {
         "bootstrap.servers": servers,
         "client.id": name,
+        "client.software.name": "wrapper",
         "group.id": name,
         "auto.offset.reset": "earliest",
     }

@@ -5,6 +5,7 @@ from contextlib import closing
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
+from application import events, start_application
 from serve import connection_options, isolation_options, polled_records, send_arguments, serve
 
 BATCHING = {
@@ -91,7 +92,21 @@ def transaction(request):
     return {}
 
 
+def start(request):
+    topic, options = request["topic"], connection_options(request, TokenProvider)
+    member = {"group_id": request["group"], "auto_offset_reset": "earliest"}
+    return start_application(
+        request,
+        lambda: KafkaProducer(**options),
+        lambda producer, partition, value: producer.send(topic, value, partition=partition).get(),
+        lambda: KafkaConsumer(topic, **options, **member),
+        lambda consumer: [m.value for batch in consumer.poll(30_000).values() for m in batch],
+    )
+
+
 serve(
+    start=start,
+    events=events,
     create=create,
     produce=produce,
     assign=assign,

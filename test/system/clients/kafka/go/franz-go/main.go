@@ -24,7 +24,7 @@ var codecs = map[string]kgo.CompressionCodec{
 }
 
 func main() {
-	driver.Serve(perform)
+	driver.Serve(perform, newApplication)
 }
 
 func perform(request driver.Request) (response driver.Response, err error) {
@@ -239,4 +239,22 @@ func pollEach(client *kgo.Client, count int, visit func(*kgo.Record) error) (rec
 		}
 	}
 	return records, nil
+}
+
+func newApplication(request driver.Request) (application driver.Application, err error) {
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(request.Brokers...),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ConsumeTopics(request.Topic),
+		kgo.ConsumerGroup(request.Group),
+	)
+	application.Send = func(partition int32, value []byte) error {
+		return client.ProduceSync(ctx, &kgo.Record{Topic: request.Topic, Partition: partition, Value: value}).FirstErr()
+	}
+	application.Consume = func(onValue func([]byte)) error {
+		fetches := client.PollFetches(ctx)
+		fetches.EachRecord(func(record *kgo.Record) { onValue(record.Value) })
+		return fetches.Err()
+	}
+	return application, err
 }

@@ -16,7 +16,7 @@ import (
 var ctx = context.Background()
 
 func main() {
-	driver.Serve(perform)
+	driver.Serve(perform, newApplication)
 }
 
 func perform(request driver.Request) (response driver.Response, err error) {
@@ -162,4 +162,30 @@ func findOffset(dialer *kafka.Dialer, request driver.Request) (int64, error) {
 	}
 	defer connection.Close()
 	return connection.ReadOffset(time.UnixMilli(request.Timestamp))
+}
+
+func newApplication(request driver.Request) (application driver.Application, err error) {
+	writer := &kafka.Writer{
+		Addr:         kafka.TCP(request.Brokers...),
+		Transport:    &kafka.Transport{},
+		Topic:        request.Topic,
+		RequiredAcks: kafka.RequireAll,
+		Balancer:     kafka.BalancerFunc(func(message kafka.Message, _ ...int) int { return message.WriterData.(int) }),
+		// By default, each write waits a second for more records.
+		BatchSize: 1,
+	}
+	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: request.Brokers, Topic: request.Topic, GroupID: request.Group})
+	application.Send = func(partition int32, value []byte) error {
+		return writer.WriteMessages(ctx, kafka.Message{Value: value, WriterData: int(partition)})
+	}
+	application.Consume = func(onValue func([]byte)) error {
+		// ReadMessage would drop a record whose commit fails.
+		message, err := reader.FetchMessage(ctx)
+		if err != nil {
+			return err
+		}
+		onValue(message.Value)
+		return reader.CommitMessages(ctx, message)
+	}
+	return application, nil
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func main() {
-	driver.Serve(perform)
+	driver.Serve(perform, newApplication)
 }
 
 func perform(request driver.Request) (response driver.Response, err error) {
@@ -239,4 +239,48 @@ func recordOf(message *sarama.ConsumerMessage) driver.Record {
 		Headers:   headers,
 		Timestamp: message.Timestamp.UnixMilli(),
 	}
+}
+
+func newApplication(request driver.Request) (application driver.Application, err error) {
+	config, err := configure(request)
+	if err != nil {
+		return application, err
+	}
+	// This is the default, with which a consumer only logs the errors that it recovers from.
+	config.Consumer.Return.Errors = false
+	var producer sarama.SyncProducer
+	application.Send = func(partition int32, value []byte) (err error) {
+		if producer == nil {
+			if producer, err = sarama.NewSyncProducer(request.Brokers, config); err != nil {
+				return err
+			}
+		}
+		message := &sarama.ProducerMessage{Topic: request.Topic, Partition: partition, Value: sarama.ByteEncoder(value)}
+		_, _, err = producer.SendMessage(message)
+		return err
+	}
+	var group sarama.ConsumerGroup
+	application.Consume = func(onValue func([]byte)) (err error) {
+		if group == nil {
+			if group, err = sarama.NewConsumerGroup(request.Brokers, request.Group, config); err != nil {
+				return err
+			}
+		}
+		return group.Consume(context.Background(), []string{request.Topic}, valueHandler(onValue))
+	}
+	return application, nil
+}
+
+// valueHandler is called with the value of each record.
+type valueHandler func([]byte)
+
+func (valueHandler) Setup(sarama.ConsumerGroupSession) error   { return nil }
+func (valueHandler) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+
+func (onValue valueHandler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	for message := range claim.Messages() {
+		onValue(message.Value)
+		session.MarkMessage(message, "")
+	}
+	return nil
 }

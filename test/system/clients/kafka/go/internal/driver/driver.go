@@ -62,11 +62,12 @@ type Header struct {
 type Response struct {
 	Offset  int64    `json:"offset"`
 	Records []Record `json:"records,omitempty"`
+	Events  []Event  `json:"events,omitempty"`
 	Error   string   `json:"error,omitempty"`
 }
 
 // Serve performs the requests on standard input until it ends.
-func Serve(perform func(Request) (Response, error)) {
+func Serve(perform func(Request) (Response, error), newApplication func(Request) (Application, error)) {
 	input, output := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for {
 		var request Request
@@ -75,7 +76,19 @@ func Serve(perform func(Request) (Response, error)) {
 		} else if err != nil {
 			log.Fatal(err)
 		}
-		response, err := perform(request)
+		var response Response
+		var err error
+		switch request.Operation {
+		case "start":
+			var application Application
+			if application, err = newApplication(request); err == nil {
+				application.start(request)
+			}
+		case "events":
+			response.Events = takeEvents()
+		default:
+			response, err = perform(request)
+		}
 		if err != nil {
 			response = Response{Error: err.Error()}
 		}
