@@ -4,6 +4,10 @@ import type { ApplicationEvent } from "../driver.ts";
 const KNOWN_ERRORS: readonly RegExp[] = [
   // These libraries give up after a few attempts, which an election can outlast.
   /^[^:]+: (sarama|kafka-go|kafkajs|platformatic): /,
+  // Its poll raises when two connections in a row fail while it looks for the coordinator. The next poll continues.
+  /^[^:]+: kafka-python: consumer error: (KafkaConnectionError|NodeNotReadyError)/,
+  // It tries each address once when it starts, and gives a record up after 40 seconds.
+  /^(lost majority|full disks): aiokafka: /,
 ];
 
 /** @param check `FAULT: LIBRARY` */
