@@ -204,6 +204,7 @@ export class Node implements NodeListener {
       catalogue: state,
       dataDir: options.dataDir ?? ".",
       isJournalAtMax: () => this.#throttle.isJournalAtMax,
+      isStale: () => this.#freshness.isStale,
       onCheck: () => this.#checkJournal(),
     });
     const raft = new RaftNode({

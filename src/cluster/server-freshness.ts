@@ -12,7 +12,8 @@ const CHECK_MS = 250;
  * | --- | --- |
  * | is not ready | `service/serving-state.ts` |
  * | does not keep requests waiting for a leader | `service/routing/leader-search.ts` |
- * | closes the connections of Kafka's clients | `kafka/connection.ts` |
+ * | resets the connections of Kafka's clients | `kafka/connection.ts` |
+ * | is omitted from Kafka's metadata by its peers | `cluster/kafka/broker-state.ts` |
  * | refuses tokens and grants when its lease has expired | `known-access.ts` |
  *
  * Reads depend on the freshness of their own replica: see `raft/replica-freshness.ts`.

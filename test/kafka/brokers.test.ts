@@ -18,3 +18,9 @@ test("a server with a stalled disk is neither a broker nor in sync, until it rec
   await cluster.until(() => kafka.brokers().length === 3, 10_000);
   assert.deepEqual(await describe(), [3, true, []]);
 });
+
+test("nor is a server that is stale for another reason", async (t) => {
+  const cluster = await SlowDisks.of();
+  t.mock.getter(cluster.node("c").work.catalogue.replica.raft.freshness, "isStale", () => true);
+  await cluster.until(() => cluster.node("a").cluster.kafka.brokers().length === 2, 2_000);
+});

@@ -27,6 +27,7 @@ interface MonitorOptions {
   readonly dataDir: string;
   /** True while appends wait for checkpoints to shorten the journal. */
   readonly isJournalAtMax: () => boolean;
+  readonly isStale: () => boolean;
   /** Called at every check. Probes, and entries that a follower cannot apply, lengthen the journal without other notice. */
   readonly onCheck: () => void;
 }
@@ -80,6 +81,7 @@ export class FitnessMonitor implements NodeFitness {
       unreached,
       isFull,
       roomBytes,
+      isStale: this.#options.isStale(),
     };
   }
 
@@ -96,6 +98,12 @@ export class FitnessMonitor implements NodeFitness {
 
   isStalled(nodeId: string): boolean {
     return this.of(nodeId) === Fitness.stalled;
+  }
+
+  /** Whether a peer has reported that it is stale. Servers before version 0.17.0 report only a stalled disk. */
+  isPeerStale(nodeId: string): boolean {
+    const vitals = this.#peers.get(nodeId)?.vitals;
+    return vitals?.isStale === true || vitals?.fitness === Fitness.stalled;
   }
 
   isFull(nodeId: string): boolean {

@@ -25,6 +25,8 @@ export interface Vitals {
   readonly isFull: boolean;
   /** The size of the entries for which it has room. Absent or infinite: that is not known. */
   readonly roomBytes?: number;
+  /** See `../server-freshness.ts`. */
+  readonly isStale?: boolean;
 }
 
 /** The interval at which a server checks its fitness. Durations are counted in checks, so a paused process loses none. */

@@ -500,6 +500,7 @@ export function fromVitals({
   bytesPerSecond,
   unreached,
   isFull,
+  isStale = false,
   roomBytes = Number.POSITIVE_INFINITY,
 }: Vitals) {
   return {
@@ -508,6 +509,7 @@ export function fromVitals({
     bytesPerSecond: BigInt(bytesPerSecond),
     unreachedServerIds: [...unreached],
     diskFull: isFull,
+    isStale,
     ...(Number.isFinite(roomBytes) && { roomBytes: BigInt(roomBytes) }),
   };
 }
@@ -518,6 +520,7 @@ function toVitals({
   bytesPerSecond,
   unreachedServerIds,
   diskFull,
+  isStale,
   roomBytes,
 }: wire.Vitals): Vitals {
   return {
@@ -526,6 +529,7 @@ function toVitals({
     bytesPerSecond: Number(bytesPerSecond),
     unreached: unreachedServerIds,
     isFull: diskFull,
+    ...(isStale && { isStale }),
     ...(roomBytes !== undefined && { roomBytes: Number(roomBytes) }),
   };
 }

@@ -150,6 +150,7 @@ export class FakeHost implements PeerHost {
       bytesPerSecond: 7_000_000,
       unreached: ["three"],
       isFull: true,
+      isStale: true,
       roomBytes: 0,
     },
     received: (nodeId: string, vitals: unknown) => void this.peerVitals.set(nodeId, vitals),
