@@ -164,7 +164,7 @@ export class KafkaConnection implements Session {
     if (head === undefined) return false;
     const version = head.readInt16BE(2);
     const api = this.#apiOf(head.readInt16BE(0), version);
-    if (this.#host.service.kafka.freshness.isStale && !isServedWhileStale(api, version)) {
+    if (this.#host.service.kafka.freshness.isStale && !isServedWhileStale(api)) {
       this.destroy();
       return false;
     }

@@ -158,7 +158,7 @@ test("a stale server resets new connections, and does not name itself as the coo
   freshness.setStale(true);
   t.mock.getter(KafkaDirectory.prototype, "freshness", () => freshness);
   assert.equal(await errorOfRequest(await connect()), "ECONNRESET");
-  const { errorCode } = await (await connect()).call(MESSAGES.FIND_COORDINATOR, { key: "g" }, 0);
+  const { errorCode } = await (await connect()).call(MESSAGES.FIND_COORDINATOR, { key: "g" }, 3);
   assert.equal(errorCode, CODES.COORDINATOR_NOT_AVAILABLE);
 });
 

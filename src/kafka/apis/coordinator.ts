@@ -22,11 +22,11 @@ const GROUP_CODES: ErrorCodes = {
 const TRANSACTION_CODES: ErrorCodes = { ...GROUP_CODES, byReason: TRANSACTIONS_REFUSED };
 
 /**
- * kafka-go asks only the first of its addresses that accepts a connection, with version 0. So a stale server answers that
- * request, and names another server. If that is not the coordinator, the client asks again.
+ * kafka-go and @platformatic/kafka ask only the first of their addresses that accepts a connection, and do so without
+ * ApiVersions. So a stale server answers, and names another server. If that is not the coordinator, they ask again.
  */
-export function isServedWhileStale({ spec }: Api, version: number): boolean {
-  return spec.key === FIND_COORDINATOR.key && version === 0;
+export function isServedWhileStale({ spec }: Api): boolean {
+  return spec.key === FIND_COORDINATOR.key;
 }
 
 export function coordinatorApis(random: Random, warn: Warn): Api[] {
