@@ -5,11 +5,11 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { freePort } from "../support/free-port.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { recipe } from "../support/recipe.ts";
 import { fromTier } from "../support/tier.ts";
 import { writeProgram } from "./support/terminal.ts";
 
@@ -17,14 +17,6 @@ import { writeProgram } from "./support/terminal.ts";
 // there, one after the other by one shell, in an empty folder; only the ports are free ones.
 
 const RUN_MS_MAX = 300_000;
-
-function recipe(page: string, name: string): string {
-  const text = readFileSync(`docs/${page}.md`, "utf8");
-  const blocks = [...text.matchAll(/^```sh recipe=([\w-]+)\n([\s\S]*?)^```$/gm)];
-  const found = blocks.filter(([, label]) => label === name).map(([, , code = ""]) => code);
-  assert.notEqual(found.length, 0, `${page}: ${name}`);
-  return found.join("");
-}
 
 /** Runs a script with `-e`, and ends the servers that it began. @returns what it printed, without logs */
 async function follow(script: string): Promise<string> {

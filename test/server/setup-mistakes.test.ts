@@ -33,7 +33,10 @@ async function writeFiles(t: TestContext): Promise<string> {
   // Both CAs have the same name, as after running the same command twice.
   const [ca, otherCa] = [await makeAuthority("CA", valid), await makeAuthority("CA", valid)];
   const hosts = ["127.0.0.1"];
+  const issuer = await makeCertificate("intermediate", [], ca, valid);
+  const leaf = await makeCertificate("server", hosts, issuer, valid);
   const pairs = {
+    chained: { cert: leaf.cert + issuer.cert, key: leaf.key },
     ca,
     "other-ca": otherCa,
     server: await makeCertificate("server", hosts, ca, valid),
@@ -82,6 +85,7 @@ test("--check-config names the setting of each mistake that one server can detec
     ],
     [{ ...CORRECT, "cluster-ca": "ca.key" }, /--cluster-ca: it contains no certificate/],
     [{ ...CORRECT, "cluster-ca": "expired.pem" }, /The CA of --cluster-ca expired/],
+    [{ ...CA, ...pair("chained") }, /--cluster-ca .* add the intermediate CA/],
     [CA, /set --tls-cert and --tls-key/],
     [{ ...CORRECT, ...pair("misnamed") }, /127.0.0.1 \(DNS:db9.example.com\): correct --advertise/],
     [{ ...CORRECT, "kafka-advertise": "kafka.example.com:9092" }, /correct --kafka-advertise/],

@@ -21,16 +21,19 @@ export class Garage {
   readonly key: Key;
   readonly #dir: string;
   readonly #process: ChildProcess;
+  readonly #host: string;
   readonly port: number;
 
-  private constructor(dir: string, port: number, process: ChildProcess, key: Key) {
+  private constructor(dir: string, host: string, port: number, process: ChildProcess, key: Key) {
     this.#dir = dir;
+    this.#host = host;
     this.port = port;
     this.#process = process;
     this.key = key;
   }
 
-  static async start(): Promise<Garage> {
+  /** @param host the local address on which it serves the bucket */
+  static async start(host = "127.0.0.1"): Promise<Garage> {
     const dir = mkdtempSync(join(tmpdir(), "proglog-garage-"));
     const [port, rpcPort] = [await freePort(), await freePort()];
     const config = join(dir, "garage.toml");
@@ -47,11 +50,11 @@ export class Garage {
         `rpc_secret = "${randomBytes(32).toString("hex")}"`,
         "[s3_api]",
         `s3_region = "${Garage.region}"`,
-        `api_bind_addr = "127.0.0.1:${port}"`,
+        `api_bind_addr = "${host}:${port}"`,
       ].join("\n"),
     );
     const child = spawn("garage", ["-c", config, "server"], { stdio: "ignore" });
-    const garage = new Garage(dir, port, child, newKey());
+    const garage = new Garage(dir, host, port, child, newKey());
     try {
       await garage.#prepare();
       return garage;
@@ -83,7 +86,7 @@ export class Garage {
   /** The environment in which proglog uses the bucket as its owner. */
   get variables() {
     return {
-      AWS_ENDPOINT_URL_S3: `http://127.0.0.1:${this.port}`,
+      AWS_ENDPOINT_URL_S3: `http://${this.#host}:${this.port}`,
       AWS_ACCESS_KEY_ID: this.key.id,
       AWS_SECRET_ACCESS_KEY: this.key.secret,
     };

@@ -40,7 +40,7 @@ export class ClusterNetwork {
   static make(): ClusterNetwork {
     const network = new ClusterNetwork();
     ip("link", "add", network.#bridge, "type", "bridge");
-    ip("addr", "add", `${SUBNET}.${network.#id}.254/24`, "dev", network.#bridge);
+    ip("addr", "add", `${network.bridgeAddress}/24`, "dev", network.#bridge);
     ip("link", "set", network.#bridge, "up");
     return network;
   }
@@ -60,6 +60,16 @@ export class ClusterNetwork {
     ip("-n", namespace, "link", "set", SINK, "arp", "off", "up");
     ip("-n", namespace, "link", "set", "hole", "up");
     return this.addressOf(host);
+  }
+
+  /** The address at which the hosts reach the tests' process. */
+  get bridgeAddress(): string {
+    return `${SUBNET}.${this.#id}.254`;
+  }
+
+  /** For `nsenter`, which unlike {@link prefixOf} keeps the mounts below /sys. */
+  namespaceFileOf(host: string): string {
+    return `/run/netns/${this.#namespaceOf(host)}`;
   }
 
   addressOf(host: string): string {
