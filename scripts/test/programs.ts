@@ -120,7 +120,11 @@ const TABLE = {
   },
   // The `script` of other systems takes different flags.
   script: { isUsable: () => process.platform === "linux", source: debian("bsdutils") },
-  systemd: { commands: ["systemctl"], source: debian("systemd") },
+  systemd: {
+    commands: [],
+    isUsable: () => existsSync("/usr/lib/systemd/systemd"),
+    source: debian("systemd"),
+  },
   "systemd-analyze": { source: debian("systemd") },
   zsh: { source: debian("zsh") },
 } satisfies Record<string, Program>;
