@@ -9,9 +9,6 @@ import { test } from "node:test";
 /** Benchmarks name the version that was measured. */
 const EXEMPT = ["docs/reference/compatibility.md", "docs/reference/benchmarks.md"];
 
-/** These pages still have history to remove. */
-const KNOWN_GAPS = /^docs\/reference\/(?:kafka|kafka-settings|share-groups)\.md$/;
-
 const CHANGELOG = ["CHANGELOG.md", "CHANGELOG-early.md"]
   .map((path) => readFileSync(path, "utf8"))
   .join("");
@@ -34,7 +31,7 @@ test("only the compatibility page names earlier versions and feature levels", ()
   const pages = globSync("docs/{start,concepts,guides,operations,reference}/**/*.md");
   assert.notDeepEqual(pages, []);
   const mentions = pages
-    .filter((page) => !EXEMPT.includes(page) && !KNOWN_GAPS.test(page))
+    .filter((page) => !EXEMPT.includes(page))
     .flatMap((page) => historyIn(readFileSync(page, "utf8")).map((found) => `${page}: ${found}`));
   assert.deepEqual(mentions, []);
 });
