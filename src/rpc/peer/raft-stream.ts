@@ -65,6 +65,7 @@ export class PeerLink {
   isAddressTaken = false;
   /** The time by which its clock is ahead of ours; undefined: not known. */
   clockOffsetUs: number | undefined;
+  readonly #problems: Record<StreamName, string> = { control: "", payload: "" };
   /** The last logged state of each stream. */
   readonly #told: Record<StreamName, "up" | "down" | undefined> = {
     control: undefined,
@@ -212,8 +213,14 @@ export class PeerLink {
   onLost(name: StreamName, { reason, message }: ProglogError): void {
     const { logger } = this.#context;
     const fields = { peer: this.#nodeId, stream: name, reason, problem: message };
-    if (this.#told[name] === "down") logger.debug("A peer is still not connected", fields);
-    else logger.warn("A peer is not connected", fields);
+    if (this.#told[name] !== "down") logger.warn("A peer is not connected", fields);
+    // A peer can return with another problem, such as a wrong certificate.
+    else
+      logger[message === this.#problems[name] ? "debug" : "info"](
+        "A peer is still not connected",
+        fields,
+      );
+    this.#problems[name] = message;
     this.#told[name] = "down";
     this.hasDuplicateId = reason === "SERVER_ID_IN_USE";
     this.isAddressTaken = reason === "CLUSTER_FOREIGN";
