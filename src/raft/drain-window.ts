@@ -17,21 +17,22 @@ const AVERAGED_TARGETS = 4;
 export class DrainWindow {
   bytes = BYTES_MIN;
   #drainedBytes = 0;
-  /** The lowest latency so far, which is not caused by queues. */
-  #fastestMs: number | undefined;
+  /** The lowest latencies so far, which are not caused by queues. Only that of replicated entries includes the links. */
+  readonly #fastestMs: { local?: number; replicated?: number } = {};
 
   drained(bytes: number): void {
     this.#drainedBytes += bytes;
   }
 
   /** An entry was applied this long after it was made. */
-  committed(latencyMs: number): void {
-    this.#fastestMs = Math.min(this.#fastestMs ?? latencyMs, latencyMs);
+  committed(latencyMs: number, isReplicated: boolean): void {
+    const kind = isReplicated ? "replicated" : "local";
+    this.#fastestMs[kind] = Math.min(this.#fastestMs[kind] ?? latencyMs, latencyMs);
   }
 
   /** Even without a queue, an entry waits for the flush in progress before its own. */
   get targetMs(): number {
-    return QUEUE_MS + 2 * (this.#fastestMs ?? 0);
+    return QUEUE_MS + 2 * (this.#fastestMs.replicated ?? this.#fastestMs.local ?? 0);
   }
 
   /** @param elapsedMs since the previous call */

@@ -51,7 +51,17 @@ interface TopicAccount {
   readonly active: Set<PartitionBudget>;
   /** Those with waiting proposals, the next one first. */
   readonly waiting: Set<PartitionBudget>;
-  inFlightBytes: number;
+  /** The bytes in flight in those that make progress, and in those that are stalled. */
+  movingBytes: number;
+  stalledBytes: number;
+}
+
+/**
+ * How much of the window a topic takes from the others. Reserves do not count, or small appends could keep the window full
+ * for ever. Nor does a topic with a stalled partition, whose other partitions may stall one after the other.
+ */
+function windowBytesOf({ movingBytes, stalledBytes }: TopicAccount): number {
+  return stalledBytes > 0 ? 0 : Math.max(0, movingBytes - TOPIC_RESERVE_BYTES);
 }
 
 /**
@@ -67,8 +77,7 @@ export class ProposalBudget {
   readonly window = new DrainWindow();
   /** In all partitions together, as the next three. */
   inFlightBytes = 0;
-  /** The bytes of stalled partitions. They do not count for the window, or one partition could stop the others. */
-  stalledBytes = 0;
+  #windowBytes = 0;
   waitingCount = 0;
   waitingBytes = 0;
   /** Nothing gets memory at once: the next partition waits for the common limit, or {@link hold} was called. */
@@ -92,8 +101,8 @@ export class ProposalBudget {
     this.#topicOf = topicOf;
   }
 
-  get isWindowFull(): boolean {
-    return this.inFlightBytes - this.stalledBytes >= this.window.bytes;
+  isWindowFullFor(topic: TopicAccount): boolean {
+    return Math.max(this.#windowBytes, topic.movingBytes) >= this.window.bytes;
   }
 
   /** Call it at each tick of the node. */
@@ -125,11 +134,21 @@ export class ProposalBudget {
       name,
       active: new Set(),
       waiting: new Set(),
-      inFlightBytes: 0,
+      movingBytes: 0,
+      stalledBytes: 0,
     };
     this.#topics.set(name, topic);
     topic.active.add(partition);
     return topic;
+  }
+
+  /** Called by partitions with the changes of their bytes in flight. */
+  count(topic: TopicAccount, movingBytes: number, stalledBytes: number): void {
+    this.#windowBytes -= windowBytesOf(topic);
+    topic.movingBytes += movingBytes;
+    topic.stalledBytes += stalledBytes;
+    this.#windowBytes += windowBytesOf(topic);
+    this.inFlightBytes += movingBytes + stalledBytes;
   }
 
   /** While held no proposal gets memory: all wait, or are refused. */
@@ -167,7 +186,10 @@ export class ProposalBudget {
     const waitingCount = this.waitingCount;
     const waitingBytes = this.waitingBytes;
     // The memory that the window leaves unused is available for waiting, so the window never causes a refusal.
-    const spareBytes = partition.fitsWindow(bytes) ? 0 : Math.max(0, bytesMax - this.inFlightBytes);
+    const [first = waiter] = partition.waiting;
+    const spareBytes = partition.fitsWindow(first.bytes)
+      ? 0
+      : Math.max(0, bytesMax - this.inFlightBytes);
     const excessBytes = waitingBytes + bytes - spareBytes;
     const isOver = waitingCount > 0 && excessBytes > waitingBytesMax;
     if (isOver || (waitingCount >= waitingCountMax && excessBytes >= 0)) {
@@ -227,7 +249,7 @@ export class ProposalBudget {
         this.isBlocked = true;
         return;
       }
-      if (this.isWindowFull && topic.inFlightBytes >= TOPIC_RESERVE_BYTES) return;
+      if (this.isWindowFullFor(topic) && topic.movingBytes >= TOPIC_RESERVE_BYTES) return;
       if (!partition.fits(next.bytes)) continue;
       this.#dequeue(partition);
       if (this.rateLimit?.tryPropose(partition.partitionId, next.bytes) === false) {
@@ -304,11 +326,12 @@ export class PartitionBudget {
   stall(): void {
     if (this.#isStalled) return;
     this.#isStalled = true;
-    this.#proposalBudget.stalledBytes += this.inFlightBytes;
+    this.#proposalBudget.count(this.activate(), -this.inFlightBytes, this.inFlightBytes);
   }
 
   #resume(): void {
-    if (this.#isStalled) this.#proposalBudget.stalledBytes -= this.inFlightBytes;
+    if (this.#isStalled)
+      this.#proposalBudget.count(this.activate(), this.inFlightBytes, -this.inFlightBytes);
     this.#isStalled = false;
     this.#busyTicks = 0;
   }
@@ -344,22 +367,26 @@ export class PartitionBudget {
 
   /** The last proposal may exceed the window. A stalled partition has a window of its own. */
   fitsWindow(bytes: number): boolean {
-    const { isWindowFull, window } = this.#proposalBudget;
-    if (!isWindowFull) return this.inFlightBytes < window.bytes;
-    return (this.#topic?.inFlightBytes ?? 0) + bytes <= TOPIC_RESERVE_BYTES;
+    const all = this.#proposalBudget;
+    const topic = this.#topic;
+    if (this.inFlightBytes >= all.window.bytes) return false;
+    return (
+      topic === undefined ||
+      topic.movingBytes + bytes <= TOPIC_RESERVE_BYTES ||
+      !all.isWindowFullFor(topic)
+    );
   }
 
   /** See {@link DrainWindow.committed}. */
-  committed(latencyMs: number): void {
-    this.#proposalBudget.window.committed(latencyMs);
+  committed(latencyMs: number, isReplicated: boolean): void {
+    this.#proposalBudget.window.committed(latencyMs, isReplicated);
   }
 
   /** Takes memory at once, also beyond the limits. */
   enter(bytes: number): void {
-    if (this.#isStalled) this.#proposalBudget.stalledBytes += bytes;
+    const stalledBytes = this.#isStalled ? bytes : 0;
     this.inFlightBytes += bytes;
-    this.activate().inFlightBytes += bytes;
-    this.#proposalBudget.inFlightBytes += bytes;
+    this.#proposalBudget.count(this.activate(), bytes - stalledBytes, stalledBytes);
   }
 
   /** Returns the memory of proposals that were written. */

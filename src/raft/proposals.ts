@@ -15,6 +15,7 @@ const SHARED_BYTES_MAX = MIB;
 export interface ProposalOwner<O, C> {
   /** The partition has no other member. */
   readonly isSole: boolean;
+  readonly isOnlyVoter: boolean;
   /** The journal lacks entries that are applied already. */
   readonly isAheadOfJournal: boolean;
   whenJournalled(): Promise<unknown>;
@@ -282,7 +283,7 @@ export class ProposalQueue<O, C> {
     assert(outcomes.length === length, "%s outcomes for %s commands", outcomes.length, length);
     const entry = this.#takeProposed(batch);
     if (entry === undefined) return;
-    this.#budget.committed(this.#clock.monotonicMs() - entry.madeMs);
+    this.#budget.committed(this.#clock.monotonicMs() - entry.madeMs, !this.#owner.isOnlyVoter);
     if (!this.#owner.isSole) {
       let concurrency = length + this.#shared.length;
       for (const other of this.#proposed) concurrency += other.batch.length;

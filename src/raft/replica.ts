@@ -765,7 +765,11 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   #applyConfChange(kind: number, payload: Uint8Array): void {
     const { core } = this.#slot;
     assert(core !== undefined, "A change of membership cannot be applied without the core");
+    const before = membersOf(this.conf);
     this.#setConf(core.applyConfChange(coreTypeOf(kind), payload));
+    // A removed replica may never acknowledge the entries that count against its node's window.
+    const after = membersOf(this.conf);
+    for (const replicaId of before) if (!after.has(replicaId)) this.#sender.removed(replicaId);
     // A partition of one quiesces at any tick, also while it waits for this entry. A new member may not be open yet, and
     // then only a leader that gets ticks repeats what it has missed.
     this.#unquiesce();

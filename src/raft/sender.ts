@@ -126,6 +126,11 @@ export class RaftSender {
     this.#held.drop(toReplica);
   }
 
+  /** The replica has left the partition. A held message is still sent, because it may tell the replica so. */
+  removed(replicaId: number): void {
+    this.#queues.get(replicaId)?.clear();
+  }
+
   /** This replica does not lead any more: waiting messages are of no use. */
   clear(): void {
     for (const queue of this.#queues.values()) queue.clear();

@@ -8,7 +8,8 @@ const TICK_MS = 100;
 
 /** The window after a minute in which it is always full. */
 function settledBytes(bytesPerMs: number, latencyMs: number, window = new DrainWindow()): number {
-  window.committed(latencyMs);
+  window.committed(1, false);
+  window.committed(latencyMs, true);
   for (let tick = 0; tick < 600; tick += 1) {
     window.drained(TICK_MS * Math.min(bytesPerMs, window.bytes / latencyMs));
     window.adjust(TICK_MS, window.targetMs);
@@ -26,7 +27,7 @@ function setUp() {
   };
   const budget = new ProposalBudget(limits, (id) => `${Math.floor(id / 10)}`);
   const started: number[] = [];
-  const propose = (id: number, bytes = MIB) => {
+  const propose = (id: number, bytes = 2 * MIB) => {
     const partition = budget.forPartition(id);
     if (partition.request({ bytes, start: () => started.push(id) })) started.push(id);
     return partition;
@@ -50,15 +51,23 @@ test("a small append to another topic passes an import, and a large one waits fo
   propose(20, KIB);
   propose(30);
   assert.deepEqual(started, [10, 20]);
-  first?.finish(MIB);
-  second?.finish(MIB);
+  first?.finish(2 * MIB);
+  second?.finish(2 * MIB);
   assert.deepEqual(started, [10, 20, 11, 30]);
+});
+
+test("the small appends of many topics do not keep a large one waiting", () => {
+  const { started, propose } = setUp();
+  for (let id = 100; id < 400; id += 10) propose(id, 100 * KIB);
+  propose(10);
+  assert.equal(started.at(-1), 10);
 });
 
 test("proposals that wait for the window are refused only when their memory is used up", () => {
   const { propose } = setUp();
-  for (let count = 0; count < 63; count += 1) propose(10);
-  assert.throws(() => propose(10, 2 * MIB), { reason: "RATE_LIMITED" });
+  for (let count = 0; count < 31; count += 1) propose(10);
+  assert.equal(propose(20, 200 * KIB).request({ bytes: 100, start() {} }), false);
+  assert.throws(() => propose(10, 4 * MIB), { reason: "RATE_LIMITED" });
 });
 
 test("a stalled partition gives up its part of the window, and gets no more", () => {
@@ -67,8 +76,10 @@ test("a stalled partition gives up its part of the window, and gets no more", ()
   stuck.request({ bytes: MIB, start: () => started.push(10) });
   const healthy = propose(11);
   for (let tick = 0; tick < 60; tick += 1) budget.tick(TICK_MS);
-  healthy.finish(MIB);
-  assert.deepEqual(started, [10, 11]);
-  stuck.finish(MIB);
-  assert.deepEqual([started, budget.stalledBytes], [[10, 11, 10], 0]);
+  // Its sibling may stall too, so other topics do not wait for that one.
+  propose(20).finish(2 * MIB);
+  healthy.finish(2 * MIB);
+  assert.deepEqual(started, [10, 11, 20]);
+  stuck.finish(2 * MIB);
+  assert.deepEqual(started, [10, 11, 20, 10]);
 });
