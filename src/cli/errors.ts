@@ -125,6 +125,8 @@ export function endingOf(
 
 export function exitCodeOf(failure: Failure): number {
   if (failure.reason !== undefined) return exitCodeOfReason(failure.reason);
+  // The command itself has refused the call, because its addresses lead to different clusters.
+  if (failure.isUnsent && failure.code === Code.FailedPrecondition) return EXIT.refused;
   return EXIT_OF_CODE[failure.code] ?? EXIT.failed;
 }
 
@@ -165,7 +167,6 @@ const EXIT_OF_NAME: Readonly<Partial<Record<ErrorCode, number>>> = {
 
 /** For errors that are not from proglog: the connection, a proxy, another server. */
 const EXIT_OF_CODE: Readonly<Partial<Record<Code, number>>> = {
-  [Code.FailedPrecondition]: EXIT.refused,
   [Code.NotFound]: EXIT.notFound,
   [Code.Unavailable]: EXIT.unavailable,
   [Code.DeadlineExceeded]: EXIT.unavailable,
