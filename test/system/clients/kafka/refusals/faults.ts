@@ -110,14 +110,9 @@ export const FAULTS: readonly Fault[] = [
     name: "full disks",
     options: async () => ({ diskMib: 512 }),
     async inject({ cluster, startLate, victim }) {
+      const logged = nextLog(victim, "The disk is full");
       for (const disk of cluster.disks.values()) disk.fill();
-      const request = { topic: "default", records: [{ value: new Uint8Array(500_000) }] };
-      await eventually("a refused append", () =>
-        victim.calls.log.produce(request, { timeoutMs: 5_000 }).then(
-          () => false,
-          (error) => /full/.test(`${error}`),
-        ),
-      );
+      await logged;
       await startLate();
       await pause(OUTAGE_MS);
       for (const disk of cluster.disks.values()) disk.empty();
