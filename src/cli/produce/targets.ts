@@ -74,15 +74,16 @@ export async function openTarget(
   const inspected = isPartitioned ? await inspect(server, topic, partition) : found;
   // A producer of this run's own prevents duplicates when records without an answer are sent again to another server,
   // and keeps a condition from failing because of the run's own records.
-  const producerId = flags.producerId ?? `proglog-cli-${randomUUID()}`;
   const isRepeated = isPartitioned || server.names.length > 1 || unchanged !== undefined;
   const hasProducer = isRepeated || flags.producerId !== undefined;
-  const producerOf = (own: number) => (hasProducer || own > 0 ? producerId : undefined);
+  // Each attempt to open it has a new ID, because an abandoned attempt that arrives late would fence its successor.
+  const nextProducerId = (own: number) =>
+    hasProducer || own > 0 ? (flags.producerId ?? `proglog-cli-${randomUUID()}`) : undefined;
   const nameOf = (own: number) => (layout.partitionCount > 1 ? partitionName(topic, own) : topic);
   // The producer of a topic's only partition is opened before any input is read.
   const opened = isPartitioned
     ? undefined
-    : await openProducer(server, topic, layout.topicId, producerOf(0));
+    : await openProducer(server, topic, layout.topicId, nextProducerId(0));
   /** @returns false if the run cannot continue, because a condition now requires --partition */
   const grow = (next: PartitionLayout): boolean => {
     if (unchanged !== undefined && flags.partition === undefined) return false;
@@ -98,7 +99,7 @@ export async function openTarget(
     const open = () => {
       const timeoutMs = Math.min(server.callOptions.timeoutMs, OPEN_MS_MIN * 2 ** attempts++);
       // Without the signal of the interrupt, after which what was read is still appended.
-      return openProducer(server, nameOf(own), layout.topicId, producerOf(own), { timeoutMs });
+      return openProducer(server, nameOf(own), layout.topicId, nextProducerId(own), { timeoutMs });
     };
     const reopen = async () => {
       const next = layoutOfFound(await findTopic(server, topic));
