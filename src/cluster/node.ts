@@ -192,6 +192,7 @@ export class Node implements NodeListener {
       headroomBytesMax: settings.journalFileBytes,
       hasPeers: () => state.members().length > 1,
       isBlocked: () => replicas.isDiskFull,
+      onLow: () => this.work.checkpoints.protectRecords(),
       onFailure: (error) => failure.report(error),
     });
     const fitness = new FitnessMonitor({

@@ -37,6 +37,8 @@ interface DiskSpaceOptions {
   readonly hasPeers: () => boolean;
   /** Whether a write waits for space. */
   readonly isBlocked: () => boolean;
+  /** Called after each measurement that finds no more free space than the headroom. */
+  readonly onLow: () => void;
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -139,6 +141,7 @@ export class DiskSpace implements NodeSpace {
     const wasLow = this.#measured.freeBytes <= this.#measured.headroomBytes;
     this.#measured = { freeBytes, headroomBytes, writtenBytes };
     const isLow = freeBytes <= headroomBytes;
+    if (isLow) this.#options.onLow();
     if (isLow === wasLow) return;
     if (isLow) logger.warn("The disk is full; refusing appends", { freeBytes, headroomBytes });
     else logger.info("The disk has space again; accepting appends", { freeBytes });

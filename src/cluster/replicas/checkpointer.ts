@@ -1,6 +1,7 @@
 import { NewerFormatError } from "../../base/bytes.ts";
 import { hasReason, isFatal, madeByNewer, type ProglogError } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
+import { MIB } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import { type ConfState, type CoreProgress, encodeConfState, membersOf } from "../../raft/core.ts";
 import { LogContradictedError } from "../../raft/errors.ts";
@@ -37,6 +38,9 @@ const SAVED_MS = 500;
 
 /** A replica that lacks at most so many entries is about to store them. */
 const NEAR_ENTRIES = 2;
+
+/** A checkpoint of so many bytes protects more space than the piece of the reserve that it may need. */
+const LONG_REPLAY_BYTES = MIB;
 
 const UNSAVED =
   "A checkpoint is waiting for the disk; the journal retains the changes until it is written";
@@ -127,6 +131,12 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     return this.isUnsaved || this.raft.lastCommandIndex > this.#savedIndex;
   }
 
+  /** True when a start may have to write many records again. */
+  get hasLongReplay(): boolean {
+    const { journal } = this.#context;
+    return this.isWorthSaving && journal.liveBytes(this.replicaId) > LONG_REPLAY_BYTES;
+  }
+
   /**
    * Writes a checkpoint of the applied state, if it is new. Then journal entries and trimmed files can be dropped.
    * One at a time.
@@ -200,7 +210,9 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     this.#hasSecond ||= isPart;
     // The journal has the entries after either, until its mark.
     if (isPart) await writeCheckpoint(fs, this.#dir, checkpoint, RESTORING_NAME);
-    await writeCheckpoint(fs, this.#dir, checkpoint);
+    const write = () => writeCheckpoint(fs, this.#dir, checkpoint);
+    // The least size of the reserve is kept for trims and starts.
+    await (this.hasLongReplay && reserve.extraBytes >= MIB ? reserve.orWith(write) : write());
     this.#savedIndex = appliedIndex;
     this.isUnsaved = false;
     this.#isWarned = false;

@@ -81,6 +81,16 @@ export class Checkpoints {
     this.poke();
   }
 
+  /**
+   * Called while the disk is full. A start discards the records after a checkpoint, and writes them again from the journal.
+   * If another program took their space meanwhile, the replica could never apply a later trim.
+   */
+  protectRecords(): void {
+    for (const replica of this.#node.replicas.all())
+      if (!this.#unsaved.has(replica.replicaId) && replica.hasLongReplay)
+        this.want(replica.replicaId);
+  }
+
   /** Looks whether there is something to do. Cheap: called after every run of applied entries. */
   poke(): void {
     if (!this.#isStarted || this.#isClosed) return;

@@ -124,3 +124,25 @@ test("followers whose journals are full store trims and deletions without a rese
   await REMEDIES["a trim"](cluster);
   await REMEDIES["a deletion"](cluster);
 });
+
+test("a trim works after a restart during which another program takes all free space", async (t) => {
+  const cluster = await start(t, [200, 200, 200]);
+  await load(cluster, 8 * MIB);
+  await cluster.clock.advance(2_000);
+  fillDisks(cluster);
+  await cluster.clock.advance(2_000);
+  const servers = cluster.running();
+  for (const { name } of servers) cluster.kill(name);
+  // A start discards the records after the last checkpoint. The program takes their space before they are written again.
+  const starts = servers.map(({ name, fs }) => {
+    fs.failNext({ op: "write", path: /topics.*\.log$/, times: 5 }, "ENOSPC");
+    return cluster.begin(name, { settings });
+  });
+  await cluster.clock.advance(100);
+  for (const { fs } of servers) fs.setCapacity(fs.usedBytes);
+  await cluster.run(Promise.all(starts));
+  await REMEDIES["a trim"](cluster);
+  await cluster.until(() => cluster.running().every(({ node }) => !node.work.space.isFull));
+  await cluster.clock.advance(2_000);
+  await cluster.append("events", "after");
+});
