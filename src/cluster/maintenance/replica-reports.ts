@@ -48,10 +48,12 @@ export class ReplicaReports {
    * removed that a consumer group or the archive still needs. Otherwise another replica takes over.
    */
   async isOutOfSpace(topic: OpenTopic): Promise<boolean> {
-    if (!topic.partition.raft.isDiskFull) return false;
     const { entry, partition } = topic;
-    const { voters } = partition.raft.conf;
-    let writableCount = 0;
+    const { isDiskFull, conf } = partition.raft;
+    const { voters } = conf;
+    if (!isDiskFull && !voters.some((one) => this.#node.raft.isFull(entry.id, one))) return false;
+    // The leader often has space, because full servers transfer their leaderships.
+    let writableCount = isDiskFull ? 0 : 1;
     for (const replicaId of voters) {
       if (replicaId === partition.replicaId) continue;
       if (!(await this.#reportOf(entry.id, replicaId)).isDiskFull) writableCount += 1;

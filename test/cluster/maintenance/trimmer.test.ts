@@ -225,7 +225,8 @@ for (const [flag, strict, generous] of [
   });
 }
 
-test("records that the archive lacks are removed only when a majority of the disks is full", async (t) => {
+/** Three servers, led by "b", with records that only the archive keeps from retention. */
+async function startUnarchived(t: TestContext): Promise<World> {
   const store = new MemoryStore();
   const archive = {
     name: "shared",
@@ -238,6 +239,11 @@ test("records that the archive lacks are removed only when a majority of the dis
   await world.rounds(3);
   await world.append(400, String);
   await world.rounds(3);
+  return world;
+}
+
+test("records that the archive lacks are removed only when a majority of the disks is full", async (t) => {
+  const world = await startUnarchived(t);
   // Retention can run before the leader has transferred its leadership.
   t.mock.method(Reconfiguration.prototype, "evict", () => {});
   t.mock.getter(world.replicaOn("b"), "isDiskFull", () => true);
@@ -247,6 +253,18 @@ test("records that the archive lacks are removed only when a majority of the dis
   const { fs } = world.cluster.server("c");
   fs.setCapacity(fs.usedBytes + 16 * KIB);
   await world.cluster.until(() => world.startOffset() > 0);
+});
+
+test("a leader that has space removes unarchived records when both followers are full", async (t) => {
+  const world = await startUnarchived(t);
+  for (const name of ["a", "c"]) {
+    assert.equal(world.startOffset(), 0);
+    const { fs } = world.cluster.server(name);
+    fs.setCapacity(fs.usedBytes + 16 * KIB);
+    await world.rounds(5);
+  }
+  assert.equal(world.cluster.leader("t")?.name, "b");
+  assert.ok(world.startOffset() > 0);
 });
 
 test("a compaction that a snapshot interrupts does not report a full disk", async (t) => {
