@@ -17,7 +17,7 @@ export interface Vitals {
   readonly fitness: number;
   /** The latest latency of its journal's disk. */
   readonly syncMs: number;
-  /** What its journal has recently written. It is 0 before version 0.17.0. */
+  /** What it has recently written to its journal and to copies of partitions. It is 0 before version 0.17.0. */
   readonly bytesPerSecond: number;
   /** The members with which it is not in contact. */
   readonly unreached: readonly string[];
