@@ -129,7 +129,7 @@ export class ProposalBudget {
 
   /** Called by a partition that becomes active. */
   join(partition: PartitionBudget): TopicAccount {
-    const name = this.#topicOf(partition.partitionId);
+    const name = partition.topicName;
     const topic = this.#topics.get(name) ?? {
       name,
       active: new Set(),
@@ -176,7 +176,7 @@ export class ProposalBudget {
 
   /** @param onDelay called after each tick in which the partition had bytes in flight, and finished none */
   forPartition(partitionId = 0, onDelay = () => {}): PartitionBudget {
-    return new PartitionBudget(this, partitionId, onDelay);
+    return new PartitionBudget(this, partitionId, this.#topicOf(partitionId), onDelay);
   }
 
   /** Called by partitions when there is no memory for a proposal now. @throws RATE_LIMITED when too many wait */
@@ -291,6 +291,7 @@ export class PartitionBudget {
   readonly #proposalBudget: ProposalBudget;
   inFlightBytes = 0;
   readonly partitionId: number;
+  readonly topicName: string;
   readonly #onDelay: () => void;
   /** Undefined while the partition is not active. */
   #topic: TopicAccount | undefined;
@@ -298,8 +299,14 @@ export class PartitionBudget {
   #busyTicks = 0;
   #isStalled = false;
 
-  constructor(proposalBudget: ProposalBudget, partitionId: number, onDelay: () => void) {
+  constructor(
+    proposalBudget: ProposalBudget,
+    partitionId: number,
+    topicName: string,
+    onDelay: () => void,
+  ) {
     this.partitionId = partitionId;
+    this.topicName = topicName;
     this.#proposalBudget = proposalBudget;
     this.#onDelay = onDelay;
   }
