@@ -14,6 +14,8 @@ import { PARTITION_COUNT, type Scene, SECRET } from "./requests.ts";
 const NOBODY: Credential = { name: "no credential", headers: {} };
 
 const CLOSED = "closed";
+/** NOT_COORDINATOR in an OffsetFetch that names partitions. The server then closes the connection. */
+const REDIRECTED = "UNSTABLE_OFFSET_COMMIT,NOT_COORDINATOR";
 const DENIED = /^(?:TOPIC|GROUP|CLUSTER|TRANSACTIONAL_ID)_AUTHORIZATION_FAILED$/;
 
 /** A caller that must be refused. */
@@ -77,6 +79,7 @@ export class KafkaMatrix {
   readonly #matrix: Matrix;
   readonly #cluster: GuardedCluster;
   readonly #clients = new Map<string, Promise<WireClient>>();
+  readonly #opened: Promise<WireClient>[] = [];
   #scene: KafkaScene | undefined;
   #turn = 0;
 
@@ -86,7 +89,7 @@ export class KafkaMatrix {
   }
 
   async close(): Promise<void> {
-    for (const client of this.#clients.values()) (await client).close();
+    for (const client of this.#opened) (await client).close();
   }
 
   /** A new connection, which has presented the credential's certificate but not its token. */
@@ -100,7 +103,7 @@ export class KafkaMatrix {
       ca: this.#cluster.issuer.authority.cert,
       ...certificate,
     });
-    this.#clients.set(`${this.#clients.size}`, client);
+    this.#opened.push(client);
     return await client;
   }
 
@@ -110,7 +113,7 @@ export class KafkaMatrix {
     credential: Credential,
     listener: Listener = "main",
   ): Promise<WireClient> {
-    const key = `${server} ${listener} ${credential.name}`;
+    const key = keyOf(server, credential, listener);
     const open = async () => {
       const client = await this.connect(server, credential, listener);
       const secret = credential.headers["authorization"]?.replace("Bearer ", "");
@@ -231,11 +234,10 @@ export class KafkaMatrix {
       for (const server of [0, 1]) {
         const subject = { ...subjectOf(scene, server), newName: scene.scene.newTopicName() };
         const listener = this.#cluster.nextListener(`${row.name} ${server} allowed`);
-        const client = await this.clientOf(server, credential, listener);
-        let answer = await answerOf(row.send(client, subject));
+        const send = this.#senderOf(row, server, credential, listener);
+        let answer = await send(subject);
         // A topic that has just been created may have no leader yet.
-        while (answer.outcome === "LEADER_NOT_AVAILABLE")
-          answer = await answerOf(row.send(client, subject));
+        while (answer.outcome === "LEADER_NOT_AVAILABLE") answer = await send(subject);
         const { outcome, text } = answer;
         outcomes.push(
           row.lists && outcome === "NONE" && !text.includes(subject[row.lists])
@@ -254,18 +256,32 @@ export class KafkaMatrix {
   }
 
   async snapshot({ coordinator, owner, scene, subjects }: KafkaScene): Promise<string> {
-    const adminAt = (server: number) =>
-      this.clientOf(server, this.#cluster.credential("token", "only-admin"));
+    const admin = this.#cluster.credential("token", "only-admin");
+    const adminAt = (server: number) => this.clientOf(server, admin);
     if (subjects[0]?.transactionalId) {
-      const states = subjects.map(async (one, server) =>
-        stateOfTransaction(await adminAt(server), one),
-      );
+      const states = subjects.map(async (one, server) => {
+        const state = await stateOfTransaction(await adminAt(server), one);
+        // Its last request is an OffsetFetch, after which the server may close the connection.
+        this.#clients.delete(keyOf(server, admin, "main"));
+        return state;
+      });
       return (await Promise.all(states)).join();
     }
     if (owner !== undefined)
       return await stateOfGroup(await adminAt(coordinator), subjects[0]?.groupId ?? "");
     await this.#cluster.settle();
     return await this.#cluster.snapshot(scene.name, PARTITION_COUNT);
+  }
+
+  /** Sends the row's request on the shared connection, and replaces a connection that the server closes by design. */
+  #senderOf(row: KafkaCase, server: number, credential: Credential, listener: Listener) {
+    return async (subject: Subject) => {
+      const client = await this.clientOf(server, credential, listener);
+      const answer = await answerOf(row.send(client, subject));
+      if (row.spec.name !== "OffsetFetch" || answer.outcome !== REDIRECTED) return answer;
+      this.#clients.delete(keyOf(server, credential, listener));
+      return { ...answer, outcome: "NOT_COORDINATOR" };
+    };
   }
 
   async #expectClosed(row: KafkaCase, client: WireClient, subject: Subject, who: string) {
@@ -281,9 +297,9 @@ export class KafkaMatrix {
     server: number,
   ): Promise<string[]> {
     const listener = this.#cluster.nextListener(`${row.name} ${server} refused`);
-    const client = await this.clientOf(server, credential, listener);
+    const send = this.#senderOf(row, server, credential, listener);
     const subject = subjectOf(scene, server);
-    const { outcome, text } = await answerOf(row.send(client, subject));
+    const { outcome, text } = await send(subject);
     const isElsewhere = row.elsewhere === "NOT_COORDINATOR" && server !== scene.coordinator;
     const faults = faultsOfRefusal(row, subject, { outcome, text }, isStranger, isElsewhere);
     // A list does not depend on what the request names.
@@ -291,7 +307,7 @@ export class KafkaMatrix {
       // Here the topic is missing, and the new name is taken.
       const topicId = subject.topicId.slice(0, 24).padEnd(32, "7");
       const opposite = { ...subject, name: subject.newName, newName: subject.name, topicId };
-      const other = await answerOf(row.send(client, opposite));
+      const other = await send(opposite);
       const [one, two] = [text, other.text].map((given) =>
         given.replaceAll(/guarded-[\w.]+/g, "NAME").replaceAll(/"[0-9a-f]{32}"/g, "ID"),
       );
@@ -342,6 +358,10 @@ export class KafkaMatrix {
     const holder = `${part === "any" ? "foreign" : part}-${action}`;
     return [...credentials, cluster.credential(turn % 2 ? "token" : "jwt", holder)];
   }
+}
+
+function keyOf(server: number, { name }: Credential, listener: Listener): string {
+  return `${server} ${listener} ${name}`;
 }
 
 export interface KafkaScene {

@@ -195,7 +195,9 @@ export class RawConnection {
     const socket = net.connect(port, "127.0.0.1");
     t.after(() => socket.destroy());
     const connection = new RawConnection(socket);
-    await new Promise<void>((resolve) => socket.once("connect", () => resolve()));
+    // A reset can arrive before the runtime reports the connection.
+    const connected = new Promise<void>((resolve) => socket.once("connect", () => resolve()));
+    await Promise.race([connected, connection.closed]);
     return connection;
   }
 
