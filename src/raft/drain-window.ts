@@ -3,8 +3,8 @@ import { MIB } from "../base/units.ts";
 /** How long a proposal should wait behind those before it. */
 const QUEUE_MS = 50;
 
-/** Two batches of Kafka's default size, so that one is written while the other is replicated. */
-const BYTES_MIN = MIB;
+/** Less than a batch of Kafka's default size, so that a saturated leader has only one in flight. */
+const BYTES_MIN = MIB / 2;
 
 /** The rate is averaged over this multiple of the target latency, because proposals finish in bursts. */
 const AVERAGED_TARGETS = 4;

@@ -38,7 +38,7 @@ function setUp() {
 test("the window follows the rate of the disks, down to its minimum", () => {
   const window = new DrainWindow();
   const sizes = [500_000, 100_000, 1_000].map((rate) => settledBytes(rate, 5, window));
-  assert.deepEqual(sizes, [30_000_000, 6_000_000, MIB]);
+  assert.deepEqual(sizes, [30_000_000, 6_000_000, MIB / 2]);
 });
 
 test("a high latency does not limit the rate", () => {
