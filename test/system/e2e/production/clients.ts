@@ -37,6 +37,12 @@ export class Shop {
     await Promise.all([producer, working]);
   }
 
+  /** Appends one record. A refusal for lack of space appends nothing. */
+  async probe(): Promise<void> {
+    await this.#workstation.run("proglog produce orders -m probe --token-file shop.token");
+    this.#orders.push("probe");
+  }
+
   async verify(): Promise<void> {
     const printed = await this.#workstation.run("proglog consume orders --token-file shop.token");
     assert.deepEqual(printed.trimEnd().split("\n"), this.#orders);

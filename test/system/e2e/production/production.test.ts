@@ -127,12 +127,19 @@ async function fillDisks(site: Site, shop: Shop): Promise<void> {
   for (const disk of disks.values()) disk.fill(FREE_MIB);
   const append =
     "base64 --wrap 10000 /dev/urandom | proglog produce logs --retry-for 3s --timeout 10s";
-  await assert.rejects(workstation.run(append), { stderr: /disk/ });
-  await eventually("the status to report the disks", async () =>
-    /full/.test(await workstation.run("proglog cluster status 2>&1 || true")),
-  );
+  // Appends in flight count as written, so the first refusal can leave a little room.
+  await eventually("the status to report the disks", async () => {
+    await assert.rejects(workstation.run(append), { stderr: /disk/ });
+    return /full/.test(await workstation.run("proglog cluster status 2>&1 || true"));
+  });
   await shop.verify();
   await workstation.run("proglog topic trim logs --before end --yes");
+  // The servers delete the files in the background, and then tell each other with their next ping.
+  await untilHealthy(site);
+  await eventually(
+    "the cluster to accept appends",
+    succeeds(() => shop.probe()),
+  );
   await shop.during(() => untilHealthy(site));
   await workstation.run("proglog topic delete logs --yes");
   for (const disk of disks.values()) disk.empty();
