@@ -32,7 +32,8 @@ test("a server that may open few files outlives more connections and topics than
       const socket = connect(port, "127.0.0.1");
       socket.on("error", () => {});
       sockets.push(socket);
-      return Promise.race([once(socket, "connect"), once(socket, "close")]);
+      // A connection beyond the limit may be reset before it is reported as open.
+      return new Promise((resolve) => socket.once("connect", resolve).once("close", resolve));
     });
     await Promise.all(settled);
     for (const socket of sockets) socket.destroy();
