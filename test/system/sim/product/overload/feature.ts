@@ -16,7 +16,7 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 
 /** The leaders are balanced within this time. */
 const CALM_MS = 12_000;
-/** The other clients connect within this time, and create their internal topics. */
+/** The other clients connect within this time. */
 const WARM_UP_MS = 3_000;
 /** Checkpoints and lagging followers keep the disks busy after the import. */
 const AFTERMATH_MS = 5_000;

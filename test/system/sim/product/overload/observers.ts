@@ -5,21 +5,26 @@ import { median } from "../minority/latency.ts";
 import { append } from "../minority/native-clients.ts";
 import { BUSY, type Stage } from "../minority/stage.ts";
 
-/** Reports every election, and every server that is stale, unfit to lead, or taken to be down. */
+/** Reports every election in an existing partition, and every server that is stale, unfit to lead, or taken to be down. */
 export function watchServers(world: ActorContext): Promise<void> {
   const { cluster } = world;
   const servers = cluster.machines.flatMap((machine) => {
     const node = cluster.nodeOf(machine);
-    return node
-      ? { name: machine.name, node, electionsWon: node.work.raft.counts.electionsWon }
-      : [];
+    if (node === undefined) return [];
+    const replicas = node.work.replicas.all().filter(({ raft }) => raft.isLeaderReady);
+    return {
+      name: machine.name,
+      node,
+      led: replicas.map(({ raft }) => ({ raft, term: raft.term })),
+    };
   });
   return world.repeat(100, 100, async () => {
-    for (const { name, node, electionsWon } of servers) {
-      const { fitness, raft, server } = node.work;
+    for (const { name, node, led } of servers) {
+      const { fitness, server } = node.work;
       if (fitness.own !== Fitness.fit) world.report(`Load has made ${name} unfit to lead`);
-      if (raft.counts.electionsWon > electionsWon)
-        world.report(`Load has moved a leader to ${name}`);
+      for (const { raft, term } of led)
+        if (raft.term > term)
+          world.report(`Load has moved the leader of ${raft.partitionId} from ${name}`);
       if (node.cluster.freshness.isStale) world.report(`Load has made ${name} stale`);
       if (servers.some((peer) => peer.node.work.directory.isUp(server.nodeId) === false))
         world.report(`Load has made a peer declare ${name} down`);
