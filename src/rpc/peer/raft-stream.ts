@@ -31,6 +31,9 @@ export interface PeerContext {
   readonly node: () => NetworkedNode | undefined;
 }
 
+/** A server needs about this many turns of its event loop to accept a connection. */
+const HANDSHAKE_TURNS = 4;
+
 /** The two streams to a peer, by the names of their methods. */
 export type StreamName = "control" | "payload";
 
@@ -151,9 +154,13 @@ export class PeerLink {
   // For its streams.
 
   onCheck(intervalMs: number): void {
-    const nowMs = this.#context.clock.monotonicMs();
-    this.#listenedMs += Math.min(nowMs - this.#checkedMs, intervalMs);
-    this.#checkedMs = nowMs;
+    const { clock, limits } = this.#context;
+    const elapsedMs = clock.monotonicMs() - this.#checkedMs;
+    this.#checkedMs += elapsedMs;
+    this.#listenedMs += Math.min(elapsedMs, intervalMs);
+    // This server may have been too slow to accept the peer's connection, so the peer's time to connect starts again.
+    const isTooSlow = HANDSHAKE_TURNS * (elapsedMs - intervalMs) > limits.dialTimeoutMs;
+    if (isTooSlow && this.#takenSinceMs !== undefined) this.#takenSinceMs = this.#listenedMs;
   }
 
   /** The address of the peer; undefined: it is no member, and nothing waits for it. */

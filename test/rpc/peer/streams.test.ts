@@ -240,6 +240,21 @@ test("a delay of this process does not make a peer count as down", async (t) => 
   assert.equal(one.network.isUp("two"), true);
 });
 
+test("a server that is too slow to accept connections does not blame its peer", async (t) => {
+  const world = new PeerWorld(t);
+  const limits = { ...QUICK, pingIntervalMs: 100, pingTimeoutMs: 400, dialTimeoutMs: 2_000 };
+  const one = await world.start("one", { limits });
+  const two = await world.start("two", { addressOf: () => undefined });
+  one.network.send("two", heartbeat());
+  await two.host.until(() => two.host.received.length === 1);
+  await eventually("the peer to be down", () => one.network.isUp("two") === false);
+  await eventually("the verdict to be withdrawn", async () => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, limits.dialTimeoutMs / 3);
+    await new Promise((resolve) => setTimeout(resolve, 1));
+    return one.network.isUp("two") === undefined;
+  });
+});
+
 /** No pause between two dials ends within a test. */
 const PATIENT = { ...QUICK, backoffMsMin: 3_600_000, backoffMsMax: 3_600_000 };
 
