@@ -519,7 +519,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const hasRoom = entries.length === 0 || this.#writer.isIdle || !this.#log.cache.isOver;
     if (!isWhole || !hasRoom) return;
     const isCommitted = messageIndex(message) < messageCommit(message);
-    if (this.#space?.declines(payloads, isCommitted) && !this.#makeRoom(payloads)) return;
+    if (this.#space?.declines(payloads, isCommitted) && !this.#isNeededForRoom(payloads)) return;
     if (!this.#node.options.proposalBudget.tryReplicate(this.partitionId, payloads)) return;
     this.#step((core) => {
       // Another entry with one of these indexes is staged: the core decides about that one first.
@@ -716,7 +716,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#unquiesce();
     if (!this.isSole) {
       const commands = write.entries.filter(({ kind }) => kind === ENTRY_COMMAND);
-      write.isUrgent ||= this.#makeRoom(commands.flatMap(({ payload }) => payload ?? []));
+      write.isUrgent ||= this.#isNeededForRoom(commands.flatMap(({ payload }) => payload ?? []));
       return;
     }
     for (const entry of write.isUrgent ? [] : write.entries) {
@@ -729,7 +729,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   }
 
   /** Whether all of these entries are needed to free disk space. */
-  #makeRoom(payloads: readonly Uint8Array[]): boolean {
+  #isNeededForRoom(payloads: readonly Uint8Array[]): boolean {
     const makesRoom = (payload: Uint8Array) =>
       payload.length <= ROOM_MAKING_BYTES_MAX && this.#machine.makesRoom?.(payload);
     return payloads.every((payload) => payload.length === 0 || makesRoom(payload));

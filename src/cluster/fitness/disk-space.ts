@@ -22,7 +22,7 @@ import type { Vitals } from "./vitals.ts";
 const HEADROOM_PART_MAX = 1 / 8;
 /** A record is written to the journal and to its topic's log. */
 const COPIES = 2;
-/** The reserve grows by so much per check, so that it takes little of the disk's bandwidth. */
+/** The reserve grows by this amount per check, so that it takes little of the disk's bandwidth. */
 const GROWTH_BYTES = 512 * KIB;
 const UNLIMITED = Number.POSITIVE_INFINITY;
 
