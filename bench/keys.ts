@@ -24,7 +24,7 @@ import { diskFileSystem } from "../src/platform/disk-file-system.ts";
 import { processIdentity } from "../src/platform/process.ts";
 import { SystemClock, SystemRandom } from "../src/platform/runtime.ts";
 import { openRaftCore } from "../src/server/raft-core.ts";
-import type { ReadLimits, Topic } from "../src/topics/topics.ts";
+import type { Partition, ReadLimits } from "../src/topics/topics.ts";
 import { KeyedTopic } from "../test/topics/keys/keyed-topic.ts";
 import { median, ratioOf } from "./rpc/rounds.ts";
 import { printBanner } from "./support/banner.ts";
@@ -95,7 +95,7 @@ async function measureAppends(dir: string): Promise<void> {
     { what: "1 tail of a key", tails: 1, isRead: true },
     { what: `${MANY_TAILS} tails of keys`, tails: MANY_TAILS, isRead: true },
   ];
-  const topics: Topic[] = [];
+  const topics: Partition[] = [];
   const samples = cases.map((): number[] => []);
   for (const [number, { tails }] of cases.entries()) {
     const name = `appends-${number}`;
@@ -131,7 +131,7 @@ async function measureAppends(dir: string): Promise<void> {
 }
 
 /** @returns processor time for each record */
-async function append(topic: Topic, batches: RecordSpans[], isRead: boolean): Promise<number> {
+async function append(topic: Partition, batches: RecordSpans[], isRead: boolean): Promise<number> {
   const endMs = performance.now() + Number(values.milliseconds);
   const before = process.cpuUsage();
   let count = 0;

@@ -295,9 +295,9 @@ test("only protobuf layers know protobuf, and no file re-exports another folder"
 
 /** The files that can see the records of open and aborted transactions, and why they need to. */
 const UNFILTERED_READERS = {
-  "cluster/maintenance/repair.ts": "It replaces damaged frames.",
+  "cluster/replicas/repair.ts": "It replaces damaged frames.",
   "cluster/maintenance/scrubber.ts": "It verifies checksums.",
-  "cluster/peers/peer-requests.ts": "It copies the log to other replicas.",
+  "cluster/peer-requests.ts": "It copies the log to other replicas.",
   "service/kafka/read.ts": "It serves read_uncommitted.",
   "service/log/narrow-append.ts": "Conditions count open and aborted records.",
   "service/log/positions.ts": "It finds the offset of a time, and returns no record.",
@@ -308,9 +308,10 @@ const UNFILTERED_READERS = {
   "topics/jobs/locator.ts":
     "A job can follow an open transaction. It returns only committed records.",
   "topics/reader.ts": "It is the filter.",
-  "topics/replica.ts": "The key index and the conflict window cover all records.",
+  "topics/partition-machine.ts": "The key index and the conflict window cover all records.",
   "topics/size-meter.ts": "It adds up the sizes of frames.",
-  "topics/topic.ts": "It provides the view, and compares retries with their first attempts.",
+  "topics/partition-handle.ts":
+    "It provides the view, and compares retries with their first attempts.",
   "topics/topics.ts": "It declares the view.",
   "topics/transactions/eraser.ts": "It finds the aborted records that the files still have.",
   "topics/transactions/stable-state.ts": "It finds the due copies that a backup omits.",

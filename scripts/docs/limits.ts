@@ -50,14 +50,14 @@ import {
   RECORD_ID_LENGTH_MAX,
   TOPIC_NAME_LENGTH,
 } from "../../src/topics/names.ts";
+import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/partition-handle.ts";
+import { CONFLICT_BYTES_MAX } from "../../src/topics/partition-machine.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
-import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
 import { SCHEDULE_LIMITS } from "../../src/topics/schedules/limits.ts";
 import { COPY_OVERHEAD_BYTES } from "../../src/topics/server-headers.ts";
 import { OLD_ASIDE_MAX } from "../../src/topics/settings.ts";
-import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/topic.ts";
 import { COMMIT_ID_LIFETIME_MS, COMMIT_IDS_MAX } from "../../src/topics/transactions/decisions.ts";
 import {
   OPEN_TRANSACTIONS_MAX,

@@ -1,6 +1,6 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import type { RecordBlock } from "../storage/record-block.ts";
-import { TopicState } from "../topics/topic-state.ts";
+import { PartitionState } from "../topics/partition-state.ts";
 
 /**
  * Compaction had removed records from `first` on before the archive read them. The records that superseded them are
@@ -79,7 +79,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       erasure,
       restoredEndMax,
       lastAppendTimeUs = 0,
-    } = TopicState.decode(state);
+    } = PartitionState.decode(state);
     const { endOffset: compactedTo, marksBefore } = compaction;
     const [isRestored, isCompacting] = [restore !== undefined, settings.compaction === 1];
     const erased = erasure.id > 0 && { erasureId: erasure.id };

@@ -65,7 +65,7 @@ export interface ArchivedState {
   readonly guarded?: boolean | undefined;
   /** The backup was not meant to save the cluster's list: it named its topics, or lacked the admin permission. */
   readonly withoutList?: boolean;
-  /** As `TopicState.encode` gives it. With {@link large} it is only `TopicState.outline`. */
+  /** As `PartitionState.encode` gives it. With {@link large} it is only `PartitionState.outline`. */
   readonly bytes: Uint8Array;
   /** Where the complete state is. `StateObjects.load` reads it. */
   readonly large?: LargeState | undefined;

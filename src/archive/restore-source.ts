@@ -8,7 +8,7 @@
  */
 
 import { MalformedBytesError } from "../base/bytes.ts";
-import { TopicState } from "../topics/topic-state.ts";
+import { PartitionState } from "../topics/partition-state.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
 import type { ArchivedTopic } from "./topic-archive.ts";
 
@@ -89,7 +89,7 @@ export function isContinuation(later: WholeTopic, earlier: WholeTopic): boolean 
 /** @returns undefined also for a state that this version cannot read */
 function sourceInState(bytes: Uint8Array): RestoreSource | undefined {
   try {
-    return parseSource(TopicState.decode(bytes).restore?.source ?? "");
+    return parseSource(PartitionState.decode(bytes).restore?.source ?? "");
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     return undefined;

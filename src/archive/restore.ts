@@ -1,7 +1,7 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
+import { PartitionState } from "../topics/partition-state.ts";
 import { hasArchivedName, SAME_NAME_SUFFIX } from "../topics/restore.ts";
-import { TopicState } from "../topics/topic-state.ts";
 import type { ArchivedCut } from "./cuts/archived-cuts.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./heads.ts";
@@ -147,9 +147,9 @@ export function forAnotherName(archived: ArchivedState): ArchivedState {
 }
 
 /** Undefined for a state of a newer version. A newer server may be able to read it, and an older one refuses it. */
-function decodeIfKnown({ bytes }: ArchivedState): TopicState | undefined {
+function decodeIfKnown({ bytes }: ArchivedState): PartitionState | undefined {
   try {
-    return TopicState.decode(bytes);
+    return PartitionState.decode(bytes);
   } catch (error) {
     if (error instanceof MalformedBytesError) return undefined;
     throw error;

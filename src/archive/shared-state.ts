@@ -7,6 +7,7 @@ import { bytesEqual, MalformedBytesError } from "../base/bytes.ts";
 import { madeByNewer } from "../base/errors.ts";
 import type { GroupCommand } from "../topics/groups/commands.ts";
 import { type Group, NO_CLOCK } from "../topics/groups/table.ts";
+import { PartitionState, UNKNOWN_KEYS } from "../topics/partition-state.ts";
 import { withLayout } from "../topics/partitioning.ts";
 import {
   effectiveGroupSettings,
@@ -14,7 +15,6 @@ import {
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../topics/settings.ts";
-import { TopicState, UNKNOWN_KEYS } from "../topics/topic-state.ts";
 import type { ArchivedState, ArchiveHead } from "./heads.ts";
 
 type SharedGroup = Pick<Group, "name" | "settings" | "createTimeUs">;
@@ -49,14 +49,14 @@ export class SharedState {
       timeUs = archived.timeUs;
       topicsMade = Math.max(topicsMade, archived.topicsMade);
     }
-    const bytes = TopicState.empty(this.#settings).encode();
+    const bytes = PartitionState.empty(this.#settings).encode();
     this.empty = { timeUs, topicsMade, startOffset: 0, nextOffset: 0, bytes };
   }
 
   align(archived: ArchivedState): AlignedState {
     const state = decode(this.#topic, archived);
     const hadOtherSettings = !bytesEqual(
-      TopicState.empty(state.settings).encode(),
+      PartitionState.empty(state.settings).encode(),
       this.empty.bytes,
     );
     const changes = this.#settings;
@@ -90,9 +90,9 @@ export function withPartitionCount(
   return { ...archived, bytes: state.encode() };
 }
 
-function decode(topic: string, { bytes }: ArchivedState): TopicState {
+function decode(topic: string, { bytes }: ArchivedState): PartitionState {
   try {
-    return TopicState.decode(bytes);
+    return PartitionState.decode(bytes);
   } catch (cause) {
     // The checksum of its head has matched.
     if (!(cause instanceof MalformedBytesError)) throw cause;
@@ -102,7 +102,7 @@ function decode(topic: string, { bytes }: ArchivedState): TopicState {
 
 /** @returns true if the partition did not have the consumer group */
 function alignGroup(
-  { groups, startOffset }: TopicState,
+  { groups, startOffset }: PartitionState,
   { name: group, settings, createTimeUs }: SharedGroup,
 ): boolean {
   const apply = (command: GroupCommand) => groups.apply(command, NO_CLOCK, createTimeUs);

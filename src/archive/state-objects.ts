@@ -1,7 +1,7 @@
 import { concat, MalformedBytesError } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
-import { TopicState } from "../topics/topic-state.ts";
+import { PartitionState } from "../topics/partition-state.ts";
 import { damagedObject, UNREADABLE, unlessCorrupt } from "./damaged-objects.ts";
 import {
   deleteHashed,
@@ -162,7 +162,7 @@ export class StateObjects {
 /** Undefined for a state that only a newer version can read. Its head then contains all of it. */
 function outlineOf(state: Uint8Array): Uint8Array | undefined {
   try {
-    return TopicState.outline(state);
+    return PartitionState.outline(state);
   } catch (error) {
     if (error instanceof MalformedBytesError) return undefined;
     throw error;

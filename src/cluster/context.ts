@@ -10,14 +10,14 @@ import type { WriteBuffer } from "../storage/write-buffer.ts";
 import type { BacklogMemory } from "../topics/groups/backlog-memory.ts";
 import type { KeyMemory } from "../topics/keys/memory.ts";
 import type { RecentRecordsMemory } from "../topics/recent-records.ts";
-import type { TopicUsage } from "../topics/usage.ts";
+import type { PartitionUsage } from "../topics/usage.ts";
 import type { ClockWatch } from "./clock-watch.ts";
 import type { MemberDirectory } from "./control/directory.ts";
 import type { LeaderPins } from "./control/leader-pins.ts";
-import type { LocalServer } from "./control/local-server.ts";
 import type { DiskSpace } from "./fitness/disk-space.ts";
 import type { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import type { ShareDeliveries } from "./kafka/share-deliveries.ts";
+import type { LocalServer } from "./local-server.ts";
 import type { NodeSettings } from "./node-options.ts";
 import type { NodeNetwork, PeerCalls } from "./peers/peers.ts";
 import type { Reserve } from "./startup/reserve.ts";
@@ -62,7 +62,7 @@ export interface NodeContext {
     /** Of them, those that were repaired from another replica. */
     repaired: number;
   };
-  readonly usage: TopicUsage;
+  readonly usage: PartitionUsage;
   /** What may be proposed and written: see `metadata/feature-levels.ts`. */
   readonly hasLevel: HasLevel;
   /** Notified when a leader, a replica here or the catalogue has changed. */

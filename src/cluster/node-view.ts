@@ -40,10 +40,10 @@ import type {
 } from "./cluster-view.ts";
 import { KafkaView } from "./kafka/kafka-view.ts";
 import { KnownAccess } from "./known-access.ts";
+import type { LocalNode } from "./local-node.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
-import { type CataloguePartition, foreignOutcome } from "./replicas/catalogue-replica.ts";
-import type { LocalNode } from "./replicas/reconciler.ts";
-import type { TopicPartition } from "./replicas/topic-partition.ts";
+import { type CatalogueCheckpointer, foreignOutcome } from "./replicas/catalogue-replica.ts";
+import type { PartitionCheckpointer } from "./replicas/open-partition.ts";
 import { ServerFreshness } from "./server-freshness.ts";
 import { isRefusedInvitation } from "./startup/bootstrap.ts";
 import { summarize } from "./transactions/descriptions.ts";
@@ -105,7 +105,7 @@ export class NodeView implements ClusterView {
     const known: KnownServers = {
       isUp: (nodeId) => directory.isUp(nodeId) !== false,
       leaderOf: (partitionId) => {
-        const leader = replicas.replica(partitionId)?.raft.leaderReplicaId;
+        const leader = replicas.checkpointer(partitionId)?.raft.leaderReplicaId;
         return leader === undefined ? undefined : directory.nodeOf(partitionId, leader);
       },
       ...overrides,
@@ -123,7 +123,7 @@ export class NodeView implements ClusterView {
   }
 
   openTransactionsOf(partitionId: number): TransactionSummary | undefined {
-    const topic = this.#node.replicas.topic(partitionId);
+    const topic = this.#node.replicas.get(partitionId);
     const summary = topic && summarize(topic, this.#node.clock.wallUs());
     return summary?.count === 0 ? undefined : summary;
   }
@@ -136,7 +136,7 @@ export class NodeView implements ClusterView {
     // Every server can refuse the name of a partitioned topic.
     if (entry === undefined)
       return state.members().length > 1 && !state.partitioned(name) ? MISSING : HERE;
-    const partition = replicas.topic(entry.id)?.partition;
+    const partition = replicas.get(entry.id)?.partition;
     if (partition !== undefined) return this.#routeReplica(partition, need);
     // What is wrong with it is told here, unless others have it too.
     if (replicas.damage(entry.id) !== undefined && entry.replicas.length < 2) return HERE;
@@ -227,7 +227,7 @@ export class NodeView implements ClusterView {
         name === CLUSTER_TOPIC_NAME ? CATALOGUE_PARTITION_ID : state.get(name)?.id;
       const placement = partitionId === undefined ? undefined : state.partition(partitionId);
       if (partitionId === undefined || placement === undefined) continue;
-      const replica = this.#node.replicas.replica(partitionId);
+      const replica = this.#node.replicas.checkpointer(partitionId);
       for (const info of replicasOf({ topic: name, topicId: partitionId }, placement, replica)) {
         const isBehind = name !== after?.topic || info.nodeId > after.nodeId;
         if (isBehind && (nodeId === undefined || info.nodeId === nodeId)) infos.push(info);
@@ -346,7 +346,7 @@ export class NodeView implements ClusterView {
     const partitionId =
       topic === CLUSTER_TOPIC_NAME ? CATALOGUE_PARTITION_ID : state.get(topic)?.id;
     const partition =
-      partitionId === undefined ? undefined : this.#node.replicas.replica(partitionId);
+      partitionId === undefined ? undefined : this.#node.replicas.checkpointer(partitionId);
     if (partition === undefined) throw topicNotFound(topic);
     const placement = state.partition(partition.partitionId);
     if (targetNodeId !== "" && state.member(targetNodeId) === undefined) {
@@ -371,7 +371,10 @@ export class NodeView implements ClusterView {
     return leader;
   }
 
-  #routeReplica(partition: CataloguePartition | TopicPartition, need: TopicNeed): PartitionRoute {
+  #routeReplica(
+    partition: CatalogueCheckpointer | PartitionCheckpointer,
+    need: TopicNeed,
+  ): PartitionRoute {
     const { raft, replicaId } = partition;
     const { voters } = raft.conf;
     // One that is alone answers for itself, also when it cannot lead.
@@ -422,7 +425,7 @@ export class NodeView implements ClusterView {
   /** Servers whose replicas vote in a partition that is held here; undefined of others. */
   #votersNow(partitionId: number): string[] | undefined {
     const { directory } = this.#node;
-    const partition = this.#node.replicas.replica(partitionId);
+    const partition = this.#node.replicas.checkpointer(partitionId);
     if (partition === undefined || partition.raft.appliedIndex === 0) return undefined;
     const { voters, votersOutgoing } = partition.raft.conf;
     const ids = [...new Set([...voters, ...votersOutgoing])];
@@ -431,7 +434,7 @@ export class NodeView implements ClusterView {
 
   /** As far as this node can know: of topics that it has no replica of others know. */
   #isLeaderless({ id, replicas }: CatalogueEntry): boolean {
-    const partition = this.#node.replicas.topic(id)?.partition;
+    const partition = this.#node.replicas.get(id)?.partition;
     if (partition !== undefined) return partition.raft.leaderReplicaId === undefined;
     if (this.#node.replicas.damage(id) === undefined) {
       // If all replicas are down, no other server can report the partition.
@@ -465,7 +468,7 @@ export class NodeView implements ClusterView {
     if (replicas.length < replicaCountOf(factor, serverCount)) return true;
     // Those that shall vote may be copying still. Of a topic that has no replica here others know.
     const voters =
-      this.#node.replicas.topic(id)?.partition?.raft.conf.voters ??
+      this.#node.replicas.get(id)?.partition?.raft.conf.voters ??
       replicas.filter(({ role }) => role === "voter");
     return voters.length < voterCountOf(factor, serverCount);
   }
@@ -520,7 +523,7 @@ function notAVoter(topic: string, serverId: string): ProglogError {
 function replicasOf(
   named: { readonly topic: string; readonly topicId: number },
   { replicas, leaving }: PartitionPlacement,
-  partition: CataloguePartition | TopicPartition | undefined,
+  partition: CatalogueCheckpointer | PartitionCheckpointer | undefined,
 ): ReplicaInfo[] {
   const status = partition?.raft.isLeaderReady === true ? partition.raft.status() : undefined;
   const leader = partition?.raft.leaderReplicaId;

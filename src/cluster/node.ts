@@ -35,7 +35,7 @@ import { BacklogMemory } from "../topics/groups/backlog-memory.ts";
 import { KeyMemory } from "../topics/keys/memory.ts";
 import { RecentRecordsMemory } from "../topics/recent-records.ts";
 import type { Topics } from "../topics/topics.ts";
-import { TopicUsage } from "../topics/usage.ts";
+import { PartitionUsage } from "../topics/usage.ts";
 import { Archiver } from "./backup/archiver.ts";
 import { ClockWatch } from "./clock-watch.ts";
 import type { ClusterView } from "./cluster-view.ts";
@@ -47,19 +47,20 @@ import { DiskSpace } from "./fitness/disk-space.ts";
 import { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import { KafkaLagSamples } from "./kafka/lag-samples.ts";
 import { ShareDeliveries } from "./kafka/share-deliveries.ts";
-import { KafkaStateMemory } from "./kafka/state-memory.ts";
+import type { LocalNode } from "./local-node.ts";
 import { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { Retention } from "./maintenance/retention.ts";
 import { Scrubber } from "./maintenance/scrubber.ts";
+import { StateMemory } from "./memory/state-memory.ts";
 import { NodeFailure } from "./node-failure.ts";
 import { DEFAULT_NODE_SETTINGS, type NodeOptions, type NodeSettings } from "./node-options.ts";
 import { NodeView } from "./node-view.ts";
-import { PeerRequestHandler } from "./peers/peer-requests.ts";
+import { PeerRequestHandler } from "./peer-requests.ts";
 import { offlineNetwork } from "./peers/peers.ts";
 import { CatalogueClient } from "./replicas/catalogue-replica.ts";
 import { Checkpoints } from "./replicas/checkpoints.ts";
 import { metadataDiverged } from "./replicas/divergence-file.ts";
-import { type LocalNode, Reconciler } from "./replicas/reconciler.ts";
+import { Reconciler } from "./replicas/reconciler.ts";
 import { syncFolder } from "./replicas/replica-files.ts";
 import { Throttle } from "./replicas/throttle.ts";
 import { Bootstrap, confirmMembership } from "./startup/bootstrap.ts";
@@ -144,7 +145,7 @@ export class Node implements NodeListener {
       return result;
     } finally {
       const reason = new ProglogError("DRAINING", "The data directory is closed");
-      for (const { handle } of node.work.replicas.topics()) handle.end(reason);
+      for (const { handle } of node.work.replicas.list()) handle.end(reason);
       await node.#release(reason);
     }
   }
@@ -228,7 +229,7 @@ export class Node implements NodeListener {
       logger,
       peerOffsetsUs: () => directory.clockOffsetsUs(),
       appendTimesUs: () =>
-        replicas.topics().map(({ partition }) => partition.machine.state.lastAppendTimeUs ?? 0),
+        replicas.list().map(({ partition }) => partition.machine.state.lastAppendTimeUs ?? 0),
     });
     const context: NodeContext = {
       fs,
@@ -247,7 +248,7 @@ export class Node implements NodeListener {
       pins: new LeaderPins({ server, peers, logger }),
       shareDeliveries: new ShareDeliveries(
         clock,
-        (id) => this.work.replicas.topic(id)?.partition.machine.state.groups,
+        (id) => this.work.replicas.get(id)?.partition.machine.state.groups,
       ),
       raft,
       buffers,
@@ -265,7 +266,7 @@ export class Node implements NodeListener {
       recentMemory: new RecentRecordsMemory(settings.recentBytesMax),
       keyMemory: new KeyMemory(settings.keyBytesMax),
       damage: { scrubbedBytes: 0, found: 0, repaired: 0 },
-      usage: new TopicUsage(),
+      usage: new PartitionUsage(),
       changes: new ChangeNotifier(),
       containsBugs: options.onBrokenInvariant === "quarantine",
       listener: this,
@@ -274,18 +275,18 @@ export class Node implements NodeListener {
     this.#lock = folder.lock;
     this.#failure = failure;
     const catalogue = new CatalogueClient(state, context);
-    const kafkaMemory = new KafkaStateMemory({
+    const stateMemory = new StateMemory({
       clock,
       logger,
       hasLevel,
       bytesMax: settings.kafkaStateBytesMax,
-      replicas: () => replicas.topics(),
+      replicas: () => replicas.list(),
     });
-    const replicas: Reconciler = new Reconciler(context, catalogue, kafkaMemory);
+    const replicas: Reconciler = new Reconciler(context, catalogue, stateMemory);
     catalogue.beforeOverwrite = (cause, names) =>
       replicas.diverged.keepAccess(catalogue.replica.replicaId, cause, names);
-    const kafkaLag = new KafkaLagSamples(() => replicas.topics());
-    const local: LocalNode = { ...context, catalogue, replicas, kafkaMemory, kafkaLag };
+    const kafkaLag = new KafkaLagSamples(() => replicas.list());
+    const local: LocalNode = { ...context, catalogue, replicas, stateMemory, kafkaLag };
     this.#bootstrap = new Bootstrap(context, catalogue, (what) => options.onWaiting?.(what));
     this.#throttle = new Throttle({
       journal,
@@ -294,7 +295,7 @@ export class Node implements NodeListener {
       logger,
       journalBytesMax: settings.journalBytesMax,
       topicOf,
-      needsCheckpoint: (partitionId) => replicas.topic(partitionId)?.partition.isDirty === true,
+      needsCheckpoint: (partitionId) => replicas.get(partitionId)?.partition.isDirty === true,
     });
     this.#scrubber = new Scrubber(local);
     const health = new ReplicaHealth(local);
@@ -316,8 +317,8 @@ export class Node implements NodeListener {
     this.topics = new TopicRegistry(local, view, archiver);
     // No append is acknowledged any more.
     failure.onFirst = (reason) => {
-      for (const replica of replicas.all()) replica.stop(reason);
-      for (const { handle } of replicas.topics()) handle.end(reason);
+      for (const replica of replicas.checkpointers()) replica.stop(reason);
+      for (const { handle } of replicas.list()) handle.end(reason);
     };
     network.attach({
       host: new PeerRequestHandler(local, this.#bootstrap, survey, archiver, view.transactions),
@@ -387,7 +388,7 @@ export class Node implements NodeListener {
 
   /** Call it before {@link handOver}, while calls are still served. See `ShareDeliveries.stop`. */
   stopShareDeliveries(): Promise<void> | undefined {
-    const led = this.work.replicas.all().filter(({ raft }) => raft.role === "leader");
+    const led = this.work.replicas.checkpointers().filter(({ raft }) => raft.role === "leader");
     return this.work.shareDeliveries.stop(led.map(({ partitionId }) => partitionId));
   }
 
@@ -399,7 +400,7 @@ export class Node implements NodeListener {
     await this.work.archiver.lastUploads.beforeHandOver();
     this.#loop.leave();
     const led = this.work.replicas
-      .all()
+      .checkpointers()
       .filter(({ raft }) => raft.role === "leader" && raft.conf.voters.length > 1);
     if (led.length === 0) return;
     const transfers = led.map(({ raft }) => raft.transferLeadership());
@@ -424,7 +425,7 @@ export class Node implements NodeListener {
     });
     const draining = new ProglogError("DRAINING", "The server is stopping");
     const reason = this.#failure.reason ?? draining;
-    for (const { handle } of this.work.replicas.topics()) handle.end(reason);
+    for (const { handle } of this.work.replicas.list()) handle.end(reason);
     await this.#release(draining);
   }
 
@@ -433,10 +434,10 @@ export class Node implements NodeListener {
     // Before proposals are refused, because it records how far the topics are archived.
     if (archiver.isArchived) await archiver.lastUploads.atStop();
     this.#throttle.close();
-    const draining = this.work.replicas.all().map(({ raft }) => raft.drain());
+    const draining = this.work.replicas.checkpointers().map(({ raft }) => raft.drain());
     for (const part of this.#background) await part.close();
     // With those that were made meanwhile.
-    const all = this.work.replicas.all();
+    const all = this.work.replicas.checkpointers();
     await Promise.all([...draining, ...all.map(({ raft }) => raft.drain())]);
     await this.work.checkpoints.close();
     const unsaved = all.filter((replica) => replica.isWorthSaving);
@@ -465,7 +466,7 @@ export class Node implements NodeListener {
 
   async #release(reason: ProglogError): Promise<void> {
     const { logger, raft, network, journal, unsynced } = this.work;
-    const replicas = this.work.replicas.all();
+    const replicas = this.work.replicas.checkpointers();
     for (const replica of replicas) replica.stop(reason);
     this.#throttle.close();
     raft.stop();
@@ -504,7 +505,7 @@ export class Node implements NodeListener {
     this.#loop.partitionChanged(partitionId);
     this.#health.histories.partitionChanged(partitionId);
     if (partitionId === CATALOGUE_PARTITION_ID) this.#kafka.controllerChanged();
-    this.work.replicas.topic(partitionId)?.handle.leaderChanged();
+    this.work.replicas.get(partitionId)?.handle.leaderChanged();
     this.work.changes.notify();
   }
 

@@ -4,7 +4,8 @@ import { GROWTH_LEVEL, needLevel } from "../metadata/feature-levels.ts";
 import { isReserved } from "../metadata/topic-commands.ts";
 import { ORDER_TOTAL } from "../topics/settings.ts";
 import type { Growth } from "../topics/topics.ts";
-import type { LocalNode, OpenTopic } from "./replicas/reconciler.ts";
+import type { LocalNode } from "./local-node.ts";
+import type { LocalReplica } from "./replicas/reconciler.ts";
 
 /**
  * Checks that a topic can get another number of partitions than it has.
@@ -13,7 +14,7 @@ import type { LocalNode, OpenTopic } from "./replicas/reconciler.ts";
  */
 export function checkGrowth(
   node: LocalNode,
-  first: OpenTopic,
+  first: LocalReplica,
   { partitionCount, isByClient }: Growth,
 ): void {
   const topic = topicOfName(first.entry.name);

@@ -16,6 +16,7 @@ import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import { refusalError, refuse, topicNotFound, topicRestoring } from "../topics/errors.ts";
 import { kafkaConfigsOf } from "../topics/kafka-configs.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
+import type { PartitionHandle } from "../topics/partition-handle.ts";
 import { partitionOf, withLayout } from "../topics/partitioning.ts";
 import {
   effectiveSettings,
@@ -23,10 +24,9 @@ import {
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../topics/settings.ts";
-import type { TopicHandle } from "../topics/topic.ts";
 import type {
   Growth,
-  Topic,
+  Partition,
   TopicBackups,
   TopicFilter,
   TopicInfo,
@@ -36,9 +36,10 @@ import type {
 } from "../topics/topics.ts";
 import type { Archiver } from "./backup/archiver.ts";
 import { ClusterBackups } from "./backup/backups.ts";
+import type { LocalNode } from "./local-node.ts";
 import type { NodeView } from "./node-view.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
-import type { LocalNode, OpenTopic } from "./replicas/reconciler.ts";
+import type { LocalReplica } from "./replicas/reconciler.ts";
 import { checkGrowth } from "./topic-growth.ts";
 import { completeBeforeDeletion } from "./transactions/deletion.ts";
 
@@ -72,7 +73,7 @@ export class TopicRegistry implements Topics {
     );
   }
 
-  topic(name: string, topicId?: number): Topic {
+  topic(name: string, topicId?: number): Partition {
     return this.#handle(name, topicId);
   }
 
@@ -147,7 +148,7 @@ export class TopicRegistry implements Topics {
     const outcome = await this.#node.catalogue.propose(command, { topic: name, makesRoom: true });
     const entries = entriesOf(outcome);
     const { replicas } = this.#node;
-    for (const { id } of entries) replicas.topic(id)?.handle.end(topicNotFound(name));
+    for (const { id } of entries) replicas.get(id)?.handle.end(topicNotFound(name));
     await forEachOf(entries, SETTLING_MAX, ({ id }) =>
       replicas.settle(id).catch((error) => {
         // The topic is gone for all; what the disk does not let go yet is deleted later.
@@ -169,7 +170,7 @@ export class TopicRegistry implements Topics {
     return { topics, more: found.length > limit };
   }
 
-  #handle(name: string, topicId?: number): TopicHandle {
+  #handle(name: string, topicId?: number): PartitionHandle {
     const { partition, handle } = this.#node.replicas.find(name, topicId);
     if (partition.machine.state.isRestoring) throw topicRestoring(name);
     return handle;
@@ -178,13 +179,12 @@ export class TopicRegistry implements Topics {
   /** @param entries the partitions of one topic */
   #infoOf(entries: readonly CatalogueEntry[]): TopicInfo {
     const { replicas } = this.#node;
-    const entry = entries.find(({ id }) => replicas.topic(id) !== undefined) ?? entries[0];
+    const entry = entries.find(({ id }) => replicas.get(id) !== undefined) ?? entries[0];
     assert(entry !== undefined, "A topic has no partition");
     const { name, id } = partitionOf(entry)?.topic ?? entry;
     const { createTimeUs } = entry.generations?.[0] ?? entry;
     const settings =
-      replicas.topic(entry.id)?.handle.info.settings ??
-      withLayout(entry.settings, entry.generations);
+      replicas.get(entry.id)?.handle.info.settings ?? withLayout(entry.settings, entry.generations);
     const effective = effectiveSettings(settings, this.#node.settings.topicDefaults);
     return { name, id, createTimeUs, settings, effectiveSettings: effective };
   }
@@ -214,7 +214,7 @@ export class TopicRegistry implements Topics {
   }
 
   /** Adds partitions with the settings and consumer groups of the first one. @returns the number that there were before */
-  async #addEntries(first: OpenTopic, growth: Growth, waiting: Waiting): Promise<number> {
+  async #addEntries(first: LocalReplica, growth: Growth, waiting: Waiting): Promise<number> {
     const { handle, partition } = first;
     await this.#view.confirmCatalogue(waiting);
     // An empty update is applied after all changes that have been proposed.
@@ -275,7 +275,7 @@ export class TopicRegistry implements Topics {
   async #untilLed(entries: readonly CatalogueEntry[]): Promise<void> {
     const { clock, changes, replicas } = this.#node;
     const hasLeader = ({ id }: CatalogueEntry) => {
-      const partition = replicas.topic(id)?.partition;
+      const partition = replicas.get(id)?.partition;
       return partition === undefined || partition.raft.leaderReplicaId !== undefined;
     };
     const isLed = () => entries.every(hasLeader) || undefined;

@@ -252,7 +252,7 @@ const NOWHERE: PartitionPlacement = { initial: [], replicas: [], leaving: [], pl
 
 /**
  * The state machine of `_cluster`: which servers belong to the cluster, which topics there are, and
- * where their replicas shall be. Deterministic, as TopicState is. Applying a command changes only
+ * where their replicas shall be. Deterministic, as PartitionState is. Applying a command changes only
  * this; on each node a reconciler makes and removes replicas, and the leader of each partition brings its
  * membership to what is wanted. Ids are counted up and never given twice: one below the next that is
  * not listed was given, and is of no use any more.

@@ -12,7 +12,7 @@ import {
   type GroupSettings,
   ORDER_TOTAL,
 } from "../topics/settings.ts";
-import type { MemberCall, ReceiveResult, TopicGroups, TopicInfo } from "../topics/topics.ts";
+import type { MemberCall, PartitionGroups, ReceiveResult, TopicInfo } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import {
@@ -228,7 +228,7 @@ async function confirmedGroups(
   node: NodeSource,
   request: TopicRequest,
   caller: RequestContext,
-): Promise<TopicGroups> {
+): Promise<PartitionGroups> {
   const topic = node.topicOf(request);
   await topic.confirm({ caller });
   // The lag includes committed records behind a transaction, so only the open records of native ones are missing.

@@ -1,6 +1,6 @@
 /* The operations on one job. */
 import type { CancelCall, Job, JobAddress, RescheduleCall } from "../topics/jobs/job.ts";
-import type { StoredRecord, TopicJobs } from "../topics/topics.ts";
+import type { PartitionJobs, StoredRecord } from "../topics/topics.ts";
 import { wideUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import { TO_SETTLE, useOfGroup } from "./groups.ts";
@@ -22,7 +22,7 @@ export interface JobResult extends Job {
 
 function jobOperation<Request extends JobRequest>(
   rule: Rule<Request>,
-  serve: (jobs: TopicJobs, request: Request, context: RequestContext) => Promise<JobResult>,
+  serve: (jobs: PartitionJobs, request: Request, context: RequestContext) => Promise<JobResult>,
 ): Operation<Request, JobResult> {
   // A job that was appended while its topic had one partition keeps its address.
   const routed: Rule<Request> = { ...rule, partitionOf: TO_SETTLE.partitionOf };

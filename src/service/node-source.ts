@@ -2,7 +2,7 @@ import type { Abortable } from "../base/abortable.ts";
 import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
 import type { ClusterView } from "../cluster/cluster-view.ts";
-import type { Topic, Topics } from "../topics/topics.ts";
+import type { Partition, Topics } from "../topics/topics.ts";
 
 /** What calls use of the node. */
 export interface ServedNode {
@@ -58,7 +58,7 @@ export class NodeSource {
    * @param request `topicId` is 0 or absent to accept any topic of that name
    * @throws TOPIC_NAME_INVALID, TOPIC_NOT_FOUND, TOPIC_REPLACED
    */
-  topicOf(request: { readonly topic: string; readonly topicId?: number }): Topic {
+  topicOf(request: { readonly topic: string; readonly topicId?: number }): Partition {
     if (this.ready === undefined) throw notReady();
     return this.ready.topic(request.topic, request.topicId || undefined);
   }

@@ -1,5 +1,5 @@
 /* Reserves the memory of a response before a consumer group leases records for it. */
-import type { ReceiveCall, ReceiveResult, Topic } from "../topics/topics.ts";
+import type { Partition, ReceiveCall, ReceiveResult } from "../topics/topics.ts";
 import { DeliveryReservation } from "./admission/delivery-reservation.ts";
 import type { RequestContext } from "./context.ts";
 import { STREAM_RESERVE_BYTES } from "./limits.ts";
@@ -15,7 +15,7 @@ const REPEATS_MAX = 3;
  * reserve at the same time, or of a larger record that is known to be next.
  */
 export function expectedBytes(
-  topic: Topic,
+  topic: Partition,
   { bytesMax, group, recordsMax }: Pick<ReceiveCall, "bytesMax" | "group" | "recordsMax">,
 ): number {
   const { decodedBytes, firstOffset, logEndOffset } = topic.status();
@@ -26,7 +26,7 @@ export function expectedBytes(
 
 /** As `TopicGroups.receive`, within the caller's budget for responses. */
 export async function receiveReserved(
-  topic: Topic,
+  topic: Partition,
   call: ReceiveCall,
   context: RequestContext,
 ): Promise<ReceiveResult> {

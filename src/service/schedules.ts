@@ -3,7 +3,7 @@ import { elementAt } from "../base/errors.ts";
 import { hasEnded } from "../topics/jobs/job.ts";
 import { keyOfSchedule, scheduledTimeOf } from "../topics/schedules/occurrences.ts";
 import { type Definition, isSameDefinition, type Occurrence } from "../topics/schedules/table.ts";
-import type { Topic } from "../topics/topics.ts";
+import type { Partition } from "../topics/topics.ts";
 import { useOfKeys } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import type { PageRequest, Rule, TopicRequest } from "./operation.ts";
@@ -64,7 +64,7 @@ export const DELETE_SCHEDULE = operation(
 
 /** One group that has finished the job is enough, so that an abandoned group cannot hold a schedule back. */
 async function isUnfinished(
-  topic: Topic,
+  topic: Partition,
   { offset }: Occurrence,
   context: RequestContext,
 ): Promise<boolean> {
@@ -77,7 +77,7 @@ async function isUnfinished(
 }
 
 async function findLatest(
-  topic: Topic,
+  topic: Partition,
   name: string,
   context: RequestContext,
 ): Promise<Occurrence | undefined> {

@@ -7,8 +7,8 @@ import { topicNotFound } from "../topics/errors.ts";
 import {
   checkNotGrown,
   firstIdOf,
-  type Partition,
   type PartitionedTopic,
+  type PartitionOfTopic,
   partitionRequired,
 } from "../topics/partitioning.ts";
 import type { Change, RequestContext } from "./context.ts";
@@ -88,7 +88,7 @@ interface Failed {
 
 interface SearchOptions {
   /** Set if this server has selected the partition. */
-  readonly partition?: Partition;
+  readonly partition?: PartitionOfTopic;
   /** The error of an attempt on this server. */
   readonly failed?: Failed | undefined;
   /** When the wait for a leader ends, if the partitions of a request share that. */

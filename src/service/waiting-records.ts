@@ -1,7 +1,7 @@
 /* The operations on records that consumer groups cannot deliver now: dead letters, retries and delayed records. */
 import { Serial } from "../base/serial.ts";
 import { KIB } from "../base/units.ts";
-import type { StoredRecord, Topic } from "../topics/topics.ts";
+import type { Partition, StoredRecord } from "../topics/topics.ts";
 import type { RequestContext } from "./context.ts";
 import { checkOffsets, type GroupRequest } from "./groups.ts";
 import type { Operation, PageRequest, TopicRequest } from "./operation.ts";
@@ -49,7 +49,7 @@ const readsOfRequest = new WeakMap<RequestContext, Serial>();
 function listing<Request extends ListRequest, Listed extends Item>(
   source: "groups" | "delays" | "jobs",
   list: (
-    topic: Topic,
+    topic: Partition,
     request: Request,
     fromOffset: number,
   ) => readonly Listed[] | Promise<readonly Listed[]>,

@@ -37,7 +37,7 @@ export interface CapturedTopic {
   readonly diskBytes: number;
   /** How many topics the cluster has made. */
   readonly topicsMade: number;
-  /** As `TopicState.encode` gives it. */
+  /** As `PartitionState.encode` gives it. */
   readonly state: Uint8Array;
   /** The sizes that retention uses (`topics/record-sizes.ts`). A server before version 0.12.0 reports none. */
   readonly sizes?: Uint8Array;

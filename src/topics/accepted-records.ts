@@ -6,7 +6,7 @@ import { assert, InvariantError, messageOf } from "../base/errors.ts";
 import { convertStored } from "../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../storage/batches/stored-batch.ts";
 import type { AppendCommand } from "./batches.ts";
-import type { TopicOutcome } from "./topic-state.ts";
+import type { CommandOutcome } from "./partition-state.ts";
 import type { DuplicateRecord } from "./topics.ts";
 
 /** Records that are appended together. */
@@ -31,7 +31,7 @@ export class AcceptedRecords {
   }
 
   /** To be called with each batch of the entry, in order. */
-  judged(command: AppendCommand, outcome: TopicOutcome): void {
+  judged(command: AppendCommand, outcome: CommandOutcome): void {
     const run = this.#run;
     if (command.stored === undefined) {
       const wasEmpty = run.count === 0;
@@ -132,7 +132,7 @@ class AcceptedRun implements NewRecords {
     });
   }
 
-  judged({ recordCount }: AppendCommand, outcome: TopicOutcome): void {
+  judged({ recordCount }: AppendCommand, outcome: CommandOutcome): void {
     const first = this.#judgedCount;
     this.#judgedCount += recordCount;
     if (outcome.kind !== "appended" || outcome.duplicate) return;

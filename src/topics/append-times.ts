@@ -35,7 +35,7 @@ interface TimeRange {
   /** Offsets that are looked at: [first, next). */
   readonly first: number;
   readonly next: number;
-  /** Offsets at which append times began anew, rising: see `TopicState.timeResets`. */
+  /** Offsets at which append times began anew, rising: see `PartitionState.timeResets`. */
   readonly resets: readonly number[];
   /** What is looked for. */
   readonly timeUs: number;

@@ -7,7 +7,7 @@ export interface ChangeWatcher {
  * Tells readers that what they know about a replica may be out of date: it has applied an entry or a snapshot, its leader
  * or its freshness has changed, or it was closed. It has no reference to the replica, so a reader may keep it indefinitely.
  */
-export class TopicChanges {
+export class PartitionChanges {
   #revision = 0;
   /** Most replicas have none. */
   #watchers: Set<ChangeWatcher> | undefined;

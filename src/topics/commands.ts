@@ -122,7 +122,7 @@ const RESTORE_END = struct({
   topicsBefore: INTEGER,
   /** Retention is off: it might remove all records at once. */
   keepsRecords: FLAG,
-  /** As `TopicState.encode` gives it. Empty: it has come in pieces. */
+  /** As `PartitionState.encode` gives it. Empty: it has come in pieces. */
   state: BYTES,
 });
 
@@ -249,18 +249,21 @@ export type ProposedCommand = SharingCommand | SingleCommand;
 
 type EntryClocks = Pick<AppendCommand, "clockUs" | "otherTimesUs">;
 
-export type TopicCommand =
+export type PartitionCommand =
   | AppendCommand
   /** `atMs`: the leader's monotonic clock. */
   | ((GroupsCommand | TransactionChange) & EntryClocks & { readonly atMs: number })
   | ((Exclude<SingleCommand, { readonly block: Uint8Array }> | RestoreCommand) & EntryClocks);
 
-export type CommandOf<K extends TopicCommand["kind"]> = Extract<TopicCommand, { readonly kind: K }>;
+export type CommandOf<K extends PartitionCommand["kind"]> = Extract<
+  PartitionCommand,
+  { readonly kind: K }
+>;
 
 /** What an entry says. */
 export interface DecodedEntry {
   /** One; or several appends and commands of groups. */
-  readonly commands: readonly TopicCommand[];
+  readonly commands: readonly PartitionCommand[];
   /** Records of all appends without a stored batch, in order: places in the entry, not copies. */
   readonly records: RecordSpans<Uint32Array>;
 }
@@ -354,7 +357,7 @@ function encodeGroups(
 
 function decodeGroups(reader: ByteReader, clockUs: number, payload: Uint8Array): DecodedEntry {
   const atMs = reader.varint();
-  const groups: { readonly before: number; readonly command: TopicCommand }[] = [];
+  const groups: { readonly before: number; readonly command: PartitionCommand }[] = [];
   for (let left = reader.varint(); left > 0; left -= 1) {
     const before = reader.varint();
     const body = new ByteReader(reader.sized());
@@ -363,7 +366,7 @@ function decodeGroups(reader: ByteReader, clockUs: number, payload: Uint8Array):
   }
   const appends = reader.remaining === 0 ? undefined : decodeIfAppends(payload.subarray(reader.at));
   if (appends === undefined) refuseRest(reader.remaining);
-  const commands: TopicCommand[] = [];
+  const commands: PartitionCommand[] = [];
   let at = 0;
   for (const { before, command } of groups) {
     for (; at < before; at += 1) {
@@ -380,7 +383,7 @@ function decodeGroups(reader: ByteReader, clockUs: number, payload: Uint8Array):
   return { commands, records: appends?.records ?? NO_RECORDS };
 }
 
-function readChange(body: ByteReader, clockUs: number, atMs: number): TopicCommand {
+function readChange(body: ByteReader, clockUs: number, atMs: number): PartitionCommand {
   if (body.bytes[0] !== TRANSACTION_PREFIX)
     return { kind: "group", clockUs, atMs, command: readGroupCommand(body) };
   body.skip(1);

@@ -14,12 +14,12 @@ import { type FoundCopy, findCopy } from "./delays/copies.ts";
 import { OrphanFinder } from "./delays/erasure.ts";
 import { dirtyRatioOf, hasKafkaSchedule, segmentMsOf } from "./kafka-configs.ts";
 import { findKey, type RecordKey } from "./keys/hash.ts";
-import type { StoredTopic, TopicReader } from "./reader.ts";
+import type { PartitionState } from "./partition-state.ts";
+import type { PartitionReader, StoredPartition } from "./reader.ts";
 import { estimateBytes } from "./record-sizes.ts";
 import type { RetainedSegment } from "./retention.ts";
 import type { EffectiveSettings } from "./settings.ts";
 import type { SizeMeter } from "./size-meter.ts";
-import type { TopicState } from "./topic-state.ts";
 
 /** What is read at once: others wait while it is looked through. */
 const PIECE_BYTES = 256 * KIB;
@@ -85,12 +85,12 @@ function sumOf(left: Tally, right = NO_TALLY): Tally {
 export class Compactor {
   /** Rises whenever records have been removed, which invalidates copies of them in memory. */
   removalCount = 0;
-  readonly #topic: StoredTopic;
+  readonly #topic: StoredPartition;
   readonly #log: Log;
   readonly #mayReplace: () => boolean;
 
   /** @param mayReplace false while the files may not change, since they are ahead of the state */
-  constructor(topic: StoredTopic, mayReplace: () => boolean) {
+  constructor(topic: StoredPartition, mayReplace: () => boolean) {
     this.#topic = topic;
     this.#log = topic.log;
     this.#mayReplace = mayReplace;
@@ -363,7 +363,7 @@ export class Compactor {
 }
 
 /** Reads some records from the files, including aborted ones. */
-export function readPiece(topic: StoredTopic, start: number, end: number): Promise<FrameRun> {
+export function readPiece(topic: StoredPartition, start: number, end: number): Promise<FrameRun> {
   const limits = { bytesMax: PIECE_BYTES, recordsMax: end - start, end: toOffset(end) };
   return repairing(topic, async () => {
     const run =
@@ -377,7 +377,7 @@ export function readPiece(topic: StoredTopic, start: number, end: number): Promi
 }
 
 /** Works again after a damaged record was repaired, as often as it then gets further. */
-export async function repairing<T>(topic: StoredTopic, work: () => Promise<T>): Promise<T> {
+export async function repairing<T>(topic: StoredPartition, work: () => Promise<T>): Promise<T> {
   for (let reached = -1; ; ) {
     try {
       return await work();
@@ -486,9 +486,9 @@ const PAUSE_US = 600_000_000;
 
 /** A replica of a topic, as its leader looks at it. */
 interface CompactedReplica {
-  readonly state: TopicState;
+  readonly state: PartitionState;
   readonly effectiveSettings: EffectiveSettings;
-  readonly reader: TopicReader;
+  readonly reader: PartitionReader;
   readonly compactor: Compactor;
   readonly sizes: SizeMeter;
   segments(): readonly RetainedSegment[];

@@ -1,17 +1,17 @@
 /* Compresses the closed segments of a topic with the setting `compression`. Each replica does so for its own files. */
 import type { SegmentInfo } from "../storage/log-types.ts";
 import { type CompactionHost, repairing } from "./compactor.ts";
-import type { StoredTopic } from "./reader.ts";
+import type { StoredPartition } from "./reader.ts";
 
 /** A segment with a smaller uncompressed part is not worth rewriting. */
 const UNCOMPRESSED_PART_MIN = 1 / 16;
 
 export class Compressor {
-  readonly #topic: StoredTopic;
+  readonly #topic: StoredPartition;
   readonly #mayReplace: () => boolean;
 
   /** @param mayReplace false while the files may not change, since they are ahead of the state */
-  constructor(topic: StoredTopic, mayReplace: () => boolean) {
+  constructor(topic: StoredPartition, mayReplace: () => boolean) {
     this.#topic = topic;
     this.#mayReplace = mayReplace;
   }

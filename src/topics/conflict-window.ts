@@ -4,21 +4,21 @@
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | `topic.ts` | `produce` hashes the keys. If the leader lacks the keys since that offset, as after a restart, appends wait. |
+ * | 1 | `partition-handle.ts` | `produce` hashes the keys. If the leader lacks the keys since that offset, as after a restart, appends wait. |
  * | 2 | this file | `read` reads the records since that offset and keeps the hashes of their keys. Then the batch is proposed. |
  * | 3 | `replica.ts` | Before any replica applies the entry, `isReadyFor` checks that it has those keys. If not, `whenReadyFor` reads them. |
- * | 4 | `topic-state.ts` | `conflict` refuses the batch if one of the keys has a later record, or if the offset is outside the window. |
+ * | 4 | `partition-state.ts` | `conflict` refuses the batch if one of the keys has a later record, or if the offset is outside the window. |
  */
 
 import type { RecordSpans } from "../base/bytes.ts";
 import { assert, hasReason } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
-import type { TopicCommand } from "./commands.ts";
+import type { PartitionCommand } from "./commands.ts";
 import type { KeyHash } from "./keys/hash.ts";
 import type { Evictable, KeyMemory } from "./keys/memory.ts";
 import { RecentKeys } from "./keys/recent-keys.ts";
-import type { TopicReader } from "./reader.ts";
-import type { LatestKeys, TopicState } from "./topic-state.ts";
+import type { LatestKeys, PartitionState } from "./partition-state.ts";
+import type { PartitionReader } from "./reader.ts";
 
 const READ_BYTES = MIB;
 const READ_RECORDS = 10_000;
@@ -39,8 +39,8 @@ interface AppendedRecords extends RecordSpans<Uint32Array> {
  * can look back on, or when other topics need the memory.
  */
 export class ConflictWindow implements LatestKeys, Evictable {
-  readonly #reader: TopicReader;
-  readonly #state: TopicState;
+  readonly #reader: PartitionReader;
+  readonly #state: PartitionState;
   readonly #memory: KeyMemory;
   #keys: RecentKeys | undefined;
   /** The topic's next offset when a condition was judged last. */
@@ -48,14 +48,14 @@ export class ConflictWindow implements LatestKeys, Evictable {
   /** True when a condition was judged since the replica was opened. */
   wasUsed = false;
 
-  constructor(reader: TopicReader, state: TopicState, memory: KeyMemory) {
+  constructor(reader: PartitionReader, state: PartitionState, memory: KeyMemory) {
     this.#reader = reader;
     this.#state = state;
     this.#memory = memory;
   }
 
   /** The oldest offset to which the commands' conditions look back, if {@link read} is needed for it. */
-  unknownSince(commands: readonly TopicCommand[]): number | undefined {
+  unknownSince(commands: readonly PartitionCommand[]): number | undefined {
     let oldest: number | undefined;
     for (const command of commands) {
       const since = command.kind === "append" ? command.unchanged?.since : undefined;

@@ -1,4 +1,4 @@
-import type { TopicCommand } from "./commands.ts";
+import type { PartitionCommand } from "./commands.ts";
 import { ID_BASE_MIN } from "./id-base.ts";
 
 /** What decided a command and was lost with the checkpoint. */
@@ -12,7 +12,7 @@ type Forgotten =
   | "transactions"
   | "restore";
 
-const RESTORE_KINDS: ReadonlySet<TopicCommand["kind"]> = new Set([
+const RESTORE_KINDS: ReadonlySet<PartitionCommand["kind"]> = new Set([
   "restore",
   "restore-state",
   "end-restore",
@@ -48,7 +48,7 @@ export class ForgottenState {
    *
    * @returns undefined when the command's outcome is the same without it
    */
-  decided(command: TopicCommand): Forgotten | undefined {
+  decided(command: PartitionCommand): Forgotten | undefined {
     if (RESTORE_KINDS.has(command.kind)) return "restore";
     if (command.kind === "open" || command.kind === "open-above")
       this.#opened.add(command.producerId);

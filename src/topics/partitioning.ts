@@ -18,7 +18,7 @@ export interface PartitionedTopic {
   readonly isByKey: boolean;
 }
 
-export interface Partition {
+export interface PartitionOfTopic {
   readonly topic: PartitionedTopic;
   readonly index: number;
 }
@@ -37,7 +37,12 @@ export function topicIdOf(partitionId: number, index: number): number {
 }
 
 /** Returns undefined for a topic that is not partitioned. */
-export function partitionOf({ id, name, settings, generations }: Entry): Partition | undefined {
+export function partitionOf({
+  id,
+  name,
+  settings,
+  generations,
+}: Entry): PartitionOfTopic | undefined {
   const parsed = parsePartitionName(name);
   if (parsed === undefined) return undefined;
   const present = generations?.at(-1);
@@ -86,7 +91,7 @@ export function checkNotGrown(topic: PartitionedTopic | undefined, topicId: numb
 
 /** @throws WRONG_PARTITION if the key belongs to another partition, where its records would be missed */
 export function checkKeyBelongs(
-  partition: Partition | undefined,
+  partition: PartitionOfTopic | undefined,
   bytes: Uint8Array,
   start = 0,
   end = bytes.length,
@@ -109,7 +114,7 @@ export function checkKeyBelongs(
 const found: RecordKey = { start: 0, end: 0, isDeletion: false };
 
 /** As {@link checkKeyBelongs}, for the keys of records. */
-export function checkRecordsBelong(partition: Partition, records: RecordSpans): void {
+export function checkRecordsBelong(partition: PartitionOfTopic, records: RecordSpans): void {
   if (!partition.topic.isByKey) return;
   const { bytes, starts, ends, count } = records;
   for (let at = 0; at < count; at += 1) {

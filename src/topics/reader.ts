@@ -12,9 +12,9 @@ import { type BatchFrames, NO_BATCH_FRAMES } from "../storage/sparse-reader.ts";
 import { findTime } from "./append-times.ts";
 import { withoutCopies } from "./delays/views.ts";
 import { inTopic, outOfRange } from "./errors.ts";
+import type { PartitionState } from "./partition-state.ts";
 import type { RecentRecords } from "./recent-records.ts";
 import { emptyRun } from "./runs.ts";
-import type { TopicState } from "./topic-state.ts";
 import type { BatchReadLimits, ReadLimits, RecordRun, StartPlace } from "./topics.ts";
 import { AbortedFilter } from "./transactions/filter.ts";
 import { ExactRanges } from "./transactions/ranges.ts";
@@ -30,7 +30,7 @@ const BATCHES_BYTES_MIN = 8 * KIB;
 
 const NO_RANGES = new ExactRanges();
 
-/** Repairs damaged records of one topic's log: `cluster/maintenance/repair.ts` copies them from other replicas. */
+/** Repairs damaged records of one topic's log: `cluster/replicas/repair.ts` copies them from other replicas. */
 export interface RecordRepair {
   /**
    * Resolves when a repair was tried. Only the first of several calls for one place starts one. Never rejects.
@@ -48,11 +48,11 @@ export interface RecordRepair {
 }
 
 /** The records of one replica of a topic, and its state. */
-export interface StoredTopic {
+export interface StoredPartition {
   /** For errors. */
   readonly name: string;
   readonly log: Log;
-  readonly state: TopicState;
+  readonly state: PartitionState;
   readonly recent: RecentRecords;
   /** Asked when a damaged record is met. Absent: no other replica has a copy. */
   readonly repair?: RecordRepair;
@@ -65,15 +65,15 @@ export interface StoredTopic {
  * It returns committed records only. The topic ends at its stable offset, and aborted records are gaps. A read between the
  * stable offset and the end of the log finds nothing, and resumes where it began.
  */
-export class TopicReader {
+export class PartitionReader {
   /** The readers that wait for {@link endOffset} to rise. */
   readonly waiting: WaitingReaders;
-  readonly #topic: StoredTopic;
-  readonly #state: TopicState;
+  readonly #topic: StoredPartition;
+  readonly #state: PartitionState;
   readonly #isFiltered: boolean;
 
-  /** @param isolation see `TopicReplica.uncommitted` */
-  constructor(topic: StoredTopic, isolation?: "uncommitted") {
+  /** @param isolation see `PartitionMachine.uncommitted` */
+  constructor(topic: StoredPartition, isolation?: "uncommitted") {
     this.#topic = topic;
     this.#state = topic.state;
     this.#isFiltered = isolation === undefined;

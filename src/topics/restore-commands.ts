@@ -1,6 +1,6 @@
 /*
  * Applies the commands of a restore to a topic's state: first the blocks of records, then the pieces of the archived state
- * if it is too large for one entry, and then the end. Like all of `TopicState.apply`, this is deterministic.
+ * if it is too large for one entry, and then the end. Like all of `PartitionState.apply`, this is deterministic.
  */
 import { elementAt } from "../base/errors.ts";
 import type { CommandOf } from "./commands.ts";
@@ -9,6 +9,12 @@ import { TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "./delays/table.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { idBaseAfter } from "./id-base.ts";
 import {
+  type CompactionPoint,
+  decodeTopicData,
+  NOT_COMPACTED,
+  type PartitionData,
+} from "./partition-data.ts";
+import {
   epochFloorAfter,
   type RestoredOutcome,
   type RestorePoint,
@@ -16,18 +22,12 @@ import {
   withPiece,
 } from "./restore.ts";
 import { storedIdsOf } from "./server-headers.ts";
-import {
-  type CompactionPoint,
-  decodeTopicData,
-  NOT_COMPACTED,
-  type TopicData,
-} from "./topic-data.ts";
 
 type EndCommand = CommandOf<"end-restore" | "end-restore-above" | "end-restore-exact">;
 
 /** Only a topic that was never used accepts a first block. After that, it accepts only the block that follows. */
 export function restoreBlock(
-  data: TopicData,
+  data: PartitionData,
   { source, block }: CommandOf<"restore">,
 ): RestoredOutcome | Refusal {
   const { firstOffset, endOffset, count, appendTimesUs } = block;
@@ -62,7 +62,7 @@ export function restoreBlock(
 }
 
 export function restoreStatePiece(
-  data: TopicData,
+  data: PartitionData,
   command: CommandOf<"restore-state">,
   raftIndex: number,
 ): RestoredOutcome | Refusal {
@@ -75,7 +75,7 @@ export function restoreStatePiece(
   return { kind: "restored", nextOffset: data.nextOffset, isDone, stateBytes };
 }
 
-export function endRestore(data: TopicData, command: EndCommand): RestoredOutcome | Refusal {
+export function endRestore(data: PartitionData, command: EndCommand): RestoredOutcome | Refusal {
   const { source, endOffset } = command;
   const { restore: point, nextOffset } = data;
   if (point?.source !== source) return refuse("TOPIC_NOT_EMPTY", {});
@@ -95,8 +95,8 @@ export function endRestore(data: TopicData, command: EndCommand): RestoredOutcom
 
 interface RestoreEnd {
   /** The state that the restored records have produced. */
-  readonly own: TopicData;
-  readonly archived: TopicData;
+  readonly own: PartitionData;
+  readonly archived: PartitionData;
   readonly point: RestorePoint;
   readonly command: EndCommand;
 }
@@ -107,7 +107,7 @@ interface RestoreEnd {
  * The archived state supplies what is not in the records. It may be older than the last of them. It may also be newer,
  * if the restore ends at an earlier time: what it knows about later records is then left out.
  */
-function merged(end: RestoreEnd): TopicData {
+function merged(end: RestoreEnd): PartitionData {
   const { own, archived, point, command } = end;
   const { topicsBefore, keepsRecords, clockUs } = command;
   const { nextOffset, delays } = own;
@@ -163,7 +163,7 @@ function merged(end: RestoreEnd): TopicData {
 
 /** @param idBase see `id-base.ts`; undefined below feature level 8 */
 function restoredEpochFloor(
-  archived: TopicData,
+  archived: PartitionData,
   idBase: number | undefined,
   clockUs: number,
 ): number {

@@ -11,6 +11,7 @@ import { IN_FLIGHT, type OpenRecord, WAITING } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
 import type { Group, GroupTable } from "./groups/table.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "./kafka-offsets.ts";
+import type { PartitionState } from "./partition-state.ts";
 import { SCHEDULE_LIMITS } from "./schedules/limits.ts";
 import type { StoredSchedule } from "./schedules/table.ts";
 import {
@@ -19,7 +20,6 @@ import {
   QUEUE_SETTING_NAMES,
   TOPIC_SETTING_TABLE,
 } from "./settings.ts";
-import type { TopicState } from "./topic-state.ts";
 
 /*
  * Whoever manages a topic can send any block and any state to be restored. The leader checks them before it proposes
@@ -53,7 +53,7 @@ export function checkRestoredBlock(block: RecordBlock, usesRuns = false): void {
 }
 
 /** @throws MalformedBytesError; SETTING_INVALID */
-export function checkRestoredState(state: TopicState): void {
+export function checkRestoredState(state: PartitionState): void {
   TOPIC_SETTING_TABLE.check(state.settings);
   checkRange("last append time", state.lastAppendTimeUs ?? 0, TIME_US_MAX);
   checkRange("highest epoch", Math.max(state.highestEpoch, state.restore?.epochFloor ?? 0));

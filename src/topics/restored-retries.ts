@@ -3,12 +3,12 @@ import { elementAt, hasReason } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { refuse } from "./errors.ts";
 import { ID_BASE_MIN } from "./id-base.ts";
+import type { CommandOutcome } from "./partition-state.ts";
 import type { AppendedBatch } from "./producers.ts";
 import { withoutServerHeaders } from "./record.ts";
-import type { TopicOutcome } from "./topic-state.ts";
-import type { ProducerBatch, Topic } from "./topics.ts";
+import type { Partition, ProducerBatch } from "./topics.ts";
 
-type Records = Pick<Topic, "readRun">;
+type Records = Pick<Partition, "readRun">;
 
 /**
  * Checks the outcome of a batch whose epoch was issued before the topic was restored.
@@ -23,8 +23,8 @@ export async function confirmRetry(
   topic: Records,
   { id, epoch }: ProducerBatch,
   records: RecordSpans,
-  outcome: TopicOutcome,
-): Promise<TopicOutcome> {
+  outcome: CommandOutcome,
+): Promise<CommandOutcome> {
   const unknown = refuse("PRODUCER_UNKNOWN", { producerId: id });
   const withoutEvidence = epoch < ID_BASE_MIN ? unknown : outcome;
   if (outcome.kind === "refused" && outcome.reason === "SEQUENCE_TOO_OLD") return withoutEvidence;

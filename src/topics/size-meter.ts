@@ -10,7 +10,7 @@ import { ifSound } from "../storage/errors.ts";
 import type { SegmentInfo } from "../storage/log-types.ts";
 import { HEADER_BYTES } from "../storage/scan.ts";
 import { ENTRY_BYTES } from "../storage/segment-index.ts";
-import type { StoredTopic } from "./reader.ts";
+import type { StoredPartition } from "./reader.ts";
 import {
   mergeRanges,
   type RecordSizes,
@@ -20,11 +20,11 @@ import {
 } from "./record-sizes.ts";
 
 export class SizeMeter {
-  readonly #topic: StoredTopic;
+  readonly #topic: StoredPartition;
   /** Takes the place of the recorded sizes until there are some. Below feature level 16 there never are. */
   #initial: RecordSizes | undefined;
 
-  constructor(topic: StoredTopic) {
+  constructor(topic: StoredPartition) {
     this.#topic = topic;
   }
 

@@ -8,7 +8,7 @@ import type { BatchLimits } from "../storage/read-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
-import type { TopicChanges } from "./changes.ts";
+import type { PartitionChanges } from "./changes.ts";
 import type { Waiting as DelayedRecord } from "./delays/schedule.ts";
 import type { Settlement } from "./groups/commands.ts";
 import type { DeadLetter } from "./groups/dead-letters/listing.ts";
@@ -23,7 +23,7 @@ import type {
   JobCounts,
   RescheduleCall,
 } from "./jobs/job.ts";
-import type { Partition } from "./partitioning.ts";
+import type { PartitionOfTopic } from "./partitioning.ts";
 import type { Schedules } from "./schedules/schedules.ts";
 import type {
   EffectiveGroupSettings,
@@ -35,11 +35,11 @@ import type {
 } from "./settings.ts";
 import type { Enlistment } from "./transactions/commands.ts";
 import type { TransactionTable } from "./transactions/table.ts";
-import type { TopicUsage } from "./usage.ts";
+import type { PartitionUsage } from "./usage.ts";
 
 /**
  * Topics as the API sees them: the contract between `rpc/` and what lies below.
- * `cluster/topic-registry.ts` implements {@link Topics}, `topic.ts` implements {@link Topic}.
+ * `cluster/topic-registry.ts` implements {@link Topics}, `partition-handle.ts` implements {@link Partition}.
  *
  * Offsets, ids, epochs, sequences and tokens are safe integers, 0 or more. Times
  * named `*Us` are microseconds since 1970-01-01 UTC. Everything rejects (or, where
@@ -95,7 +95,7 @@ export interface CompactionProgress extends CompactedExtent {
 /** Which batch of which producer this is, so that a retry is appended once. */
 export interface ProducerBatch {
   readonly id: string;
-  /** From {@link Topic.openProducer}. */
+  /** From {@link Partition.openProducer}. */
   readonly epoch: number;
   /** 0 for the first batch of an epoch, then one more each. */
   readonly sequence: number;
@@ -277,7 +277,7 @@ export interface Topics {
    * A topic by name. Cheap: to be asked for each call. With `topicId`, only that one.
    * @throws TOPIC_NAME_INVALID, TOPIC_NOT_FOUND, TOPIC_REPLACED
    */
-  topic(name: string, topicId?: number): Topic;
+  topic(name: string, topicId?: number): Partition;
   /**
    * Creates a topic; resolves when records can be appended.
    * @throws TOPIC_NAME_INVALID, SETTING_INVALID, TOPIC_EXISTS, TOPIC_LIMIT, DISK_FULL, DRAINING
@@ -401,7 +401,7 @@ export interface TopicBackups {
    * @throws as {@link RecordSource.readRun}
    */
   read(
-    topic: Pick<Topic, "readStored" | "marks" | "compaction" | "status" | "info">,
+    topic: Pick<Partition, "readStored" | "marks" | "compaction" | "status" | "info">,
     firstOffset: number,
     endOffset: number,
     reader?: BackupReader,
@@ -430,7 +430,7 @@ export interface TopicBackups {
    * leader, as is {@link end}.
    *
    * @param source names the archived topic: all blocks must be of the same one
-   * @throws TOPIC_NOT_EMPTY; FIELD_INVALID when the block is damaged; as {@link Topic.trim}
+   * @throws TOPIC_NOT_EMPTY; FIELD_INVALID when the block is damaged; as {@link Partition.trim}
    */
   restore(
     topic: string,
@@ -484,15 +484,15 @@ export interface TopicFilter {
 }
 
 /** A topic with one partition, or one partition of a partitioned topic. After it was deleted everything answers TOPIC_NOT_FOUND. */
-export interface Topic extends TopicView {
+export interface Partition extends PartitionView {
   /** Whether the replica on this server may be missing committed records. */
   readonly freshness: Freshness;
-  readonly changes: TopicChanges;
+  readonly changes: PartitionChanges;
   /**
    * The topic itself shows only committed records below the stable offset. This view also has the records of open and
    * aborted transactions, and ends where the log does. `test/architecture.test.ts` lists its users.
    */
-  readonly uncommitted: TopicView;
+  readonly uncommitted: PartitionView;
   /** What is known about the records from the stable offset on. */
   readonly outcomes: Pick<
     TransactionTable,
@@ -501,7 +501,7 @@ export interface Topic extends TopicView {
   /** As it is now: ask again after an update. */
   readonly info: TopicInfo;
   /** Undefined unless it is a partition of a partitioned topic. */
-  readonly partition?: Partition | undefined;
+  readonly partition?: PartitionOfTopic | undefined;
   /** Its settings and consumer groups are being copied to new partitions, and must not change meanwhile. */
   readonly isGrowing?: boolean;
   readonly marks: DeletionMarks;
@@ -509,9 +509,9 @@ export interface Topic extends TopicView {
   readonly compaction: CompactionProgress | undefined;
   /** Undefined if the topic has no record IDs and has evicted none. */
   readonly deduplication: DeduplicationStatus | undefined;
-  readonly groups: TopicGroups;
-  readonly delays: TopicDelays;
-  readonly jobs: TopicJobs;
+  readonly groups: PartitionGroups;
+  readonly delays: PartitionDelays;
+  readonly jobs: PartitionJobs;
   readonly schedules: Schedules;
   /**
    * Appends a batch, all or none, and resolves when it is durable and applied. Batches that a caller sends without
@@ -538,7 +538,7 @@ export interface Topic extends TopicView {
 }
 
 /** All the ways to read a topic at one isolation level. */
-export interface TopicView extends RecordSource {
+export interface PartitionView extends RecordSource {
   /**
    * Reads the stored batches that begin at `offset`, if there are any, and if a reader may see all of their records. The
    * caller gives them back.
@@ -551,7 +551,7 @@ export interface TopicView extends RecordSource {
 /** Records that can be read, and waited for. */
 export interface RecordSource {
   /** Counts what is appended; readers count what they give to clients. */
-  readonly usage: TopicUsage;
+  readonly usage: PartitionUsage;
   status(): TopicStatus;
   /** True if it is known to have been restored under the name that it had in the backup. */
   readonly hasArchivedName?: boolean;
@@ -665,7 +665,7 @@ export interface ReceiveCall extends MemberCall {
   readonly takesOnePerLane?: boolean;
   /** The call ends after one round of the dispatcher. Otherwise it outlasts `waitMs` while a backlog may have records for it. */
   readonly triesOnce?: boolean;
-  /** If it has no room for the first record, the call ends without records: see `TopicGroups.neededBytes`. */
+  /** If it has no room for the first record, the call ends without records: see `PartitionGroups.neededBytes`. */
   readonly memory?: ResponseMemory | undefined;
 }
 
@@ -727,17 +727,17 @@ export interface RetryingRecord extends AsideRecord {
 }
 
 /** The delayed records of one topic that are not due yet. */
-export interface TopicDelays {
+export interface PartitionDelays {
   /** Returns up to `limit` of them, from `fromOffset` on. */
   list(fromOffset: number, limit: number): readonly DelayedRecord[];
   /** @returns undefined if the record was removed or is corrupt */
   readRecord(offset: number): Promise<StoredRecord | undefined>;
-  /** @returns how many of them were still waiting. @throws FEATURE_LEVEL_LOW, and what {@link Topic.trim} throws */
+  /** @returns how many of them were still waiting. @throws FEATURE_LEVEL_LOW, and what {@link Partition.trim} throws */
   cancel(offsets: readonly number[]): Promise<number>;
 }
 
 /** The records of one topic as jobs. The methods of `GroupService` with the same names state the rules and the errors. */
-export interface TopicJobs {
+export interface PartitionJobs {
   /** Waits up to `waitMs` for the end of the job. */
   get(job: JobAddress, waitMs: number, caller: JobCaller, draining: AbortSignal): Promise<Job>;
   cancel(call: CancelCall, caller: JobCaller): Promise<Job>;
@@ -750,9 +750,9 @@ export interface TopicJobs {
 
 /**
  * The groups of one topic. Only its leader knows how far they are: elsewhere everything throws NOT_LEADER. Methods that
- * name a group throw GROUP_NOT_FOUND; those that change one throw what {@link Topic.trim} throws.
+ * name a group throw GROUP_NOT_FOUND; those that change one throw what {@link Partition.trim} throws.
  */
-export interface TopicGroups {
+export interface PartitionGroups {
   /** Consumer groups of Kafka's protocol have committed offsets here. They are not among these groups. */
   readonly hasKafkaGroups: boolean;
   /** @throws GROUP_EXISTS, GROUP_LIMIT, SETTING_INVALID, FEATURE_LEVEL_LOW */

@@ -9,7 +9,7 @@ interface TailPlace {
 }
 
 /** What clients have done with a topic on this server since it was opened, and who follows it. */
-export class TopicUsage {
+export class PartitionUsage {
   /** Of acknowledged batches, on the topic's leader. */
   appendedBatches = 0;
   appendedRecords = 0;
@@ -23,10 +23,10 @@ export class TopicUsage {
   /** From the call to the acknowledgement, in seconds; undefined: nothing was appended yet. */
   appendDurations: Histogram | undefined;
   readonly tails = new Set<TailPlace>();
-  readonly #total: TopicUsage | undefined;
+  readonly #total: PartitionUsage | undefined;
 
   /** @param total counts the same for all topics together */
-  constructor(total?: TopicUsage) {
+  constructor(total?: PartitionUsage) {
     this.#total = total;
   }
 

@@ -24,12 +24,12 @@ import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import type { FileSystem } from "../../src/platform/file-system.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import {
   ORDER_NONE,
   PARTITIONED_BY_CLIENT,
   type TopicSettings,
 } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { makeRandom } from "../support/prng.ts";
 import { nodeOptions, SMALL } from "../support/simulated/node.ts";
@@ -288,7 +288,7 @@ test("consumer groups and settings that changed between two captures are the sam
 test("the server refuses every restore that would misplace a key", async (t) => {
   const { node, store, other } = await saved(t);
   const { backups } = other.topics;
-  const stateOf = (settings: TopicSettings) => TopicState.empty(settings).encode();
+  const stateOf = (settings: TopicSettings) => PartitionState.empty(settings).encode();
   const [plain, byKey] = [stateOf({}), stateOf({ partitions: COUNT })];
   const others = [
     plain,

@@ -12,8 +12,8 @@ import { backUpTopic } from "../../src/archive/upload.ts";
 import { hasReason } from "../../src/base/errors.ts";
 import { DAY_MS, HOUR_MS, printTime } from "../../src/base/units.ts";
 import { decodeBlock } from "../../src/storage/record-block.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { toBody, type Written } from "../topics/compaction/mirror.ts";
@@ -35,7 +35,7 @@ const COMPACTED = {
 /** Keeps the offsets and the state that a restore sends. */
 class RecordingTarget implements RestoreTarget {
   readonly offsets: number[] = [];
-  state: TopicState | undefined;
+  state: PartitionState | undefined;
   isBegun = false;
   #nextOffset: number | undefined;
 
@@ -57,7 +57,7 @@ class RecordingTarget implements RestoreTarget {
     { bytes }: { bytes: Uint8Array },
   ): Promise<undefined> {
     assert.equal(endOffset, this.#nextOffset);
-    this.state = TopicState.decode(bytes);
+    this.state = PartitionState.decode(bytes);
   }
 }
 

@@ -8,8 +8,8 @@ import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { deferred } from "../../src/base/deferred.ts";
 import { pause } from "../../src/base/pause.ts";
 import { KIB } from "../../src/base/units.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { PARTITIONED_BY_CLIENT } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { Several, type StartOptions } from "../support/simulated/cluster.ts";
 import { texts } from "../support/simulated/node.ts";
 import { MemoryStore } from "./memory-store.ts";
@@ -43,7 +43,7 @@ async function fill(cluster: Several, topic: string, count = 10): Promise<void> 
   for (let at = 0; at < count; at += 1) await cluster.append(topic, "x");
 }
 
-function stateOf(cluster: Several, topic: string): TopicState {
+function stateOf(cluster: Several, topic: string): PartitionState {
   const { node } = cluster.leader(topic) ?? assert.fail(`${topic} has no leader`);
   return node.work.replicas.find(topic).partition.machine.state;
 }
@@ -274,7 +274,7 @@ test("the archived offset causes no upload, costs an idle topic nothing, and is 
   await fill(cluster, "default");
   await cluster.until(() => stateOf(cluster, "default").archived.endOffset === 10);
   const { replicas } = cluster.node("a").work;
-  const indexes = () => replicas.all().map(({ raft }) => raft.appliedIndex);
+  const indexes = () => replicas.checkpointers().map(({ raft }) => raft.appliedIndex);
   const before = indexes();
   const written: string[] = [];
   await cluster.clock.advance(INTERVAL_MS / 2);
@@ -288,7 +288,7 @@ test("the archived offset causes no upload, costs an idle topic nothing, and is 
   await cluster.start("a", FORGOTTEN);
   assert.deepEqual(stateOf(cluster, "default").archived, { generation: 1, endOffset: 11 });
   const head = await headOf(store, clusterIdOf(cluster), cluster.topicId("default"));
-  const saved = TopicState.decode(head?.state?.bytes ?? assert.fail());
+  const saved = PartitionState.decode(head?.state?.bytes ?? assert.fail());
   assert.deepEqual([saved.nextOffset, saved.archived.generation], [11, 0]);
   await cluster.closeAll();
 });

@@ -5,7 +5,7 @@ import { underSameName } from "../../src/archive/restore.ts";
 import { isContinuation, parseSource, sourceOf } from "../../src/archive/restore-source.ts";
 import { emptyBlock } from "../../src/archive/slices.ts";
 import { ProglogError } from "../../src/base/errors.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 
 test("a source names its cluster, topic, time and exactness", () => {
   const source = sourceOf({ clusterId: "c", topicId: 3 }, 4, 1, 99, "a flaw");
@@ -26,7 +26,7 @@ test("a source names its cluster, topic, time and exactness", () => {
 });
 
 function restoredFrom(source: string, startOffset = 2, nextOffset = 5) {
-  const state = TopicState.awaitingRestore({});
+  const state = PartitionState.awaitingRestore({});
   Object.assign(state.restore ?? assert.fail(), { source, isDone: true });
   const archived = { timeUs: 1, topicsMade: 1, startOffset, nextOffset, bytes: state.encode() };
   return { clusterId: "c", topicId: 1, name: "t", life: 0, state: archived };

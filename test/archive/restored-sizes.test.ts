@@ -10,8 +10,8 @@ import { KIB, MIB } from "../../src/base/units.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { EMPTY_BLOCK_OFFSETS_MAX } from "../../src/storage/record-block.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { makeRandom } from "../support/prng.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { keptBatch } from "../support/stored-batches.ts";
@@ -94,7 +94,7 @@ test("records from a backup without sizes stay until new ones displace them", as
   assert.equal(statusOf("copy").firstOffset, 48);
 });
 
-const STATE = TopicState.empty({}).encode();
+const STATE = PartitionState.empty({}).encode();
 
 test("a backup and a restore of 67 million removed offsets take few calls and little space", async (t) => {
   const { node, statusOf } = await start(t);

@@ -6,7 +6,7 @@ import { backUpTopic } from "../../src/archive/upload.ts";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { OUTCOME_DONE } from "../../src/topics/groups/commands.ts";
 import { ORDER_TOTAL } from "../../src/topics/settings.ts";
-import type { Topic } from "../../src/topics/topics.ts";
+import type { Partition } from "../../src/topics/topics.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { toBody } from "../topics/compaction/mirror.ts";
 import { contentOf, restoreAll, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
@@ -14,7 +14,7 @@ import { MemoryStore } from "./memory-store.ts";
 
 const NOT_DRAINING = new AbortController().signal;
 
-function receive({ groups }: Topic, member: string, recordsMax: number) {
+function receive({ groups }: Partition, member: string, recordsMax: number) {
   const call = { group: "g", member, sequence: 0, settlements: [], recordsMax };
   return groups.receive({ ...call, bytesMax: 1_000, waitMs: 0 }, new AbortSource(), NOT_DRAINING);
 }

@@ -20,7 +20,7 @@ import {
   type CapturedTopic,
   encodeBlock,
 } from "../../src/storage/record-block.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 /** The fields of a topic that decide what its blocks contain. */
@@ -94,7 +94,7 @@ export class ScriptedTopic implements TopicSource, Content {
   async capture(): Promise<CapturedTopic> {
     const { clusterId, name, nextOffset, startOffset, topicId } = this;
     const lastAppendTimeUs = this.timesUs[nextOffset - 1] ?? 10 * Math.max(0, nextOffset - 1);
-    const state = new TopicState({ ...this, settings: {}, lastAppendTimeUs }).encode();
+    const state = new PartitionState({ ...this, settings: {}, lastAppendTimeUs }).encode();
     const rest = { timeUs: lastAppendTimeUs + 5, diskBytes: 0, topicsMade: 99, hasPartLists: true };
     return { clusterId, topicId, name, startOffset, nextOffset, state, ...rest, ...this.captured };
   }

@@ -5,7 +5,7 @@ import { StateObjects } from "../../src/archive/state-objects.ts";
 import { concat, EMPTY_BYTES } from "../../src/base/bytes.ts";
 import { KIB } from "../../src/base/units.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 /** Each letter stands for a chunk of ten bytes. */
@@ -61,7 +61,7 @@ test("an insertion changes only its own chunk, and a small state is cut in one t
 });
 
 test("only a new writer reads the previous state, and a failure of that read is no damage", async (t) => {
-  t.mock.method(TopicState, "outline", () => EMPTY_BYTES);
+  t.mock.method(PartitionState, "outline", () => EMPTY_BYTES);
   const store = new MemoryStore();
   const states = new StateObjects(store, "states/");
   const state = {

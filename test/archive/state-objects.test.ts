@@ -13,8 +13,8 @@ import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { ByteWriter, concat } from "../../src/base/bytes.ts";
 import { DAY_MS, HOUR_MS, KIB, MIB } from "../../src/base/units.ts";
 import { integerFrom, makeRandom } from "../../src/testing/random.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { seedsFromEnv } from "../support/prng.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { isAtLeast } from "../support/tier.ts";
@@ -152,7 +152,7 @@ test("a state object stays while any head names it, and goes with the last one o
 
 /** A valid state whose section of record IDs has arbitrary bytes, which an outline does not read. */
 function stateWith(section: Uint8Array): ArchivedState {
-  const front = TopicState.empty({}).encode().with(0, 3);
+  const front = PartitionState.empty({}).encode().with(0, 3);
   const sections = new ByteWriter().varint(0).varint(1).varint(6).varint(section.length);
   const bytes = concat([front, sections.finish(), section]);
   return { timeUs: 0, startOffset: 0, nextOffset: 0, topicsMade: 1, bytes };

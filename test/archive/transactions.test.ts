@@ -178,7 +178,7 @@ test("the continuous archive reports held records, and omits the coordinator", a
     (await topicsIn(store)).map(({ name }) => name),
     ["default", "t"],
   );
-  assert.equal(node.work.replicas.topics().length, 3);
+  assert.equal(node.work.replicas.list().length, 3);
   await node.close();
   const { topics } = await readStoppedServer(nodeOptions(fs, 2), async (server) => server);
   assert.deepEqual(

@@ -6,7 +6,7 @@ import { isContinuation } from "../../src/archive/restore-source.ts";
 import { SharedState } from "../../src/archive/shared-state.ts";
 import { StateObjects } from "../../src/archive/state-objects.ts";
 import { KIB } from "../../src/base/units.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 const STATE = {
@@ -33,13 +33,13 @@ for (const [behaviour, check] of Object.entries(CHECKS))
   test(`the state of a newer version ${behaviour}, but a bug of the decoder is thrown`, async (t) => {
     await check();
     for (const method of ["decode", "outline"] as const)
-      t.mock.method(TopicState, method, failWithBug);
+      t.mock.method(PartitionState, method, failWithBug);
     await assert.rejects(async () => check(), TypeError);
   });
 
 test("partitions with the state of a newer version cannot be aligned", (t) => {
   assert.throws(() => new SharedState("t", [STATE]), { reason: "DATA_DIR_INVALID" });
-  t.mock.method(TopicState, "decode", failWithBug);
+  t.mock.method(PartitionState, "decode", failWithBug);
   assert.throws(() => new SharedState("t", [STATE]), TypeError);
 });
 

@@ -9,8 +9,8 @@ import { emptyBlock } from "../../src/archive/slices.ts";
 import { KIB } from "../../src/base/units.ts";
 import { remoteTarget, remoteTopic } from "../../src/cli/backup/backup-client.ts";
 import { PRODUCER_ID } from "../../src/topics/names.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { applyCommand } from "../topics/apply-command.ts";
@@ -166,7 +166,7 @@ test("a restore says what it has left out", async () => {
 });
 
 test("a topic's state may be larger than a request", async () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   for (let at = 0; at < PRODUCERS_MAX; at += 1) {
     const producerId = `${at}`.padEnd(PRODUCER_ID.max, "x");
     applyCommand(state, { kind: "open", clockUs: 1, producerId }, at + 2);
@@ -183,7 +183,7 @@ test("a topic's state may be larger than a request", async () => {
     await target.restore("c/1", emptyBlock(0));
     await target.end("c/1", 0, { ...archived, bytes });
     const restored = await remoteTopic(transport, "large", limits).capture();
-    assert.equal(TopicState.decode(restored.state).producerCount, PRODUCERS_MAX);
+    assert.equal(PartitionState.decode(restored.state).producerCount, PRODUCERS_MAX);
   } finally {
     await limited.stop();
   }

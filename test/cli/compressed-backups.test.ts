@@ -8,7 +8,7 @@ import { extract } from "tar";
 import { remoteTarget } from "../../src/cli/backup/backup-client.ts";
 import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { isCompressedBlock } from "../../src/storage/record-block.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const LINES = `${"a line that repeats ".repeat(10)}\n`.repeat(500);
@@ -54,7 +54,7 @@ test("backups of a compressed topic", async (t) => {
       });
       return Buffer.from(JSON.parse(await response.text())[field], "base64");
     };
-    assert.deepEqual(TopicState.decode(await ask("CaptureTopic", "state")).settings, {});
+    assert.deepEqual(PartitionState.decode(await ask("CaptureTopic", "state")).settings, {});
     assert.equal(isCompressedBlock(await ask("ReadBlock", "block")), false);
   });
 
@@ -77,7 +77,7 @@ test("a restore names the setting that a server of version 0.8 refuses", async (
     }),
   );
   const limits = { timeoutMs: 60_000, signal: new AbortController().signal };
-  const bytes = TopicState.empty({ compression: 1 }).encode();
+  const bytes = PartitionState.empty({ compression: 1 }).encode();
   const state = { bytes, timeUs: 0, startOffset: 0, nextOffset: 0, topicsMade: 0 };
   await assert.rejects(
     remoteTarget(transport, false, limits).begin("t", state),

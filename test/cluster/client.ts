@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { ProglogError } from "../../src/base/errors.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
-import type { Topic } from "../../src/topics/topics.ts";
+import type { Partition } from "../../src/topics/topics.ts";
 import { integerFrom } from "../support/prng.ts";
 import type { Life } from "../support/simulated/node.ts";
 import { attempt, type Failed } from "./attempt.ts";
@@ -215,7 +215,12 @@ export class Client {
     session.answered.length = Math.min(session.answered.length, 32);
   }
 
-  async #produceStale(life: Life, model: TopicModel, topic: Topic, epoch: number): Promise<void> {
+  async #produceStale(
+    life: Life,
+    model: TopicModel,
+    topic: Partition,
+    epoch: number,
+  ): Promise<void> {
     const batch = this.#newBatch(model, { id: this.#id, epoch, sequence: 0 }, undefined);
     const result = await this.#send(life, model, topic, batch, {});
     assert.notEqual(result, "there", "an old epoch was let in");
@@ -244,7 +249,7 @@ export class Client {
   async #send(
     life: Life,
     model: TopicModel,
-    topic: Topic,
+    topic: Partition,
     batch: SentBatch,
     conditions: { readonly expectedNextOffset?: number | undefined },
     before?: SentBatch["fate"] | "duplicate" | undefined,
@@ -270,7 +275,7 @@ export class Client {
     return result.error?.reason ?? "";
   }
 
-  #topic({ node }: Life, model: TopicModel): Topic | undefined {
+  #topic({ node }: Life, model: TopicModel): Partition | undefined {
     try {
       const topic = node.topics.topic(model.name, model.id);
       topic.status();

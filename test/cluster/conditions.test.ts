@@ -9,7 +9,7 @@ import { ENTRY_COMMAND } from "../../src/raft/entries.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { encodeEntry } from "../../src/topics/commands.ts";
-import type { ProduceBatch, Topic } from "../../src/topics/topics.ts";
+import type { Partition, ProduceBatch } from "../../src/topics/topics.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
@@ -142,7 +142,7 @@ class Lives {
   }
 
   /** Appends that share entries: each counts before the next one is judged. */
-  async #burst(topic: Topic): Promise<void> {
+  async #burst(topic: Partition): Promise<void> {
     const sent = Array.from({ length: integerFrom(this.#random, 1, 6) }, () => {
       const batch = this.#batch();
       const wanted = this.#twin.append(batch.keys, batch.unchanged);
@@ -170,7 +170,7 @@ class Lives {
 }
 
 async function outcomeOf(
-  topic: Topic,
+  topic: Partition,
   { keys, unchanged }: Pick<ProduceBatch, "unchanged"> & { readonly keys: readonly string[] },
 ): Promise<string> {
   try {

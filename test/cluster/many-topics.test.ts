@@ -75,7 +75,7 @@ test("a topic is created, listed and deleted at the same cost whatever others th
     await createTopics(life, topics.length, others - topics.length);
     const looks = [
       countCalls(CatalogueState, ["entries", "list", "byId", "get", "partition", "encode"]),
-      countCalls(Reconciler, ["topics", "partitionIds", "topic"]),
+      countCalls(Reconciler, ["list", "partitionIds", "get"]),
       countCalls(PlacementModel, ["active", "all"]),
     ];
     await createTopics(life, 1_000, 10);
@@ -103,7 +103,7 @@ test("a start looks at each topic as often, however many there are", async () =>
     await life.node.close();
     const looks = [
       countCalls(CatalogueState, ["entries", "list", "byId", "get", "partition", "encode"]),
-      countCalls(Reconciler, ["topics", "partitionIds", "topic"]),
+      countCalls(Reconciler, ["list", "partitionIds", "get"]),
       countCalls(Journal, ["replicas", "replica", "laggingReplicas"]),
     ];
     const next = await startNode({ fs: life.fs.reopen(), seed: 2, settings: LONG_JOURNAL });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
 import { KIB } from "../../src/base/units.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
-import type { Topic } from "../../src/topics/topics.ts";
+import type { Partition } from "../../src/topics/topics.ts";
 import { startNode } from "../support/simulated/node.ts";
 
 const RECORD = new Uint8Array(KIB).fill(120);
@@ -24,14 +24,14 @@ const SETTINGS = {
 // room for; what was taken is counted by what was acknowledged and by what is still open.
 test("many writers on slow files hold no more memory than is allowed, and none is forgotten", async () => {
   const life = await startNode({ settings: SETTINGS });
-  const topics: Topic[] = [];
+  const topics: Partition[] = [];
   for (const name of TOPICS) {
     await life.node.topics.create(name, {});
     topics.push(life.node.topics.topic(name));
   }
   const letGo = life.fs.hold({ op: "write", path: /^topics\/\d+\/.*\.log$/ });
   const counts = { acknowledged: 0, limited: 0 };
-  const write = async (topic: Topic) => {
+  const write = async (topic: Partition) => {
     try {
       await topic.produce({ records: [RECORD] });
       counts.acknowledged += 1;

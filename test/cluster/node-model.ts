@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import type { Node } from "../../src/cluster/node.ts";
 import type { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
-import type { Acknowledgement, Topic } from "../../src/topics/topics.ts";
+import type { Acknowledgement, Partition } from "../../src/topics/topics.ts";
 import { textOf } from "../support/simulated/node.ts";
 import { readRecords } from "../support/topic-reads.ts";
 
@@ -132,7 +132,7 @@ export class NodeModel {
   }
 }
 
-function verifySettings(topic: Topic, model: TopicModel): void {
+function verifySettings(topic: Partition, model: TopicModel): void {
   const found = topic.info.settings;
   const isKnown = model.settings.some((settings) => isSame(settings, found));
   assert.ok(isKnown, `settings of ${model.name} are ${JSON.stringify(found)}`);
@@ -145,7 +145,7 @@ function isSame(left: TopicSettings, right: TopicSettings): boolean {
 }
 
 /** Offsets dense, batches whole, once, where they were acknowledged; times never back. */
-export async function verifyRecords(topic: Topic, model: TopicModel): Promise<void> {
+export async function verifyRecords(topic: Partition, model: TopicModel): Promise<void> {
   const status = topic.status();
   const { firstOffset, nextOffset } = status;
   model.saw(status);
@@ -178,7 +178,7 @@ export async function verifyRecords(topic: Topic, model: TopicModel): Promise<vo
   }
 }
 
-async function readBatches(topic: Topic, firstOffset: number, nextOffset: number) {
+async function readBatches(topic: Partition, firstOffset: number, nextOffset: number) {
   const found = new Map<number, { firstOffset: number; appendTimeUs: number }>();
   let lastTimeUs = 0;
   let wanted: { number: number; place: number; size: number } | undefined;

@@ -41,7 +41,7 @@ test("a dead follower is not chosen", async (t) => {
 
 test("a lagging follower first gets no new consumers, and then gives up the others", async (t) => {
   const { cluster, id, choose, serves } = await start(t);
-  const { raft } = cluster.node("b").work.replicas.replica(id) ?? assert.fail();
+  const { raft } = cluster.node("b").work.replicas.checkpointer(id) ?? assert.fail();
   t.mock.method(raft.freshness, "applied", () => {});
   t.mock.method(raft.freshness, "confirm", () => {});
   const append = async (count: number) => {

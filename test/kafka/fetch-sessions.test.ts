@@ -12,7 +12,7 @@ import { SystemClock } from "../../src/platform/runtime.ts";
 import { CallAccount, CallBudget } from "../../src/service/admission/call-budget.ts";
 import { ItemHold } from "../../src/service/admission/item-hold.ts";
 import { FETCH_PARTITION } from "../../src/service/kafka/fetch.ts";
-import type { TopicHandle } from "../../src/topics/topic.ts";
+import type { PartitionHandle } from "../../src/topics/partition-handle.ts";
 import { eventually } from "../support/eventually.ts";
 import { createTopic, deleteRecords } from "./support/admin.ts";
 import { batchOf, produce } from "./support/batches.ts";
@@ -120,7 +120,7 @@ test("fetch sessions", async (t) => {
     assert.deepEqual(await full(), ["cost~0", "cost~1"]);
 
     // These two changes of a replica apply no entry.
-    const topic = mock.calls[0]?.arguments[0].topicOf({ topic: "cost~0" }) as TopicHandle;
+    const topic = mock.calls[0]?.arguments[0].topicOf({ topic: "cost~0" }) as PartitionHandle;
     topic.leaderChanged();
     assert.deepEqual(await full(), ["cost~0"]);
     for (const isStale of [true, false]) (topic.freshness as FreshnessState).setStale(isStale);

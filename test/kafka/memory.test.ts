@@ -10,8 +10,8 @@ import { KafkaCall } from "../../src/kafka/call.ts";
 import { FETCH, LIST_OFFSETS, PRODUCE } from "../../src/kafka/gen/messages.ts";
 import { Failures } from "../../src/service/failures.ts";
 import { ClientTimeIndex } from "../../src/topics/client-times.ts";
-import { TopicReader } from "../../src/topics/reader.ts";
-import { TopicHandle } from "../../src/topics/topic.ts";
+import { PartitionHandle } from "../../src/topics/partition-handle.ts";
+import { PartitionReader } from "../../src/topics/reader.ts";
 import type { RecordRun } from "../../src/topics/topics.ts";
 import { eventually } from "../support/eventually.ts";
 import { batchOf, fetchFrom, produce, withChecksum } from "./support/batches.ts";
@@ -78,10 +78,10 @@ test("a server with little memory", async (t) => {
   await t.test("batches of many connections do not overflow the queue of proposals", async () => {
     const producers = await Promise.all(Array.from({ length: 3 }, () => connect()));
     const batch = batchOf(Array(8).fill(record), zstd);
-    const { produce: append } = TopicHandle.prototype;
+    const { produce: append } = PartitionHandle.prototype;
     const opened = Promise.withResolvers<void>();
     let count = 0;
-    TopicHandle.prototype.produce = async () => {
+    PartitionHandle.prototype.produce = async () => {
       count += 1;
       await opened.promise;
       throw new ProglogError("NOT_LEADER", "Not the leader");
@@ -92,7 +92,7 @@ test("a server with little memory", async (t) => {
     const proposedCount = count;
     opened.resolve();
     await Promise.all(sending).finally(() => {
-      TopicHandle.prototype.produce = append;
+      PartitionHandle.prototype.produce = append;
     });
     assert.equal(proposedCount, 2);
   });
@@ -108,15 +108,15 @@ test("a server with little memory", async (t) => {
   });
 
   await t.test("a Fetch stops reading when its response is full", async () => {
-    const { readTail } = TopicReader.prototype;
-    const read = new Set<TopicReader>();
-    TopicReader.prototype.readTail = function (...args) {
+    const { readTail } = PartitionReader.prototype;
+    const read = new Set<PartitionReader>();
+    PartitionReader.prototype.readTail = function (...args) {
       read.add(this);
       return readTail.apply(this, args);
     };
     const request = { topics: [{ topic: "wide", partitions }] };
     await (await connect()).call(FETCH, request, 12).finally(() => {
-      TopicReader.prototype.readTail = readTail;
+      PartitionReader.prototype.readTail = readTail;
     });
     assert.equal(read.size, 2);
   });
@@ -167,10 +167,10 @@ test("a server with little memory", async (t) => {
   });
 
   await t.test("a failed assertion concerns its own partition, and not the last", async () => {
-    const { confirm } = TopicHandle.prototype;
+    const { confirm } = PartitionHandle.prototype;
     const { toProglogError } = Failures.prototype;
     const blamed: (string | undefined)[] = [];
-    TopicHandle.prototype.confirm = async function (options) {
+    PartitionHandle.prototype.confirm = async function (options) {
       await confirm.call(this, options);
       if (this.info.name === "wide~0") throw new InvariantError("planted");
     };
@@ -183,7 +183,7 @@ test("a server with little memory", async (t) => {
     const searches = [0, 1].map((partitionIndex) => ({ partitionIndex, timestamp: -1 }));
     const request = { topics: [{ name: "wide", partitions: searches }] };
     await (await connect()).call(LIST_OFFSETS, request).finally(() => {
-      TopicHandle.prototype.confirm = confirm;
+      PartitionHandle.prototype.confirm = confirm;
       Failures.prototype.toProglogError = toProglogError;
     });
     assert.deepEqual(blamed, ["wide~0"]);
@@ -207,7 +207,8 @@ test("a search by time reads only up to its result, and continues after an abort
     const run = { offsets: [offset], appendTimesUs: [offset * 1_000], resumeOffset: offset + 1 };
     return { ...spans, ...run } as unknown as RecordRun;
   };
-  const status = () => ({ firstOffset: 0, nextOffset: 100 }) as ReturnType<TopicHandle["status"]>;
+  const status = () =>
+    ({ firstOffset: 0, nextOffset: 100 }) as ReturnType<PartitionHandle["status"]>;
   const index = new ClientTimeIndex({ readRun, status });
   await assert.rejects(index.firstFrom(7, caller), { reason: "CANCELED" });
   assert.deepEqual(await index.firstFrom(7, new AbortSource()), { offset: 7, timeMs: 7 });

@@ -7,13 +7,13 @@ import { FirstBatches } from "../../src/kafka/first-batches.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
 import { KafkaProducerTable } from "../../src/topics/kafka-producers.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { applyCommand } from "../topics/apply-command.ts";
 
 /** Applies a batch through the format of entries. @returns its first offset, or why it is refused */
 function append(
-  state: TopicState,
+  state: PartitionState,
   fields: { sequence: number; [name: string]: unknown },
   count = 2,
 ) {
@@ -31,10 +31,10 @@ function append(
 }
 
 test("the last five batches are recognized, also after a snapshot, and no other is appended twice", () => {
-  const first = TopicState.empty({});
+  const first = PartitionState.empty({});
   for (let sequence = 0; sequence < 12; sequence += 2)
     assert.equal(append(first, { sequence }), sequence);
-  const state = TopicState.decode(first.encode());
+  const state = PartitionState.decode(first.encode());
   for (const sequence of [2, 10, 6]) assert.equal(append(state, { sequence }), sequence);
   for (const sequence of [0, 3, 14])
     assert.equal(append(state, { sequence, mayResume: true }), "SEQUENCE_GAP");
@@ -43,7 +43,7 @@ test("the last five batches are recognized, also after a snapshot, and no other 
 });
 
 test("a higher epoch begins at 0 and fences the lower one", () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   append(state, { sequence: 0 });
   assert.equal(append(state, { sequence: 2, epoch: 1 }), "SEQUENCE_GAP");
   assert.equal(append(state, { sequence: 0, epoch: 1 }), 2);
@@ -51,7 +51,7 @@ test("a higher epoch begins at 0 and fences the lower one", () => {
 });
 
 test("an unknown producer continues only if it may resume, and its sequence wraps around", () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   const sequence = 2 ** 31 - 1;
   assert.equal(append(state, { sequence }), "PRODUCER_UNKNOWN");
   assert.equal(append(state, { sequence, mayResume: true }), 0);
@@ -59,7 +59,7 @@ test("an unknown producer continues only if it may resume, and its sequence wrap
 });
 
 test("Kafka's producers evict each other, but none of ours", () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   applyCommand(state, { kind: "open", producerId: "ours", clockUs: 1 }, 1);
   for (let id = 0; id <= PRODUCERS_MAX; id += 1) append(state, { sequence: 0, id: `${id}` });
   assert.equal(append(state, { sequence: 2, id: "0" }), "PRODUCER_UNKNOWN");

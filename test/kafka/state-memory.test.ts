@@ -4,15 +4,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
 import { KIB } from "../../src/base/units.ts";
-import { PRODUCER_IDLE_MS } from "../../src/cluster/kafka/producer-memory.ts";
+import { PRODUCER_IDLE_MS } from "../../src/cluster/memory/producer-memory.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { SWEEP_MS } from "../../src/cluster/transactions/sweeper.ts";
 import { TRANSACTIONAL_SUFFIX } from "../../src/storage/batches/kafka-format.ts";
 import { FINISHED_PRODUCER_BYTES } from "../../src/topics/finished-producers.ts";
 import { KAFKA_PRODUCER_BYTES, RETRY_MS } from "../../src/topics/kafka-producers.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { ownedId, ownerFor } from "../../src/topics/producer-owners.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { commit } from "./support/offsets.ts";
 
@@ -122,7 +122,7 @@ for (const [limit, options] of [
     assert.equal((await append("0")).duplicate, true);
     const state = stateOf(node);
     assert.equal(
-      TopicState.decode(state.encode()).kafkaProducers.count,
+      PartitionState.decode(state.encode()).kafkaProducers.count,
       state.kafkaProducers.count,
     );
   });
@@ -139,15 +139,15 @@ test("finished transactional producers stay within their budget, and lock out no
   const state = stateOf(node);
   const { packedCount, unpackedCount } = state.kafkaProducers;
   assert.deepEqual([packedCount, unpackedCount], [countMax, 1]);
-  assert.equal(TopicState.decode(state.encode("backup")).kafkaProducers.count, 1);
+  assert.equal(PartitionState.decode(state.encode("backup")).kafkaProducers.count, 1);
   await assert.rejects(append(`999${TRANSACTIONAL_SUFFIX}`), { reason: "SEQUENCE_GAP" });
   await assert.rejects(append(`0${TRANSACTIONAL_SUFFIX}`), { reason: "PRODUCER_UNKNOWN" });
   await clock.advance(PRODUCER_IDLE_MS + 120_000);
   assert.equal(state.kafkaProducers.count, 0);
 });
 
-function stateOf(node: Node): TopicState {
+function stateOf(node: Node): PartitionState {
   const state = node.cluster.kafka.producerState(node.topics.topic("busy").info.id);
-  assert.ok(state instanceof TopicState);
+  assert.ok(state instanceof PartitionState);
   return state;
 }

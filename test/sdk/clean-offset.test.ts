@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, mock, test } from "node:test";
 import { connect, type Log } from "proglog";
-import { TopicHandle } from "../../src/topics/topic.ts";
+import { PartitionHandle } from "../../src/topics/partition-handle.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
@@ -21,7 +21,7 @@ let log: Log;
 let unmock = () => {};
 before(async () => {
   const marks = { cleanOffset: 1_000, marksBefore: 1_000 };
-  const mocked = mock.getter(TopicHandle.prototype, "marks", () => marks);
+  const mocked = mock.getter(PartitionHandle.prototype, "marks", () => marks);
   unmock = () => mocked.mock.restore();
   dir = makeFolder();
   server = await LocalServer.start(join(dir, "data"), { listen: `127.0.0.1:${await freePort()}` });

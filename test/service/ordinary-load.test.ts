@@ -13,7 +13,7 @@ import { ConsumeStreamRequestSchema, LogService } from "../../src/gen/proglog/v1
 import type { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
 import { Responder } from "../../src/topics/groups/responder.ts";
-import { TopicHandle } from "../../src/topics/topic.ts";
+import { PartitionHandle } from "../../src/topics/partition-handle.ts";
 import { eventually } from "../support/eventually.ts";
 import { collect, GRPC } from "../support/in-process/api.ts";
 import { startClusterApi } from "../support/in-process/fake-cluster-api.ts";
@@ -133,16 +133,16 @@ test("a Receive keeps its reservation until its records have been read, also if 
 test("a tail that is aborted keeps its reservation until its read has ended", async (t) => {
   const { calls, log } = await start(t, SMALLEST);
   await log.produce({ topic, records: recordsOf(5, 100 * KIB) });
-  const { readRun } = TopicHandle.prototype;
+  const { readRun } = PartitionHandle.prototype;
   let spareBytes = SMALLEST.answerBytesMax;
-  TopicHandle.prototype.readRun = async function (...args) {
+  PartitionHandle.prototype.readRun = async function (...args) {
     const run = await readRun.apply(this, args);
     calls.at(-1)?.abort(new ProglogError("CANCELED", "Canceled"));
     spareBytes = Math.min(spareBytes, calls.at(-1)?.share?.spareBytes ?? spareBytes);
     return run;
   };
   await Promise.allSettled([collect(log.consumeStream({ topic }))]);
-  TopicHandle.prototype.readRun = readRun;
+  PartitionHandle.prototype.readRun = readRun;
   assert.ok(spareBytes < SMALLEST.answerBytesMax);
   await eventually(
     "the budget for responses to be free",

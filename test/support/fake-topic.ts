@@ -5,7 +5,7 @@ import { bytesEqual, concat } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { FreshnessState } from "../../src/base/freshness.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
-import { TopicChanges } from "../../src/topics/changes.ts";
+import { PartitionChanges } from "../../src/topics/changes.ts";
 import { checkProducerId } from "../../src/topics/names.ts";
 import {
   DEFAULT_TOPIC_SETTINGS,
@@ -16,19 +16,19 @@ import type {
   Acknowledgement,
   CompactionProgress,
   KeyedRecords,
+  Partition,
+  PartitionGroups,
   ProduceBatch,
   ReadLimits,
   RecordRun,
   StartPlace,
-  Topic,
-  TopicGroups,
   TopicInfo,
   TopicStatus,
   Waiting,
   WaitingReader,
 } from "../../src/topics/topics.ts";
 import { TransactionTable } from "../../src/topics/transactions/table.ts";
-import { TopicUsage } from "../../src/topics/usage.ts";
+import { PartitionUsage } from "../../src/topics/usage.ts";
 import { listOf } from "./spans.ts";
 import type { ReadRecords, StoredRecord } from "./topic-reads.ts";
 
@@ -43,12 +43,12 @@ export function notFound(topic: string): ProglogError {
 }
 
 /** A topic in memory: see fake-topics.ts. */
-export class FakeTopic implements Topic {
+export class FakeTopic implements Partition {
   readonly freshness = new FreshnessState();
-  readonly changes = new TopicChanges();
+  readonly changes = new PartitionChanges();
   readonly deduplication = undefined;
   info: TopicInfo;
-  readonly usage = new TopicUsage();
+  readonly usage = new PartitionUsage();
   /** How often it was read (but for `readTail`) and followed: for tests of back-pressure and of polling. */
   readCount = 0;
   waitCount = 0;
@@ -101,8 +101,8 @@ export class FakeTopic implements Topic {
     throw new Error("A fake topic has no jobs");
   }
 
-  get groups(): TopicGroups {
-    return { list: () => [] } as Pick<TopicGroups, "list"> as TopicGroups;
+  get groups(): PartitionGroups {
+    return { list: () => [] } as Pick<PartitionGroups, "list"> as PartitionGroups;
   }
 
   get nextOffset(): number {
@@ -353,7 +353,7 @@ class FakeKeyedRecords implements KeyedRecords {
     this.#key = key;
   }
 
-  get usage(): TopicUsage {
+  get usage(): PartitionUsage {
     return this.#topic.usage;
   }
 

@@ -1,4 +1,4 @@
-import type { ReadLimits, RecordRun, TopicView } from "../../src/topics/topics.ts";
+import type { PartitionView, ReadLimits, RecordRun } from "../../src/topics/topics.ts";
 
 /** A record by itself: what tests compare. */
 export interface StoredRecord {
@@ -23,9 +23,9 @@ export function recordsOf(run: RecordRun): StoredRecord[] {
   }));
 }
 
-/** One `TopicView.readRun`, record by record. */
+/** One `PartitionView.readRun`, record by record. */
 export async function readRecords(
-  topic: TopicView,
+  topic: PartitionView,
   offset: number,
   limits: ReadLimits,
 ): Promise<ReadRecords> {
@@ -38,7 +38,7 @@ export async function readRecords(
  * @throws a run that is empty before the end
  */
 export async function readToEnd(
-  topic: TopicView,
+  topic: PartitionView,
   offset: number,
   limits: ReadLimits,
 ): Promise<StoredRecord[]> {
@@ -54,7 +54,7 @@ export async function readToEnd(
 
 /** Resolves when the topic's next offset is above `offset`; rejects when that cannot come. */
 export function recordsBeyond(
-  topic: Pick<TopicView, "whenAppended">,
+  topic: Pick<PartitionView, "whenAppended">,
   offset: number,
 ): Promise<void> {
   return new Promise((wake, fail) => {

@@ -10,7 +10,7 @@ import {
   encodeCatalogueCommand,
 } from "../../src/metadata/catalogue-state.ts";
 import { decodeEntry, encodeEntry, type ProposedCommand } from "../../src/topics/commands.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import fc from "../support/fast-check.ts";
 import { applyCommand } from "./apply-command.ts";
 import { CATALOGUE_COMMANDS, damaged, records, TOPIC_ENTRIES } from "./damaged-entries.ts";
@@ -35,7 +35,7 @@ test("whatever bytes an entry of a topic has, its state goes on and opens again"
   let appliedCount = 0;
   fc.assert(
     fc.property(damaged(entries), (payloads) => {
-      const state = TopicState.empty({});
+      const state = PartitionState.empty({});
       for (const [at, payload] of payloads.entries()) {
         const isUnderstood = isApplied(() => {
           for (const command of decodeEntry(payload).commands) applyCommand(state, command, at + 2);
@@ -43,7 +43,7 @@ test("whatever bytes an entry of a topic has, its state goes on and opens again"
         if (isUnderstood) appliedCount += 1;
       }
       const bytes = state.encode();
-      assert.deepEqual(TopicState.decode(bytes).encode(), bytes);
+      assert.deepEqual(PartitionState.decode(bytes).encode(), bytes);
     }),
     { numRuns: 1_000 },
   );

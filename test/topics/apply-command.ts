@@ -1,14 +1,18 @@
-import type { TopicCommand } from "../../src/topics/commands.ts";
-import type { LatestKeys, TopicOutcome, TopicState } from "../../src/topics/topic-state.ts";
+import type { PartitionCommand } from "../../src/topics/commands.ts";
+import type {
+  CommandOutcome,
+  LatestKeys,
+  PartitionState,
+} from "../../src/topics/partition-state.ts";
 
 const NO_KEYS: LatestKeys = { latest: () => undefined };
 
 /** Applies a command to the state of a topic whose records have no keys. */
 export function applyCommand(
-  state: TopicState,
-  command: TopicCommand,
+  state: PartitionState,
+  command: PartitionCommand,
   raftIndex: number,
   term = 0,
-): TopicOutcome {
+): CommandOutcome {
   return state.apply(command, raftIndex, term, NO_KEYS);
 }

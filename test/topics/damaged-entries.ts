@@ -3,7 +3,7 @@ import type { CatalogueCommand } from "../../src/metadata/catalogue-state.ts";
 import { encodeBlock } from "../../src/storage/record-block.ts";
 import type { ProposedCommand } from "../../src/topics/commands.ts";
 import { copyOf, newTimeOf } from "../../src/topics/delays/copies.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { placesOf, serverOf } from "../metadata/catalogue-arbitrary.ts";
 import fc from "../support/fast-check.ts";
 
@@ -92,7 +92,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     endOffset: 2,
     topicsBefore: 1,
     keepsRecords: true,
-    state: TopicState.empty({}).encode(),
+    state: PartitionState.empty({}).encode(),
   },
   "change-delayed": {
     kind: "change-delayed",
@@ -119,7 +119,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     idBase: 2 ** 50,
     startOffset: 1,
     keepsRecords: false,
-    state: TopicState.empty({}).encode(),
+    state: PartitionState.empty({}).encode(),
   },
   "end-restore-above": {
     kind: "end-restore-above",
@@ -128,7 +128,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     topicsBefore: 1,
     idBase: 2 ** 50,
     keepsRecords: false,
-    state: TopicState.empty({}).encode(),
+    state: PartitionState.empty({}).encode(),
   },
 };
 

@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { TopicCommand } from "../../src/topics/commands.ts";
+import type { PartitionCommand } from "../../src/topics/commands.ts";
 import { ForgottenState } from "../../src/topics/forgotten.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { applyCommand } from "./apply-command.ts";
 
@@ -15,14 +15,14 @@ const NO_CONDITIONS = {
   fencingToken: undefined,
 };
 
-function append(conditions: object): TopicCommand {
+function append(conditions: object): PartitionCommand {
   return { kind: "append", clockUs: 5, recordCount: 1, ...NO_CONDITIONS, ...conditions };
 }
 
 test("appends with conditions of forgotten state are told, the others are not", () => {
   const of = (id: string, epoch: number) => append({ producer: { id, epoch, sequence: 0 } });
   const forgotten = new ForgottenState(10);
-  const decided = (command: TopicCommand) => forgotten.decided(command);
+  const decided = (command: PartitionCommand) => forgotten.decided(command);
   assert.equal(decided(append({ fencingToken: 0 })), "fencing token");
   assert.equal(decided(of("p", 10)), "producers");
   assert.equal(decided(of("p", 11)), undefined);
@@ -47,7 +47,7 @@ test("appends with conditions of forgotten state are told, the others are not", 
 for (const seed of seedsFromEnv(3)) {
   test(`commands that are not told come out the same without the forgotten state (seed ${seed})`, () => {
     const random = makeRandom(seed);
-    const whole = TopicState.empty({});
+    const whole = PartitionState.empty({});
     let index = 2;
     for (let old = 0; old < PRODUCERS_MAX; old += 1) {
       applyCommand(whole, { kind: "open", clockUs: 5, producerId: `${old}` }, index);
@@ -55,7 +55,7 @@ for (const seed of seedsFromEnv(3)) {
     }
     applyCommand(whole, append({ fencingToken: 9 }), index);
     const { settings, startOffset, nextOffset, lastAppendTimeUs } = whole;
-    const rebuilt = new TopicState({ settings, startOffset, nextOffset, lastAppendTimeUs });
+    const rebuilt = new PartitionState({ settings, startOffset, nextOffset, lastAppendTimeUs });
     const forgotten = new ForgottenState(index);
     const epochs = new Map<string, number[]>();
     let told = 0;
@@ -68,7 +68,7 @@ for (const seed of seedsFromEnv(3)) {
       const producer = { id, epoch, sequence: integerFrom(random, 0, 1) };
       const expectedNextOffset = random() < 0.2 ? whole.nextOffset : undefined;
       const isOpen = random() < 0.6;
-      const command: TopicCommand = isOpen
+      const command: PartitionCommand = isOpen
         ? { kind: "open", clockUs: 5, producerId: id }
         : append({ producer, expectedNextOffset });
       // One that is told ends it: here it is left out instead.

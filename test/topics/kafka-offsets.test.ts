@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../src/topics/kafka-offsets.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 // Goal: a partition's committed offsets follow the order of the stamps, and are bounded.
 import { applyCommand } from "./apply-command.ts";
 
 function change(
-  state: TopicState,
+  state: PartitionState,
   group: string,
   [term, sequence]: readonly [number, number],
   offset?: number,
@@ -22,7 +22,7 @@ function change(
 }
 
 test("late and repeated changes undo no later one, also after a checkpoint", () => {
-  let state = TopicState.empty({});
+  let state = PartitionState.empty({});
   for (const [stamp, offset, verdict, after] of [
     [[2, 5], 50, "done", 50],
     [[2, 4], 40, "done", 50],
@@ -37,14 +37,14 @@ test("late and repeated changes undo no later one, also after a checkpoint", () 
     [[2, 99], undefined, "fenced", 91],
   ] as const) {
     assert.equal(change(state, "g", stamp, offset), verdict, `${stamp}`);
-    state = TopicState.decode(state.encode());
+    state = PartitionState.decode(state.encode());
     assert.equal(state.kafkaOffsets.get("g")?.offset, after, `${stamp}`);
   }
   assert.equal(change(state, "other", [3, 0], 1), "done", "a deletion counts only in its term");
 });
 
 test("a partition refuses more groups and more bytes, and evicts nothing", () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   for (let at = 0; at < KAFKA_GROUPS_MAX; at += 1) change(state, `${at}`, [1, 1], at);
   assert.equal(change(state, "new", [1, 2], 0), "full");
   const filler = "x".repeat(KAFKA_OFFSETS_BYTES_MAX - state.kafkaOffsets.bytes - 1);
@@ -53,7 +53,7 @@ test("a partition refuses more groups and more bytes, and evicts nothing", () =>
   assert.equal(state.kafkaOffsets.get("1")?.offset, 1);
   assert.equal(change(state, "1", [1, 5], 9, "e"), "done");
   assert.equal(state.kafkaOffsets.count, KAFKA_GROUPS_MAX);
-  assert.equal(TopicState.decode(state.encode()).kafkaOffsets.bytes, KAFKA_OFFSETS_BYTES_MAX);
+  assert.equal(PartitionState.decode(state.encode()).kafkaOffsets.bytes, KAFKA_OFFSETS_BYTES_MAX);
   assert.equal(change(state, "0", [1, 6]), "done");
   assert.equal(change(state, "new", [1, 7], 0, "metadata"), "done");
 });

@@ -8,10 +8,10 @@ import { ByteReader, ByteWriter, encodeText, spansOf } from "../../src/base/byte
 import { hasReason, type ProglogError } from "../../src/base/errors.ts";
 import { makeRandom } from "../../src/testing/random.ts";
 import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { ownerFor } from "../../src/topics/producer-owners.ts";
 import { encodeRecords, valueOfRecord } from "../../src/topics/record.ts";
 import { hashOfId, RECORD_IDS_MAX, RecordIdTable } from "../../src/topics/record-ids.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import type { ProduceBatch } from "../../src/topics/topics.ts";
 import { contentOf, restoreAll, sourceOf } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";
@@ -182,7 +182,7 @@ test("every append behind the update that turns on stamps is stamped or refused"
   };
   const entry = encodeEntry([{ kind: "append", ...conditions, records: spansOf([sha(0)]) }], 1);
   const [command = assert.fail()] = decodeEntry(entry).commands;
-  assert.equal(applyCommand(TopicState.empty({ stampWriter: 1 }), command, 2).kind, "refused");
+  assert.equal(applyCommand(PartitionState.empty({ stampWriter: 1 }), command, 2).kind, "refused");
 });
 
 /** Stands in for the hash of ID number `number`. */

@@ -13,10 +13,10 @@ import { ID_BASE_LEVEL } from "../../src/metadata/feature-levels.ts";
 import { DeletionWatch } from "../../src/service/log/deletion-watch.ts";
 import { OUTCOME_DONE } from "../../src/topics/groups/commands.ts";
 import { idBaseAfter } from "../../src/topics/id-base.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
-import type { Topic } from "../../src/topics/topics.ts";
+import type { Partition } from "../../src/topics/topics.ts";
 import { endingAt, sourceOf, targetOf, topicsIn } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";
 import { readAll, startNode, texts } from "../support/simulated/node.ts";
@@ -36,7 +36,7 @@ async function remove({ topics }: Node): Promise<void> {
   await topics.delete("t").catch((error) => assert.equal(error.reason, "TOPIC_NOT_FOUND"));
 }
 
-async function create(node: Node, settings: TopicSettings = {}): Promise<Topic> {
+async function create(node: Node, settings: TopicSettings = {}): Promise<Partition> {
   await remove(node);
   await node.topics.create("t", settings);
   return node.topics.topic("t");
@@ -47,7 +47,7 @@ async function backUp(node: Node, store = new MemoryStore()): Promise<MemoryStor
   return store;
 }
 
-async function restore(node: Node, store: MemoryStore, untilUs?: number): Promise<Topic> {
+async function restore(node: Node, store: MemoryStore, untilUs?: number): Promise<Partition> {
   await remove(node);
   const [archived] = await topicsIn(store);
   assert.ok(archived !== undefined);
@@ -56,13 +56,13 @@ async function restore(node: Node, store: MemoryStore, untilUs?: number): Promis
 }
 
 /** Opens the producer "p". @returns a function that appends its batch with a sequence to any topic */
-async function open(topic: Topic) {
+async function open(topic: Partition) {
   const { epoch } = await topic.openProducer("p");
-  return (to: Topic, sequence: number, ...values: string[]) =>
+  return (to: Partition, sequence: number, ...values: string[]) =>
     to.produce({ records: texts(...values), producer: { id: "p", epoch, sequence } });
 }
 
-async function receive({ groups }: Topic, member: string): Promise<number> {
+async function receive({ groups }: Partition, member: string): Promise<number> {
   const call = { group: "g", member, sequence: 0, settlements: [], recordsMax: 9 };
   const limits = { bytesMax: 1_000, waitMs: 0 };
   const { signal } = new AbortController();
@@ -111,7 +111,7 @@ for (const level of [ID_BASE_LEVEL - 1, ID_BASE_LEVEL]) {
 test("epochs and delivery ids rise through all topics of a name, also in other clusters", async (t) => {
   const { node } = await start(t);
   const seen: (readonly [epoch: number, deliveryId: number])[] = [];
-  const use = async (topic: Topic) => {
+  const use = async (topic: Partition) => {
     const group = await topic.groups.get("g").catch(() => undefined);
     if (group === undefined) await topic.groups.create("g", 0, {});
     await topic.produce({ records: texts("x") });
@@ -177,7 +177,7 @@ test("a restored topic saves the counters of groups that were deleted", async (t
   await first.groups.delete("g");
   await restore(node, await backUp(node));
   const { state } = await sourceOf(node, "t").capture();
-  assert.equal(TopicState.decode(state).groups.isUnused, false);
+  assert.equal(PartitionState.decode(state).groups.isUnused, false);
 });
 
 const COMPACTED = {
@@ -194,7 +194,7 @@ const WITH_TOMBSTONE = [
 ].map(toBody);
 
 /** Begins a read of a reader that has the record at offset 0. @throws DELETIONS_MISSED */
-function resume(topic: Topic): void {
+function resume(topic: Partition): void {
   new DeletionWatch(topic, { start: { at: "offset", offset: 1 }, cleanOffset: 0 }, 1).check(1);
 }
 

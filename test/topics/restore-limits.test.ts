@@ -19,8 +19,8 @@ import {
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../src/topics/groups/commands.ts";
 import { WAITING } from "../../src/topics/groups/open-record.ts";
 import type { SavedState } from "../../src/topics/groups/state-format.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { ORDER_TOTAL } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { restoreAll, sourceOf } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";
 import { stop } from "../cluster/refusals.ts";
@@ -28,7 +28,7 @@ import { keyed } from "../support/keyed-records.ts";
 import { type Life, readAll, startNode, texts } from "../support/simulated/node.ts";
 
 const MAX = Number.MAX_SAFE_INTEGER;
-const EMPTY_STATE = TopicState.empty({}).encode();
+const EMPTY_STATE = PartitionState.empty({}).encode();
 
 async function receive({ node, clock }: Life, topic: string, group: string, recordsMax = 9) {
   const call = { group, member: "m", sequence: 0, settlements: [], recordsMax };
@@ -141,11 +141,11 @@ async function captureBusyTopic() {
   const source = sourceOf(life.node, "t");
   const [{ state }, { block }] = [await source.capture(), await source.read(0, 5)];
   await stop(life);
-  return { state: TopicState.decode(state), block };
+  return { state: PartitionState.decode(state), block };
 }
 
 /** The encodings of `state` in which one of its numbers is `value`. */
-function variantsOf(t: TestContext, state: TopicState, value: number): Uint8Array[] {
+function variantsOf(t: TestContext, state: PartitionState, value: number): Uint8Array[] {
   const { varint } = ByteWriter.prototype;
   let left = 0;
   const mocked = t.mock.method(
@@ -193,7 +193,7 @@ test("no number in a restored state stops the server", async (t) => {
     if (group !== undefined) await receive(life, name, "g");
     await topic.trim(3);
     await backUpTopic(new MemoryStore(), sourceOf(life.node, name), 0);
-    TopicState.decode((await sourceOf(life.node, name).capture()).state);
+    PartitionState.decode((await sourceOf(life.node, name).capture()).state);
     await topics.delete(name);
   }
   assert.ok(counts.refused > 20 && counts.restored > 20, JSON.stringify(counts));

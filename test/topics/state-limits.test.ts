@@ -9,9 +9,9 @@ import { KNOWN_SERVER_COUNT_MAX, MEMBER_COUNT_MAX } from "../../src/metadata/mem
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../../src/raft/core.ts";
 import { FENCING_SCOPES_MAX } from "../../src/topics/fencing.ts";
 import { FENCING_SCOPE } from "../../src/topics/names.ts";
+import { PartitionState, TIME_RESETS_MAX } from "../../src/topics/partition-state.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
-import { TIME_RESETS_MAX, TopicState } from "../../src/topics/topic-state.ts";
 import { applyCommand } from "./apply-command.ts";
 
 // Goal: whatever a state holds, it can be sent to a new replica. Method: each table is filled up to its limit, with the
@@ -32,7 +32,7 @@ function nameOf(number: number, length: number): string {
 
 test("a topic with as many producers as there can be, and all else, fits into a message", () => {
   const timeResets = Array.from({ length: TIME_RESETS_MAX }, (_, at) => NUMBER - at);
-  const state = new TopicState({
+  const state = new PartitionState({
     settings: SETTINGS,
     startOffset: NUMBER,
     nextOffset: NUMBER,
@@ -67,7 +67,7 @@ test("a topic with as many producers as there can be, and all else, fits into a 
   const bytes = state.encode();
   assert.ok(bytes.length > 2 * 2 ** 20, "as much as there can be");
   assert.ok(bytes.length <= CORE_STATE_BYTES_MAX, `${bytes.length} bytes`);
-  assert.deepEqual(TopicState.decode(bytes).encode(), bytes);
+  assert.deepEqual(PartitionState.decode(bytes).encode(), bytes);
 });
 
 test("a catalogue with as many servers as it may ever know, and many topics, can be sent", () => {

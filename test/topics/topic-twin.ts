@@ -1,6 +1,6 @@
 import type { AppendCommand } from "../../src/topics/batches.ts";
-import type { TopicCommand } from "../../src/topics/commands.ts";
-import type { TopicOutcome } from "../../src/topics/topic-state.ts";
+import type { PartitionCommand } from "../../src/topics/commands.ts";
+import type { CommandOutcome } from "../../src/topics/partition-state.ts";
 
 interface Batch {
   readonly firstOffset: number;
@@ -26,7 +26,7 @@ export class TopicTwin {
     return count;
   }
 
-  apply(command: TopicCommand, raftIndex: number): TopicOutcome | "refused" {
+  apply(command: PartitionCommand, raftIndex: number): CommandOutcome | "refused" {
     switch (command.kind) {
       case "append":
         return this.#append(command);
@@ -100,7 +100,7 @@ export class TopicTwin {
     return undefined;
   }
 
-  #append(command: AppendCommand): TopicOutcome | "refused" {
+  #append(command: AppendCommand): CommandOutcome | "refused" {
     const { producer } = command;
     if (producer !== undefined && producer.epoch === this.epochOf(producer.id)) {
       const mine = this.ofProducer(producer.id, producer.epoch);

@@ -13,10 +13,10 @@ import type { ProposedCommand } from "../../src/topics/commands.ts";
 import { hashOfKey, toNumber } from "../../src/topics/keys/hash.ts";
 import { KeyFiles } from "../../src/topics/keys/key-files.ts";
 import { KeyMemory } from "../../src/topics/keys/memory.ts";
+import { PartitionMachine } from "../../src/topics/partition-machine.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { RecentRecords, RecentRecordsMemory } from "../../src/topics/recent-records.ts";
-import { TopicReplica } from "../../src/topics/replica.ts";
 import { DEFAULT_TOPIC_SETTINGS, type TopicSettings } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import { checkedOptions } from "../storage/fixture.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { makeRandom } from "../support/prng.ts";
@@ -30,14 +30,14 @@ const NO_CONDITIONS = {
   fencingToken: undefined,
 } as const;
 
-async function openReplica(settings: TopicSettings): Promise<TopicReplica> {
+async function openReplica(settings: TopicSettings): Promise<PartitionMachine> {
   const clock = new SimClock();
   const options = checkedOptions(new SimFileSystem(makeRandom(1)), { clock });
-  return new TopicReplica({
+  return new PartitionMachine({
     name: "t",
     log: await Log.openAt(options, { segments: [] }),
     clock,
-    state: TopicState.empty(settings),
+    state: PartitionState.empty(settings),
     defaults: DEFAULT_TOPIC_SETTINGS,
     buffers: poisoningPool(),
     recent: new RecentRecords(new RecentRecordsMemory(0), 0),

@@ -23,7 +23,7 @@ import {
   BLOCK_BYTES_MAX,
   decompressBlock,
 } from "../../storage/record-block.ts";
-import { TopicState } from "../../topics/topic-state.ts";
+import { PartitionState } from "../../topics/partition-state.ts";
 import { failureOf } from "../client/failure.ts";
 import { type ServerConnection, withLimits } from "../server-connection.ts";
 
@@ -218,7 +218,9 @@ function beginRestore(
 ): Promise<BeginRestoreResponse> {
   // The new topic needs its settings only.
   const isLarge = bytes.length > PIECE_BYTES;
-  const state = isLarge ? TopicState.empty(TopicState.decode(bytes).settings).encode() : bytes;
+  const state = isLarge
+    ? PartitionState.empty(PartitionState.decode(bytes).settings).encode()
+    : bytes;
   const request = { topic, state, source, topicsMade: BigInt(topicsMade + lostIds) };
   return repeat((client) => client.beginRestore(request)).catch((cause) => {
     // A released server reports a setting that it does not know only by its tag, as an invalid field.

@@ -12,8 +12,8 @@ import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../s
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
 import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
+import type { PartitionState } from "../../topics/partition-state.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
-import type { TopicState } from "../../topics/topic-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
@@ -216,7 +216,7 @@ interface ImportSource {
   /** Offset at which the log must end at least; it is damaged when it ends before. */
   readonly syncedEnd: number;
   /** The topic's state at its checkpoint; undefined when there is none that can be read. */
-  readonly state: TopicState | undefined;
+  readonly state: PartitionState | undefined;
   /** The number of copies of delayed records that {@link decode} has skipped, and whose originals were trimmed. */
   orphanCount: number;
   /** The offsets of the delayed records whose cancellations {@link decode} has skipped. */

@@ -8,7 +8,7 @@ import { hasJournalledTransaction } from "../../cluster/transactions/journalled.
 import type { FileSystem } from "../../platform/file-system.ts";
 import { TRANSACTIONS_NAME } from "../../storage/layout.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
-import type { TopicState } from "../../topics/topic-state.ts";
+import type { PartitionState } from "../../topics/partition-state.ts";
 import { CommandError } from "../errors.ts";
 import type { DataFolder } from "../offline/data-folder.ts";
 
@@ -16,7 +16,10 @@ import type { DataFolder } from "../offline/data-folder.ts";
  * The offset below which each record in a topic's directory is known to be committed or aborted.
  * @param state that of its checkpoint, if it can be read
  */
-export async function decidedEndOf(fs: FileSystem, state: TopicState | undefined): Promise<number> {
+export async function decidedEndOf(
+  fs: FileSystem,
+  state: PartitionState | undefined,
+): Promise<number> {
   if (state?.transactionalIds.isUnused === false)
     throw new CommandError(`Cannot import ${TRANSACTIONS_TOPIC_NAME}: it has no records`);
   const isUsed = state?.usesTransactions || (await fs.exists(TRANSACTIONS_NAME));

@@ -18,7 +18,7 @@ import {
   TOPICS_DIR,
   topicDir,
 } from "../../storage/layout.ts";
-import { TopicState } from "../../topics/topic-state.ts";
+import { PartitionState } from "../../topics/partition-state.ts";
 import type { ArgumentSpec } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 
@@ -117,9 +117,9 @@ export async function readEntries(fs: FileSystem): Promise<Map<number, Catalogue
 }
 
 /** The state in a topic's checkpoint; undefined if this version cannot read it. */
-export function readState(bytes: Uint8Array): TopicState | undefined {
+export function readState(bytes: Uint8Array): PartitionState | undefined {
   try {
-    return TopicState.decode(bytes);
+    return PartitionState.decode(bytes);
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     return undefined;

@@ -359,7 +359,7 @@ async function provenEntries(
   present: readonly number[],
 ): Promise<readonly (Checkpoint & { readonly provenIndex: number })[]> {
   if (await fs.exists(UNSYNCED_NAME)) return [];
-  const { provenEntry } = await import("../../cluster/replicas/topic-partition.ts");
+  const { provenEntry } = await import("../../cluster/replicas/open-partition.ts");
   const proven: (Checkpoint & { readonly provenIndex: number })[] = [];
   for (const topicId of present) {
     const dir = topicDir(topicId);

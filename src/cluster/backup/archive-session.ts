@@ -2,8 +2,9 @@ import type { ArchiveStore } from "../../archive/store.ts";
 import { TopicArchive } from "../../archive/topic-archive.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import { PART_LISTS_LEVEL } from "../../metadata/feature-levels.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { ArchiveOptions } from "../node-options.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { atMost, callerOf } from "../waiting.ts";
 import { ArchiveFailures, type ArchiveTask } from "./archive-failures.ts";
 
@@ -65,7 +66,7 @@ export class ArchiveSession {
    */
   attempt(
     task: ArchiveTask,
-    topic: OpenTopic | undefined,
+    topic: LocalReplica | undefined,
     work: () => Promise<unknown>,
   ): Promise<boolean> {
     const attempt = this.#attempt(task, topic, work).finally(() => this.#running.delete(attempt));
@@ -75,7 +76,7 @@ export class ArchiveSession {
 
   async #attempt(
     task: ArchiveTask,
-    topic: OpenTopic | undefined,
+    topic: LocalReplica | undefined,
     work: () => Promise<unknown>,
   ): Promise<boolean> {
     if (this.signal.aborted) return false;
@@ -92,7 +93,7 @@ export class ArchiveSession {
     return true;
   }
 
-  #failed(task: ArchiveTask, topic: OpenTopic | undefined, error: unknown): void {
+  #failed(task: ArchiveTask, topic: LocalReplica | undefined, error: unknown): void {
     const { logger, clock } = this.node;
     this.failureCount += 1;
     const fields = { archive: this.#options?.name, ...(topic && { topic: topic.entry.name }) };

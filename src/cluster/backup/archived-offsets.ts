@@ -2,7 +2,7 @@ import type { TopicArchive } from "../../archive/topic-archive.ts";
 import { hasReason } from "../../base/errors.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import type { ArchivedRange } from "../peers/peers.ts";
-import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { atMost } from "../waiting.ts";
 import type { ArchiveMembership } from "./archive-membership.ts";
 import type { ArchiveSession } from "./archive-session.ts";
@@ -34,7 +34,7 @@ export class ArchivedOffsets {
   }
 
   /** The archive has the records below this offset. Infinite if neither the cluster nor this server has an archive. */
-  of({ entry, partition }: OpenTopic): number {
+  of({ entry, partition }: LocalReplica): number {
     const { archiveId, generation } = this.#session.node.catalogue.state.archive;
     const { archived } = partition.machine.state;
     const own = this.#led.get(entry.id)?.endOffset;
@@ -91,7 +91,7 @@ export class ArchivedOffsets {
    *
    * @returns false if it lacks some of them, or if that cannot be found out now
    */
-  async confirm(topic: OpenTopic, firstOffset: number, endOffset: number): Promise<boolean> {
+  async confirm(topic: LocalReplica, firstOffset: number, endOffset: number): Promise<boolean> {
     if (this.of(topic) === Number.POSITIVE_INFINITY) return true;
     if (this.#overdueCount > 0) return false;
     let isConfirmed: boolean | undefined;
@@ -139,7 +139,7 @@ export class ArchivedOffsets {
 }
 
 /** The records from `offset` on, including those that an open transaction holds back, but not its own. */
-export function acknowledgedFrom({ partition }: OpenTopic, offset: number): number {
+export function acknowledgedFrom({ partition }: LocalReplica, offset: number): number {
   const { startOffset, nextOffset, transactions } = partition.machine.state;
   return transactions.countCommitted(Math.max(startOffset, offset), nextOffset);
 }

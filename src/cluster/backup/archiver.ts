@@ -17,8 +17,9 @@
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { ArchiveReport, ArchiveStatus } from "../cluster-view.ts";
 import type { Cuts } from "../cuts/cuts.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { ArchiveOptions } from "../node-options.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { atMost, repeat } from "../waiting.ts";
 import { ArchiveCleanup } from "./archive-cleanup.ts";
 import { ArchiveMembership } from "./archive-membership.ts";
@@ -174,7 +175,7 @@ export class Archiver {
       this.#membership.isOutsider ? [] : [...this.#led.values()],
     );
     const led = this.#node.replicas
-      .topics()
+      .list()
       .filter(({ entry, partition }) => partition.raft.isLeaderReady && !isServerTopic(entry.name));
     const cut = this.#reportsCuts ? this.#cuts.report : undefined;
     return { ...report, ...(cut && { cut }), unverifiedCount: led.length - report.verifiedCount };
@@ -189,7 +190,7 @@ export class Archiver {
   }
 
   /** Retention has removed records of a topic. Those that were not in the archive had to go: the disk was full. */
-  removed(topic: OpenTopic, startOffset: number, beforeOffset: number): void {
+  removed(topic: LocalReplica, startOffset: number, beforeOffset: number): void {
     const from = Math.max(startOffset, this.offsets.of(topic));
     if (beforeOffset <= from) return;
     this.skippedRecords += beforeOffset - from;
@@ -222,7 +223,7 @@ export class Archiver {
       this.#led.delete(topicId);
       if (isDeleted) this.#deleted(led);
     }
-    for (const open of this.#membership.isArchived ? replicas.topics() : []) {
+    for (const open of this.#membership.isArchived ? replicas.list() : []) {
       const { entry, partition } = open;
       if (this.#led.has(entry.id) || !partition.raft.isLeaderReady) continue;
       if (partition.isStopped || partition.machine.state.isRestoring) continue;

@@ -11,7 +11,7 @@
  * | 6 | `archive/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
  * | 7 | `archive/record-transfer.ts` | The blocks, and at the end the state, are sent to a topic that was created for the restore. |
  * | 8 | this file | The leader checks them (`topics/restore-limits.ts`), and proposes them as entries of the topic's partition. |
- * | 9 | `topics/restore-commands.ts`, `topics/topic-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
+ * | 9 | `topics/restore-commands.ts`, `topics/partition-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
  * | 10 | `archive/restore-check.ts` | Before the state is sent, the leader reads the records back (`restored-records.ts`), and their checksums are compared with the archive's. |
  *
  * Each partition of a partitioned topic passes through these steps. `archive/restore-partitions.ts` combines them.
@@ -52,6 +52,7 @@ import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import { hasCancellation, hasDelayed, hasNewTime } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
+import { PartitionState } from "../../topics/partition-state.ts";
 import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
 import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/record-sizes.ts";
 import {
@@ -72,7 +73,6 @@ import {
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../../topics/settings.ts";
-import { TopicState } from "../../topics/topic-state.ts";
 import type {
   BackupReader,
   BegunRestore,
@@ -87,7 +87,8 @@ import type {
   Waiting,
 } from "../../topics/topics.ts";
 import { captureStable } from "../../topics/transactions/stable-state.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import {
   checkExisting,
   checkSameLayout,
@@ -152,7 +153,7 @@ export class ClusterBackups implements TopicBackups {
     endOffset: number,
     reader?: BackupReader,
   ): Promise<ArchivedBlock> {
-    const state = this.#node.replicas.topic(topic.info.id)?.partition.machine.state;
+    const state = this.#node.replicas.get(topic.info.id)?.partition.machine.state;
     return readBlock(topic, state, firstOffset, endOffset, reader);
   }
 
@@ -317,7 +318,7 @@ export class ClusterBackups implements TopicBackups {
   }
 
   /** @throws FEATURE_LEVEL_LOW */
-  #needLevelOf(archived: TopicState): void {
+  #needLevelOf(archived: PartitionState): void {
     needLevelOfSettings(this.#node.hasLevel, "restore the setting", archived.settings);
     if (archived.deduplicationAt(0) !== undefined) {
       needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore records with IDs");
@@ -381,7 +382,7 @@ function bytesOf(command: RestoringCommand): number {
 
 /** Retention must have the archived sizes before the topic becomes available. An end that will be refused changes nothing. */
 async function recordRestoredSizes(
-  { handle, partition }: OpenTopic,
+  { handle, partition }: LocalReplica,
   source: string,
   { endOffset, sizes = EMPTY_BYTES }: RestoreEnd,
   waiting: Waiting,
@@ -399,7 +400,7 @@ async function recordRestoredSizes(
 /** See `TopicBackups.read`. @param state undefined if the replica has been closed */
 export async function readBlock(
   topic: BlockSource,
-  state: TopicState | undefined,
+  state: PartitionState | undefined,
   firstOffset: number,
   before: number,
   { acceptsCompression = true }: BackupReader = {},
@@ -449,7 +450,7 @@ function cleanOffsetOf({ compaction, marks }: BlockSource): number {
 /** The state as it is at the call, up to the stable offset. @throws TOPIC_RESTORING */
 export async function captureTopic(
   { clock, hasLevel, catalogue: { state: catalogue } }: LocalNode,
-  { entry, partition }: OpenTopic,
+  { entry, partition }: LocalReplica,
   { acceptsCompression = true, acceptsTransactions = true }: BackupReader = {},
 ): Promise<CapturedTopic> {
   const { state, status } = partition.machine;
@@ -489,9 +490,9 @@ export async function captureTopic(
 }
 
 /** @throws FIELD_INVALID; SETTING_INVALID */
-function readState(bytes: Uint8Array): TopicState {
+function readState(bytes: Uint8Array): PartitionState {
   return reading("state", () => {
-    const state = TopicState.decode(bytes);
+    const state = PartitionState.decode(bytes);
     checkRestoredState(state);
     return state;
   });

@@ -2,7 +2,7 @@ import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import type { ArchivedTopic } from "../../archive/topic-archive.ts";
 import type { CutReport } from "../cluster-view.ts";
 import type { CutSurvey } from "../cuts/messages.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 
 /** Beyond this count, cuts in the middle are forgotten, which can only overstate the age. */
 const PENDING_MAX = 8;

@@ -1,7 +1,7 @@
 import { printNames } from "../../base/text.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { FlushRequest } from "../peers/peers.ts";
-import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { atMost } from "../waiting.ts";
 import type { ArchiveMembership } from "./archive-membership.ts";
 import type { ArchiveSession } from "./archive-session.ts";
@@ -79,7 +79,7 @@ export class LastUploads {
     if (isListUnsaved())
       logger.warn("The server stops before the archive has the last list of topics and tokens");
     const byTopic = new Map(ledTopics().map((led) => [led.open.entry.id, led]));
-    const unsaved = replicas.topics().flatMap((open) => {
+    const unsaved = replicas.list().flatMap((open) => {
       const led = byTopic.get(open.entry.id);
       const count = led === undefined ? this.#unsavedOfOther(open) : this.#unsavedOfLed(led);
       return count === undefined ? [] : [{ name: open.entry.name, count }];
@@ -101,7 +101,7 @@ export class LastUploads {
     const nodeIds = new Set(places.map(({ nodeId }) => nodeId));
     const topicIds = entries.map(({ id }) => id);
     const saved = await this.#flushOn([...nodeIds], { topicIds, timeoutMs });
-    const isRestoring = (id: number) => replicas.topic(id)?.partition.machine.state.isRestoring;
+    const isRestoring = (id: number) => replicas.get(id)?.partition.machine.state.isRestoring;
     const unsaved = entries.filter(({ id }) => !saved.has(id) && !isRestoring(id));
     if (unsaved.length === 0) return;
     session.failureCount += unsaved.length;
@@ -111,7 +111,7 @@ export class LastUploads {
   }
 
   /** Kafka Streams trims its inputs as soon as it has processed them, but an earlier cut still needs them. */
-  async beforeTrim(topic: OpenTopic, beforeOffset: number, timeoutMs: number): Promise<void> {
+  async beforeTrim(topic: LocalReplica, beforeOffset: number, timeoutMs: number): Promise<void> {
     const { session, offsets } = this.#parts;
     const { startOffset, transactions } = topic.partition.machine.state;
     if (transactions.lastUseUs === 0 || session.failingMs !== undefined) return;
@@ -173,7 +173,7 @@ export class LastUploads {
   }
 
   /** The same for a topic that this server does not lead; undefined also if it has a leader, which will upload it. */
-  #unsavedOfOther(open: OpenTopic): number | undefined {
+  #unsavedOfOther(open: LocalReplica): number | undefined {
     const { session, offsets } = this.#parts;
     const { raft, machine } = open.partition;
     const { isRestoring } = machine.state;

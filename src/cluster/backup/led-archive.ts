@@ -5,7 +5,7 @@ import { beginRenewal, findFault, type Renewal, Upload } from "../../archive/upl
 import type { Damage } from "../../archive/verify.ts";
 import { elementAt, hasReason } from "../../base/errors.ts";
 import type { CapturedTopic } from "../../storage/record-block.ts";
-import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 import { captureTopic, readBlock } from "./backups.ts";
 import type { NextTurn, UploadTurns } from "./upload-turns.ts";
@@ -26,7 +26,7 @@ export function archivedEndOf({ head, postponed }: TopicArchive): number {
 
 /** The uploads of one topic, for one term in which this node leads it. */
 export class LedArchive {
-  readonly open: OpenTopic;
+  readonly open: LocalReplica;
   /** This node's archive has the records below this offset; undefined: not known yet. */
   endOffset: number | undefined;
   /** Since when something may wait for the archive. */
@@ -66,7 +66,7 @@ export class LedArchive {
   #datedOffset = -1;
 
   /** @param onEnd is called when {@link endOffset} has been set */
-  constructor(session: ArchiveSession, turns: UploadTurns, open: OpenTopic, onEnd: () => void) {
+  constructor(session: ArchiveSession, turns: UploadTurns, open: LocalReplica, onEnd: () => void) {
     this.#session = session;
     this.#turns = turns;
     this.#onEnd = onEnd;

@@ -15,14 +15,14 @@ import {
 } from "../../storage/record-checksum.ts";
 import { outOfRange, refusalError, refuse } from "../../topics/errors.ts";
 import type { RangeVerdict, Waiting } from "../../topics/topics.ts";
-import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 /**
  * See `TopicBackups.check`. The caller may lack the permission to read, so it learns no checksum, and nothing about a
  * topic that is available.
  */
 export async function compareRestored(
-  { entry, partition }: OpenTopic,
+  { entry, partition }: LocalReplica,
   source: string,
   range: SummedRange,
   { caller }: Waiting,

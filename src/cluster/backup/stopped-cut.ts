@@ -5,7 +5,8 @@
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { ClusterCuts, TakenCut } from "../../topics/transactions/cut.ts";
 import { CapturedPartition } from "../cuts/captured-partition.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 export interface StoppedCut extends Pick<ClusterCuts, "read"> {
   readonly taken: TakenCut;
@@ -19,7 +20,7 @@ export interface StoppedCut extends Pick<ClusterCuts, "read"> {
  */
 export function cutStopped(
   node: LocalNode,
-  applied: readonly OpenTopic[],
+  applied: readonly LocalReplica[],
   archiveId: string,
 ): StoppedCut {
   const { state: catalogue } = node.catalogue;
@@ -52,14 +53,14 @@ export function cutStopped(
   };
 }
 
-function isSoleVoter({ partition: { machine, raft, replicaId } }: OpenTopic): boolean {
+function isSoleVoter({ partition: { machine, raft, replicaId } }: LocalReplica): boolean {
   const voters = [...raft.conf.voters, ...raft.conf.votersOutgoing];
   return machine.canCapture && voters.length > 0 && voters.every((voter) => voter === replicaId);
 }
 
 function endTransactions(
-  { partition: { machine, raft } }: OpenTopic,
-  coordinators: ReadonlyMap<number, OpenTopic>,
+  { partition: { machine, raft } }: LocalReplica,
+  coordinators: ReadonlyMap<number, LocalReplica>,
   clockUs: number,
 ): void {
   for (const { key } of [...machine.state.transactions.open()]) {

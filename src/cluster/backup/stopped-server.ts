@@ -10,10 +10,10 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { OverlayFileSystem } from "../../platform/overlay-file-system.ts";
 import type { QuarantinedRange } from "../../storage/quarantine.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import type { LocalNode } from "../local-node.ts";
 import { Node } from "../node.ts";
 import type { NodeOptions } from "../node-options.ts";
 import { applyRest, onlyRead } from "../replicas/apply-rest.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
 import { catalogueReplica, refuseLostJournal } from "../replicas/replica-files.ts";
 import { captureTopic, readBlock } from "./backups.ts";
 import { cutStopped, type StoppedCut } from "./stopped-cut.ts";
@@ -106,7 +106,7 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
   const coordinators = state.entries().filter(({ name }) => name === TRANSACTIONS_TOPIC_NAME);
   await replicas.recover([...entries, ...coordinators]);
   // An only voter leads now, and would let leases expire.
-  for (const { partition } of replicas.topics()) partition.raft.stop(onlyRead());
+  for (const { partition } of replicas.list()) partition.raft.stop(onlyRead());
   const { endFile, endPosition } = journal.recovery;
   const version = new TextEncoder().encode(`${server.nodeId} ${endFile} ${endPosition}`);
   const archiveId = `${state.clusterId}-${hashOf([version]).slice(0, SUFFIX_DIGITS)}`;
@@ -116,7 +116,7 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
   const topics = all.slice(0, entries.length);
   const applied = all
     .filter((topic) => "source" in topic && !topic.isDeleted)
-    .flatMap(({ topicId }) => replicas.topic(topicId) ?? []);
+    .flatMap(({ topicId }) => replicas.get(topicId) ?? []);
   const cut = unsynced.mayHaveLost ? undefined : cutStopped(node, applied, archiveId);
 
   const doubts: string[] = [];
@@ -157,7 +157,7 @@ async function recoverTopic(
   const { journal, replicas, catalogue } = node;
   const isDeleted = catalogue.state.byId(entry.id) === undefined;
   const topic = { name: entry.name, topicId: entry.id, generations: entry.generations, isDeleted };
-  const open = replicas.topic(entry.id);
+  const open = replicas.get(entry.id);
   if (open === undefined) {
     const damage = replicas.damage(entry.id);
     return { ...topic, missing: damage?.message ?? "this server has no replica of it" };

@@ -41,11 +41,11 @@ import {
 import { planTopic } from "../../metadata/placement.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { inspectFolders } from "../replicas/replica-files.ts";
-import type { TopicPartition } from "../replicas/topic-partition.ts";
 import { joinCluster } from "../startup/bootstrap.ts";
 import type { Survey } from "../status/survey.ts";
 import { callerOf } from "../waiting.ts";
@@ -263,7 +263,7 @@ export class ControlLoop {
       this.#unreconciled.add(partitionId);
       this.#placer.changed(partitionId);
       this.#unsettled.add(partitionId);
-      const partition = this.#node.replicas.topic(partitionId)?.partition;
+      const partition = this.#node.replicas.get(partitionId)?.partition;
       if (partition !== undefined) this.#wakeLeaderless(partition);
     }
   }
@@ -281,7 +281,7 @@ export class ControlLoop {
    * Wakes a partition whose leader was removed from the cluster. A quiesced partition does not notice it: connections to such
    * a server are not checked.
    */
-  #wakeLeaderless(partition: TopicPartition): void {
+  #wakeLeaderless(partition: PartitionCheckpointer): void {
     const { leaderReplicaId } = partition.raft;
     if (leaderReplicaId === undefined) return;
     const nodeId = this.#node.directory.nodeOf(partition.partitionId, leaderReplicaId);
@@ -370,7 +370,7 @@ export class ControlLoop {
     // Later changes are added again.
     this.#unsettled.clear();
     for (const partitionId of due) {
-      const partition = this.#node.replicas.replica(partitionId);
+      const partition = this.#node.replicas.checkpointer(partitionId);
       // When this server becomes its leader, {@link partitionChanged} is called.
       if (partition === undefined || !partition.raft.isLeaderReady) continue;
       if (this.#isLeaving && partition.raft.conf.voters.length > 1) {

@@ -3,8 +3,8 @@ import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../../metadata/cata
 import { PreferredLeaders } from "../../metadata/preferred-leaders.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
 import type { LeaderPlace } from "../cluster-view.ts";
+import type { LocalServer } from "../local-server.ts";
 import type { JoinAnswer, NodeNetwork } from "../peers/peers.ts";
-import type { LocalServer } from "./local-server.ts";
 
 /** A replica here, as far as it tells who leads its partition. */
 interface LedReplica {

@@ -5,9 +5,9 @@ import { scatter, smallest } from "../../metadata/placement-model.ts";
 import { planLeaders } from "../../metadata/rebalance.ts";
 import { isMajority } from "../../raft/core.ts";
 import { Fitness } from "../fitness/vitals.ts";
-import type { CataloguePartition } from "../replicas/catalogue-replica.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
-import type { TopicPartition } from "../replicas/topic-partition.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { CatalogueCheckpointer } from "../replicas/catalogue-replica.ts";
+import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { TransferBackoff } from "./transfer-backoff.ts";
 
 /** Transfers that are in progress at a time: for balance, and away from a server that should not lead. */
@@ -18,7 +18,7 @@ const EVACUATED_AT_ONCE = 128;
 const EVACUATE_AGAIN_MS_MIN = 2_000;
 const EVACUATE_AGAIN_MS_MAX = 30_000;
 
-type Partition = CataloguePartition | TopicPartition;
+type Partition = CatalogueCheckpointer | PartitionCheckpointer;
 
 /** Transfers this server's leaderships: all of them while it is unfit, and otherwise those that upset the balance. */
 export class LeaderMover {
@@ -40,7 +40,7 @@ export class LeaderMover {
     for (const backoff of [this.#balanced, this.#evacuated]) backoff.forgetDeleted(exists);
     const transfers = planLeaders(layout, (nodeId) => fitness.isEligible(nodeId));
     await forEachOf(transfers, BALANCED_AT_ONCE, async ({ partitionId, targetNodeId }) => {
-      const partition = replicas.replica(partitionId);
+      const partition = replicas.checkpointer(partitionId);
       if (partition === undefined || !partition.raft.isLeaderReady || this.#isStopping()) return;
       if (isActive && pins.has(partitionId, partition.raft.term)) {
         // The operator has moved it, so its preferred leader did not fail to keep it.
@@ -68,7 +68,9 @@ export class LeaderMover {
     const { clock, raft: node, replicas } = this.#node;
     const urgencyOf = ({ partitionId, raft }: Partition) =>
       partitionId === CATALOGUE_PARTITION_ID ? 2 : Number(node.isAwake(raft));
-    const led = replicas.all().filter(({ raft }) => raft.role === "leader" && !raft.isOnlyVoter);
+    const led = replicas
+      .checkpointers()
+      .filter(({ raft }) => raft.role === "leader" && !raft.isOnlyVoter);
     led.sort((left, right) => urgencyOf(right) - urgencyOf(left));
     await forEachOf(led, EVACUATED_AT_ONCE, async (partition) => {
       const target = this.#mustEvacuate ? this.#fitterVoter(partition) : undefined;

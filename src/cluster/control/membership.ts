@@ -3,8 +3,8 @@ import { hasReason } from "../../base/errors.ts";
 import type { PartitionPlacement, ReplicaPlace } from "../../metadata/members.ts";
 import type { ConfChange, ConfState, CoreStatus } from "../../raft/core.ts";
 import type { ShareDeliveries } from "../kafka/share-deliveries.ts";
-import type { CatalogueClient, CataloguePartition } from "../replicas/catalogue-replica.ts";
-import type { TopicPartition } from "../replicas/topic-partition.ts";
+import type { CatalogueCheckpointer, CatalogueClient } from "../replicas/catalogue-replica.ts";
+import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 
 /** Entries that a replica may lack and still count as caught up: they take less than a moment. */
 const CAUGHT_UP_ENTRIES = 256;
@@ -29,7 +29,7 @@ export class MembershipController {
    * Runs the next step of the partition, unless one is in progress.
    * @returns true when there is nothing to do until something changes
    */
-  async reconcile(partition: CataloguePartition | TopicPartition): Promise<boolean> {
+  async reconcile(partition: CatalogueCheckpointer | PartitionCheckpointer): Promise<boolean> {
     const { partitionId, raft } = partition;
     const placement = this.#catalogue.state.partition(partitionId);
     if (placement === undefined) return true;
@@ -49,7 +49,7 @@ export class MembershipController {
   }
 
   async #step(
-    partition: CataloguePartition | TopicPartition,
+    partition: CatalogueCheckpointer | PartitionCheckpointer,
     placement: PartitionPlacement,
   ): Promise<boolean> {
     const { partitionId, replicaId, raft } = partition;
@@ -93,7 +93,7 @@ export class MembershipController {
 
   /** @returns true when no replica was leaving */
   async #tellLeft(
-    partition: CataloguePartition | TopicPartition,
+    partition: CatalogueCheckpointer | PartitionCheckpointer,
     { leaving, placementVersion }: PartitionPlacement,
   ): Promise<boolean> {
     const { raft, partitionId } = partition;

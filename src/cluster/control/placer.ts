@@ -5,8 +5,8 @@ import { type PlaceProposal, planChange } from "../../metadata/placement.ts";
 import { PlacementModel } from "../../metadata/placement-model.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import type { ServerReport } from "../cluster-view.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
 
 /** Placements that are changed in one round: moving their replicas takes longer than a round. */
 const CHANGES_PER_ROUND = 8;

@@ -1,5 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 
 /**
  * Tells the catalogue the replication factors of the topics that this node leads, where it has other ones. An update
@@ -9,7 +9,7 @@ export async function announceReplicationFactors(
   { catalogue, replicas }: LocalNode,
   caller: Abortable,
 ): Promise<void> {
-  for (const { partition } of replicas.topics()) {
+  for (const { partition } of replicas.list()) {
     const { machine, partitionId: topicId, raft } = partition;
     const factor = () => machine.state.settings.replicationFactor ?? 0;
     const differs = () => catalogue.state.byId(topicId)?.replicationFactor !== factor();

@@ -2,7 +2,7 @@ import type { Clock } from "../../base/environment.ts";
 import { MIB } from "../../base/units.ts";
 import type { CutState } from "../../topics/transactions/cut.ts";
 import { textOf } from "../../topics/transactions/table.ts";
-import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { CapturedPartition } from "./captured-partition.ts";
 import type { RequestOf, ResponseOf } from "./messages.ts";
 
@@ -36,7 +36,7 @@ export class CapturedCuts {
 
   add(
     cutId: number,
-    topics: readonly OpenTopic[],
+    topics: readonly LocalReplica[],
     moment: Pick<CutState, "timeUs" | "topicsMade">,
   ): void {
     const onCopy = (addedBytes: number) => {

@@ -4,13 +4,13 @@ import type { TransactionKey } from "../../topics/transactions/commands.ts";
 import { CUT_STATE, type CutState } from "../../topics/transactions/cut.ts";
 import { withTransactionsEnded } from "../../topics/transactions/cut-state.ts";
 import { ExactRanges } from "../../topics/transactions/ranges.ts";
-import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 const NO_RANGES = encodeWith(codecOf(ExactRanges), new ExactRanges());
 
 /** The state that a partition had when this object was created. It is copied before its first change. */
 export class CapturedPartition {
-  readonly #topic: OpenTopic;
+  readonly #topic: LocalReplica;
   readonly #extent: Omit<CutState, "omitted" | "state">;
   readonly #hasOpen: boolean;
   readonly #onCopy: (addedBytes: number) => void;
@@ -18,7 +18,7 @@ export class CapturedPartition {
   #isResolved = false;
 
   constructor(
-    topic: OpenTopic,
+    topic: LocalReplica,
     moment: Pick<CutState, "timeUs" | "topicsMade">,
     onCopy: (addedBytes: number) => void,
   ) {

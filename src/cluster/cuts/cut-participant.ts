@@ -1,5 +1,6 @@
 import { isServerTopic } from "../../base/topic-names.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { CapturedCuts } from "./captured-cuts.ts";
 import type { CutHandlers, MarkedReplica, RequestOf, ResponseOf } from "./messages.ts";
 
@@ -9,7 +10,7 @@ export const HOLD_MS_MAX = 1_000;
 /** Two commands that are this far apart cannot have the same time. */
 const QUIET_US = 1_000_000;
 
-type Partition = OpenTopic["partition"];
+type Partition = LocalReplica["partition"];
 
 interface Hold {
   /** Cuts that overlap share the hold and its deadline. */
@@ -32,7 +33,7 @@ export class CutParticipant implements CutHandlers {
 
   survey(): ResponseOf<"survey"> {
     const { catalogue, replicas } = this.#node;
-    const topics = replicas.topics().filter(({ entry }) => !isServerTopic(entry.name));
+    const topics = replicas.list().filter(({ entry }) => !isServerTopic(entry.name));
     const led = topics.filter(({ partition }) => partition.raft.isLeaderReady);
     const used = topics.flatMap(({ entry: { id }, partition: { machine, raft } }) => {
       const {
@@ -62,8 +63,8 @@ export class CutParticipant implements CutHandlers {
     if (!hold?.cutIds.delete(cutId)) return undefined;
     const { nextTopicId, topicsMade } = this.#node.catalogue.state;
     const timeUs = Math.floor(this.#node.clock.wallUs());
-    const topics = this.#node.replicas.topics().filter(({ partition }) => !partition.isStopped);
-    const isHeld = ({ partition }: OpenTopic) =>
+    const topics = this.#node.replicas.list().filter(({ partition }) => !partition.isStopped);
+    const isHeld = ({ partition }: LocalReplica) =>
       partition.raft.isLeaderReady && hold.terms.get(partition) === partition.raft.term;
     this.#captured.add(cutId, topics.filter(isHeld).filter(hasTransactions), {
       timeUs,
@@ -107,7 +108,7 @@ export class CutParticipant implements CutHandlers {
   #beginHold(): Hold {
     const { promise, resolve } = Promise.withResolvers<void>();
     const terms = new Map<Partition, number>();
-    for (const { partition } of this.#node.replicas.topics()) {
+    for (const { partition } of this.#node.replicas.list()) {
       if (!partition.raft.isLeaderReady) continue;
       terms.set(partition, partition.raft.term);
       partition.machine.cutHooks.hold = promise;
@@ -123,7 +124,7 @@ export class CutParticipant implements CutHandlers {
   }
 }
 
-function hasTransactions({ partition }: OpenTopic): boolean {
+function hasTransactions({ partition }: LocalReplica): boolean {
   return partition.machine.state.transactions.lastUseUs > 0;
 }
 

@@ -22,7 +22,7 @@ import type {
   PieceRequest,
   TakenCut,
 } from "../../topics/transactions/cut.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 import { atMost } from "../waiting.ts";
 import { combineMarks } from "./combine-marks.ts";
 import { CutParticipant, HOLD_MS_MAX } from "./cut-participant.ts";

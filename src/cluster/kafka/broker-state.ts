@@ -1,4 +1,4 @@
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 
 /** Whether Kafka's clients may be sent to a server. A stale server resets their connections, so it counts as down. */
 export function isBrokerUp({ directory, fitness }: LocalNode, nodeId: string): boolean {

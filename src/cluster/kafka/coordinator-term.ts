@@ -2,7 +2,7 @@ import { type Abortable, AbortSource } from "../../base/abortable.ts";
 import type { Random } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { CoordinatorTerm } from "./kafka-cluster.ts";
 
 /** The term that is current when it is created. The node must lead the catalogue. */

@@ -2,13 +2,13 @@
  * When a follower serves Kafka's consumers. It accepts new ones under stricter conditions than it keeps them, so that a
  * consumer does not alternate between it and the leader.
  */
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 
 export function servesConsumers(node: LocalNode, partitionId: number): boolean {
   const { state } = node.catalogue;
   const { nodeId } = node.server;
   return (
-    node.replicas.topic(partitionId)?.partition.raft.freshness.isStale === false &&
+    node.replicas.get(partitionId)?.partition.raft.freshness.isStale === false &&
     state.member(nodeId)?.state === "active" &&
     state.byId(partitionId)?.replicas.some((place) => place.nodeId === nodeId) === true
   );
@@ -19,7 +19,7 @@ export function offeredPartitions(node: LocalNode): number[] {
   const { catalogue, fitness, replicas, server } = node;
   if (!catalogue.replica.raft.freshness.isRecent || !fitness.isEligible(server.nodeId)) return [];
   return replicas
-    .topics()
+    .list()
     .filter(({ partition: { raft } }) => raft.appliedIndex > 0 && raft.freshness.isRecent)
     .map(({ entry }) => entry.id)
     .filter((id) => servesConsumers(node, id));

@@ -3,7 +3,7 @@ import { encodeText } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { needLevel, SHARE_GROUPS_LEVEL } from "../../metadata/feature-levels.ts";
 import { CONFIGS_PREFIX } from "../../metadata/kafka-groups.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { RequestOf } from "./peer-messages.ts";
 
 /** The share groups that can have configs. */

@@ -3,7 +3,8 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { KAFKA_LEVEL } from "../../metadata/feature-levels.ts";
 import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import { holdersOf } from "../partition-leaders.ts";
 import type {
   KafkaGroupLag,
   KafkaGroupLags,
@@ -12,7 +13,6 @@ import type {
   KafkaTopic,
 } from "./kafka-cluster.ts";
 import { scanOffsets } from "./offset-scan.ts";
-import { holdersOf } from "./partition-leaders.ts";
 import { callServer } from "./peer-calls.ts";
 import type { ReplicaOffsets } from "./peer-messages.ts";
 

@@ -3,11 +3,11 @@ import type { Random } from "../../base/environment.ts";
 import type { Generations } from "../../base/generations.ts";
 import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
+import type { PartitionState } from "../../topics/partition-state.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
-import type { TopicState } from "../../topics/topic-state.ts";
+import type { SendingProducer } from "../memory/producer-arrivals.ts";
 import type { CommittedOffset, CommittedOffsets } from "./committed-offsets.ts";
 import type { MissingTopics } from "./missing-topics.ts";
-import type { SendingProducer } from "./producer-arrivals.ts";
 import type { ShareDeliveries } from "./share-deliveries.ts";
 
 export interface KafkaBroker {
@@ -118,7 +118,7 @@ export interface KafkaCluster {
   /** The producers and transactions of the replica on this server. They may be outdated. */
   producerState(
     partitionId: number,
-  ): Pick<TopicState, "kafkaProducers" | "transactions" | "transactionalIds"> | undefined;
+  ): Pick<PartitionState, "kafkaProducers" | "transactions" | "transactionalIds"> | undefined;
   /** Begins to coordinate groups in the catalogue's current term. @throws NOT_LEADER */
   beginCoordinating(): CoordinatorTerm;
   /** A group as this server's catalogue has it. */

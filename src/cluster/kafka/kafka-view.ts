@@ -7,7 +7,9 @@ import type { GroupParts } from "../../metadata/kafka-groups.ts";
 import type { Member } from "../../metadata/members.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { SendingProducer } from "../memory/producer-arrivals.ts";
+import { PartitionLeaders } from "../partition-leaders.ts";
 import { brokerIdOf, toBrokerId } from "./broker-id.ts";
 import { isBrokerUp } from "./broker-state.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
@@ -26,10 +28,8 @@ import type {
   ReplicaSize,
 } from "./kafka-cluster.ts";
 import { MissingTopics } from "./missing-topics.ts";
-import { PartitionLeaders } from "./partition-leaders.ts";
 import { PartitionOffsets } from "./partition-offsets.ts";
 import { callServer } from "./peer-calls.ts";
-import type { SendingProducer } from "./producer-arrivals.ts";
 import { ZoneReplicas } from "./read-replicas.ts";
 
 /**
@@ -109,7 +109,7 @@ export class KafkaView implements KafkaCluster {
   backlogProgress(topic: string, group: string, member: string): number {
     let sum = 0;
     for (const { id } of this.#node.catalogue.state.partitionsOf(topic)) {
-      const state = this.#node.replicas.topic(id)?.partition.machine.state.groups.get(group)?.state;
+      const state = this.#node.replicas.get(id)?.partition.machine.state.groups.get(group)?.state;
       if (state?.behind && state.members.latest === member) sum += state.revision;
     }
     return sum;
@@ -179,14 +179,14 @@ export class KafkaView implements KafkaCluster {
     producer: SendingProducer,
     append: () => Promise<T>,
   ): Promise<T> {
-    const replica = this.#node.replicas.topic(partitionId);
+    const replica = this.#node.replicas.get(partitionId);
     return replica === undefined
       ? append()
-      : this.#node.kafkaMemory.producers.admit(replica, producer, append);
+      : this.#node.stateMemory.producers.admit(replica, producer, append);
   }
 
   producerState(partitionId: number): ReturnType<KafkaCluster["producerState"]> {
-    return this.#node.replicas.topic(partitionId)?.partition.machine.state;
+    return this.#node.replicas.get(partitionId)?.partition.machine.state;
   }
 
   get storesConfigs(): boolean {
@@ -200,7 +200,7 @@ export class KafkaView implements KafkaCluster {
   reassignments(topic: string): readonly KafkaReassignment[] {
     const entries = this.#node.catalogue.state.partitionsOf(topic);
     return entries.flatMap(({ id, leaving, replicas }, partitionIndex) => {
-      const raft = this.#node.replicas.topic(id)?.partition?.raft;
+      const raft = this.#node.replicas.get(id)?.partition?.raft;
       const voters = raft !== undefined && raft.appliedIndex > 0 ? raft.conf.voters : undefined;
       const adding = replicas.filter(
         ({ replicaId, role }) => role === "voter" && voters?.includes(replicaId) === false,
@@ -217,7 +217,7 @@ export class KafkaView implements KafkaCluster {
 
   replicaSizes(topic: string): readonly ReplicaSize[] {
     return this.#node.catalogue.state.partitionsOf(topic).flatMap(({ id }, partitionIndex) => {
-      const status = this.#node.replicas.topic(id)?.partition.machine.status;
+      const status = this.#node.replicas.get(id)?.partition.machine.status;
       return status === undefined ? [] : { partitionIndex, partitionSize: status.diskBytes };
     });
   }

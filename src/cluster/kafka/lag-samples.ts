@@ -1,7 +1,7 @@
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
+import type { PartitionState } from "../../topics/partition-state.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
-import type { TopicState } from "../../topics/topic-state.ts";
 import { HISTORY_LENGTH } from "../cluster-view.ts";
 import { intervalAt, Recent } from "../status/recent.ts";
 
@@ -12,7 +12,7 @@ interface SampledReplica {
   readonly entry: CatalogueEntry;
   readonly partition: {
     readonly raft: { readonly isLeaderReady: boolean };
-    readonly machine: { readonly state: TopicState };
+    readonly machine: { readonly state: PartitionState };
   };
 }
 

@@ -13,8 +13,8 @@
 import { ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
-import { holdersOf } from "./partition-leaders.ts";
+import type { LocalNode } from "../local-node.ts";
+import { holdersOf } from "../partition-leaders.ts";
 import { callServer } from "./peer-calls.ts";
 import type { ReplicaOffsets, RequestOf } from "./peer-messages.ts";
 

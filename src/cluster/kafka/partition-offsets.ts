@@ -8,7 +8,8 @@ import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { topicNotFound, topicRestoring } from "../../topics/errors.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../topics/kafka-offsets.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { PartitionLeaders } from "../partition-leaders.ts";
 import type {
   CommitStamp,
   CommittedOffset,
@@ -19,7 +20,6 @@ import type {
   TopicPartition,
 } from "./committed-offsets.ts";
 import { type OffsetScan, type ScanKind, scanOffsets } from "./offset-scan.ts";
-import type { PartitionLeaders } from "./partition-leaders.ts";
 import { callServer, resultOf } from "./peer-calls.ts";
 import type { PartitionResult } from "./peer-messages.ts";
 

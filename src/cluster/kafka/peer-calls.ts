@@ -3,7 +3,8 @@ import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts
 import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import { KAFKA_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { offeredPartitions } from "./follower-reads.ts";
 import { storeGroupConfigs } from "./group-configs.ts";
 import {
@@ -89,7 +90,7 @@ const HANDLERS: Handlers = {
     return await inLedPartitions(node, changes, async (topic, { committed }, caller) => {
       const { partition } = topic;
       const why =
-        committed && node.kafkaMemory.admitOffset(topic, stamped.group, committed.metadata);
+        committed && node.stateMemory.admitOffset(topic, stamped.group, committed.metadata);
       if (why !== undefined) return resultOf("full", why);
       const bytes = PROPOSAL_BYTES + stamped.group.length + (committed?.metadata.length ?? 0);
       const command = { kind: "kafka-offset", ...stamped, committed } as const;
@@ -114,7 +115,7 @@ const HANDLERS: Handlers = {
   readable: async (node) => offeredPartitions(node),
 
   async leaders(node) {
-    return node.replicas.topics().map(({ partition: { partitionId, raft } }) => ({
+    return node.replicas.list().map(({ partition: { partitionId, raft } }) => ({
       partitionId,
       term: raft.term,
       leaderReplicaId: raft.leaderReplicaId ?? 0,
@@ -142,8 +143,7 @@ async function scan(
   { group, partitionIds, firstId }: RequestOf<"scan">,
   offsetsIn: typeof committedIn,
 ) {
-  const topics =
-    partitionIds?.flatMap((id) => node.replicas.topic(id) ?? []) ?? node.replicas.topics();
+  const topics = partitionIds?.flatMap((id) => node.replicas.get(id) ?? []) ?? node.replicas.list();
   const rest = topics.filter(({ entry }) => entry.id >= firstId);
   const replicas: ReplicaOffsets[] = [];
   let bytes = 0;
@@ -158,7 +158,7 @@ async function scan(
 }
 
 function committedIn(
-  { partition }: OpenTopic,
+  { partition }: LocalReplica,
   group: string | undefined,
 ): ReplicaOffsets["offsets"] {
   const { kafkaOffsets } = partition.machine.state;
@@ -168,7 +168,10 @@ function committedIn(
   return found === undefined ? [] : [found];
 }
 
-function pendingIn({ partition }: OpenTopic, group: string | undefined): ReplicaOffsets["offsets"] {
+function pendingIn(
+  { partition }: LocalReplica,
+  group: string | undefined,
+): ReplicaOffsets["offsets"] {
   return [...partition.machine.state.transactions.open()]
     .flatMap(({ offsets }) => offsets)
     .filter((one) => group === undefined || one.group === group)
@@ -177,7 +180,7 @@ function pendingIn({ partition }: OpenTopic, group: string | undefined): Replica
 
 function scanReplica(
   { journal }: LocalNode,
-  { partition }: OpenTopic,
+  { partition }: LocalReplica,
   found: ReplicaOffsets["offsets"],
 ): ReplicaOffsets {
   const { partitionId, replicaId, raft } = partition;
@@ -196,7 +199,7 @@ function scanReplica(
 async function inLedPartitions<Item extends { readonly partitionId: number }>(
   { clock, replicas }: LocalNode,
   items: readonly Item[],
-  work: (topic: OpenTopic, item: Item, caller: AbortSource) => Promise<PartitionResult>,
+  work: (topic: LocalReplica, item: Item, caller: AbortSource) => Promise<PartitionResult>,
 ): Promise<PartitionResult[]> {
   const caller = new AbortSource();
   const late = Promise.withResolvers<PartitionResult>();
@@ -206,7 +209,7 @@ async function inLedPartitions<Item extends { readonly partitionId: number }>(
     caller.abort(new ProglogError("DEADLINE_EXCEEDED", problem));
   });
   const resultFor = async (item: Item): Promise<PartitionResult> => {
-    const topic = replicas.topic(item.partitionId);
+    const topic = replicas.get(item.partitionId);
     if (!topic?.partition.raft.isLeaderReady) return resultOf("unavailable", "it has no leader");
     try {
       return await Promise.race([late.promise, work(topic, item, caller)]);

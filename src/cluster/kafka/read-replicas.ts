@@ -1,6 +1,6 @@
 import { ProglogError } from "../../base/errors.ts";
 import { QUEUES_LEVEL } from "../../metadata/feature-levels.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 import { atMost } from "../waiting.ts";
 import { brokerIdOf } from "./broker-id.ts";
 import { isBrokerUp } from "./broker-state.ts";

@@ -2,7 +2,7 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import { fingerprintOf } from "../../metadata/lost-changes.ts";
 import { LogContradictedError } from "../../raft/errors.ts";
 import type { CatalogueFingerprint } from "../cluster-view.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 
 const ANSWER_MS = 2_000;
 const RETRY_MS = 1_500;

@@ -1,8 +1,9 @@
 import { forEachOf } from "../../base/for-each.ts";
 import { LogContradictedError } from "../../raft/errors.ts";
 import { COMPARED_OFFSETS_MAX, compareHistories } from "../../topics/history.ts";
+import type { LocalNode } from "../local-node.ts";
 import { peerHistory } from "../replicas/peer-history.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 /** One round checks so many replicas, and so many of them at the same time. */
 const ROUND_MAX = 100;
@@ -31,7 +32,7 @@ export class HistoryChecks {
 
   /** Must be called when a partition's leader changes, before the entries of the new one are applied. */
   partitionChanged(partitionId: number): void {
-    const partition = this.#node.replicas.topic(partitionId)?.partition;
+    const partition = this.#node.replicas.get(partitionId)?.partition;
     if (partition === undefined) this.#checks.delete(partitionId);
     const { role, leaderReplicaId, term = 0 } = partition?.raft ?? {};
     if (partition === undefined || role !== "follower" || leaderReplicaId === undefined) {
@@ -53,7 +54,7 @@ export class HistoryChecks {
       ([id, { dueMs }]) => dueMs <= nowMs && this.#followed.has(id),
     );
     await forEachOf(due.slice(0, ROUND_MAX), AT_ONCE, async ([partitionId, check]) => {
-      const topic = replicas.topic(partitionId);
+      const topic = replicas.get(partitionId);
       if (topic === undefined || signal.aborted) return;
       check.dueMs = nowMs + RETRY_MS;
       try {
@@ -67,7 +68,7 @@ export class HistoryChecks {
   }
 
   /** @returns false if it has to be repeated, because the leader does not have the records yet */
-  async #check({ entry, partition }: OpenTopic, { endOffset }: Check, signal: AbortSignal) {
+  async #check({ entry, partition }: LocalReplica, { endOffset }: Check, signal: AbortSignal) {
     const { raft, machine } = partition;
     const { leaderReplicaId: replicaId = 0 } = raft;
     const nodeId = this.#node.directory.nodeOf(entry.id, replicaId);

@@ -4,7 +4,7 @@ import { hasRecord } from "../../storage/frame.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import type { LogQuarantine } from "../../storage/log-quarantine.ts";
 import { endOfFrames, expandBatches, expandRuns, hasRuns } from "../../storage/peer-frames.ts";
-import type { TopicState } from "../../topics/topic-state.ts";
+import type { PartitionState } from "../../topics/partition-state.ts";
 import type { NodeContext } from "../context.ts";
 
 export interface OffsetRange {
@@ -27,7 +27,7 @@ export interface RepairedPartition {
     | "sentSnapshots"
     | "transferLeadership"
   >;
-  readonly machine: { readonly state: TopicState; readonly mayReplaceFiles: boolean };
+  readonly machine: { readonly state: PartitionState; readonly mayReplaceFiles: boolean };
 }
 
 /** A peer that is silent for this long is given up. */

@@ -4,7 +4,8 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { CoreStatus } from "../../raft/core.ts";
 import { NODE_FILE_NAME, topicDir } from "../../storage/layout.ts";
 import { type Behind, TOPIC_IDS_MAX } from "../cluster-view.ts";
-import type { DamagedReplica, LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { DamagedReplica } from "../replicas/reconciler.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
 
@@ -73,7 +74,7 @@ export class ReplicaHealth {
 
   async #checkTopicFiles(): Promise<void> {
     const topics = this.#node.replicas
-      .topics()
+      .list()
       .slice(this.#lookedAt, this.#lookedAt + TOPICS_AT_ONCE);
     this.#lookedAt = topics.length < TOPICS_AT_ONCE ? 0 : this.#lookedAt + TOPICS_AT_ONCE;
     for (const { entry, partition } of topics) {
@@ -103,7 +104,7 @@ export class ReplicaHealth {
     const committed = new Map<number, number>();
     const quiesced = new Map<number, CoreStatus>();
     const nodes = new Map<string, Behind & { readonly topicIds: number[] }>();
-    for (const { entry, partition } of this.#node.replicas.topics()) {
+    for (const { entry, partition } of this.#node.replicas.list()) {
       const mayLack = raft.isAwake(partition.raft) || raft.isAwaiting(partition.raft);
       if (!partition.raft.isLeaderReady || !mayLack) continue;
       const known = this.#quiesced.get(entry.id);
@@ -205,7 +206,7 @@ export class ReplicaHealth {
     const { unsynced, clock, logger, directory } = this.#node;
     if (!unsynced.mayHaveLost || this.#node.replicas.damagedReplicas().length > 0) return;
     const rejoining = this.#node.replicas
-      .topics()
+      .list()
       .filter(({ partition }) => partition.raft.isRejoining);
     if (rejoining.length === 0) {
       await unsynced.settle();

@@ -1,6 +1,7 @@
 import { membersOf } from "../../raft/core.ts";
 import type { CompactedTopic } from "../cluster-view.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 const ANSWER_MS = 2_000;
 
@@ -26,7 +27,7 @@ export class ReplicaReports {
 
   /** Whether all voters and learners of a topic that this node leads have reached `offset`. */
   async haveReached(
-    { entry, partition }: OpenTopic,
+    { entry, partition }: LocalReplica,
     progress: "cleanOffset" | "erasedEnd",
     offset: number,
   ): Promise<boolean> {
@@ -47,7 +48,7 @@ export class ReplicaReports {
    * Whether full disks leave a topic that this node leads without a majority that can write. Only then may records be
    * removed that a consumer group or the archive still needs. Otherwise another replica takes over.
    */
-  async isOutOfSpace(topic: OpenTopic): Promise<boolean> {
+  async isOutOfSpace(topic: LocalReplica): Promise<boolean> {
     const { entry, partition } = topic;
     const { isDiskFull, conf } = partition.raft;
     const { voters } = conf;

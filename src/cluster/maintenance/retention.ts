@@ -5,7 +5,7 @@
  * | --- | --- | --- |
  * | 1 | this file | At each retention interval, `#planCompaction` checks the compacted topics that this node leads. |
  * | 2 | `topics/compactor.ts` | `nextEnd` decides whether a compaction is due, and up to which offset. The leader proposes that offset. |
- * | 3 | `topics/topic-state.ts` | When the entry is applied, the offset becomes part of the topic's state on every replica. |
+ * | 3 | `topics/partition-state.ts` | When the entry is applied, the offset becomes part of the topic's state on every replica. |
  * | 4 | this file | `#compactAll` compacts this node's replicas up to that offset. Four workers share a limited rate. |
  * | 5 | `topics/compactor.ts` | The compactor finds each key's latest record, in memory or in a spill file (`topics/compaction/`). |
  * | 6 | `storage/segment-rewrite.ts` | The records that remain are written to a new segment. |
@@ -29,7 +29,8 @@ import { segmentBytesOf } from "../../topics/retention.ts";
 import { nextErasedEnd } from "../../topics/transactions/eraser.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import { isClockFar } from "../clock-watch.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { propose } from "../transactions/propose.ts";
 import { repeat } from "../waiting.ts";
 import { ReplicaReports } from "./replica-reports.ts";
@@ -113,9 +114,9 @@ export class Retention {
   // --- Trims ---
 
   async #trimAll(): Promise<void> {
-    const topics = this.#node.replicas.topics();
+    const topics = this.#node.replicas.list();
     const reports = new ReplicaReports(this.#node, this.#abort.signal);
-    if (this.#node.clockWatch.isTrusted) this.#node.kafkaMemory.producers.forgetIdle();
+    if (this.#node.clockWatch.isTrusted) this.#node.stateMemory.producers.forgetIdle();
     for (const topic of topics) {
       if (this.#abort.signal.aborted) return;
       if (topic.partition.machine.state.isRestoring) continue;
@@ -124,7 +125,7 @@ export class Retention {
     }
   }
 
-  async #trim(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+  async #trim(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
     try {
       await this.#keepTime(topic);
       await topic.partition.machine.closeOldSegment(this.#node.clock.wallUs());
@@ -139,7 +140,7 @@ export class Retention {
   }
 
   /** Logs when a topic that this server leads begins to forget record IDs early. */
-  #reportEvictedIds({ entry, partition, handle }: OpenTopic): void {
+  #reportEvictedIds({ entry, partition, handle }: LocalReplica): void {
     const status = partition.raft.isLeaderReady ? handle.deduplication : undefined;
     if (status?.shortenedWindowMs === undefined) {
       this.#shortened.delete(entry.id);
@@ -158,7 +159,7 @@ export class Retention {
   // --- The clock ---
 
   /** Sees to it that append times are not much ahead of the clock, as they are after it was. */
-  async #keepTime({ entry, partition, handle }: OpenTopic): Promise<void> {
+  async #keepTime({ entry, partition, handle }: LocalReplica): Promise<void> {
     const { clock, logger, hasLevel, directory } = this.#node;
     if (!partition.raft.isLeaderReady) return;
     const nowUs = clock.wallUs();
@@ -186,8 +187,8 @@ export class Retention {
 
   async #planCompaction(): Promise<void> {
     const reports = new ReplicaReports(this.#node, this.#abort.signal);
-    const rangesMax = this.#node.kafkaMemory.abortedRangesMax();
-    for (const topic of this.#node.replicas.topics()) {
+    const rangesMax = this.#node.stateMemory.abortedRangesMax();
+    for (const topic of this.#node.replicas.list()) {
       if (this.#abort.signal.aborted) return;
       const { effectiveSettings, state } = topic.partition.machine;
       if (topic.partition.raft.isLeaderReady && !state.transactions.isUnused)
@@ -200,7 +201,7 @@ export class Retention {
     }
   }
 
-  async #planTopic(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+  async #planTopic(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
     const { machine: replica } = topic.partition;
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
@@ -236,7 +237,7 @@ export class Retention {
    * back. After that it stays for the topic's deletion retention, so that readers see it, and until all consumer groups have
    * finished it: their members are not told to begin anew, as a reader is that has missed a mark.
    */
-  async #nextMarks(topic: OpenTopic, reports: ReplicaReports, nowUs: number) {
+  async #nextMarks(topic: LocalReplica, reports: ReplicaReports, nowUs: number) {
     const { machine: replica } = topic.partition;
     const { endOffset, cleanOffset, cleanTimeUs, marksBefore } = replica.state.compaction;
     const { compactor, effectiveSettings } = replica;
@@ -253,7 +254,11 @@ export class Retention {
   }
 
   /** See `topics/transactions/eraser.ts`. */
-  async #planErasure(topic: OpenTopic, reports: ReplicaReports, rangesMax: number): Promise<void> {
+  async #planErasure(
+    topic: LocalReplica,
+    reports: ReplicaReports,
+    rangesMax: number,
+  ): Promise<void> {
     const { state } = topic.partition.machine;
     const { erasedEnd, forgottenEnd } = state.transactions;
     if (forgottenEnd === erasedEnd) {
@@ -269,7 +274,7 @@ export class Retention {
 
   /** One round of a worker. */
   async #compactAll(topicBytesMax: number): Promise<void> {
-    for (const topic of this.#node.replicas.topics()) {
+    for (const topic of this.#node.replicas.list()) {
       const { entry, partition } = topic;
       if (this.#abort.signal.aborted) return;
       const { compactor, eraser } = partition.machine;
@@ -282,7 +287,7 @@ export class Retention {
     }
   }
 
-  async #compact(topic: OpenTopic): Promise<void> {
+  async #compact(topic: LocalReplica): Promise<void> {
     const { compactor, eraser } = topic.partition.machine;
     const before = compactor.done;
     const removed = () => ({
@@ -310,7 +315,7 @@ export class Retention {
     const passed = new Map<number, number>();
     for (let hasAdvanced = true; hasAdvanced; ) {
       hasAdvanced = false;
-      for (const topic of this.#node.replicas.topics()) {
+      for (const topic of this.#node.replicas.list()) {
         const { entry, partition } = topic;
         const { compactor, compressor } = partition.machine;
         if (this.#abort.signal.aborted) return;
@@ -339,7 +344,7 @@ export class Retention {
     }
   }
 
-  #hostOf(topic: OpenTopic): CompactionHost {
+  #hostOf(topic: LocalReplica): CompactionHost {
     const { fs, logger, settings } = this.#node;
     const segmentBytes = largestSegmentBytes(topic);
     const { effectiveSettings } = topic.partition.machine;
@@ -376,7 +381,7 @@ export class Retention {
     };
   }
 
-  async #pace(topic: OpenTopic, bytes: number): Promise<void> {
+  async #pace(topic: LocalReplica, bytes: number): Promise<void> {
     this.#owedMs += (bytes * 1_000) / BYTES_PER_SECOND_MAX;
     if (this.#owedMs >= PAUSE_MS_MIN) {
       const pauseMs = this.#owedMs;
@@ -388,7 +393,7 @@ export class Retention {
   }
 
   /** @throws DRAINING when the replica may not be compacted any longer */
-  #refuseBusy({ partition }: OpenTopic): void {
+  #refuseBusy({ partition }: LocalReplica): void {
     if (!this.#abort.signal.aborted && !partition.isStopped && isFree(partition)) return;
     throw new ProglogError(
       "DRAINING",
@@ -396,7 +401,7 @@ export class Retention {
     );
   }
 
-  async #save(topic: OpenTopic): Promise<void> {
+  async #save(topic: LocalReplica): Promise<void> {
     const { partition } = topic;
     const isSaved = await partition.checkpoint();
     // A stopped replica skips its checkpoint.
@@ -426,7 +431,7 @@ export class Retention {
   }
 
   /** The next round tries again. */
-  #report({ entry }: OpenTopic, error: unknown, message = "Failed to compact a topic"): void {
+  #report({ entry }: LocalReplica, error: unknown, message = "Failed to compact a topic"): void {
     if (this.#abort.signal.aborted || hasReason(error, "DRAINING")) return;
     if (error instanceof InvariantError) this.#node.listener.failed(error, entry.id);
     const isNew = !this.#failed.has(entry.id);
@@ -435,7 +440,7 @@ export class Retention {
   }
 }
 
-function largestSegmentBytes({ partition }: OpenTopic): number {
+function largestSegmentBytes({ partition }: LocalReplica): number {
   return Math.max(...partition.machine.segments().map(({ diskBytes }) => diskBytes));
 }
 
@@ -443,6 +448,6 @@ function largestSegmentBytes({ partition }: OpenTopic): number {
  * False while another replica copies this one's records. It then applies the entries after its snapshot, whose
  * conditions may look back on records that later compactions remove.
  */
-function isFree({ raft }: OpenTopic["partition"]): boolean {
+function isFree({ raft }: LocalReplica["partition"]): boolean {
   return raft.sentSnapshots.isIdle;
 }

@@ -16,7 +16,7 @@ const FIRST_ROUND_MS = 10 * MINUTE_MS;
 const BYTES_PER_SECOND_MAX = 8 * MIB;
 
 /** A topic as this sees it. */
-export interface ScrubbedTopic {
+export interface ScrubbedPartition {
   readonly entry: { readonly name: string };
   readonly partition: {
     readonly isStopped: boolean;
@@ -35,7 +35,7 @@ export interface ScrubbedTopic {
 }
 
 interface ScrubbedNode extends Pick<NodeContext, "clock" | "logger" | "damage"> {
-  readonly replicas: { topics(): readonly ScrubbedTopic[] };
+  readonly replicas: { list(): readonly ScrubbedPartition[] };
 }
 
 /**
@@ -78,7 +78,7 @@ export class Scrubber {
   async #round(): Promise<void> {
     const { damage, logger } = this.#node;
     const before = { ...damage };
-    for (const topic of this.#node.replicas.topics()) await this.#scrub(topic);
+    for (const topic of this.#node.replicas.list()) await this.#scrub(topic);
     if (this.#abort.signal.aborted) return;
     logger.info("Finished checking all closed segments for corruption", {
       bytes: damage.scrubbedBytes - before.scrubbedBytes,
@@ -87,7 +87,7 @@ export class Scrubber {
     });
   }
 
-  async #scrub(topic: ScrubbedTopic): Promise<void> {
+  async #scrub(topic: ScrubbedPartition): Promise<void> {
     const { machine } = topic.partition;
     for (const { base, nextOffset, isOpen } of machine.segments()) {
       if (isOpen) continue;
@@ -106,7 +106,7 @@ export class Scrubber {
 
   /** @returns the offset of the first damaged record, or the end; undefined when it cannot go on there */
   async #read(
-    { entry, partition }: ScrubbedTopic,
+    { entry, partition }: ScrubbedPartition,
     firstOffset: number,
     endOffset: number,
   ): Promise<number | undefined> {

@@ -1,6 +1,7 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
 import { RETENTION_LEVEL } from "../../metadata/feature-levels.ts";
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
+import type { TrimCause } from "../../topics/partition-handle.ts";
 import {
   differsMuch,
   type RecordSizes,
@@ -8,9 +9,9 @@ import {
   totalBytesOf,
 } from "../../topics/record-sizes.ts";
 import { trimByAge, trimBySize } from "../../topics/retention.ts";
-import type { TrimCause } from "../../topics/topic.ts";
 import type { Archiver } from "../backup/archiver.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
 
 export class Trimmer {
@@ -27,7 +28,7 @@ export class Trimmer {
   }
 
   /** Applies retention to a topic, if this node leads it. */
-  async trim(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+  async trim(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
     const { entry, partition } = topic;
     if (!partition.raft.isLeaderReady) return;
     const running =
@@ -39,7 +40,7 @@ export class Trimmer {
     await running;
   }
 
-  async #trimByAge(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+  async #trimByAge(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
     const { machine: replica } = topic.partition;
     const retentionAgeMs = this.#limitOf(topic, "retentionAgeMs");
     if (retentionAgeMs === 0 || !this.#node.clockWatch.isTrusted) return;
@@ -59,7 +60,7 @@ export class Trimmer {
     await this.#remove(topic, reports, wanted, { reason: "retention-age", retentionAgeMs });
   }
 
-  async #trimBySize(topic: OpenTopic, reports: ReplicaReports): Promise<void> {
+  async #trimBySize(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
     const { compactor, sizes: meter, state } = topic.partition.machine;
     if (this.#limitOf(topic, "retentionBytes") === 0) return;
     await meter.initialize();
@@ -86,7 +87,7 @@ export class Trimmer {
   }
 
   /** Does not wait, because a topic without a majority would delay all others. The next round repeats a failed proposal. */
-  #record({ entry, handle }: OpenTopic, sizes: RecordSizes): void {
+  #record({ entry, handle }: LocalReplica, sizes: RecordSizes): void {
     if (this.#recording.has(entry.id)) return;
     this.#recording.add(entry.id);
     const forget = () => this.#recording.delete(entry.id);
@@ -94,7 +95,7 @@ export class Trimmer {
   }
 
   /** The topic's own limit, or else the most generous default of all members. */
-  #limitOf({ partition }: OpenTopic, name: keyof RetentionLimits): number {
+  #limitOf({ partition }: LocalReplica, name: keyof RetentionLimits): number {
     const { catalogue, hasLevel, settings } = this.#node;
     const { effectiveSettings, state } = partition.machine;
     const limit = effectiveSettings[name];
@@ -110,7 +111,7 @@ export class Trimmer {
 
   /** Trims the topic up to `wanted`, except for records that are still needed. */
   async #remove(
-    topic: OpenTopic,
+    topic: LocalReplica,
     reports: ReplicaReports,
     wanted: number,
     cause: TrimCause,
@@ -129,7 +130,7 @@ export class Trimmer {
   }
 
   /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. */
-  #heldFrom(topic: OpenTopic): number {
+  #heldFrom(topic: LocalReplica): number {
     const { state } = topic.partition.machine;
     const { clock, clockWatch } = this.#node;
     // No dead letter expires by a clock that may be wrong.

@@ -3,8 +3,8 @@ import { madeByNewer, ProglogError } from "../../base/errors.ts";
 import type { Journal } from "../../journal/journal.ts";
 import { ENTRY_COMMAND, ENTRY_KIND_MAX } from "../../raft/entries.ts";
 import { entryUnknown } from "../../raft/errors.ts";
-import type { CataloguePartition } from "./catalogue-replica.ts";
-import type { TopicPartition } from "./topic-partition.ts";
+import type { CatalogueCheckpointer } from "./catalogue-replica.ts";
+import type { PartitionCheckpointer } from "./open-partition.ts";
 
 /**
  * Stops a replica, and applies the commands that Raft has left in the journal, committed or not.
@@ -12,7 +12,7 @@ import type { TopicPartition } from "./topic-partition.ts";
  */
 export async function applyRest(
   journal: Journal,
-  partition: CataloguePartition | TopicPartition,
+  partition: CatalogueCheckpointer | PartitionCheckpointer,
 ): Promise<number> {
   const { partitionId, replicaId, raft, machine } = partition;
   raft.stop(onlyRead());

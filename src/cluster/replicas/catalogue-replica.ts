@@ -40,7 +40,7 @@ const PADDING_MAX = 64;
 
 const partitionId = CATALOGUE_PARTITION_ID;
 
-export type CataloguePartition = Checkpointer<
+export type CatalogueCheckpointer = Checkpointer<
   CatalogueOutcome,
   ProposedCatalogueCommand,
   Catalogue
@@ -56,7 +56,7 @@ export class CatalogueClient {
   /** Called before the leader's snapshot replaces a diverged state, with the tokens and grants that differ, if any do. */
   beforeOverwrite = async (_cause: string, _names: readonly string[]): Promise<void> => {};
   readonly #context: NodeContext;
-  #replica: CataloguePartition | undefined;
+  #replica: CatalogueCheckpointer | undefined;
 
   constructor(state: CatalogueState, context: NodeContext) {
     this.state = state;
@@ -177,7 +177,7 @@ export class CatalogueClient {
     return this.#replica !== undefined;
   }
 
-  get replica(): CataloguePartition {
+  get replica(): CatalogueCheckpointer {
     assertShared(this.#replica !== undefined, "The catalogue is not open yet");
     return this.#replica;
   }

@@ -14,10 +14,10 @@ import { Histogram } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { MIB } from "../../base/units.ts";
+import type { LocalNode } from "../local-node.ts";
 import { orDiskFull } from "../waiting.ts";
+import type { PartitionCheckpointer } from "./open-partition.ts";
 import { planReclamation } from "./reclamation.ts";
-import type { LocalNode } from "./reconciler.ts";
-import type { TopicPartition } from "./topic-partition.ts";
 
 /** Longest pause after a checkpoint. */
 const PAUSE_MS_MAX = 100;
@@ -37,7 +37,7 @@ const LARGE_PART = 1 / 256;
 /** For so many bytes of journal, the replica that has waited longest gets a checkpoint, so no entry is copied for ever. */
 const BYTES_PER_OLD_REPLICA = 2 * MIB;
 
-type CheckpointedReplica = Pick<TopicPartition, "replicaId" | "isDirty" | "checkpoint">;
+type CheckpointedReplica = Pick<PartitionCheckpointer, "replicaId" | "isDirty" | "checkpoint">;
 
 /** Writes checkpoints in the background, with pauses as long as the work unless the journal is getting long. */
 export class Checkpoints {
@@ -86,7 +86,7 @@ export class Checkpoints {
    * If another program took their space meanwhile, the replica could never apply a later trim.
    */
   protectRecords(): void {
-    for (const replica of this.#node.replicas.all())
+    for (const replica of this.#node.replicas.checkpointers())
       if (!this.#unsaved.has(replica.replicaId) && replica.hasLongReplay)
         this.want(replica.replicaId);
   }
@@ -161,7 +161,7 @@ export class Checkpoints {
     const { journal, settings, replicas } = this.#node;
     const large = new Set<number>();
     const small = new Set<number>();
-    for (const { replicaId, isDirty, hasUnjournalledChanges } of replicas.all()) {
+    for (const { replicaId, isDirty, hasUnjournalledChanges } of replicas.checkpointers()) {
       if (!isDirty) continue;
       const isLarge = journal.liveBytes(replicaId) >= settings.checkpointBytes * LARGE_PART;
       (isLarge || hasUnjournalledChanges ? large : small).add(replicaId);
@@ -177,11 +177,13 @@ export class Checkpoints {
   /** Frees the old files that are worth copying, and gives the backlog the replicas that keep the others. */
   async #reclaim(): Promise<void> {
     const { journal, replicas } = this.#node;
-    for (const replica of replicas.all())
+    for (const replica of replicas.checkpointers())
       if (replica.keepsSavedEntries && !this.#isClosed) await replica.releaseSavedEntries();
     if (this.#isClosed) return;
     // Saved entries may have records that were erased since, and a recovery reads its entries where they are.
-    const open = replicas.all().filter((one) => !one.keepsSavedEntries && !one.raft.isRecovering);
+    const open = replicas
+      .checkpointers()
+      .filter((one) => !one.keepsSavedEntries && !one.raft.isRecovering);
     const movable = new Set([...open, ...replicas.damagedReplicas()].map((one) => one.replicaId));
     const usage = journal.usage((replicaId) => movable.has(replicaId));
     const { copyThrough, toSave } = planReclamation(usage);
@@ -266,7 +268,7 @@ export class Checkpoints {
     const { journal, catalogue, replicas } = this.#node;
     if (replicaId === catalogue.replica.replicaId) return catalogue.replica;
     const record = journal.replica(replicaId);
-    return record && replicas.topic(record.partitionId)?.partition;
+    return record && replicas.get(record.partitionId)?.partition;
   }
 
   /** A failure that is not lack of room has been reported by the partition. */

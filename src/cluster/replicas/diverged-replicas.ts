@@ -45,9 +45,9 @@ import {
   metadataDiverged,
   readDivergences,
 } from "./divergence-file.ts";
+import { type LocalEntry, openPartition } from "./open-partition.ts";
 import { peerHistory } from "./peer-history.ts";
 import { syncFolder } from "./replica-files.ts";
-import { type LocalTopic, openTopic } from "./topic-partition.ts";
 
 /** After a failure, the journal is not read again for this long. */
 const RETRY_MS = 10_000;
@@ -108,7 +108,7 @@ export class DivergedReplicas {
 
   /** Notes that a topic's replica has diverged. It must not be removed before {@link keep} has succeeded. */
   add(
-    topic: LocalTopic,
+    topic: LocalEntry,
     { message: cause, leader }: LogContradictedError,
     closed: Promise<void>,
   ): void {
@@ -198,9 +198,9 @@ export class DivergedReplicas {
   }
 
   /** Steps 2 and 3. Entries that are not known to be committed are included: a follower learns of a commit after the client. */
-  async #save(topic: LocalTopic, leader: Contradictor | undefined): Promise<LostRecords> {
+  async #save(topic: LocalEntry, leader: Contradictor | undefined): Promise<LostRecords> {
     const { journal, clock } = this.#context;
-    const partition = await openTopic(this.#context, topic);
+    const partition = await openPartition(this.#context, topic);
     const { machine } = partition;
     try {
       let isSynced = false;
@@ -219,7 +219,7 @@ export class DivergedReplicas {
 
   /** Only the leader that has contradicted the replica is asked. Another replica may still have the lost records too. */
   async #findLost(
-    topic: LocalTopic,
+    topic: LocalEntry,
     own: History,
     leader: Contradictor | undefined,
   ): Promise<LostRecords> {

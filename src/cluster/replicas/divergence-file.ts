@@ -12,7 +12,7 @@ import {
   TOPICS_DIR,
   topicDir,
 } from "../../storage/layout.ts";
-import type { LocalTopic } from "./topic-partition.ts";
+import type { LocalEntry } from "./open-partition.ts";
 
 /** The records of a diverged replica that the others lack. */
 export interface LostRecords {
@@ -28,7 +28,7 @@ export type DivergenceFile = {
   /** The tokens and grants that were different here before the leader's metadata replaced them. */
   readonly access?: readonly string[];
   /** The catalogue may have dropped the topic by the time that its replica is opened again. */
-  readonly topic?: LocalTopic;
+  readonly topic?: LocalEntry;
   readonly leader?: Contradictor | undefined;
   /** Absent until the directory has the records that were only in the journal. */
   readonly lost?: LostRecords;

@@ -2,14 +2,14 @@ import { hasReason } from "../../base/errors.ts";
 import type { Contradictor } from "../../raft/errors.ts";
 import type { History } from "../../topics/history.ts";
 import type { PeerCalls } from "../peers/peers.ts";
-import type { LocalTopic } from "./topic-partition.ts";
+import type { LocalEntry } from "./open-partition.ts";
 
 const SILENCE_MS = 5_000;
 
 /** The records of another replica of a topic. @throws what the peer answers, or NO_QUORUM when it cannot be reached */
 export async function peerHistory(
   peers: PeerCalls,
-  topic: LocalTopic,
+  topic: LocalEntry,
   { nodeId, replicaId }: Contradictor,
   signal: AbortSignal,
 ): Promise<History> {

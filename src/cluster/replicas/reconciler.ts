@@ -17,23 +17,22 @@ import type { LogContradictedError } from "../../raft/errors.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
 import { checkKnownTopicName, TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { PartitionHandle } from "../../topics/partition-handle.ts";
 import { checkNotGrown, partitionOf, partitionRequired } from "../../topics/partitioning.ts";
-import { TopicHandle } from "../../topics/topic.ts";
 import type { NodeContext } from "../context.ts";
-import type { KafkaLagSamples } from "../kafka/lag-samples.ts";
-import type { KafkaStateMemory } from "../kafka/state-memory.ts";
+import { DeadLetterBudget } from "../memory/dead-letter-budget.ts";
+import type { StateMemory } from "../memory/state-memory.ts";
 import { orDiskFull } from "../waiting.ts";
-import type { CatalogueClient, CataloguePartition } from "./catalogue-replica.ts";
-import { DeadLetterBudget } from "./dead-letter-budget.ts";
+import type { CatalogueCheckpointer, CatalogueClient } from "./catalogue-replica.ts";
 import { DivergedReplicas } from "./diverged-replicas.ts";
-import { removeReplica } from "./replica-files.ts";
 import {
-  createTopic,
-  type LocalTopic,
-  localTopic,
-  openTopic,
-  type TopicPartition,
-} from "./topic-partition.ts";
+  createPartition,
+  type LocalEntry,
+  localEntry,
+  openPartition,
+  type PartitionCheckpointer,
+} from "./open-partition.ts";
+import { removeReplica } from "./replica-files.ts";
 
 const RETRY_MS = 1_000;
 
@@ -58,19 +57,11 @@ export interface DamagedReplica {
   readonly reason: ProglogError;
 }
 
-export interface OpenTopic {
+export interface LocalReplica {
   /** As it was when the replica was opened, but with the present name and generations. */
-  entry: LocalTopic;
-  readonly partition: TopicPartition;
-  readonly handle: TopicHandle;
-}
-
-/** What the parts of a node share that work on its replicas. */
-export interface LocalNode extends NodeContext {
-  readonly catalogue: CatalogueClient;
-  readonly replicas: Reconciler;
-  readonly kafkaMemory: KafkaStateMemory;
-  readonly kafkaLag: KafkaLagSamples;
+  entry: LocalEntry;
+  readonly partition: PartitionCheckpointer;
+  readonly handle: PartitionHandle;
 }
 
 function delayHostOf({ directory, logger }: NodeContext, topic: string): DelayHost {
@@ -94,8 +85,8 @@ export class Reconciler {
   readonly #context: NodeContext;
   readonly #catalogue: CatalogueClient;
   readonly #deadLetters: DeadLetterBudget;
-  readonly #memory: KafkaStateMemory;
-  readonly #topics = new Map<number, OpenTopic>();
+  readonly #memory: StateMemory;
+  readonly #open = new Map<number, LocalReplica>();
   readonly #damaged = new Map<number, DamagedReplica>();
   /** Topics whose replica could not be created or deleted yet because of the disk. */
   readonly #delayed = new Set<number>();
@@ -110,24 +101,22 @@ export class Reconciler {
   readonly #elections = new Map<number, () => void>();
   #isClosing = false;
 
-  constructor(context: NodeContext, catalogue: CatalogueClient, memory: KafkaStateMemory) {
+  constructor(context: NodeContext, catalogue: CatalogueClient, memory: StateMemory) {
     this.#memory = memory;
     this.#context = context;
     this.#catalogue = catalogue;
     this.diverged = new DivergedReplicas(context);
     const { settings, clock } = context;
-    this.#deadLetters = new DeadLetterBudget(settings.deadLetterBytesMax, clock, () =>
-      this.topics(),
-    );
+    this.#deadLetters = new DeadLetterBudget(settings.deadLetterBytesMax, clock, () => this.list());
   }
 
   /** Undefined while the topic's replica is being made. */
-  topic(partitionId: number): OpenTopic | undefined {
-    return this.#topics.get(partitionId);
+  get(partitionId: number): LocalReplica | undefined {
+    return this.#open.get(partitionId);
   }
 
   /** @throws TOPIC_NOT_FOUND, TOPIC_REPLACED, PARTITION_REQUIRED; STORE_CORRUPT for a damaged one; NOT_LEADER while its replica is being made */
-  find(name: string, topicId = 0): OpenTopic {
+  find(name: string, topicId = 0): LocalReplica {
     // Every request gets its topic here, so none can use the coordinator as one.
     if (name === TRANSACTIONS_TOPIC_NAME) throw topicNotFound(name);
     const entry = this.#catalogue.state.get(name);
@@ -142,7 +131,7 @@ export class Reconciler {
       checkNotGrown(topic, topicId);
       if (topicId !== topic?.id) throw topicReplaced(name, entry.id, topicId);
     }
-    const open = this.#topics.get(entry.id);
+    const open = this.#open.get(entry.id);
     if (open !== undefined) return open;
     // A call a moment later, or to another server, finds it.
     const message = `Cannot use topic "${name}" on this server yet: its replica is still being created`;
@@ -151,9 +140,9 @@ export class Reconciler {
   }
 
   /** Tells these open replicas if their topics have grown. It must follow the change of the catalogue without a pause. */
-  noteGrowth(partitionIds: Iterable<number> = this.#topics.keys()): void {
+  noteGrowth(partitionIds: Iterable<number> = this.#open.keys()): void {
     for (const id of partitionIds) {
-      const open = this.#topics.get(id);
+      const open = this.#open.get(id);
       const { name = "", generations } = this.#catalogue.state.byId(id) ?? {};
       if (open === undefined || generations === undefined) continue;
       if (generations.length === open.entry.generations?.length) continue;
@@ -171,13 +160,13 @@ export class Reconciler {
     return [...this.#damaged.values()];
   }
 
-  topics(): OpenTopic[] {
-    return [...this.#topics.values()];
+  list(): LocalReplica[] {
+    return [...this.#open.values()];
   }
 
   /** Topics with a replica here, including damaged ones. */
   partitionIds(): number[] {
-    return [...this.#topics.keys(), ...this.#damaged.keys(), ...this.#changing.keys()];
+    return [...this.#open.keys(), ...this.#damaged.keys(), ...this.#changing.keys()];
   }
 
   /** A replica of the topic is open here, or set aside. */
@@ -186,21 +175,24 @@ export class Reconciler {
   }
 
   /** The replica of a topic, or of `_cluster`, that is open here. */
-  replica(partitionId: number): CataloguePartition | TopicPartition | undefined {
+  checkpointer(partitionId: number): CatalogueCheckpointer | PartitionCheckpointer | undefined {
     return partitionId === CATALOGUE_PARTITION_ID
       ? this.#catalogue.replica
-      : this.topic(partitionId)?.partition;
+      : this.get(partitionId)?.partition;
   }
 
   /** All replicas that are open here, that of `_cluster` first. */
-  all(): (CataloguePartition | TopicPartition)[] {
-    const topics = this.topics().map(({ partition }) => partition);
+  checkpointers(): (CatalogueCheckpointer | PartitionCheckpointer)[] {
+    const topics = this.list().map(({ partition }) => partition);
     return this.#catalogue.isOpen ? [this.#catalogue.replica, ...topics] : topics;
   }
 
   /** True while the disk has no room: appends are refused, reads go on. */
   get isDiskFull(): boolean {
-    return this.#context.journal.isDiskFull || this.all().some(({ machine }) => machine.isDiskFull);
+    return (
+      this.#context.journal.isDiskFull ||
+      this.checkpointers().some(({ machine }) => machine.isDiskFull)
+    );
   }
 
   /** At a start, before {@link recover}: takes the diverged replicas out of service. @throws METADATA_DIVERGED */
@@ -229,15 +221,15 @@ export class Reconciler {
   async recover(entries = this.#catalogue.state.entries()): Promise<void> {
     const context = this.#context;
     const { listener } = context;
-    const partitions: TopicPartition[] = [];
+    const partitions: PartitionCheckpointer[] = [];
     const topics = entries.flatMap((entry) => {
-      const topic = localTopic(entry, context.server.nodeId);
+      const topic = localEntry(entry, context.server.nodeId);
       const isHere = topic !== undefined && context.journal.replica(topic.replicaId) !== undefined;
       return isHere && !this.#damaged.has(entry.id) ? [topic] : [];
     });
     await forEachOf(topics, OPENING_MAX, async (topic) => {
       try {
-        const partition = await openTopic(context, topic);
+        const partition = await openPartition(context, topic);
         this.#adopt(topic, partition);
         partitions.push(partition);
         // A log that was truncated stays open until it is synced.
@@ -266,7 +258,7 @@ export class Reconciler {
    * This only saves time. `Replica.recover` of each partition applies, or reports, what is left out here because the disk
    * is full or an entry is unexpected.
    */
-  async #replayJournal(partitions: readonly TopicPartition[]): Promise<void> {
+  async #replayJournal(partitions: readonly PartitionCheckpointer[]): Promise<void> {
     const { journal, clock, logger } = this.#context;
     const waiting = new Map(partitions.map((partition) => [partition.replicaId, partition]));
     const fromIndex = (replicaId: number): number => {
@@ -320,7 +312,7 @@ export class Reconciler {
   async #reconcile(partitionId: number): Promise<void> {
     const { state } = this.#catalogue;
     const entry = state.byId(partitionId);
-    const topic = entry === undefined ? undefined : localTopic(entry, this.#context.server.nodeId);
+    const topic = entry === undefined ? undefined : localEntry(entry, this.#context.server.nodeId);
     try {
       const here = this.#replicaHere(partitionId);
       if (here !== undefined && here !== topic?.replicaId) await this.#remove(partitionId, here);
@@ -339,17 +331,17 @@ export class Reconciler {
 
   /** The topic's replica on this node, even if the catalogue does not list it. */
   #replicaHere(partitionId: number): number | undefined {
-    const open = this.#topics.get(partitionId)?.partition.replicaId;
+    const open = this.#open.get(partitionId)?.partition.replicaId;
     return open ?? this.#damaged.get(partitionId)?.replicaId ?? this.#changing.get(partitionId);
   }
 
-  async #create(entry: LocalTopic): Promise<void> {
+  async #create(entry: LocalEntry): Promise<void> {
     if (this.#isClosing) {
       throw new ProglogError("DRAINING", "Cannot create the topic: the server is stopping");
     }
     this.#changing.set(entry.id, entry.replicaId);
     try {
-      const partition = await createTopic(this.#context, entry);
+      const partition = await createPartition(this.#context, entry);
       await this.#recoverOrClose(partition);
       this.#adopt(entry, partition);
       if (this.#leadsFirst(entry)) this.#elect(partition);
@@ -362,7 +354,7 @@ export class Reconciler {
    * Whether the replica here is the first leader of a new partition. In a partitioned topic that is the preferred
    * leader. Otherwise it is chosen by the topic's ID, so that the leaders of new topics are spread over the servers.
    */
-  #leadsFirst(entry: LocalTopic): boolean {
+  #leadsFirst(entry: LocalEntry): boolean {
     const voters = entry.initial.filter(({ role }) => role === "voter");
     if (!voters.some(({ replicaId }) => replicaId === entry.replicaId)) return false;
     const { preferredLeaders } = this.#context.directory;
@@ -375,7 +367,7 @@ export class Reconciler {
    * Lets the first leader of a new topic campaign at once instead of after an election time-out, and again shortly
    * afterwards: the others can vote only when they have created their replicas.
    */
-  #elect({ partitionId, raft }: TopicPartition): void {
+  #elect({ partitionId, raft }: PartitionCheckpointer): void {
     if (raft.leaderReplicaId !== undefined) return;
     const cancels = FIRST_ELECTIONS_MS.map((delayMs) =>
       this.#context.clock.schedule(delayMs, () => {
@@ -395,7 +387,7 @@ export class Reconciler {
     this.#changing.set(partitionId, replicaId);
     this.#elections.get(partitionId)?.();
     this.#elections.delete(partitionId);
-    const open = this.#topics.get(partitionId);
+    const open = this.#open.get(partitionId);
     if (open !== undefined) {
       const { name } = open.entry;
       const isKept = this.#catalogue.state.byId(partitionId) !== undefined;
@@ -404,7 +396,7 @@ export class Reconciler {
         : topicNotFound(name);
       open.handle.end(reason);
       open.partition.stop(reason);
-      this.#topics.delete(partitionId);
+      this.#open.delete(partitionId);
       await open.partition.close({ discard: true });
     }
     this.#damaged.delete(partitionId);
@@ -420,7 +412,7 @@ export class Reconciler {
   reopen(partitionId: number): boolean {
     return this.#whileOpen(partitionId, async ({ entry, handle, partition: failed }) => {
       await failed.close({ discard: true });
-      const partition = await openTopic(this.#context, entry);
+      const partition = await openPartition(this.#context, entry);
       await this.#recoverOrClose(partition);
       handle.end(cannotGoOn(entry.name, "its replica is being reopened"));
       this.#adopt(entry, partition);
@@ -438,7 +430,7 @@ export class Reconciler {
       const reason = new ProglogError("STORE_CORRUPT", message, { metadata, cause });
       handle.end(reason);
       partition.stop(reason);
-      this.#topics.delete(partitionId);
+      this.#open.delete(partitionId);
       this.#setAside(entry, reason);
       await partition.close({ discard: true });
     });
@@ -449,11 +441,11 @@ export class Reconciler {
    * @returns false when the topic is not open here
    */
   diverge(partitionId: number, cause: LogContradictedError): boolean {
-    const open = this.#topics.get(partitionId);
+    const open = this.#open.get(partitionId);
     if (open === undefined) return false;
     const { entry, handle, partition } = open;
     const reason = replicaDiverged(`"${entry.name}"`);
-    this.#topics.delete(partitionId);
+    this.#open.delete(partitionId);
     this.#damaged.set(partitionId, {
       partitionId,
       replicaId: entry.replicaId,
@@ -478,9 +470,9 @@ export class Reconciler {
    */
   quarantine(partitionId: number, cause: InvariantError): void {
     const { server, journal, logger, listener } = this.#context;
-    const open = this.#topics.get(partitionId);
+    const open = this.#open.get(partitionId);
     const listed = this.#catalogue.state.byId(partitionId);
-    const entry = open?.entry ?? (listed && localTopic(listed, server.nodeId));
+    const entry = open?.entry ?? (listed && localEntry(listed, server.nodeId));
     if (entry === undefined || this.#damaged.has(partitionId)) return;
     const { name, replicaId } = entry;
     if (journal.replica(replicaId) === undefined) return;
@@ -489,7 +481,7 @@ export class Reconciler {
     const reason = new ProglogError("INTERNAL", message, { cause });
     this.#damaged.set(partitionId, { partitionId, replicaId, reason, isCorrupt: false });
     if (open !== undefined) {
-      this.#topics.delete(partitionId);
+      this.#open.delete(partitionId);
       // Callers whose request has had no effect try again at the other voters, if there are any.
       const { raft } = open.partition;
       const hasOthers = raft.conf.voters.some((voter) => voter !== replicaId);
@@ -505,7 +497,7 @@ export class Reconciler {
   }
 
   /** Recovers a replica that is not in service yet. After a failure, the next attempt opens its files again. */
-  async #recoverOrClose(partition: TopicPartition): Promise<void> {
+  async #recoverOrClose(partition: PartitionCheckpointer): Promise<void> {
     try {
       await partition.raft.recover();
       // The replica may have been quarantined meanwhile.
@@ -517,26 +509,26 @@ export class Reconciler {
     }
   }
 
-  #whileOpen(partitionId: number, work: (open: OpenTopic) => Promise<void>): boolean {
-    const open = this.#topics.get(partitionId);
+  #whileOpen(partitionId: number, work: (open: LocalReplica) => Promise<void>): boolean {
+    const open = this.#open.get(partitionId);
     if (open === undefined) return false;
     const done = this.#turnsOf(partitionId).run(async () => {
-      if (!this.#isClosing && this.#topics.get(partitionId) === open) await work(open);
+      if (!this.#isClosing && this.#open.get(partitionId) === open) await work(open);
     });
     this.#track(done.catch((error) => this.#context.listener.failed(error, partitionId)));
     return true;
   }
 
   /** Returns this server's replicas of the other partitions of the same topic. */
-  #otherPartitions(partitionId: number): OpenTopic[] {
-    const name = this.#topics.get(partitionId)?.handle.partition?.topic.name;
+  #otherPartitions(partitionId: number): LocalReplica[] {
+    const name = this.#open.get(partitionId)?.handle.partition?.topic.name;
     if (name === undefined) return [];
-    return [...this.#topics.values()].filter(
+    return [...this.#open.values()].filter(
       ({ entry, handle }) => entry.id !== partitionId && handle.partition?.topic.name === name,
     );
   }
 
-  #adopt(entry: LocalTopic, partition: TopicPartition): void {
+  #adopt(entry: LocalEntry, partition: PartitionCheckpointer): void {
     const { clock, hasLevel, settings, usage } = this.#context;
     const isSynced = settings.sync === "always";
     const levels = {
@@ -560,7 +552,7 @@ export class Reconciler {
       logger.error(message, { topic: entry.name, group }, error);
       if (!containsBugs) listener.failed(error);
     };
-    const handle = new TopicHandle({
+    const handle = new PartitionHandle({
       entry,
       replica: machine,
       raft,
@@ -578,14 +570,14 @@ export class Reconciler {
       admitSchedule: (bytes) => this.#memory.admitSchedule({ entry, partition }, bytes),
       admitJobChange: () => this.#memory.admitJobChange({ entry, partition }),
     });
-    this.#topics.set(entry.id, { entry, partition, handle });
+    this.#open.set(entry.id, { entry, partition, handle });
     this.noteGrowth([entry.id]);
     // Calls that wait for the topic continue now.
     this.#context.listener.partitionChanged(entry.id);
   }
 
   /** Keeps the files of a damaged topic for `proglog log verify` and `repair`, until it is deleted. */
-  #setAside({ id, name, replicaId }: LocalTopic, reason: ProglogError): void {
+  #setAside({ id, name, replicaId }: LocalEntry, reason: ProglogError): void {
     this.#context.logger.error(
       "A topic's replica is corrupt and is not being served",
       { topic: name },
@@ -650,7 +642,7 @@ function replicaDiverged(topic: string): ProglogError {
 }
 
 /** Returns the damage of a topic instead of throwing it: the other topics are served. */
-function unlessDamaged(error: unknown, { name }: LocalTopic): ProglogError {
+function unlessDamaged(error: unknown, { name }: LocalEntry): ProglogError {
   if (!hasReason(error, "STORE_CORRUPT")) throw error;
   return new ProglogError("STORE_CORRUPT", `Cannot use topic "${name}": ${error.message}`, {
     metadata: { offset: "", ...error.metadata, topic: name },

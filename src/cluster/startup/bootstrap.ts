@@ -7,7 +7,7 @@ import { CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { readJson, writeJson } from "../../storage/atomic-file.ts";
 import type { NodeContext } from "../context.ts";
-import type { LocalServer } from "../control/local-server.ts";
+import type { LocalServer } from "../local-server.ts";
 import type {
   GenesisAnswer,
   GenesisRequest,

@@ -1,6 +1,6 @@
 import { Journal } from "../../journal/journal.ts";
 import { type FolderLock, lockFolder } from "../../storage/folder-lock.ts";
-import { LocalServer } from "../control/local-server.ts";
+import { LocalServer } from "../local-server.ts";
 import { ALONE, type NodeOptions, type NodeSettings } from "../node-options.ts";
 import { Reserve } from "./reserve.ts";
 import { UnsyncedMark } from "./unsynced-mark.ts";

@@ -3,7 +3,7 @@ import type { MetricInfo, Reading } from "../../base/environment.ts";
 import { visibleLine } from "../../base/visible-text.ts";
 import { crc32 } from "../../platform/crc32.ts";
 import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
-import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 const GROUPS_MAX = 200;
 const LABEL_LENGTH_MAX = 200;
@@ -33,7 +33,7 @@ interface GroupSum {
 
 /** @param topics the replicas on this server, by topic; the most important topic comes first */
 export function readKafkaGroups(
-  topics: readonly (readonly [topic: string, partitions: readonly OpenTopic[]])[],
+  topics: readonly (readonly [topic: string, partitions: readonly LocalReplica[]])[],
 ): readonly Reading<string, number>[] {
   const readings: Reading<string, number>[] = [];
   let room = GROUPS_MAX;
@@ -52,7 +52,7 @@ export function readKafkaGroups(
   return readings;
 }
 
-function sumsOf(partitions: readonly OpenTopic[]): ReadonlyMap<string, GroupSum> {
+function sumsOf(partitions: readonly LocalReplica[]): ReadonlyMap<string, GroupSum> {
   const sums = new Map<string, GroupSum>();
   for (const { partition } of partitions) {
     if (!partition.raft.isLeaderReady) continue;

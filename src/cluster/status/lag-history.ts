@@ -1,7 +1,7 @@
 import { lagOf } from "../../topics/groups/lag.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
 import type { History } from "../cluster-view.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 import { intervalAt, Recent } from "./recent.ts";
 
 /** Each takes about 1 KB, and one sample in each interval. Further groups have no history. */
@@ -25,7 +25,7 @@ export class LagHistory {
     this.#sampled = interval;
     const before = this.#groups;
     this.#groups = new Map();
-    for (const { partition } of this.#node.replicas.topics()) {
+    for (const { partition } of this.#node.replicas.list()) {
       if (!partition.raft.isLeaderReady) continue;
       const { groups } = partition.machine.state;
       for (const { state } of groups.all()) {
@@ -41,7 +41,7 @@ export class LagHistory {
 
   of(topicId: number, group: string): History<number> {
     const { clock, replicas } = this.#node;
-    const topic = replicas.topics().find(({ entry }) => entry.id === topicId);
+    const topic = replicas.list().find(({ entry }) => entry.id === topicId);
     const state = topic?.partition.machine.state.groups.get(group)?.state;
     return (state && this.#groups.get(state)?.upTo(intervalAt(clock.monotonicMs()))) ?? [];
   }

@@ -1,8 +1,8 @@
 import { topicIdsOf } from "../../base/generations.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { History, Rates } from "../cluster-view.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
 import { IDLE, type LoadMeter, type Moment, sumOf } from "./load.ts";
 import { intervalAt, Recent } from "./recent.ts";
 

@@ -1,8 +1,9 @@
 import type { Histogram } from "../../base/environment.ts";
 import { topicOfName } from "../../base/partitions.ts";
-import type { TopicUsage } from "../../topics/usage.ts";
+import type { PartitionUsage } from "../../topics/usage.ts";
 import type { Rates, ServerLoad, TopicRates } from "../cluster-view.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 /** Between two samples: rates are of the time since the last one but one. */
 const SAMPLE_MS = 2_000;
@@ -85,7 +86,7 @@ export class LoadMeter {
   /** Those that clients use here, the busiest by bytes. The partitions of a topic are added up. */
   #topics(now: Moment, seconds: number): readonly TopicRates[] {
     const loads: TopicRates[] = [];
-    const open = new Map(this.#node.replicas.topics().map((topic) => [topic.entry.id, topic]));
+    const open = new Map(this.#node.replicas.list().map((topic) => [topic.entry.id, topic]));
     for (const [topicId, sample] of now.topics) {
       const topic = open.get(topicId);
       const before = this.#before.topics.get(topicId) ?? NOTHING;
@@ -107,7 +108,7 @@ export class LoadMeter {
 
   #sampleTopics(): ReadonlyMap<number, Sample> {
     const topics = new Map<number, Sample>();
-    for (const { entry, handle } of this.#node.replicas.topics()) {
+    for (const { entry, handle } of this.#node.replicas.list()) {
       const { usage } = handle;
       if (isSame(NOTHING, usage)) continue;
       const last = this.#last.topics.get(entry.id) ?? NOTHING;
@@ -118,11 +119,11 @@ export class LoadMeter {
 }
 
 /** True when clients have done nothing since the sample was taken. */
-function isSame({ appends, readRecords }: Sample, usage: TopicUsage): boolean {
+function isSame({ appends, readRecords }: Sample, usage: PartitionUsage): boolean {
   return appends === usage.appendedBatches && readRecords === usage.readRecords;
 }
 
-function sampleOf(usage: TopicUsage): Sample {
+function sampleOf(usage: PartitionUsage): Sample {
   return {
     ...amounts((name) => usage[name === "appends" ? "appendedBatches" : name]),
     counts: usage.appendDurations?.counts.slice() ?? NOTHING.counts,
@@ -215,7 +216,7 @@ export function quantile(
 }
 
 /** Entries that the follower lacks which is furthest behind; 0 where another server leads. */
-function lagOf({ partition: { raft } }: OpenTopic): number {
+function lagOf({ partition: { raft } }: LocalReplica): number {
   const status = raft.isLeaderReady ? raft.status() : undefined;
   if (status === undefined) return 0;
   const { commit } = status.hardState;

@@ -17,9 +17,10 @@ import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ClusterStatus, ClusterView } from "../cluster-view.ts";
 import { Fitness } from "../fitness/vitals.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { Retention } from "../maintenance/retention.ts";
 import type { Checkpoints } from "../replicas/checkpoints.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { KAFKA_GROUP_METRICS, readKafkaGroups } from "./kafka-group-metrics.ts";
 import { CounterSums } from "./partition-sums.ts";
 import type { Survey } from "./survey.ts";
@@ -81,7 +82,7 @@ interface NodeNow extends NodeWork {
   readonly tolerance: FailureTolerance | undefined;
   readonly isStale: boolean;
   readonly verification: Archiver["verification"];
-  readonly topics: readonly OpenTopic[];
+  readonly topics: readonly LocalReplica[];
 }
 
 export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
@@ -226,7 +227,9 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
   proglog_raft_apply_lag_entries: gauge(
     "Committed Raft entries that the replicas on this server have not applied yet.",
     ({ replicas }) =>
-      sumOf(replicas.all(), ({ raft }) => Math.max(0, raft.hardState.commit - raft.appliedIndex)),
+      sumOf(replicas.checkpointers(), ({ raft }) =>
+        Math.max(0, raft.hardState.commit - raft.appliedIndex),
+      ),
   ),
   proglog_raft_elections_won_total: counter(
     "Leader elections that replicas on this server have won.",
@@ -360,7 +363,7 @@ export function nodeMetrics(node: () => MeasuredNode | undefined): MetricSource 
         status: cluster.status(),
         tolerance: isHealthKnown ? work.survey.tolerance() : undefined,
         isStale: cluster.freshness.isStale,
-        topics: work.replicas.topics().filter(isOfClients),
+        topics: work.replicas.list().filter(isOfClients),
       };
       return [
         ...readAll(NODE_METRICS, now),
@@ -391,7 +394,7 @@ function readServers({ cluster, work }: MeasuredNode): readonly Reading[] {
 /** By server. A quiesced partition need not be asked, unless it has quiesced without a server that is down. */
 function peerLags({ raft: node, replicas }: NodeWork): ReadonlyMap<string, number> {
   const lags = new Map<string, number>();
-  for (const { raft } of replicas.all()) {
+  for (const { raft } of replicas.checkpointers()) {
     if (raft.role !== "leader" || !(node.isAwake(raft) || node.isAwaiting(raft))) continue;
     const status = raft.status();
     for (const { match, replicaId } of status?.progress ?? []) {
@@ -408,27 +411,27 @@ function sumOf<T>(items: readonly T[], numberOf: (item: T) => number): number {
   return items.reduce((sum, item) => sum + numberOf(item), 0);
 }
 
-function isOfClients({ entry }: OpenTopic): boolean {
+function isOfClients({ entry }: LocalReplica): boolean {
   return !isServerTopic(entry.name);
 }
 
-function isLed({ partition }: OpenTopic): number {
+function isLed({ partition }: LocalReplica): number {
   return Number(partition.raft.role === "leader");
 }
 
-function lastAppendUs({ partition }: OpenTopic): number {
+function lastAppendUs({ partition }: LocalReplica): number {
   return partition.machine.state.lastAppendTimeUs ?? 0;
 }
 
 /** Records that the tail which is furthest behind has yet to get; 0 without tails. */
-function tailLagOf({ partition, handle }: OpenTopic): number {
+function tailLagOf({ partition, handle }: LocalReplica): number {
   const { nextOffset } = partition.machine.status;
   let lag = 0;
   for (const { offset } of handle.usage.tails) lag = Math.max(lag, nextOffset - offset);
   return lag;
 }
 
-const TOPICS = labelled<OpenTopic>(["topic"], {
+const TOPICS = labelled<LocalReplica>(["topic"], {
   proglog_topic_append_records_total: counter(
     "Records that this server has acknowledged as the topic's leader.",
     ({ handle }) => handle.usage.appendedRecords,
@@ -480,7 +483,7 @@ interface GroupAges {
   readonly lag: number;
 }
 
-interface GroupNow extends Pick<OpenTopic, "entry"> {
+interface GroupNow extends Pick<LocalReplica, "entry"> {
   readonly lag: Lag;
   readonly state: GroupState;
   readonly ages: GroupAges | undefined;
@@ -542,7 +545,7 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
   ),
 });
 
-interface ArchiveNow extends Pick<OpenTopic, "entry"> {
+interface ArchiveNow extends Pick<LocalReplica, "entry"> {
   /** Undefined: never verified, or not known. */
   readonly ageSeconds: number | undefined;
   readonly damagedObjects: number | undefined;
@@ -562,7 +565,7 @@ const ARCHIVES = labelled<ArchiveNow>(["topic"], {
 export const TOPIC_METRICS = { ...TOPICS, ...ARCHIVES, ...GROUPS, ...KAFKA_GROUP_METRICS };
 
 async function agesOf(
-  { partition, handle }: OpenTopic,
+  { partition, handle }: LocalReplica,
   name: string,
   state: GroupState,
   nowUs: number,
@@ -584,7 +587,7 @@ const GROUPS_MAX = 200;
 const NO_AGES: GroupAges = { oldestOpen: 0, lag: 0 };
 
 /** The replicas of one topic on this server. */
-type Replicas = readonly [topic: string, partitions: readonly OpenTopic[]];
+type Replicas = readonly [topic: string, partitions: readonly LocalReplica[]];
 
 /** Most topics in the metrics that no setting names. */
 export const BUSIEST_TOPICS_MAX = 100;
@@ -634,7 +637,7 @@ export class TopicMetrics implements MetricSource<number> {
     return [...readings, ...archives, ...this.#readGroups(shown), ...readKafkaGroups(shown)];
   }
 
-  #readArchive(topic: string, all: readonly OpenTopic[]): readonly Reading<string, number>[] {
+  #readArchive(topic: string, all: readonly LocalReplica[]): readonly Reading<string, number>[] {
     const parts = all.filter(isLed).map(({ entry }): ArchiveNow => {
       const status = this.#node()?.work.archiver.verificationOf(entry.id);
       const { verifiedUs, damage = [] } = typeof status === "object" ? status : {};
@@ -660,7 +663,7 @@ export class TopicMetrics implements MetricSource<number> {
         return { labels: { topic, group }, parts };
       });
     });
-    const look = (open: OpenTopic, group: Group): GroupNow => {
+    const look = (open: LocalReplica, group: Group): GroupNow => {
       const { name, state } = group;
       const isStopped = open.handle.groups.haltOf(group) === "aside";
       const { entry, partition } = open;
@@ -686,7 +689,7 @@ export class TopicMetrics implements MetricSource<number> {
   }
 
   /** One reading of each measure for the partitions of a topic. It is absent if the value of one of them is unknown. */
-  #combine<T extends Pick<OpenTopic, "entry">>(
+  #combine<T extends Pick<LocalReplica, "entry">>(
     measures: Measures<T>,
     parts: readonly T[],
     labels: Readonly<Record<string, string>>,
@@ -713,9 +716,9 @@ export class TopicMetrics implements MetricSource<number> {
 
   /** Topics with a replica here, the one first that was used most in the last minutes. */
   #busiest(): readonly Replicas[] {
-    const all = this.#node()?.work.replicas.topics().filter(isOfClients) ?? [];
+    const all = this.#node()?.work.replicas.list().filter(isOfClients) ?? [];
     this.#lookAtUse(all);
-    const scoreOf = ({ entry }: OpenTopic) => this.#activities.get(entry.id)?.score ?? 0;
+    const scoreOf = ({ entry }: LocalReplica) => this.#activities.get(entry.id)?.score ?? 0;
     const byId = all.toSorted((left, right) => left.entry.id - right.entry.id);
     return [...Map.groupBy(byId, ({ entry }) => topicOfName(entry.name))]
       .map((replicas) => ({ replicas, score: sumOf(replicas[1], scoreOf) }))
@@ -723,7 +726,7 @@ export class TopicMetrics implements MetricSource<number> {
       .map(({ replicas }) => replicas);
   }
 
-  #lookAtUse(topics: readonly OpenTopic[]): void {
+  #lookAtUse(topics: readonly LocalReplica[]): void {
     const nowMs = this.#clock.monotonicMs();
     const kept = 0.5 ** ((nowMs - this.#readMs) / HALF_LIFE_MS);
     this.#readMs = nowMs;

@@ -16,10 +16,11 @@ import {
   type TopicSet,
   topicSetOf,
 } from "../cluster-view.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
 import { describeDivergence } from "../replicas/divergence-file.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { reportOldTransactions } from "../transactions/descriptions.ts";
 import { atMost } from "../waiting.ts";
 import { LagHistory } from "./lag-history.ts";
@@ -151,9 +152,9 @@ export class Survey {
   }
 
   /** Returns the first consumer groups that `isStopped` selects, of the topics that this server leads. */
-  #ledGroups(isStopped: (group: Group, topic: OpenTopic) => boolean): readonly StoppedGroup[] {
+  #ledGroups(isStopped: (group: Group, topic: LocalReplica) => boolean): readonly StoppedGroup[] {
     const stopped: StoppedGroup[] = [];
-    for (const topic of this.#node.replicas.topics()) {
+    for (const topic of this.#node.replicas.list()) {
       const { entry, partition: replica } = topic;
       if (!replica.raft.isLeaderReady) continue;
       for (const group of replica.machine.state.groups.all()) {
@@ -166,7 +167,7 @@ export class Survey {
 
   /** How far the replicas here are compacted, for the leaders of their topics. */
   #compacted(): readonly CompactedTopic[] {
-    const partitions = this.#node.replicas.topics().map(({ partition }) => partition);
+    const partitions = this.#node.replicas.list().map(({ partition }) => partition);
     return partitions
       .filter(
         ({ machine: { state } }) =>

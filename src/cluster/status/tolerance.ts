@@ -7,7 +7,7 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { PartitionPlacement } from "../../metadata/members.ts";
 import { toleratedLosses } from "../../metadata/tolerated-losses.ts";
 import type { Behind, ServerReport } from "../cluster-view.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 
 /** Replicas that cannot vote although their server is up. Without `topicIds`, this applies to all of that server's. */
 interface Outage {
@@ -104,7 +104,7 @@ function quorumsOf(
   partitionId: number,
   placement: PartitionPlacement,
 ): string[][] {
-  const raft = replicas.replica(partitionId)?.raft;
+  const raft = replicas.checkpointer(partitionId)?.raft;
   if (!raft?.isLeaderReady)
     return [placement.replicas.filter(({ role }) => role === "voter").map(({ nodeId }) => nodeId)];
   return [raft.conf.voters, raft.conf.votersOutgoing]

@@ -1,7 +1,7 @@
 import type { MetricInfo, MetricSource, Reading } from "../../base/environment.ts";
 import { topicOfName } from "../../base/partitions.ts";
-import type { TopicState } from "../../topics/topic-state.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { PartitionState } from "../../topics/partition-state.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { ClusterTransactions } from "../transactions/cluster-transactions.ts";
 import { findOld, summarize } from "../transactions/descriptions.ts";
 
@@ -46,8 +46,8 @@ export function readTransactions(
   { counts }: ClusterTransactions,
 ): readonly Reading[] {
   const nowUs = clock.wallUs();
-  const led = replicas.topics().filter(({ partition }) => partition.raft.isLeaderReady);
-  const sum = (numberOf: (state: TopicState) => number) =>
+  const led = replicas.list().filter(({ partition }) => partition.raft.isLeaderReady);
+  const sum = (numberOf: (state: PartitionState) => number) =>
     led.reduce((total, { partition }) => total + numberOf(partition.machine.state), 0);
   const oldestMs = led.reduce((ms, topic) => Math.max(ms, summarize(topic, nowUs).oldestAgeMs), 0);
   const values: Record<keyof typeof TRANSACTION_METRICS, number> = {

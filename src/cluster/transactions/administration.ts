@@ -7,7 +7,8 @@ import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { textOf } from "../../topics/transactions/table.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import {
   LISTED_PARTITIONS_AT_ONCE,
   type ListedTransaction,
@@ -72,7 +73,7 @@ export class Administration implements TransactionAdministration {
   }
 
   /** Serves the call `list`. A read index would wake every partition, so the leader only checks that a majority is up. */
-  async describe(topic: OpenTopic, { limit }: RequestOf<"list">): Promise<ResponseOf<"list">> {
+  async describe(topic: LocalReplica, { limit }: RequestOf<"list">): Promise<ResponseOf<"list">> {
     const { clock, directory } = this.#node;
     const { voters } = topic.partition.raft.conf;
     const nodeIds = voters.flatMap(

@@ -21,11 +21,11 @@ import type {
 import { bytesOfOffsets, bytesOfOpen, RANGE_BYTES } from "../../topics/transactions/table.ts";
 import {
   type BudgetOptions,
+  type CountedReplica,
   FRESH_COUNT_MS,
-  type LocalReplica,
   StateBudget,
   topicOf,
-} from "../kafka/state-budget.ts";
+} from "../memory/state-budget.ts";
 import { ReserveQueues } from "./reserve-queues.ts";
 
 const NEW_PART = 1 / 2;
@@ -40,7 +40,7 @@ interface Options extends BudgetOptions {
 }
 
 interface Growth {
-  readonly replica: LocalReplica;
+  readonly replica: CountedReplica;
   readonly budget: typeof RECORDS | typeof OFFSETS;
   readonly bytes: number;
 }
@@ -50,7 +50,7 @@ export class TransactionAdmission {
   readonly #budgets: Readonly<Record<Growth["budget"], StateBudget>>;
   readonly #queues: ReserveQueues;
   /** The bytes of the transactions whose first batch is being replicated, by their numbers. */
-  readonly #opening = new WeakMap<LocalReplica["partition"], Map<number, number>>();
+  readonly #opening = new WeakMap<CountedReplica["partition"], Map<number, number>>();
   /** The numbers of Kafka's transactions that were open on this server at `#listedMs`, and the highest of each topic. */
   readonly #open = new Set<number>();
   readonly #youngest = new Map<number, number>();
@@ -69,14 +69,14 @@ export class TransactionAdmission {
   }
 
   /** A native transaction is aborted after a refusal, so it never waits while it holds memory. @throws TRANSACTION_LIMIT */
-  admitNative(replica: LocalReplica): void {
+  admitNative(replica: CountedReplica): void {
     const growth = { replica, budget: RECORDS, bytes: RANGE_BYTES + bytesOfOpen() } as const;
     if (!this.#take(growth, NEW_PART)) throw this.#refuse(growth);
   }
 
   /** Calls `append` at once for a batch of a Kafka producer. @throws TRANSACTION_LIMIT */
   admitBatch<T>(
-    replica: LocalReplica,
+    replica: CountedReplica,
     enlistment: Enlistment,
     append: (admitted: Enlistment) => Promise<T>,
   ): Promise<T> {
@@ -90,7 +90,7 @@ export class TransactionAdmission {
   }
 
   /** @returns the enlistment to propose */
-  #admit(replica: LocalReplica, enlistment: Enlistment, isFirst: boolean): Enlistment {
+  #admit(replica: CountedReplica, enlistment: Enlistment, isFirst: boolean): Enlistment {
     const { key, opening } = enlistment;
     const table = tableOf(replica);
     const bytes = RANGE_BYTES + (isFirst ? bytesOfOpen(opening) : 0);
@@ -110,7 +110,11 @@ export class TransactionAdmission {
   }
 
   /** Offsets are the last part of a transaction. @returns false if it must be aborted @throws TRANSACTION_LIMIT */
-  admitOffset(replica: LocalReplica, { key, opening }: Enlistment, offset: PendingOffset): boolean {
+  admitOffset(
+    replica: CountedReplica,
+    { key, opening }: Enlistment,
+    offset: PendingOffset,
+  ): boolean {
     const table = tableOf(replica);
     const bytes = bytesOfOffsets([offset]) + (table.isOpen(key) ? 0 : bytesOfOpen(opening));
     const limit = table.limitOfOffset(key, offset);
@@ -162,7 +166,7 @@ export class TransactionAdmission {
    * A transaction may have begun on another server, so it also counts if the topic has admitted a younger one. The others
    * wait only for older transactions, which rules out a cycle between servers.
    */
-  #hasBegun(replica: LocalReplica, { number }: TransactionKey): boolean {
+  #hasBegun(replica: CountedReplica, { number }: TransactionKey): boolean {
     return this.#isOpen(number) || number < (this.#youngest.get(topicOf(replica).id) ?? 0);
   }
 
@@ -190,6 +194,6 @@ export class TransactionAdmission {
   }
 }
 
-function tableOf({ partition }: LocalReplica) {
+function tableOf({ partition }: CountedReplica) {
   return partition.machine.state.transactions;
 }

@@ -1,12 +1,13 @@
 import { ProglogError } from "../../base/errors.ts";
 import type { Decision } from "../../topics/transactions/decisions.ts";
 import { textOf } from "../../topics/transactions/table.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { leaveToSweep, propose } from "./propose.ts";
 
 interface Completion {
-  readonly coordinator: OpenTopic;
+  readonly coordinator: LocalReplica;
   readonly decision: Decision;
   /** The participants that are not known to have the decision. */
   readonly rest: Set<number>;
@@ -30,7 +31,7 @@ export class Completer {
    * Resolves when all participants have applied the decision with this number; at once if the coordinator has none.
    * @throws TRANSACTION_PENDING if a participant is unavailable. The sweeper continues then
    */
-  async complete(coordinator: OpenTopic, number: number): Promise<void> {
+  async complete(coordinator: LocalReplica, number: number): Promise<void> {
     const decision = coordinator.partition.machine.state.decisions.pending.get(number);
     if (decision === undefined) return;
     const id = textOf({ coordinatorId: coordinator.entry.id, number });

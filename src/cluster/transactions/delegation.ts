@@ -9,7 +9,8 @@ import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
 import { DELEGATION_LEVEL, STAGED_EFFECTS_LEVEL } from "../../metadata/feature-levels.ts";
 import { delegationIdOf } from "../../topics/transactions/decisions.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
 import type { RequestOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
@@ -20,7 +21,7 @@ export class Delegation {
   readonly #node: LocalNode;
   readonly #calls: PartitionCalls;
   readonly #retryClock: RetryClock;
-  readonly #warned = new WeakSet<OpenTopic["partition"]>();
+  readonly #warned = new WeakSet<LocalReplica["partition"]>();
 
   constructor(node: LocalNode, calls: PartitionCalls, retryClock: RetryClock) {
     this.#node = node;
@@ -29,7 +30,7 @@ export class Delegation {
   }
 
   /** The partition ID of the delegate that an earlier attempt has recorded. */
-  find(home: OpenTopic, { id, isDelegated }: NativeTransaction): number | undefined {
+  find(home: LocalReplica, { id, isDelegated }: NativeTransaction): number | undefined {
     return isDelegated
       ? undefined
       : home.partition.machine.state.decisions.numberOf(delegationIdOf(id));
@@ -37,7 +38,7 @@ export class Delegation {
 
   /** Chooses and records a delegate, and returns its partition ID. Returns undefined if the home coordinates. */
   async appoint(
-    home: OpenTopic,
+    home: LocalReplica,
     transaction: NativeTransaction,
     parts: readonly TransactionPart[],
     caller: Abortable,
@@ -60,7 +61,7 @@ export class Delegation {
 
   /** Passes on a later attempt. If it cannot run, the delegate must still say whether an earlier one was committed. */
   async repeat(
-    home: OpenTopic,
+    home: LocalReplica,
     transaction: NativeTransaction,
     delegateId: number,
     caller: Abortable,
@@ -81,7 +82,7 @@ export class Delegation {
 
   /** An error has the outcome `none` only if the delegate has said that no attempt was committed. */
   async send(
-    home: OpenTopic,
+    home: LocalReplica,
     delegateId: number,
     { firstAttemptMs, id, settlement, writer }: NativeTransaction,
     parts: readonly TransactionPart[] | undefined,
@@ -111,13 +112,13 @@ export class Delegation {
   }
 
   async #record(
-    home: OpenTopic,
+    home: LocalReplica,
     transaction: NativeTransaction,
     delegateId: number,
     caller: Abortable,
   ): Promise<void> {
     this.#retryClock.observe();
-    const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(home);
+    const replacesOldestId = !this.#node.stateMemory.admitCommitId(home);
     const record = { id: delegationIdOf(transaction.id), number: delegateId, replacesOldestId };
     const { term } = home.partition.raft;
     await propose(
@@ -135,7 +136,7 @@ export class Delegation {
     return replicas.filter(({ role }) => role === "voter").length;
   }
 
-  #warnOnce({ entry, partition }: OpenTopic, outputId: number): void {
+  #warnOnce({ entry, partition }: LocalReplica, outputId: number): void {
     if (this.#warned.has(partition)) return;
     this.#warned.add(partition);
     this.#node.logger.warn(

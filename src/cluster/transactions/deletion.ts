@@ -1,14 +1,15 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { Decision } from "../../topics/transactions/decisions.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { atMost } from "../waiting.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 
 /** A partition that has no leader or does not respond in this time does not prevent the deletion of its topic. */
 const ASK_MS_MAX = 1_000;
 
-export async function decisionsOf({ partition }: OpenTopic): Promise<Decision[]> {
+export async function decisionsOf({ partition }: LocalReplica): Promise<Decision[]> {
   return [...partition.machine.state.decisions.pending.values()];
 }
 

@@ -1,14 +1,15 @@
 /* What one replica can tell operators about its open transactions. */
 import { quoted } from "../../access/caller.ts";
 import { visibleLine } from "../../base/visible-text.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { DescribedTransaction, TransactionSummary } from "./messages.ts";
 
 /** From this age on, an open transaction is a problem of the cluster. `ProglogTransactionOpen` has the same threshold. */
 const OLD_MS = 5 * 60_000;
 const OLD_NAMED_MAX = 5;
 
-export function summarize(topic: OpenTopic, nowUs: number): TransactionSummary {
+export function summarize(topic: LocalReplica, nowUs: number): TransactionSummary {
   const { heldBackRecords, transactions } = topic.partition.machine.state;
   return {
     count: transactions.openCount,
@@ -18,7 +19,7 @@ export function summarize(topic: OpenTopic, nowUs: number): TransactionSummary {
 }
 
 export function describeOldest(
-  { partition }: OpenTopic,
+  { partition }: LocalReplica,
   nowUs: number,
   limit: number,
 ): DescribedTransaction[] {
@@ -43,7 +44,7 @@ export function describeOldest(
 export function findOld({ clock, replicas }: LocalNode, ageMsMin: number) {
   const nowUs = clock.wallUs();
   return replicas
-    .topics()
+    .list()
     .filter(({ partition }) => partition.raft.isLeaderReady)
     .flatMap((topic) =>
       describeOldest(topic, nowUs, 1).map((one) => ({ ...one, topic: topic.entry.name })),

@@ -1,7 +1,7 @@
 import { refusalError } from "../../topics/errors.ts";
-import { hashesOf } from "../../topics/topic.ts";
+import { hashesOf } from "../../topics/partition-handle.ts";
 import type { UnchangedKeys } from "../../topics/topics.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 import type { TransactionPart } from "./cluster-transactions.ts";
 
 /**
@@ -38,7 +38,7 @@ export class EarlyConflicts {
   }
 
   #check({ partitionId, conditions }: TransactionPart): void {
-    const topic = this.#node.replicas.topic(partitionId);
+    const topic = this.#node.replicas.get(partitionId);
     if (topic === undefined) return;
     const { conflicts, state } = topic.partition.machine;
     for (const condition of conditions) {

@@ -35,8 +35,9 @@ import {
 } from "../../topics/transactions/kafka-rules.ts";
 import type { TransactionalId } from "../../topics/transactions/transactional-ids.ts";
 import { brokerIdOf } from "../kafka/broker-id.ts";
-import type { PartitionLeaders } from "../kafka/partition-leaders.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { PartitionLeaders } from "../partition-leaders.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { Asked, Authorize, KafkaTransactions } from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
 import type { Claim, RequestOf } from "./messages.ts";
@@ -117,7 +118,7 @@ export class KafkaCoordinator implements KafkaTransactions {
         "Cannot list transactions: their coordinator has no leader",
       );
     const isRecent = (atMs: number) => clock.monotonicMs() - atMs < FORMER_COORDINATOR_MS;
-    const partition = replicas.topic(entry.id)?.partition;
+    const partition = replicas.get(entry.id)?.partition;
     if (partition === undefined) return isRecent(this.#ledMs) ? await this.read(caller) : undefined;
     await partition.raft.readIndex(caller);
     if (partition.raft.role === "leader") this.noteLeading();
@@ -243,10 +244,10 @@ export class KafkaCoordinator implements KafkaTransactions {
 
   /** What a command needs from its leader. */
   #supplies() {
-    const { hasLevel, kafkaMemory, random } = this.#node;
+    const { hasLevel, stateMemory, random } = this.#node;
     return {
       spareProducerId: random.safeInteger(),
-      bytesMax: kafkaMemory.transactionalIdBytesMax,
+      bytesMax: stateMemory.transactionalIdBytesMax,
       keepsFences: hasLevel(KEPT_FENCES_LEVEL),
       packsIds: hasLevel(PACKED_PRODUCERS_LEVEL),
     };
@@ -262,10 +263,10 @@ export class KafkaCoordinator implements KafkaTransactions {
     return brokerIdOf(catalogue.state.member(nodeId));
   }
 
-  #led(): OpenTopic {
+  #led(): LocalReplica {
     const { catalogue, replicas } = this.#node;
     const entry = catalogue.state.get(TRANSACTIONS_TOPIC_NAME);
-    const topic = entry && replicas.topic(entry.id);
+    const topic = entry && replicas.get(entry.id);
     if (topic?.partition.raft.isLeaderReady) return topic;
     const metadata = { topic: TRANSACTIONS_TOPIC_NAME, outcome: "none" };
     throw new ProglogError("NOT_LEADER", "This server does not coordinate Kafka's transactions", {

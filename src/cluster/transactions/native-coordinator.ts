@@ -23,7 +23,8 @@ import { findLost } from "../../topics/groups/strict-settlement.ts";
 import type { TransactionKey, TransactionSettlement } from "../../topics/transactions/commands.ts";
 import { refusalOfSettlement } from "../../topics/transactions/effects.ts";
 import { textOf } from "../../topics/transactions/table.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
 import { Delegation } from "./delegation.ts";
@@ -66,7 +67,7 @@ export class NativeCoordinator {
 
   /** An error with the outcome `none` means that no attempt so far has been committed. */
   async commit(
-    coordinator: OpenTopic,
+    coordinator: LocalReplica,
     transaction: NativeTransaction,
     caller: Abortable,
   ): Promise<Committed> {
@@ -82,7 +83,7 @@ export class NativeCoordinator {
   }
 
   async #commit(
-    coordinator: OpenTopic,
+    coordinator: LocalReplica,
     transaction: NativeTransaction,
     caller: Abortable,
   ): Promise<Committed> {
@@ -122,7 +123,7 @@ export class NativeCoordinator {
 
   /** Steps 2 to 4, unless the transaction gets a delegate. */
   async #decide(
-    coordinator: OpenTopic,
+    coordinator: LocalReplica,
     transaction: NativeTransaction,
     { key, used }: Attempt,
     caller: Abortable,
@@ -164,7 +165,7 @@ export class NativeCoordinator {
     }
 
     this.#retryClock.observe();
-    const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(coordinator);
+    const replacesOldestId = !this.#node.stateMemory.admitCommitId(coordinator);
     const command = { kind: "commit", id, number: key.number, term, replacesOldestId } as const;
     const decide = () =>
       propose(coordinator, { ...command, partitionIds: used, settlement }, "done", caller);
@@ -186,14 +187,14 @@ export class NativeCoordinator {
 
   /** A transaction with a settlement needs no ID, because it cannot commit twice. @throws TRANSACTION_LIMIT */
   async #keepIdOfRetry(
-    coordinator: OpenTopic,
+    coordinator: LocalReplica,
     { firstAttemptMs, id, input, settlement }: NativeTransaction,
     caller: Abortable,
   ): Promise<void> {
     if (firstAttemptMs === undefined || (settlement ?? input) !== undefined) return;
     if (!this.#node.hasLevel(KEPT_COMMIT_IDS_LEVEL)) return;
     const number = coordinator.partition.machine.state.decisions.numberOf(id);
-    const replacesOldestId = !this.#node.kafkaMemory.admitCommitId(coordinator);
+    const replacesOldestId = !this.#node.stateMemory.admitCommitId(coordinator);
     await propose(coordinator, { kind: "keep-id", id, number, replacesOldestId }, "done", caller);
   }
 
@@ -203,7 +204,7 @@ export class NativeCoordinator {
    * @returns the number of the attempt that was committed, if there is one
    */
   async #afterFailure(
-    coordinator: OpenTopic,
+    coordinator: LocalReplica,
     transaction: NativeTransaction,
     { key, used }: Attempt,
   ): Promise<number | undefined> {
@@ -224,7 +225,10 @@ export class NativeCoordinator {
   }
 
   /** @throws COMMIT_UNKNOWN if the ID of a committed attempt may be forgotten, or deleted with a topic of the same name */
-  #checkRemembered({ entry, partition }: OpenTopic, { firstAttemptMs }: NativeTransaction): void {
+  #checkRemembered(
+    { entry, partition }: LocalReplica,
+    { firstAttemptMs }: NativeTransaction,
+  ): void {
     if (firstAttemptMs === undefined) return;
     const { forgottenUs } = partition.machine.state.decisions;
     const mayBeForgotten =
@@ -248,7 +252,7 @@ interface Attempt {
 }
 
 /** Spares the appends of a transaction whose settlement is certain to fail. @throws GROUP_NOT_FOUND, LEASE_LOST, TRANSACTION_PENDING */
-function checkHeld({ entry, partition }: OpenTopic, settlement: TransactionSettlement): void {
+function checkHeld({ entry, partition }: LocalReplica, settlement: TransactionSettlement): void {
   const { group } = settlement;
   const state = partition.machine.state.groups.get(group)?.state;
   if (state === undefined) throw refusalError(refuse("GROUP_NOT_FOUND", { group }), entry.name);

@@ -3,11 +3,12 @@ import { hasReason } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { cannotLookBack, refusalError, refuse } from "../../topics/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { hashesOf } from "../../topics/partition-handle.ts";
 import { checkKeyBelongs } from "../../topics/partitioning.ts";
-import { hashesOf } from "../../topics/topic.ts";
 import type { ProduceBatch, UnchangedKeys } from "../../topics/topics.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { Claim, RequestOf, ResponseOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { propose } from "./propose.ts";
@@ -29,25 +30,25 @@ export class Participant {
    * know it yet (KIP-890). The calls of `append` for one producer keep their order.
    */
   enlist<T>(
-    topic: OpenTopic,
+    topic: LocalReplica,
     claim: Claim,
     append: (enlistment: Enlistment) => Promise<T>,
   ): Promise<T> {
     return this.#enlist(topic, claim, (enlistment) =>
-      this.#node.kafkaMemory.transactions.admitBatch(topic, enlistment, append),
+      this.#node.stateMemory.transactions.admitBatch(topic, enlistment, append),
     );
   }
 
   async stageOffset(
-    topic: OpenTopic,
+    topic: LocalReplica,
     { claim, pending }: RequestOf<"stageOffset">,
     caller: Abortable,
   ): Promise<ResponseOf<"stageOffset">> {
-    const { kafkaMemory } = this.#node;
-    if (kafkaMemory.admitOffset(topic, pending.group, pending.metadata) !== undefined)
+    const { stateMemory } = this.#node;
+    if (stateMemory.admitOffset(topic, pending.group, pending.metadata) !== undefined)
       return "full";
     const stage = async (enlistment: Enlistment) => {
-      if (!kafkaMemory.transactions.admitOffset(topic, enlistment, pending))
+      if (!stateMemory.transactions.admitOffset(topic, enlistment, pending))
         return { verdict: "full" } as const;
       return await propose(
         topic,
@@ -60,7 +61,7 @@ export class Participant {
   }
 
   async append(
-    topic: OpenTopic,
+    topic: LocalReplica,
     {
       key,
       writer,
@@ -72,7 +73,7 @@ export class Participant {
   ): Promise<ResponseOf<"appendWithOptions">> {
     // Each condition has its own offset. They are checked up to the end now, and from there on when the batch is applied.
     const since = await check(topic, conditions);
-    this.#node.kafkaMemory.transactions.admitNative(topic);
+    this.#node.stateMemory.transactions.admitNative(topic);
     const keys = conditions.flatMap((condition) => condition.keys);
     const unchanged = keys.length === 0 ? undefined : { since, keys };
     const batch = { records, options, unchanged, transaction: nativeEnlistment(key, writer) };
@@ -81,7 +82,7 @@ export class Participant {
     return { firstOffset, lastOffset, duplicates: duplicates.map(({ index }) => index) };
   }
 
-  hold(topic: OpenTopic, { key, writer, settlement }: RequestOf<"hold">, caller: Abortable) {
+  hold(topic: LocalReplica, { key, writer, settlement }: RequestOf<"hold">, caller: Abortable) {
     const command = {
       kind: "hold",
       enlistment: nativeEnlistment(key, writer),
@@ -92,14 +93,14 @@ export class Participant {
     );
   }
 
-  end(topic: OpenTopic, request: RequestOf<"end">, caller: Abortable) {
+  end(topic: LocalReplica, request: RequestOf<"end">, caller: Abortable) {
     const end = () => propose(topic, { kind: "end", ...request }, "done", caller);
     const { held } = topic.partition.machine.state.staged.of(request.key) ?? {};
     return held === undefined ? end() : topic.handle.groups.settleBy(held.group, end);
   }
 
   async validate(
-    topic: OpenTopic,
+    topic: LocalReplica,
     { conditions }: RequestOf<"validate">,
     caller: Abortable,
   ): Promise<ResponseOf<"validate">> {
@@ -110,7 +111,7 @@ export class Participant {
   }
 
   async #enlist<T>(
-    topic: OpenTopic,
+    topic: LocalReplica,
     claim: Claim,
     use: (enlistment: Enlistment) => Promise<T>,
     isSource = false,
@@ -127,7 +128,7 @@ export class Participant {
     return await joining.then(use).finally(() => this.#joining.delete(id));
   }
 
-  async #join(topic: OpenTopic, claim: Claim, isSource: boolean): Promise<Enlistment> {
+  async #join(topic: LocalReplica, claim: Claim, isSource: boolean): Promise<Enlistment> {
     const { catalogue } = this.#node;
     const { owner, producer } = claim;
     if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined)
@@ -153,7 +154,7 @@ function nativeEnlistment(key: Enlistment["key"], owner = ""): Enlistment {
  * @throws KEY_CHANGED, CONDITION_EXPIRED, WRONG_PARTITION
  */
 async function check(
-  { entry, handle, partition }: OpenTopic,
+  { entry, handle, partition }: LocalReplica,
   conditions: readonly UnchangedKeys[],
 ): Promise<number> {
   const { machine } = partition;

@@ -14,8 +14,9 @@ import { isReason, REASONS } from "../../base/reasons.ts";
 import { MIB } from "../../base/units.ts";
 import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { countAllocation } from "../../platform/allocations.ts";
-import type { PartitionLeaders } from "../kafka/partition-leaders.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { PartitionLeaders } from "../partition-leaders.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import {
   type CallKind,
   formatOf,
@@ -44,7 +45,7 @@ const CAPACITY_SLACK = 1.1;
 /** Serve requests for a partition that this server leads. */
 export type Handlers = {
   readonly [K in CallKind]: (
-    topic: OpenTopic,
+    topic: LocalReplica,
     request: RequestOf<K>,
     caller: Abortable,
   ) => Promise<ResponseOf<K>>;
@@ -219,7 +220,7 @@ export class PartitionCalls {
     request: RequestOf<K>,
   ): Promise<ResponseOf<K>> {
     const { clock, hasLevel, replicas } = this.#node;
-    const topic = replicas.topic(partitionId);
+    const topic = replicas.get(partitionId);
     if (!topic?.partition.raft.isLeaderReady || !hasLevel(TRANSACTIONS_LEVEL)) throw noLeader();
     const caller = new AbortSource();
     const cancel = clock.schedule(SERVE_MS_MAX, () => {

@@ -2,10 +2,10 @@ import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError } from "../../base/errors.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import { refusalError } from "../../topics/errors.ts";
-import type { TopicState } from "../../topics/topic-state.ts";
+import type { PartitionState } from "../../topics/partition-state.ts";
 import type { TransactionOutcome } from "../../topics/transactions/apply.ts";
 import type { TransactionCommand } from "../../topics/transactions/commands.ts";
-import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 const PROPOSAL_BYTES = 1_024;
 
@@ -21,7 +21,7 @@ const ENDING: ReadonlySet<TransactionCommand["kind"]> = new Set([
 
 /** Replicates a command in a partition that this server leads. @throws its refusal, and the errors of `Replica.propose` */
 export async function propose<K extends TransactionOutcome["kind"]>(
-  { entry, partition: { machine, raft } }: OpenTopic,
+  { entry, partition: { machine, raft } }: LocalReplica,
   command: TransactionCommand,
   wanted: K,
   caller?: Abortable,
@@ -42,7 +42,7 @@ export async function propose<K extends TransactionOutcome["kind"]>(
 }
 
 /** Clients keep retrying on a full disk, so a command may use the journal's reserve only to end an open transaction. */
-function endsOpen(state: TopicState, command: TransactionCommand): boolean {
+function endsOpen(state: PartitionState, command: TransactionCommand): boolean {
   switch (command.kind) {
     case "end":
       return state.transactions.isOpen(command.key);
@@ -55,7 +55,7 @@ function endsOpen(state: TopicState, command: TransactionCommand): boolean {
 }
 
 /** Resolves when every commit of an attempt that is no longer running has been applied, or never will be. */
-export async function barrier(coordinator: OpenTopic, caller?: Abortable): Promise<void> {
+export async function barrier(coordinator: LocalReplica, caller?: Abortable): Promise<void> {
   const { raft } = coordinator.partition;
   const { term } = raft;
   const isCommit = (one: ProposedCommand) =>

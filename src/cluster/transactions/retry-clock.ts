@@ -1,4 +1,4 @@
-import type { LocalNode } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
 
 /** Allows for the time that a retry has spent in the network, and for small errors of clocks. */
 const MARGIN_MS = 2_000;

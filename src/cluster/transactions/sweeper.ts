@@ -2,7 +2,8 @@ import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
 import type { OpenTransaction } from "../../topics/transactions/table.ts";
 import { TRANSACTIONAL_ID_LIFETIME_MS } from "../../topics/transactions/transactional-ids.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { Completer } from "./completer.ts";
 import type { KafkaCoordinator } from "./kafka-coordinator.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
@@ -53,8 +54,8 @@ export class Sweeper {
     this.#deadlinesMs = new Map();
     this.#parts.retryClock.observe();
     this.#parts.completer.retry();
-    this.#node.kafkaMemory.producers.packFinished();
-    for (const topic of this.#node.replicas.topics()) {
+    this.#node.stateMemory.producers.packFinished();
+    for (const topic of this.#node.replicas.list()) {
       const { machine, raft } = topic.partition;
       const { decisions, transactionalIds, transactions } = machine.state;
       if (!raft.isLeaderReady) {
@@ -89,7 +90,7 @@ export class Sweeper {
     });
   }
 
-  #watch(topic: OpenTopic, open: OpenTransaction): void {
+  #watch(topic: LocalReplica, open: OpenTransaction): void {
     const { catalogue, clock } = this.#node;
     const intervalMs = open.producer === undefined ? ASK_NATIVE_MS : ASK_KAFKA_MS;
     const nowMs = clock.monotonicMs();
@@ -113,7 +114,7 @@ export class Sweeper {
   }
 
   /** If the transaction was committed here in the meantime, the abort changes nothing. */
-  async #abortIfAbandoned(topic: OpenTopic, { key, owner }: OpenTransaction, inquiry: Inquiry) {
+  async #abortIfAbandoned(topic: LocalReplica, { key, owner }: OpenTransaction, inquiry: Inquiry) {
     if (inquiry.isCoordinatorDeleted) {
       this.#node.logger.warn(
         "Aborting a transaction whose coordinating topic was deleted; other partitions may have committed it",
@@ -123,7 +124,7 @@ export class Sweeper {
     await propose(topic, { kind: "end", key, isCommitted: false }, "done");
   }
 
-  #abortTimedOut({ partition }: OpenTopic, knownMs: ReadonlyMap<number, number>): void {
+  #abortTimedOut({ partition }: LocalReplica, knownMs: ReadonlyMap<number, number>): void {
     const { clock, clockWatch, logger } = this.#node;
     const nowMs = clock.monotonicMs();
     for (const [number, id] of partition.machine.state.transactionalIds.open) {
@@ -141,12 +142,12 @@ export class Sweeper {
     }
   }
 
-  #expireIds(topic: OpenTopic): void {
+  #expireIds(topic: LocalReplica): void {
     const { decisions, transactionalIds } = topic.partition.machine.state;
     const [{ oldestIdUs }, lifetimeMs] =
       topic.entry.name === TRANSACTIONS_TOPIC_NAME
         ? [transactionalIds, TRANSACTIONAL_ID_LIFETIME_MS]
-        : [decisions, this.#node.kafkaMemory.commitIdLifetimeMs];
+        : [decisions, this.#node.stateMemory.commitIdLifetimeMs];
     const isDue = (nowUs: number) =>
       nowUs - oldestIdUs > EXPIRY_SLACK * lifetimeMs * 1_000 ||
       nowUs - decisions.oldestRetryUs > EXPIRY_SLACK * COMMIT_ID_LIFETIME_MS * 1_000;

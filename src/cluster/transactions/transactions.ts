@@ -7,8 +7,9 @@ import {
 } from "../../metadata/feature-levels.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import { Cuts } from "../cuts/cuts.ts";
-import { PartitionLeaders } from "../kafka/partition-leaders.ts";
-import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import type { LocalNode } from "../local-node.ts";
+import { PartitionLeaders } from "../partition-leaders.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 import { repeat } from "../waiting.ts";
 import { Administration } from "./administration.ts";
 import type { ClusterTransactions, Committed, NativeTransaction } from "./cluster-transactions.ts";
@@ -116,21 +117,21 @@ export class Transactions implements ClusterTransactions {
   }
 
   /** @throws FEATURE_LEVEL_LOW, NOT_LEADER */
-  #led(partitionId: number): OpenTopic {
+  #led(partitionId: number): LocalReplica {
     needLevel(this.#node.hasLevel, TRANSACTIONS_LEVEL, "use transactions");
-    const topic = this.#node.replicas.topic(partitionId);
+    const topic = this.#node.replicas.get(partitionId);
     if (topic?.partition.raft.isLeaderReady) return topic;
     const metadata = { topic: topic?.entry.name, outcome: "none" };
     throw new ProglogError("NOT_LEADER", "This server does not lead the partition", { metadata });
   }
 
-  async #commitDelegated(topic: OpenTopic, request: DelegatedRequest, caller: Abortable) {
+  async #commitDelegated(topic: LocalReplica, request: DelegatedRequest, caller: Abortable) {
     const transaction = delegatedTransaction(request, this.#node.clock.monotonicMs());
     const ranges = await this.#native.commit(topic, transaction, caller);
     return ranges && Array.from(ranges, ([partitionId, range]) => ({ ...range, partitionId }));
   }
 
-  async #isLive(coordinator: OpenTopic, number: number, caller: Abortable): Promise<boolean> {
+  async #isLive(coordinator: LocalReplica, number: number, caller: Abortable): Promise<boolean> {
     const { state } = coordinator.partition.machine;
     const isKnown = () =>
       state.decisions.pending.has(number) || state.transactionalIds.open.has(number);

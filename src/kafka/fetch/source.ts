@@ -1,7 +1,7 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import type { Fetched } from "../../service/kafka/fetch.ts";
-import type { ChangeWatcher, TopicChanges } from "../../topics/changes.ts";
+import type { ChangeWatcher, PartitionChanges } from "../../topics/changes.ts";
 import type { FetchRequest } from "../gen/messages.ts";
 
 const NO_REPLICA = -1;
@@ -45,7 +45,7 @@ export class Source implements ChangeWatcher {
   #fetchOffset = -1;
   #bytesMax = 0;
   #readReplica = NO_REPLICA;
-  #changes: TopicChanges | undefined;
+  #changes: PartitionChanges | undefined;
   readonly #owner: SourceOwner;
 
   constructor(topic: SourceTopic, index: number, owner: SourceOwner) {

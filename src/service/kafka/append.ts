@@ -3,7 +3,7 @@ import type { Claim } from "../../cluster/transactions/messages.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
 import { ownedId } from "../../topics/producer-owners.ts";
-import type { Acknowledgement, Topic } from "../../topics/topics.ts";
+import type { Acknowledgement, Partition } from "../../topics/topics.ts";
 import { ANY_PART, wideUse } from "../access/topic-use.ts";
 import type { RequestLimits } from "../limits.ts";
 import { type AppendRequest, checkAppend, meterAppend, useOfBatch } from "../log/append.ts";
@@ -103,9 +103,9 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
  * Each transaction also has its own epoch, so a first batch cannot be left over from an earlier one.
  */
 function appendEnlisted(
-  topic: Topic,
+  topic: Partition,
   batch: KafkaAppendRequest,
-  options: Parameters<Topic["produce"]>[1],
+  options: Parameters<Partition["produce"]>[1],
 ): Promise<Acknowledgement> {
   const { claim, kafkaProducer: producer } = batch;
   if (claim?.mode !== "begin" || producer === undefined) return topic.produce(batch, options);

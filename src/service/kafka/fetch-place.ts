@@ -1,7 +1,7 @@
 /* Decides whether this server serves a Fetch of one partition, or which one does (ADR 92). */
 import { pause } from "../../base/pause.ts";
 import { outOfRange } from "../../topics/errors.ts";
-import type { Topic, TopicStatus } from "../../topics/topics.ts";
+import type { Partition, TopicStatus } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import { AT_LEADER_ONLY, type Rule, type TopicRequest } from "../operation.ts";
@@ -34,7 +34,7 @@ export function isInRange(offset: number, { firstOffset, logEndOffset }: TopicSt
  */
 export async function placeFetch(
   node: NodeSource,
-  topic: Topic,
+  topic: Partition,
   request: PlacedRequest,
   context: RequestContext,
 ): Promise<number | undefined> {

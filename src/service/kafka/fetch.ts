@@ -1,16 +1,16 @@
 /*
  * A Fetch of one partition. It alternates between two ways until the limits are reached:
  *
- * 1. Where stored batches begin, `Topic.readBatches` returns them without decoding them.
+ * 1. Where stored batches begin, `Partition.readBatches` returns them without decoding them.
  * 2. Elsewhere, records are read as for any other reader, up to the next stored batch.
  *
  * The front end then copies the first kind and converts the second (`kafka/records/encode-batch.ts`).
  */
 import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
-import type { TopicChanges } from "../../topics/changes.ts";
+import type { PartitionChanges } from "../../topics/changes.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import type { RecordRun, Topic, TopicStatus, TopicView } from "../../topics/topics.ts";
+import type { Partition, PartitionView, RecordRun, TopicStatus } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 import { CONSUME_RECORDS_MAX } from "../limits.ts";
@@ -50,7 +50,7 @@ class PartitionRead {
   readonly recordBytesMax: number;
   /** The result is up to date while the changes of the partition are at this revision. */
   readonly revision: number;
-  readonly changes: TopicChanges;
+  readonly changes: PartitionChanges;
   /** Where the partition ends at the isolation level of the request. */
   endOffset: number;
   /** The status of the partition after the read. */
@@ -61,13 +61,13 @@ class PartitionRead {
   byteLength = 0;
   /** Without records, this is the end of the partition or the offset of the request. */
   resumeOffset: number;
-  readonly #topic: TopicView;
+  readonly #topic: PartitionView;
   readonly #request: FetchRequest;
   readonly #lent: { readonly giveBack?: (() => void) | undefined }[] = [];
   readonly #measure: SliceLimits["measure"] = (run, bytesMax) =>
     this.#request.measure(run, bytesMax, this.showsAppendTime);
 
-  constructor(topic: Topic, status: TopicStatus, request: FetchRequest, revision: number) {
+  constructor(topic: Partition, status: TopicStatus, request: FetchRequest, revision: number) {
     this.revision = revision;
     this.changes = topic.changes;
     this.#topic = isolatedView(topic, request);

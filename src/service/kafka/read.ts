@@ -4,7 +4,7 @@ import { KIB } from "../../base/units.ts";
 import { appendTimeMsOf } from "../../storage/batches/to-kafka.ts";
 import { ClientTimeIndex, type TimedOffset } from "../../topics/client-times.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import type { StartPlace, Topic, TopicStatus, TopicView } from "../../topics/topics.ts";
+import type { Partition, PartitionView, StartPlace, TopicStatus } from "../../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "../access/topic-use.ts";
 import { preferCommitted } from "../log/stable-offset.ts";
 import { AT_LEADER_ONLY, operation, type TopicRequest, withUse } from "../operation.ts";
@@ -19,7 +19,7 @@ export interface IsolatedRequest extends TopicRequest {
 
 const READ_UNCOMMITTED = 0;
 
-export function isolatedView(topic: Topic, { isolationLevel }: IsolatedRequest): TopicView {
+export function isolatedView(topic: Partition, { isolationLevel }: IsolatedRequest): PartitionView {
   return isolationLevel === READ_UNCOMMITTED ? topic.uncommitted : topic;
 }
 
@@ -28,7 +28,7 @@ interface OffsetRequest extends IsolatedRequest {
 }
 
 /** An index is dropped with its replica. */
-const timeIndexes = new WeakMap<TopicView, ClientTimeIndex>();
+const timeIndexes = new WeakMap<PartitionView, ClientTimeIndex>();
 
 /** Returns undefined if no record matches. */
 export const FIND_KAFKA_OFFSET = operation(
@@ -61,7 +61,7 @@ export const FIND_KAFKA_OFFSET = operation(
 );
 
 /** The first record from a place on, with its append time. */
-async function recordAt(topic: TopicView, place: StartPlace): Promise<TimedOffset | undefined> {
+async function recordAt(topic: PartitionView, place: StartPlace): Promise<TimedOffset | undefined> {
   for (let offset = await topic.resolve(place); offset < topic.status().nextOffset; ) {
     try {
       const run = await topic.readRun(offset, { recordsMax: 1, bytesMax: KIB });
@@ -78,7 +78,10 @@ async function recordAt(topic: TopicView, place: StartPlace): Promise<TimedOffse
 }
 
 /** A former leader's end may be too low, and a client that believed it would jump over records or back. */
-export async function confirmedStatus(topic: TopicView, caller: Abortable): Promise<TopicStatus> {
+export async function confirmedStatus(
+  topic: PartitionView,
+  caller: Abortable,
+): Promise<TopicStatus> {
   await topic.confirm({ caller });
   return topic.status();
 }

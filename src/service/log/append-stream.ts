@@ -3,7 +3,7 @@ import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
-import type { Acknowledgement, Topic } from "../../topics/topics.ts";
+import type { Acknowledgement, Partition } from "../../topics/topics.ts";
 import { ANY_PART } from "../access/topic-use.ts";
 import { LARGE_MESSAGE_BYTES } from "../admission/intake.ts";
 import type { RequestContext } from "../context.ts";
@@ -269,7 +269,7 @@ export class AppendPipeline {
   }
 
   /** @throws FIELD_INVALID when the batch names another than the first one; as `NodeSource.topicOf` */
-  #topicOf(batch: AppendRequest): Topic {
+  #topicOf(batch: AppendRequest): Partition {
     const { topic: named, topicId = 0 } = batch;
     const routedIn = this.#routedIn;
     const first = routedIn?.name ?? this.#topicName;

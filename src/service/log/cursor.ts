@@ -2,7 +2,7 @@ import { onAbort } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import type { ProglogError } from "../../base/errors.ts";
 import { Wakeup } from "../../base/wakeup.ts";
-import type { RecordRun, RecordSource, Topic, WaitingReader } from "../../topics/topics.ts";
+import type { Partition, RecordRun, RecordSource, WaitingReader } from "../../topics/topics.ts";
 import type { ResponseShare } from "../admission/response-budget.ts";
 import type { ReadingContext } from "../context.ts";
 import { KEPT_BYTES_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
@@ -30,7 +30,7 @@ export interface CursorOptions {
   /** Called when the topic has grown. What it throws ends the tail. */
   readonly checkTopic?: () => void;
   /** While this replica is stale, the cursor fails at its end instead of waiting or reporting that there are no records. */
-  readonly replica?: Pick<Topic, "freshness" | "info"> | undefined;
+  readonly replica?: Pick<Partition, "freshness" | "info"> | undefined;
   /** Ends the tail when it is aborted, as a drain of the server does. */
   readonly context: ReadingContext;
 }

@@ -1,8 +1,8 @@
 import { ProglogError } from "../../base/errors.ts";
-import type { Topic } from "../../topics/topics.ts";
+import type { Partition } from "../../topics/topics.ts";
 import type { Selection } from "./selection.ts";
 
-type MarkedTopic = Pick<Topic, "info" | "status" | "marks">;
+type MarkedPartition = Pick<Partition, "info" | "status" | "marks">;
 
 /**
  * Refuses readers of a compacted topic that would miss a deletion: a mark has been removed, and the reader may have the
@@ -11,10 +11,10 @@ type MarkedTopic = Pick<Topic, "info" | "status" | "marks">;
 export class DeletionWatch {
   /** Deletion marks below this offset delete nothing that the reader has got, or will get. */
   readonly cleanOffset: number;
-  readonly #topic: MarkedTopic;
+  readonly #topic: MarkedPartition;
 
   constructor(
-    topic: MarkedTopic,
+    topic: MarkedPartition,
     { start, cleanOffset }: Pick<Selection, "start" | "cleanOffset">,
     offset: number,
   ) {

@@ -1,5 +1,5 @@
 import { ProglogError } from "../../base/errors.ts";
-import type { KeyedRecords, Topic } from "../../topics/topics.ts";
+import type { KeyedRecords, Partition } from "../../topics/topics.ts";
 import { useOfKeys } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_RESERVE_BYTES, toCount } from "../limits.ts";
@@ -112,7 +112,7 @@ async function readLast(
  * Call it when a key has no record before `readOffset`: compaction may have removed one because of a later record.
  * @throws OFFSET_OUT_OF_RANGE
  */
-function checkNotRemoved(topic: Topic, readOffset: number): void {
+function checkNotRemoved(topic: Partition, readOffset: number): void {
   const compactedTo = topic.compaction?.endOffset ?? 0;
   if (readOffset >= compactedTo) return;
   const { firstOffset, nextOffset } = topic.status();

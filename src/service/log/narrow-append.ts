@@ -8,8 +8,8 @@ import { isTombstone } from "../../topics/record.ts";
 import type {
   Acknowledgement,
   Appending,
+  Partition,
   ProduceBatch,
-  Topic,
   UnchangedKeys,
 } from "../../topics/topics.ts";
 import { asksForDelay, nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
@@ -48,7 +48,7 @@ export function useOfCheckedBatch({
  * has the hash of another caller's. So a conflict is reported to a narrow caller only if one of its keys has changed.
  */
 export function appendBatch(
-  topic: Topic,
+  topic: Partition,
   batch: ProduceBatch,
   options: Appending,
 ): Promise<Acknowledgement> {
@@ -58,7 +58,7 @@ export function appendBatch(
 }
 
 async function appendIfUnchanged(
-  topic: Topic,
+  topic: Partition,
   batch: ProduceBatch,
   condition: UnchangedKeys,
   options: Appending,
@@ -88,7 +88,7 @@ async function appendIfUnchanged(
 
 /** The first of the keys that has a record from `since` to below `endOffset`. Open and aborted records count. */
 async function findChange(
-  topic: Topic,
+  topic: Partition,
   { keys, since }: UnchangedKeys,
   endOffset: number,
   caller: Abortable | undefined,

@@ -2,14 +2,14 @@
  * Resolves the positions of trims and consumer groups. If the stable offset stood in for the end or for a time, the records
  * behind an open transaction would survive a trim, or be delivered although they were to be skipped.
  */
-import type { Topic } from "../../topics/topics.ts";
+import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import { placeOf, type Start } from "./selection.ts";
 import { committedEnd, requireCommitted } from "./stable-offset.ts";
 
 /** Returns the offset of a position, once the records that decide it are readable. @throws TRANSACTION_PENDING */
 export async function resolvePosition(
-  topic: Topic,
+  topic: Partition,
   start: Start | undefined,
   context: RequestContext,
 ): Promise<number> {
@@ -20,7 +20,7 @@ export async function resolvePosition(
 
 /** Waits for the committed records before a time, or else for all of them. @throws TRANSACTION_PENDING */
 export async function requirePosition(
-  topic: Topic,
+  topic: Partition,
   start: Start | undefined,
   context: RequestContext,
 ): Promise<void> {
@@ -33,7 +33,7 @@ export async function requirePosition(
  * create their groups when they start, which a long transaction must not prevent.
  */
 export async function resolveFirstPosition(
-  topic: Topic,
+  topic: Partition,
   start: Start | undefined,
   context: RequestContext,
 ): Promise<number> {

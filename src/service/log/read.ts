@@ -1,6 +1,6 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { valueOfRecord } from "../../topics/record.ts";
-import type { Topic } from "../../topics/topics.ts";
+import type { Partition } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
 import {
   CONSUME_RECORDS_DEFAULT,
@@ -109,7 +109,7 @@ export const READ_VALUE: Operation<ValueRequest, Uint8Array> = {
 };
 
 /** @throws OFFSET_NOT_FOUND */
-async function readValue(topic: Topic, wanted: bigint): Promise<Uint8Array> {
+async function readValue(topic: Partition, wanted: bigint): Promise<Uint8Array> {
   const offset = Number(wanted);
   const limits = { recordsMax: 1, bytesMax: 1, endOffset: offset + 1 };
   try {

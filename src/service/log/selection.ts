@@ -1,6 +1,6 @@
 import { ProglogError } from "../../base/errors.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
-import type { RecordSource, StartPlace, Topic } from "../../topics/topics.ts";
+import type { Partition, RecordSource, StartPlace } from "../../topics/topics.ts";
 import { useOfKeys } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 import type { ConsistentRead, Rule, TopicRequest } from "../operation.ts";
@@ -44,7 +44,7 @@ export const BY_SELECTION: Rule<Selection> = {
   },
 };
 
-export function sourceOf(topic: Topic, { key }: Partial<Selection>): RecordSource {
+export function sourceOf(topic: Partition, { key }: Partial<Selection>): RecordSource {
   return key === undefined || key.length === 0 ? topic : topic.ofKey(key);
 }
 
@@ -52,10 +52,10 @@ export function sourceOf(topic: Topic, { key }: Partial<Selection>): RecordSourc
  * Returns the offset at which a request begins to read.
  * @param need with "leader", the read sees everything that was acknowledged before. If a long Kafka transaction prevents
  *   that, a request that has asked for this consistency fails, and any other takes the stable offset as the end of the topic.
- * @throws OFFSET_OUT_OF_RANGE, TRANSACTION_PENDING; what `Topic.confirm` throws
+ * @throws OFFSET_OUT_OF_RANGE, TRANSACTION_PENDING; what `Partition.confirm` throws
  */
 export async function resolveStart(
-  topic: Topic,
+  topic: Partition,
   request: StartRequest & Partial<Selection> & { readonly endOffset?: number | undefined },
   context: RequestContext,
   need: TopicNeed,

@@ -8,7 +8,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB } from "../../base/units.ts";
-import type { Topic } from "../../topics/topics.ts";
+import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 
 /** It is shorter than the silence after which clients give a server up. */
@@ -32,7 +32,7 @@ interface Wanted {
 
 /** Waits until the wanted records that are committed by now can be read. @throws TRANSACTION_PENDING */
 export async function requireCommitted(
-  topic: Topic,
+  topic: Partition,
   wanted: Wanted,
   context: RequestContext,
 ): Promise<void> {
@@ -45,7 +45,7 @@ export async function requireCommitted(
  * @throws TRANSACTION_PENDING
  */
 export async function requireNative(
-  topic: Topic,
+  topic: Partition,
   wanted: Wanted,
   context: RequestContext,
 ): Promise<void> {
@@ -62,7 +62,7 @@ export async function requireNative(
 
 /** As {@link requireCommitted}, but it never fails, and does not wait for a transaction that has been open for long. */
 export async function preferCommitted(
-  topic: Topic,
+  topic: Partition,
   wanted: Wanted,
   context: RequestContext,
 ): Promise<void> {
@@ -79,7 +79,7 @@ export async function preferCommitted(
  * @throws TRANSACTION_PENDING
  */
 export async function requireDecided(
-  topic: Topic,
+  topic: Partition,
   { keys, before }: Wanted & { readonly before: number },
   context: RequestContext,
 ): Promise<void> {
@@ -89,7 +89,7 @@ export async function requireDecided(
 
 /** Delays the failure of a condition over keys, if a writer that read its keys again now would get the same failure. */
 export async function delayConflict(
-  topic: Topic,
+  topic: Partition,
   thrown: unknown,
   context: RequestContext,
 ): Promise<never> {
@@ -113,13 +113,13 @@ export function heldByTransaction(what: string, topic: string, stableOffset: num
   );
 }
 
-function isBlocked(topic: Topic): boolean {
+function isBlocked(topic: Partition): boolean {
   return topic.outcomes.firstOpenOffset < Number.POSITIVE_INFINITY;
 }
 
 /** The offset after the last wanted record that may be committed, or the stable offset if that is higher. */
 export function committedEnd(
-  topic: Topic,
+  topic: Partition,
   { keys, before }: Wanted,
   context: RequestContext,
 ): Promise<number> {
@@ -133,7 +133,7 @@ export function committedEnd(
 
 /** An offset from which on, up to `before`, the keys have no record that `matters` and is above the stable offset. */
 async function endOfKeys(
-  topic: Topic,
+  topic: Partition,
   keys: Wanted["keys"],
   before: number,
   matters: (offset: number) => boolean,
@@ -159,7 +159,7 @@ async function endOfKeys(
 }
 
 async function requireStable(
-  topic: Topic,
+  topic: Partition,
   end: number,
   context: RequestContext,
   purpose = "read",
@@ -173,7 +173,7 @@ async function requireStable(
 
 /** Resolves when the stable offset reaches `end`, the time is over, the request is aborted, or the topic is closed. */
 async function waitForStable(
-  topic: Topic,
+  topic: Partition,
   end: number,
   waitMs: number,
   context: RequestContext,

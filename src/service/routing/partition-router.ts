@@ -3,7 +3,7 @@ import { parsePartitionName, partitionName, partitionWithId } from "../../base/p
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import { topicReplaced } from "../../topics/errors.ts";
 import { checkNotGrown, firstIdOf, type PartitionedTopic } from "../../topics/partitioning.ts";
-import type { Topic } from "../../topics/topics.ts";
+import type { Partition } from "../../topics/topics.ts";
 import type { TopicRequest } from "../operation.ts";
 import { notLeader } from "./errors.ts";
 import { ANY_PARTITION, type ChosenPartition } from "./partition-choice.ts";
@@ -73,7 +73,10 @@ export function mayHaveGrown(request: TopicRequest, topic: PartitionedTopic | un
  * @param routed the topic as it was when the request was routed, if the request has waited since
  * @throws NOT_LEADER, after which the request is routed again
  */
-export function unlessGrowing(topic: Topic, routed: Pick<Topic, "partition"> = topic): Topic {
+export function unlessGrowing(
+  topic: Partition,
+  routed: Pick<Partition, "partition"> = topic,
+): Partition {
   if (topic.isGrowing || topic.partition !== routed.partition)
     throw notLeader(topic.info.name, undefined);
   return topic;

@@ -51,7 +51,7 @@ export const NO_ERASURE: Erasure = {
 };
 
 /** The parts of a topic's state that decide an erasure. */
-interface ErasedTopic {
+interface ErasedPartition {
   readonly erasure: Erasure;
   readonly compaction: { readonly endOffset: number; readonly marksBefore: number };
   readonly startOffset: number;
@@ -61,7 +61,7 @@ interface ErasedTopic {
 
 /** Applies the command `erase-copies`. */
 export function erasureAfter(
-  { erasure: last, compaction, startOffset }: ErasedTopic,
+  { erasure: last, compaction, startOffset }: ErasedPartition,
   range: ErasureRange & { readonly clockUs: number },
   raftIndex: number,
 ): Erasure {
@@ -88,7 +88,7 @@ export function restoredErasure(
  * @param maxLagMs the topic's `compactionMaxLagMs`
  */
 export function nextErasure(
-  state: ErasedTopic,
+  state: ErasedPartition,
   nowUs: number,
   maxLagMs: number,
 ): ErasureRange | undefined {
@@ -122,7 +122,7 @@ export function nextErasure(
 }
 
 /** Some consumer group may need every record from `from` on. Below it, only the copies in `open` are needed. */
-function unfinishedOf({ groups }: ErasedTopic, mayBeCopy: (offset: number) => boolean) {
+function unfinishedOf({ groups }: ErasedPartition, mayBeCopy: (offset: number) => boolean) {
   let from = Number.POSITIVE_INFINITY;
   const open = new Set<number>();
   for (const { state } of groups.all()) {
@@ -150,13 +150,13 @@ const copy: FoundCopy = { originalOffset: 0, start: 0 };
 /** Finds the orphans in the files of a replica that has finished its compaction. Records without a key are left alone. */
 export class OrphanFinder {
   readonly #startOffset: number;
-  readonly #topic: Pick<ErasedTopic, "startOffset">;
+  readonly #topic: Pick<ErasedPartition, "startOffset">;
   readonly #kept: ReadonlySet<number>;
   /** The originals whose copies have not been read yet. They all waited at the same time, which bounds their number. */
   readonly #originals = new Schedule();
 
   /** @param topic its first offset may rise while the files are read */
-  constructor({ kept, startOffset }: Erasure, topic: Pick<ErasedTopic, "startOffset">) {
+  constructor({ kept, startOffset }: Erasure, topic: Pick<ErasedPartition, "startOffset">) {
     this.#topic = topic;
     this.#kept = new Set(kept);
     this.#startOffset = startOffset;

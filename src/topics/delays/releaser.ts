@@ -7,9 +7,9 @@ import type { ProposedCommand } from "../commands.ts";
 import { placeOf, readRecord } from "../groups/received.ts";
 import type { JobEffects } from "../jobs/commands.ts";
 import type { RescheduleCall } from "../jobs/job.ts";
-import type { TopicReplica } from "../replica.ts";
-import type { TopicOutcome } from "../topic-state.ts";
-import type { RecordRun, StoredRecord, TopicDelays, TopicLevels } from "../topics.ts";
+import type { PartitionMachine } from "../partition-machine.ts";
+import type { CommandOutcome } from "../partition-state.ts";
+import type { PartitionDelays, RecordRun, StoredRecord, TopicLevels } from "../topics.ts";
 import { cancellationOf, copyOf, newTimeOf } from "./copies.ts";
 import type { Waiting } from "./schedule.ts";
 
@@ -60,9 +60,9 @@ export function clusterAheadUs(offsetsUs: readonly number[]): number {
  * Releases the delayed records of one topic when they are due: it reads their originals and proposes the copies, one
  * release at a time. It runs only on the leader. Its timer proposes nothing, so the partition can quiesce meanwhile.
  */
-export class Releaser implements TopicDelays {
-  readonly #replica: TopicReplica;
-  readonly #raft: Replica<TopicOutcome, ProposedCommand>;
+export class Releaser implements PartitionDelays {
+  readonly #replica: PartitionMachine;
+  readonly #raft: Replica<CommandOutcome, ProposedCommand>;
   readonly #clock: Clock;
   readonly #host: DelayHost;
   readonly #levels: TopicLevels;
@@ -82,8 +82,8 @@ export class Releaser implements TopicDelays {
   #isClosed = false;
 
   constructor(
-    replica: TopicReplica,
-    raft: Replica<TopicOutcome, ProposedCommand>,
+    replica: PartitionMachine,
+    raft: Replica<CommandOutcome, ProposedCommand>,
     clock: Clock,
     host: DelayHost,
     levels: TopicLevels,

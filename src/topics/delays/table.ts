@@ -15,7 +15,7 @@ export const TOO_MANY_DELAYED = refuse("DELAYED_RECORDS_FULL", {
 const found: FoundCopy = { originalOffset: 0, start: 0 };
 
 /**
- * The delayed records of one topic: a part of `TopicState`, and deterministic like it. `copies.ts` defines originals and
+ * The delayed records of one topic: a part of `PartitionState`, and deterministic like it. `copies.ts` defines originals and
  * copies. Apart from removals, the table follows from the committed records, so a restore and the recovery from a lost
  * checkpoint build it with {@link note}.
  */

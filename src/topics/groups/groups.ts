@@ -10,7 +10,8 @@ import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
 import { countJobs, needsLaneCounts } from "../jobs/blocking.ts";
 import type { JobChange } from "../jobs/commands.ts";
-import type { TopicReplica } from "../replica.ts";
+import type { PartitionMachine } from "../partition-machine.ts";
+import type { CommandOutcome } from "../partition-state.ts";
 import {
   type EffectiveGroupSettings,
   GROUP_SETTING_TABLE,
@@ -19,20 +20,19 @@ import {
   OLD_ASIDE_MAX,
   QUEUE_SETTING_NAMES,
 } from "../settings.ts";
-import type { TopicOutcome } from "../topic-state.ts";
 import type {
   AsideRecord,
   GroupInfo,
   GroupMember,
   GroupProgress,
   MemberCall,
+  PartitionGroups,
   ReceiveCall,
   Received,
   ReceiveResult,
   RetryingRecord,
   SettleResult,
   StoredRecord,
-  TopicGroups,
   TopicLevels,
 } from "../topics.ts";
 import { OUTCOME_DONE, OUTCOME_POSTPONED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
@@ -82,8 +82,8 @@ interface LaterSettling {
 
 interface GroupsHandleOptions {
   readonly topic: string;
-  readonly replica: TopicReplica;
-  readonly raft: Replica<TopicOutcome, ProposedCommand>;
+  readonly replica: PartitionMachine;
+  readonly raft: Replica<CommandOutcome, ProposedCommand>;
   readonly clock: Clock;
   readonly levels: TopicLevels;
   /** The number of topics that the cluster created before this one. */
@@ -97,9 +97,9 @@ interface GroupsHandleOptions {
 }
 
 /** The API of one topic's consumer groups. It turns calls into commands, and their outcomes into responses. */
-export class GroupsHandle implements TopicGroups {
+export class GroupsHandle implements PartitionGroups {
   readonly #led: LedGroups;
-  readonly #replica: TopicReplica;
+  readonly #replica: PartitionMachine;
   /**
    * A dispatcher is created on first use, and dropped when its consumer group is deleted or the leadership is lost. A
    * failed one is also dropped by a move.

@@ -6,8 +6,8 @@ import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
 import { GroupReader } from "../delays/views.ts";
 import { refusalError, refuse } from "../errors.ts";
-import type { TopicReplica } from "../replica.ts";
-import type { TopicOutcome } from "../topic-state.ts";
+import type { PartitionMachine } from "../partition-machine.ts";
+import type { CommandOutcome } from "../partition-state.ts";
 import type { TopicLevels } from "../topics.ts";
 import type { GroupCommand } from "./commands.ts";
 import type { DeadLetterMemory } from "./dead-letters/planner.ts";
@@ -30,7 +30,7 @@ export type OtherPartitions = () => readonly GroupTable[];
 /** Gives the leader's code access to the consumer groups of one topic: their state, their clock, and Raft. */
 export class LedGroups {
   readonly topic: string;
-  readonly replica: TopicReplica;
+  readonly replica: PartitionMachine;
   /** Consumer groups read only through this, so that they see delayed records when these are due. */
   readonly reader: GroupReader;
   readonly clock: Clock;
@@ -39,14 +39,14 @@ export class LedGroups {
   readonly appends = new AppendTally();
   /** The dispatchers whose members wait for records. Only they are told about an append. */
   readonly awaitingAppend = new Set<{ appending(records: RecordSpans): void }>();
-  readonly #raft: Replica<TopicOutcome, ProposedCommand>;
+  readonly #raft: Replica<CommandOutcome, ProposedCommand>;
   readonly #otherPartitions: OtherPartitions;
   readonly #onBug: GroupBugListener;
 
   constructor(
     topic: string,
-    replica: TopicReplica,
-    raft: Replica<TopicOutcome, ProposedCommand>,
+    replica: PartitionMachine,
+    raft: Replica<CommandOutcome, ProposedCommand>,
     clock: Clock,
     levels: TopicLevels,
     onBug: GroupBugListener,

@@ -2,7 +2,7 @@
 
 import { elementAt, hasReason } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
-import type { TopicReader } from "../reader.ts";
+import type { PartitionReader } from "../reader.ts";
 import { narrowed } from "../runs.ts";
 import type {
   ReadLimits,
@@ -30,7 +30,7 @@ export const NOTHING_RECEIVED: Received = {
   allSettled: false,
 };
 
-type RecordReader = Pick<TopicReader, "readTail" | "readRun">;
+type RecordReader = Pick<PartitionReader, "readTail" | "readRun">;
 
 export interface ReadRecords {
   readonly records: ReceivedRecords;

@@ -56,7 +56,7 @@ export type GroupOutcome =
   | Refusal;
 
 /**
- * The consumer groups of one topic. The table is a part of `TopicState`, and is deterministic like it.
+ * The consumer groups of one topic. The table is a part of `PartitionState`, and is deterministic like it.
  *
  * Leases and delays are measured by *the groups' clock*. Each entry with a command of a consumer group has a reading of
  * the leader's monotonic clock, and the table adds the time since the previous such entry of the same term. The clock

@@ -30,7 +30,7 @@ const RECENT_REQUESTS_MAX = 4_096;
 
 const HASHES = listOf(INTEGER);
 
-/** The hashes of the last requests that rescheduled a job, oldest first: a part of `TopicState`. */
+/** The hashes of the last requests that rescheduled a job, oldest first: a part of `PartitionState`. */
 export class RecentRequests {
   readonly #hashes = new Set<number>();
 

@@ -18,7 +18,7 @@ import type { GroupsHandle } from "../groups/groups.ts";
 import type { LedGroups } from "../groups/led-groups.ts";
 import { IN_FLIGHT } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
-import type { StoredRecord, TopicJobs } from "../topics.ts";
+import type { PartitionJobs, StoredRecord } from "../topics.ts";
 import { listBlocking } from "./blocking.ts";
 import type { JobEffects } from "./commands.ts";
 import type { CancelCall, Job, JobAddress, JobCaller, JobState, RescheduleCall } from "./job.ts";
@@ -39,7 +39,7 @@ interface FoundJob {
   readonly state: GroupState;
 }
 
-export class JobsHandle implements TopicJobs {
+export class JobsHandle implements PartitionJobs {
   readonly #groups: GroupsHandle;
   readonly #led: LedGroups;
   readonly #delays: Releaser;

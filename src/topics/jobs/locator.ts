@@ -10,7 +10,7 @@ import type { LedGroups } from "../groups/led-groups.ts";
 import { readRecord } from "../groups/received.ts";
 import { findKey, hashOfKey } from "../keys/hash.ts";
 import { hashOfOriginal } from "../keys/indexed-hashes.ts";
-import type { TopicReplica } from "../replica.ts";
+import type { PartitionMachine } from "../partition-machine.ts";
 import { select } from "../runs.ts";
 import type { RecordRun, StoredRecord } from "../topics.ts";
 import type { JobAddress } from "./job.ts";
@@ -72,7 +72,7 @@ export async function locate(
 
 /** Returns the record as members get it, or an original. It is undefined if it is not committed or cannot be read. */
 export async function readJobRecord(
-  { state, uncommitted }: TopicReplica,
+  { state, uncommitted }: PartitionMachine,
   offset: number,
 ): Promise<StoredRecord | undefined> {
   if (state.transactions.countCommitted(offset, offset + 1) === 0) return undefined;
@@ -82,7 +82,10 @@ export async function readJobRecord(
   return { ...record, bytes: record.bytes.subarray(copy.start) };
 }
 
-async function readOne({ uncommitted }: TopicReplica, offset: number): Promise<Found | undefined> {
+async function readOne(
+  { uncommitted }: PartitionMachine,
+  offset: number,
+): Promise<Found | undefined> {
   const limits = { recordsMax: 1, bytesMax: KIB, endOffset: offset + 1 };
   const run = await uncommitted.readKept(offset, limits);
   if (run === undefined || run.count === 0 || run.offsets[0] !== offset) return undefined;
@@ -96,7 +99,7 @@ async function readOne({ uncommitted }: TopicReplica, offset: number): Promise<F
 }
 
 /** Finds the copy or the cancellation of an original, which retention may have removed since. */
-async function findCopyOf(replica: TopicReplica, original: number, caller: Abortable) {
+async function findCopyOf(replica: PartitionMachine, original: number, caller: Abortable) {
   const { state, keys } = replica;
   const { copies } = state.delays;
   const before = copies.end;
@@ -122,7 +125,7 @@ async function findCopyOf(replica: TopicReplica, original: number, caller: Abort
   return undefined;
 }
 
-async function placeOf(replica: TopicReplica, { run, copy }: Found, order: number) {
+async function placeOf(replica: PartitionMachine, { run, copy }: Found, order: number) {
   return {
     offset: elementAt(run.offsets, 0),
     originalOffset: copy?.originalOffset,
@@ -133,7 +136,7 @@ async function placeOf(replica: TopicReplica, { run, copy }: Found, order: numbe
 }
 
 /** Whether a compaction that this replica has not finished is going to remove the first record of `run`. */
-async function isSuperseded({ state, compactor, keys }: TopicReplica, run: RecordRun) {
+async function isSuperseded({ state, compactor, keys }: PartitionMachine, run: RecordRun) {
   const { endOffset: before } = state.compaction;
   const key = { start: 0, end: 0, isDeletion: false };
   let from = Math.max(elementAt(run.offsets, 0) + 1, compactor.done.cleanOffset);

@@ -5,9 +5,9 @@ import { hasReason, ProglogError } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { KeyWaiters } from "../key-waiters.ts";
-import type { TopicReader } from "../reader.ts";
+import type { PartitionState } from "../partition-state.ts";
+import type { PartitionReader } from "../reader.ts";
 import { emptyRun } from "../runs.ts";
-import type { TopicState } from "../topic-state.ts";
 import type { RecordRun } from "../topics.ts";
 import { HASHED_RECORDS, KEYLESS, type KeyHash } from "./hash.ts";
 import { hashIndexed } from "./indexed-hashes.ts";
@@ -53,8 +53,8 @@ export interface KeyMatches {
 export class KeyIndex implements Evictable {
   readonly waiters = new KeyWaiters();
   readonly #files: KeyFiles;
-  readonly #reader: TopicReader;
-  readonly #state: TopicState;
+  readonly #reader: PartitionReader;
+  readonly #state: PartitionState;
   /** All records from its first offset to the end of the topic; undefined while the topic is not read by key. */
   #recent: RecentKeys | undefined;
   #loadingRecent: Promise<void> | undefined;
@@ -78,7 +78,7 @@ export class KeyIndex implements Evictable {
   /** Offset of the first record that was passed to the last {@link appended}. */
   appendedFrom = 0;
 
-  constructor(files: KeyFiles, reader: TopicReader, state: TopicState) {
+  constructor(files: KeyFiles, reader: PartitionReader, state: PartitionState) {
     this.#files = files;
     this.#reader = reader;
     this.#state = state;
@@ -409,7 +409,7 @@ export class KeyIndex implements Evictable {
     if (isWhole) void this.#files.merge(first, this.#state.startOffset);
   }
 
-  /** As `TopicReader.readKept`. A damaged frame is noted, and left out. */
+  /** As `PartitionReader.readKept`. A damaged frame is noted, and left out. */
   async #read(offset: number, endOffset: number): Promise<RecordRun | undefined> {
     const limits = { recordsMax: endOffset - offset, bytesMax: READ_BYTES, endOffset };
     try {

@@ -16,7 +16,7 @@ import type { Clock } from "../../base/environment.ts";
 import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
-import type { TopicReader } from "../reader.ts";
+import type { PartitionReader } from "../reader.ts";
 import type {
   KeyedRecords,
   ReadLimits,
@@ -27,7 +27,7 @@ import type {
   Waiting,
   WaitingReader,
 } from "../topics.ts";
-import type { TopicUsage } from "../usage.ts";
+import type { PartitionUsage } from "../usage.ts";
 import { hashOfKey, type KeyHash } from "./hash.ts";
 import type { KeyQuery } from "./key-file.ts";
 import type { KeyIndex, KeyMatches } from "./key-index.ts";
@@ -53,9 +53,9 @@ const READS_MAX = 16;
 const READ_BYTES = MIB;
 
 /** See {@link KeyedRecords}. The index only says where to look: keys are always compared in the records. */
-export class TopicKeyedRecords implements KeyedRecords {
+export class PartitionKeyedRecords implements KeyedRecords {
   readonly #topic: RecordSource;
-  readonly #reader: TopicReader;
+  readonly #reader: PartitionReader;
   readonly #index: KeyIndex;
   readonly #clock: Clock;
   /** Empty: all records. */
@@ -67,7 +67,7 @@ export class TopicKeyedRecords implements KeyedRecords {
   /** @param topic all records */
   constructor(
     topic: RecordSource,
-    reader: TopicReader,
+    reader: PartitionReader,
     index: KeyIndex,
     clock: Clock,
     key: Uint8Array,
@@ -80,7 +80,7 @@ export class TopicKeyedRecords implements KeyedRecords {
     this.#hash = hashOfKey(key);
   }
 
-  get usage(): TopicUsage {
+  get usage(): PartitionUsage {
     return this.#topic.usage;
   }
 

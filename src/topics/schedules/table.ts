@@ -55,7 +55,7 @@ export interface ScheduleOutcome {
   readonly schedule: StoredSchedule | undefined;
 }
 
-/** The schedules of one partition (ADR 70): a part of `TopicState`, and deterministic like it. */
+/** The schedules of one partition (ADR 70): a part of `PartitionState`, and deterministic like it. */
 export class ScheduleTable {
   readonly #byName = new Map<string, StoredSchedule>();
   /** The hashes of the latest deleted names. Their records would otherwise pass for those of a schedule that has missed runs. */

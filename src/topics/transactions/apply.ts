@@ -1,9 +1,9 @@
-/* Applies the commands of transactions to a topic's state. Like all of `TopicState.apply`, this is deterministic. */
+/* Applies the commands of transactions to a topic's state. Like all of `PartitionState.apply`, this is deterministic. */
 
 import { assert } from "../../base/errors.ts";
 import { type Refusal, refuse } from "../errors.ts";
 import type { KafkaOffsetVerdict } from "../kafka-offsets.ts";
-import { removableEndOf, type TopicData } from "../topic-data.ts";
+import { type PartitionData, removableEndOf } from "../partition-data.ts";
 import type { Enlistment, TransactionCommand } from "./commands.ts";
 import { endEffects, hold, refusalOfSettlement } from "./effects.ts";
 import { pending } from "./errors.ts";
@@ -25,7 +25,7 @@ const DONE = { kind: "done" } as const;
 
 /** @param term that of the command's entry */
 export function applyTransactionCommand(
-  data: TopicData,
+  data: PartitionData,
   command: TransactionCommand,
   clockUs: number,
   term: number,
@@ -80,7 +80,7 @@ export function applyTransactionCommand(
 }
 
 /** Why records cannot be appended in this transaction; undefined if they can. */
-export function refusalOfAppend(data: TopicData, enlistment: Enlistment): Refusal | undefined {
+export function refusalOfAppend(data: PartitionData, enlistment: Enlistment): Refusal | undefined {
   // A transaction that has only staged an offset is open too, but holds up no reader yet.
   if (data.settings.transactions === 0 && !data.transactions.hasRecords(enlistment.key))
     return refuse("TRANSACTIONS_DISABLED", {});
@@ -88,7 +88,7 @@ export function refusalOfAppend(data: TopicData, enlistment: Enlistment): Refusa
 }
 
 function stageOffset(
-  data: TopicData,
+  data: PartitionData,
   { enlistment, pending: offset }: TransactionCommand<"stage-offset">,
   clockUs: number,
 ): TransactionOutcome {
@@ -105,7 +105,7 @@ function stageOffset(
   );
 }
 
-function eraseAborted(data: TopicData, endOffset: number): TransactionOutcome {
+function eraseAborted(data: PartitionData, endOffset: number): TransactionOutcome {
   if (endOffset > removableEndOf(data)) return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
   data.transactions.erasedEnd = Math.max(data.transactions.erasedEnd, endOffset);
   // Replicas erase at different times, so no condition may depend on these records any more.
@@ -113,7 +113,7 @@ function eraseAborted(data: TopicData, endOffset: number): TransactionOutcome {
   return DONE;
 }
 
-function forgetAborted({ transactions }: TopicData, endOffset: number): TransactionOutcome {
+function forgetAborted({ transactions }: PartitionData, endOffset: number): TransactionOutcome {
   if (endOffset > transactions.erasedEnd)
     return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
   transactions.forgottenEnd = Math.max(transactions.forgottenEnd, endOffset);
@@ -127,7 +127,7 @@ function forgetAborted({ transactions }: TopicData, endOffset: number): Transact
 }
 
 /** The settlement and the decision are one step, so no lease has to be held for a transaction. */
-function commit(data: TopicData, command: TransactionCommand<"commit">, clockUs: number) {
+function commit(data: PartitionData, command: TransactionCommand<"commit">, clockUs: number) {
   const { id, number, partitionIds, settlement } = command;
   if (data.restore?.isDone === false) return refuse("TOPIC_RESTORING", {});
   if (!data.decisions.mayCommit(id, number)) return pending("it was committed already");

@@ -1,6 +1,6 @@
 import { codecOf, encodeWith } from "../../base/codec.ts";
 import { firstNotBefore } from "../../base/search.ts";
-import { decodeTopicData, encodeTopicData, removableEndOf } from "../topic-data.ts";
+import { decodeTopicData, encodeTopicData, removableEndOf } from "../partition-data.ts";
 import { applyTransactionCommand } from "./apply.ts";
 import type { TransactionKey } from "./commands.ts";
 import type { CutState } from "./cut.ts";

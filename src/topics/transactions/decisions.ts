@@ -37,7 +37,7 @@ export function delegationIdOf(id: string): string {
 }
 
 /**
- * The transactions that one partition has decided as their coordinator: a part of `TopicState`.
+ * The transactions that one partition has decided as their coordinator: a part of `PartitionState`.
  *
  * Invariant: a decision stays here until all participants have applied it. A transaction that is open in a participant,
  * and neither running nor listed here, is therefore aborted.

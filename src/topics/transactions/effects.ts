@@ -2,8 +2,8 @@
 import { type Refusal, refuse } from "../errors.ts";
 import { planHold } from "../groups/strict-settlement.ts";
 import { type BatchMarks, forEachAppended } from "../marks.ts";
+import type { PartitionData } from "../partition-data.ts";
 import { RECORD_IDS_MAX } from "../record-ids.ts";
-import type { TopicData } from "../topic-data.ts";
 import type { DuplicateRecord } from "../topics.ts";
 import type { TransactionCommand, TransactionKey, TransactionSettlement } from "./commands.ts";
 import { exceeded, pending } from "./errors.ts";
@@ -63,7 +63,7 @@ export function refusalOfSettlement(
 
 /** Keeps delivered records in flight until their transaction ends, so that its commit is certain to finish them. */
 export function hold(
-  data: TopicData,
+  data: PartitionData,
   { enlistment, settlement }: TransactionCommand<"hold">,
   clockUs: number,
 ): Refusal | undefined {
@@ -84,7 +84,10 @@ export function hold(
   return undefined;
 }
 
-export function endEffects(data: TopicData, { key, isCommitted }: TransactionCommand<"end">): void {
+export function endEffects(
+  data: PartitionData,
+  { key, isCommitted }: TransactionCommand<"end">,
+): void {
   const effects = data.staged.take(key);
   if (effects === undefined || !isCommitted) return;
   const { delays, held, ids } = effects;

@@ -7,12 +7,12 @@
  * | 2 | this file | Every replica rewrites its segments without the aborted records below that offset, and writes a checkpoint. |
  * | 3 | `cluster/maintenance/retention.ts` | When all replicas, including learners, have reported that, the leader proposes `forget-aborted`. |
  *
- * Between steps 1 and 3, a repair omits these records from what it copies (`cluster/maintenance/repair.ts`).
+ * Between steps 1 and 3, a repair omits these records from what it copies (`cluster/replicas/repair.ts`).
  */
 import type { SegmentInfo } from "../../storage/log-types.ts";
 import { type CompactionHost, readPiece, repairing } from "../compactor.ts";
-import type { StoredTopic } from "../reader.ts";
-import type { TopicState } from "../topic-state.ts";
+import type { PartitionState } from "../partition-state.ts";
+import type { StoredPartition } from "../reader.ts";
 
 /** A partition with more aborted ranges erases their records. It does so earlier if memory is short. */
 export const ABORTED_RANGES_KEPT = 65_536;
@@ -21,7 +21,7 @@ export const ABORTED_RANGES_KEPT = 65_536;
  * The end of the next erasure; undefined if none is due. It shortens the conflict window only as far as is necessary to
  * drop half of the ranges.
  */
-export function nextErasedEnd(state: TopicState, rangesMax: number): number | undefined {
+export function nextErasedEnd(state: PartitionState, rangesMax: number): number | undefined {
   const { aborted, erasedEnd } = state.transactions;
   if (aborted.rangeCount <= rangesMax) return undefined;
   const wanted = Math.max(state.conflictWindowStart, aborted.endOf(aborted.rangeCount >> 1));
@@ -32,13 +32,13 @@ export function nextErasedEnd(state: TopicState, rangesMax: number): number | un
 
 /** Erases aborted records from the files of one replica. After a restart, it finds its progress by reading them. */
 export class AbortedEraser {
-  readonly #topic: StoredTopic;
+  readonly #topic: StoredPartition;
   readonly #mayReplace: () => boolean;
   #rewrittenEnd = 0;
   #savedEnd = 0;
 
   /** @param mayReplace false while the files may not change, since they are ahead of the state */
-  constructor(topic: StoredTopic, mayReplace: () => boolean) {
+  constructor(topic: StoredPartition, mayReplace: () => boolean) {
     this.#topic = topic;
     this.#mayReplace = mayReplace;
   }

@@ -5,15 +5,15 @@ import { MIB, toOffset } from "../../base/units.ts";
 import type { CapturedTopic } from "../../storage/record-block.ts";
 import { type FoundCopy, findCopy } from "../delays/copies.ts";
 import { Schedule } from "../delays/schedule.ts";
-import type { TopicReplica } from "../replica.ts";
+import { decodeTopicData, encodeTopicData } from "../partition-data.ts";
+import type { PartitionMachine } from "../partition-machine.ts";
 import type { TopicSettings } from "../settings.ts";
-import { decodeTopicData, encodeTopicData } from "../topic-data.ts";
 
 const READ_LIMITS = { recordsMax: 1_000, bytesMax: MIB };
 
 /** Captures the state as it is at the call, for a backup that ends at the stable offset. */
 export async function captureStable(
-  replica: TopicReplica,
+  replica: PartitionMachine,
   settings: TopicSettings,
 ): Promise<Pick<CapturedTopic, "nextOffset" | "state" | "transactions">> {
   const { state, reader } = replica;
@@ -53,7 +53,7 @@ export async function captureStable(
 
 /** The delayed records whose copies are in [first, endOffset). Without those copies, they must be released again. */
 async function findReleased(
-  { state, uncommitted }: TopicReplica,
+  { state, uncommitted }: PartitionMachine,
   first: number,
   endOffset: number,
 ) {

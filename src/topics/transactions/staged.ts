@@ -35,7 +35,7 @@ const NO_EFFECTS = { delays: [], ids: [], held: undefined } as const;
 
 /**
  * What the open native transactions of a partition will change in its delays, record IDs and consumer groups: a part of
- * `TopicState`. Those tables change only at the commit, so an abort has nothing to undo (ADR 75).
+ * `PartitionState`. Those tables change only at the commit, so an abort has nothing to undo (ADR 75).
  */
 export class StagedEffects {
   readonly #byKey = new Map<string, Effects>();

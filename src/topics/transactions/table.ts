@@ -69,7 +69,7 @@ const TABLE = struct({
   ),
 });
 
-/** The open transactions and the aborted records of one partition: a part of `TopicState`. */
+/** The open transactions and the aborted records of one partition: a part of `PartitionState`. */
 export class TransactionTable {
   /** When a transaction last changed the records, offsets or consumer groups of the partition; 0 if none has. */
   lastUseUs = 0;

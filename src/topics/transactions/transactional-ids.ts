@@ -12,7 +12,7 @@ export const TRANSACTIONAL_ID_LIFETIME_MS = 7 * DAY_MS;
 export const TRANSACTIONAL_ID_LENGTH_MAX = 512;
 export const TRANSACTION_TIMEOUT_MS_MAX = 3_600_000;
 
-/** Stores the transactional IDs within their limits: a part of `TopicState`. `kafka-rules.ts` decides how they change. */
+/** Stores the transactional IDs within their limits: a part of `PartitionState`. `kafka-rules.ts` decides how they change. */
 export class TransactionalIdTable {
   readonly #all = new IdStore();
   readonly #open = new Map<number, TransactionalId>();

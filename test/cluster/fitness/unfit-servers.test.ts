@@ -78,7 +78,7 @@ test("a stalled disk is named by every server, makes its server stale, and keeps
   assert.equal(cluster.node("a").cluster.freshness.isStale, true);
   const { raft, replicas } = (await cluster.leads("default")).node.work;
   assert.equal(
-    raft.isAwake(replicas.replica(cluster.topicId("default"))?.raft ?? assert.fail()),
+    raft.isAwake(replicas.checkpointer(cluster.topicId("default"))?.raft ?? assert.fail()),
     false,
   );
   await cluster.append("default", "y");
@@ -158,8 +158,9 @@ test("quiesced partitions elect a leader within a second of learning that theirs
     work.raft.unreachable(id);
   }
   const ledCount = () =>
-    others.flatMap(({ work }) => work.replicas.all()).filter(({ raft }) => raft.isLeaderReady)
-      .length;
+    others
+      .flatMap(({ work }) => work.replicas.checkpointers())
+      .filter(({ raft }) => raft.isLeaderReady).length;
   await cluster.until(() => ledCount() === TOPICS.length, 1_100);
 });
 

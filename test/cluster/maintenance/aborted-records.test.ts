@@ -7,7 +7,7 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { propose } from "../../../src/cluster/transactions/propose.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { RANGE_BYTES } from "../../../src/topics/transactions/table.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendAborted, appendOpen } from "../../support/simulated/held-transactions.ts";
@@ -86,7 +86,9 @@ test("retention and trims stop at an open transaction", async (t) => {
   assert.equal(topic.status().firstOffset, 1);
   await assert.rejects(topic.trim(2), { reason: "OFFSET_OUT_OF_RANGE" });
   // On a full disk, a later trim is added to the last checkpoint. The refused one must be refused again after a crash.
-  const replayed = TopicState.decode(node.work.replicas.find("t").partition.machine.state.encode());
+  const replayed = PartitionState.decode(
+    node.work.replicas.find("t").partition.machine.state.encode(),
+  );
   replayed.trimTo(2);
   assert.equal(
     applyCommand(replayed, { kind: "trim", clockUs: 0, beforeOffset: 2 }, 9).kind,
@@ -233,11 +235,7 @@ test("Kafka's coordinator is not opened without its checkpoint, and can then be 
   await cluster.run(coordinator().find());
   const id = cluster.node("a").work.catalogue.state.get(TRANSACTIONS_TOPIC_NAME)?.id ?? 0;
   await cluster.run(
-    propose(
-      cluster.node("a").work.replicas.topic(id) ?? assert.fail(),
-      { kind: "barrier" },
-      "done",
-    ),
+    propose(cluster.node("a").work.replicas.get(id) ?? assert.fail(), { kind: "barrier" }, "done"),
   );
   await cluster.stop("a");
   await cluster.run(cluster.server("a").fs.remove(`topics/${id}/checkpoint`));

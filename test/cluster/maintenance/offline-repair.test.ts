@@ -8,8 +8,8 @@ import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { repairFolder } from "../../../src/cli/commands/log-verify.ts";
 import { readStoppedServer } from "../../../src/cluster/backup/stopped-server.ts";
 import { SparseWriter } from "../../../src/storage/sparse-writer.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
 import { SeededRandom } from "../../support/prng.ts";
 import { testCore } from "../../support/raft-core.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -291,7 +291,7 @@ test("a corrupt run that a restore has written without an append time can be qua
   t.after(() => cluster.closeAll());
   await start(cluster, "a");
   const { topics } = cluster.node("a");
-  const state = TopicState.empty({}).encode();
+  const state = PartitionState.empty({}).encode();
   const end = { endOffset: 500, keepsRecords: false, state };
   await cluster.run(topics.backups.begin("t", state, 0, {}));
   await cluster.run(topics.backups.restore("t", 0, "s", emptyBlock(0, end.endOffset), {}));

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
-import type { ScrubbedTopic } from "../../../src/cluster/maintenance/scrubber.ts";
+import type { ScrubbedPartition } from "../../../src/cluster/maintenance/scrubber.ts";
 import { Scrubber } from "../../../src/cluster/maintenance/scrubber.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 
@@ -22,7 +22,7 @@ function fakeTopic(options: {
   const damaged = new Set([...(options.damaged ?? []), ...(options.hopeless ?? [])]);
   const read: number[] = [];
   const repaired: number[] = [];
-  const topic: ScrubbedTopic = {
+  const topic: ScrubbedPartition = {
     entry: { name: "events" },
     partition: {
       isStopped: false,
@@ -54,10 +54,10 @@ function fakeTopic(options: {
   return { topic, read, repaired };
 }
 
-function scrub(topic: ScrubbedTopic, bytesPerSecondMax = 1_000_000) {
+function scrub(topic: ScrubbedPartition, bytesPerSecondMax = 1_000_000) {
   const clock = new SimClock();
   const damage = { scrubbedBytes: 0, found: 0, repaired: 0 };
-  const replicas = { topics: () => [topic] };
+  const replicas = { list: () => [topic] };
   const node = { clock, damage, logger: SILENT_LOGGER, replicas };
   const scrubber = new Scrubber(node, bytesPerSecondMax);
   scrubber.start();

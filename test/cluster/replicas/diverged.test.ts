@@ -11,7 +11,7 @@ import { readCheckpoint } from "../../../src/storage/checkpoint.ts";
 import { checkFrame, decodeRecord } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendAborted } from "../../support/simulated/held-transactions.ts";
@@ -66,7 +66,7 @@ async function diverge({ lose, lost = LOST, laterCount, isCompacted, termsAhead 
   const compact = async () => {
     await cluster.clock.advance(1_000);
     for (const { node } of cluster.running()) {
-      for (const replica of node.work.replicas.all()) {
+      for (const replica of node.work.replicas.checkpointers()) {
         await cluster.run(replica.checkpoint());
         const { appliedIndex, appliedTerm } = replica.raft;
         node.work.journal.setCheckpoint(replica.replicaId, appliedIndex, appliedTerm);
@@ -332,6 +332,6 @@ test("the kept directory shows which of the lost records were aborted", async ()
     "checkpoint.final",
   );
   assert.ok(typeof saved === "object");
-  const { stableOffset, transactions } = TopicState.decode(saved.state);
+  const { stableOffset, transactions } = PartitionState.decode(saved.state);
   assert.deepEqual([stableOffset, [...transactions.aborted.between()]], [8, [[3, 4]]]);
 });

@@ -6,7 +6,7 @@ import { SlowDisks, STALLED } from "../../support/simulated/slow-disks.ts";
 const TOPIC = "default";
 
 function replicaOf(cluster: SlowDisks, name: string) {
-  const topic = cluster.node(name).work.replicas.topic(cluster.topicId(TOPIC));
+  const topic = cluster.node(name).work.replicas.get(cluster.topicId(TOPIC));
   return topic?.partition ?? assert.fail(`${name} has no usable replica`);
 }
 

@@ -7,7 +7,7 @@ import { hasReason } from "../../../src/base/errors.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { ENTRY_COMMAND } from "../../../src/raft/entries.ts";
 import { decodeEntry, encodeEntry } from "../../../src/topics/commands.ts";
-import { TopicReplica } from "../../../src/topics/replica.ts";
+import { PartitionMachine } from "../../../src/topics/partition-machine.ts";
 import fc from "../../support/fast-check.ts";
 import { readPackedFolder } from "../../support/packed-folder.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -91,13 +91,13 @@ test("three servers pass over the same entry, also after a restart, and its call
   await cluster.create("events");
   await cluster.append("events", "before");
   const { node: leader } = await cluster.leads("events");
-  const { encode } = TopicReplica.prototype;
-  TopicReplica.prototype.encode = oversized;
+  const { encode } = PartitionMachine.prototype;
+  PartitionMachine.prototype.encode = oversized;
   try {
     const lost = cluster.run(leader.topics.topic("events").produce({ records: texts("lost") }));
     await assert.rejects(lost, { reason: "INTERNAL", metadata: { outcome: "none" } });
   } finally {
-    TopicReplica.prototype.encode = encode;
+    PartitionMachine.prototype.encode = encode;
   }
   await cluster.append("events", "after");
   for (const name of ["a", "b", "c"]) {

@@ -5,7 +5,7 @@ import { type TestContext, test } from "node:test";
 import { assertShared, InvariantError } from "../../../src/base/errors.ts";
 import { restartBlockers } from "../../../src/cluster/status/restart-gate.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import type { StartOptions } from "../../support/simulated/cluster.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";
@@ -20,14 +20,14 @@ function fail(): never {
 
 /** Plants a bug: `bug` is called after a batch with the poisoned fencing token has changed a topic's state. @returns the fix */
 function plant(t: TestContext, bug: () => void): () => void {
-  const { apply } = TopicState.prototype;
-  TopicState.prototype.apply = function (command, ...rest) {
+  const { apply } = PartitionState.prototype;
+  PartitionState.prototype.apply = function (command, ...rest) {
     const outcome = apply.call(this, command, ...rest);
     if (command.kind === "append" && command.fencingToken === POISON_TOKEN) bug();
     return outcome;
   };
   const fix = () => {
-    TopicState.prototype.apply = apply;
+    PartitionState.prototype.apply = apply;
   };
   t.after(fix);
   return fix;

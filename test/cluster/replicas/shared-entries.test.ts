@@ -8,7 +8,7 @@ import { checkFrame, decodeRecord } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import type { ProduceBatch, Topic } from "../../../src/topics/topics.ts";
+import type { Partition, ProduceBatch } from "../../../src/topics/topics.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
@@ -17,7 +17,7 @@ const CHECKPOINT = "topics/1/checkpoint";
 const STORE = "topics/1/00000000000000000000.log";
 
 /** Sends all at once. @returns what each came to: its offsets, or why it was refused */
-async function burst(topic: Topic, batches: readonly ProduceBatch[]): Promise<string[]> {
+async function burst(topic: Partition, batches: readonly ProduceBatch[]): Promise<string[]> {
   return await Promise.all(
     batches.map((batch) =>
       topic.produce(batch).then(

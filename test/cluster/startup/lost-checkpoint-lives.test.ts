@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { hasReason, ProglogError } from "../../../src/base/errors.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import type { ProduceBatch, Topic } from "../../../src/topics/topics.ts";
+import type { Partition, ProduceBatch } from "../../../src/topics/topics.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { liveThrough, tryToStart } from "../../support/simulated/crashes.ts";
 import type { Life } from "../../support/simulated/node.ts";
@@ -107,7 +107,7 @@ class Lives {
     this.#sessions = [...old.slice(-2), ...this.#sessions.slice(-2)];
   }
 
-  async #act(life: Life, topic: Topic, habits: Habits): Promise<void> {
+  async #act(life: Life, topic: Partition, habits: Habits): Promise<void> {
     const dice = this.#random();
     const { firstOffset, nextOffset } = topic.status();
     if (dice < 0.08) {
@@ -134,7 +134,7 @@ class Lives {
   }
 
   /** As some producer: the next batch, one again, or one too far. */
-  async #produceAs(topic: Topic): Promise<void> {
+  async #produceAs(topic: Partition): Promise<void> {
     const session = this.#sessions[integerFrom(this.#random, 0, this.#sessions.length - 1)];
     if (session === undefined) {
       await this.#send(topic, this.#newBatch(undefined), {});
@@ -172,7 +172,7 @@ class Lives {
   }
 
   async #send(
-    topic: Topic,
+    topic: Partition,
     batch: SentBatch,
     conditions: Omit<ProduceBatch, "records">,
   ): Promise<boolean> {
@@ -217,7 +217,7 @@ class Lives {
   }
 }
 
-function openOf({ node }: Life): Topic | undefined {
+function openOf({ node }: Life): Partition | undefined {
   try {
     return node.topics.topic("default");
   } catch (error) {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { refuseTooMany } from "../../../src/cluster/peers/peer-requests.ts";
+import { refuseTooMany } from "../../../src/cluster/peer-requests.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { serverOf } from "../../metadata/catalogue-arbitrary.ts";
 

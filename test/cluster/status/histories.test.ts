@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HISTORY_LENGTH } from "../../../src/cluster/cluster-view.ts";
+import type { LocalNode } from "../../../src/cluster/local-node.ts";
 import type { NodeView } from "../../../src/cluster/node-view.ts";
-import type { LocalNode } from "../../../src/cluster/replicas/reconciler.ts";
 import { LoadMeter } from "../../../src/cluster/status/load.ts";
 import { LoadHistory } from "../../../src/cluster/status/load-history.ts";
 import { Recent } from "../../../src/cluster/status/recent.ts";
-import { TopicUsage } from "../../../src/topics/usage.ts";
+import { PartitionUsage } from "../../../src/topics/usage.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 
 test("a history is bounded, and an interval without a sample is unknown", () => {
@@ -72,12 +72,12 @@ test("the leader has the lag of a group, and a new group of that name does not i
 
 test("a topic that is left out for busier ones has an unknown load, not none", () => {
   let nowMs = 0;
-  const usage = new TopicUsage();
+  const usage = new PartitionUsage();
   const topics = Array.from({ length: 101 }, (_, at) => {
-    return { entry: { id: at + 1 }, handle: { usage: new TopicUsage(usage) } };
+    return { entry: { id: at + 1 }, handle: { usage: new PartitionUsage(usage) } };
   });
   const clock = { monotonicMs: () => nowMs };
-  const parts = { clock, usage, replicas: { topics: () => topics } };
+  const parts = { clock, usage, replicas: { list: () => topics } };
   const node = {
     ...parts,
     catalogue: { state: { byId: () => undefined, partitionedById: () => undefined } },

@@ -8,7 +8,7 @@ import { GET_STATUS } from "../../../src/service/cluster.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import type { NodeSource } from "../../../src/service/node-source.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { textOf } from "../../../src/topics/transactions/table.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { startProducer } from "./test-producer.ts";
@@ -89,7 +89,7 @@ test("a topic that forbids transactions lets only those continue that have recor
       node.topics.backups.capture("default", id, {}, { acceptsTransactions }),
     );
     assert.deepEqual(
-      TopicState.decode(state).settings,
+      PartitionState.decode(state).settings,
       acceptsTransactions ? { transactions: 0 } : {},
     );
   }

@@ -256,7 +256,7 @@ test("an eviction of transactional IDs is logged once", async (t) => {
   const { cluster, node, transactions } = await begin(t);
   await cluster.run(transactions.kafka.find());
   const { state } =
-    node.work.replicas.topic(transactions.partitionIdOf(TRANSACTIONS_TOPIC_NAME) ?? 0)?.partition
+    node.work.replicas.get(transactions.partitionIdOf(TRANSACTIONS_TOPIC_NAME) ?? 0)?.partition
       .machine ?? assert.fail();
   t.mock.getter(state.transactionalIds, "evictedUs", () => 1);
   await cluster.clock.advance(3_000);

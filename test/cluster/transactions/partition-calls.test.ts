@@ -23,7 +23,7 @@ function begin(handlers: Partial<Handlers>) {
       server: { nodeId },
       catalogue: { state: { wasDeleted: () => false, byId: () => ({ name: "t" }) } },
       directory: { isUp: () => true },
-      replicas: { topic: () => ({ partition: { raft } }) },
+      replicas: { get: () => ({ partition: { raft } }) },
       peers: { callTransactions: send },
       hasLevel: () => true,
     };

@@ -58,7 +58,7 @@ test("an open transaction is listed and can commit while its coordinator moves, 
   assert.equal(await listAt(next), "etl Ongoing");
   const { cluster } = (await several.leads("_cluster")).node;
   await several.run(cluster.updateServer(several.server(next).id, { state: "draining" }, {}));
-  await several.until(() => several.node(next).work.replicas.topics().length === 0);
+  await several.until(() => several.node(next).work.replicas.list().length === 0);
   await assert.rejects(listAt(next), { reason: "NOT_LEADER" });
   const { kafka } = (await several.leads(NAME)).node.cluster.transactions;
   const commit = { producer: claim.producer, isCommitted: true, raisesEpoch: true };

@@ -23,7 +23,7 @@ import { NodeSource } from "../../../src/service/node-source.ts";
 import { Service } from "../../../src/service/service.ts";
 import { ServingState } from "../../../src/service/serving-state.ts";
 import { SimClock, settle } from "../../../src/testing/sim-clock.ts";
-import type { Acknowledgement, Topic } from "../../../src/topics/topics.ts";
+import type { Acknowledgement, Partition } from "../../../src/topics/topics.ts";
 import { FakeCluster } from "../../support/fake-cluster.ts";
 import { FakeTopics } from "../../support/fake-topics.ts";
 import { envelope } from "../../support/raw-calls.ts";
@@ -66,7 +66,7 @@ function setUp(limits: Partial<RequestLimits> = {}) {
     appends.push(append);
     return append.promise;
   };
-  node.topicOf = () => ({ produce }) as unknown as Topic;
+  node.topicOf = () => ({ produce }) as unknown as Partition;
   const forwarded: Uint8Array[] = [];
   const unary: ForwardingClient["unary"] = async (_address, _context, _method, body) => {
     forwarded.push(body);

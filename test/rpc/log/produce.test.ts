@@ -11,7 +11,7 @@ import { MIB } from "../../../src/base/units.ts";
 import { PreconditionFailureSchema } from "../../../src/gen/google/rpc/error_details_pb.ts";
 import { ProduceRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import type { Topic } from "../../../src/topics/topics.ts";
+import type { Partition } from "../../../src/topics/topics.ts";
 import { eventually } from "../../support/eventually.ts";
 import { clientsOf, failsWith, startApi, text } from "../../support/in-process/api.ts";
 import { startPair } from "../../support/in-process/fake-cluster-api.ts";
@@ -48,7 +48,7 @@ const ODD_BATCH = message(
   ...ODD_RECORDS.map((record) => [2, record] as const),
 );
 
-async function storedBytes(topic: Topic): Promise<readonly Uint8Array[]> {
+async function storedBytes(topic: Partition): Promise<readonly Uint8Array[]> {
   const stored = await readToEnd(topic, 0, { recordsMax: 99, bytesMax: MIB });
   return stored.map(({ body }) => Uint8Array.from(body));
 }

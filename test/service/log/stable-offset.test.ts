@@ -12,7 +12,7 @@ import { ReadConsistency, ReadDirection } from "../../../src/gen/proglog/v1/reco
 import { DELETE_RECORDS, LIST_OFFSETS } from "../../../src/kafka/gen/messages.ts";
 import { STABLE_WAIT_MS } from "../../../src/service/log/stable-offset.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import { TopicHandle } from "../../../src/topics/topic.ts";
+import { PartitionHandle } from "../../../src/topics/partition-handle.ts";
 import { eventually } from "../../support/eventually.ts";
 import { collect, failsWith } from "../../support/in-process/api.ts";
 import { runCli } from "../../support/in-process/cli.ts";
@@ -29,7 +29,7 @@ test("requests behind an open transaction", async (t) => {
   const { address, create, groups, kafka, log, open, topics, transport } = await serveTopics(t, {
     clock,
   });
-  const waits = t.mock.method(TopicHandle.prototype, "whenAppended").mock;
+  const waits = t.mock.method(PartitionHandle.prototype, "whenAppended").mock;
   /** Runs `action` each time that the request has begun to wait, `count` times. */
   const whileWaiting = async <T>(
     request: Promise<T>,

@@ -278,7 +278,8 @@ export class Several {
     const leader = await this.leads(topic);
     if (leader.name === name) return;
     const partitionId = topic === "_cluster" ? 0 : this.topicId(topic);
-    const replicaOn = ({ work }: Node) => work.replicas.replica(partitionId) ?? assert.fail(topic);
+    const replicaOn = ({ work }: Node) =>
+      work.replicas.checkpointer(partitionId) ?? assert.fail(topic);
     await this.run(
       replicaOn(leader.node).raft.transferLeadership(replicaOn(this.node(name)).replicaId),
     );

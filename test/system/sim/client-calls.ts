@@ -1,6 +1,6 @@
 import { ProglogError } from "../../../src/base/errors.ts";
 import type { Machine, SimulatedServer } from "../../../src/testing/sim-machine.ts";
-import type { Acknowledgement, Topic } from "../../../src/topics/topics.ts";
+import type { Acknowledgement, Partition } from "../../../src/topics/topics.ts";
 import { integerFrom } from "../../support/prng.ts";
 import type { ClientContext, KnownTopic } from "./client-context.ts";
 import type { Invocation, Operation } from "./history.ts";
@@ -87,6 +87,6 @@ export class ClientCalls {
 }
 
 /** A server's handle of the topic; rejects, so that a caller has one way of failing only. */
-export function handleOf(server: SimulatedServer, { name, id }: KnownTopic): Topic {
+export function handleOf(server: SimulatedServer, { name, id }: KnownTopic): Partition {
   return server.topics.topic(name, id);
 }

@@ -1,4 +1,4 @@
-import type { Topic } from "../../../src/topics/topics.ts";
+import type { Partition } from "../../../src/topics/topics.ts";
 import { readRecords, type StoredRecord } from "../../support/topic-reads.ts";
 import type { Violations } from "./violation.ts";
 
@@ -41,7 +41,7 @@ export function parseRecord(body: Uint8Array): { readonly id: RecordId; readonly
 
 /** All records in [from, end), which are there, read in small steps. @throws when a read gives none */
 export async function readRange(
-  topic: Topic,
+  topic: Partition,
   { from, end, recordsMax }: { readonly from: number; readonly end: number; recordsMax: number },
 ): Promise<StoredRecord[]> {
   const found: StoredRecord[] = [];

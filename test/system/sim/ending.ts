@@ -1,6 +1,6 @@
 import { isRunning, type Machine } from "../../../src/testing/sim-machine.ts";
 import { CLUSTER_TOPIC_NAME } from "../../../src/topics/names.ts";
-import type { Topic } from "../../../src/topics/topics.ts";
+import type { Partition } from "../../../src/topics/topics.ts";
 import { checkAnswers } from "./answers.ts";
 import { Client } from "./client.ts";
 import type { ClientContext, KnownTopic } from "./client-context.ts";
@@ -18,7 +18,7 @@ const STEP_MS = 200;
 /** One replica as it is now. */
 interface Replica {
   readonly machine: Machine;
-  readonly handle: Topic;
+  readonly handle: Partition;
 }
 
 /** Asks again until it is so, or the time is over. @returns whether it is */
@@ -91,7 +91,7 @@ function replicasOf(world: ClientContext, topic: KnownTopic): readonly Replica[]
   return found;
 }
 
-function handleAt({ server }: Machine, { name, id }: KnownTopic): Topic | undefined {
+function handleAt({ server }: Machine, { name, id }: KnownTopic): Partition | undefined {
   try {
     const handle = server?.topics.topic(name, id);
     handle?.status();

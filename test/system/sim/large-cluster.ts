@@ -65,7 +65,7 @@ export async function runLargeCluster(
   await cluster.step("drain and remove a server", 3, async () => {
     const { id } = several.server(drained);
     await cluster.administer((view) => view.updateServer(id, { state: "draining" }, {}));
-    await cluster.until(() => several.node(drained).work.replicas.topics().length === 0);
+    await cluster.until(() => several.node(drained).work.replicas.list().length === 0);
     await cluster.until(() => cluster.isPlaced());
     await cluster.administer((view) => view.removeServer(id, false, {}));
     several.kill(drained);
@@ -194,13 +194,12 @@ class LargeCluster {
     const entries = this.#entries();
     const isAsWanted = (entry: CatalogueEntry) => {
       const { id, replicas, leaving } = entry;
-      const voters =
-        this.#leaderOf(entry)?.node.work.replicas.topic(id)?.partition.raft.conf.voters;
+      const voters = this.#leaderOf(entry)?.node.work.replicas.get(id)?.partition.raft.conf.voters;
       const isVoter = ({ nodeId, replicaId }: CatalogueEntry["replicas"][number]) =>
         state.member(nodeId)?.state === "active" && voters?.includes(replicaId) === true;
       return leaving.length === 0 && replicas.length === 3 && replicas.every(isVoter);
     };
-    const open = this.several.running().flatMap(({ node }) => node.work.replicas.topics());
+    const open = this.several.running().flatMap(({ node }) => node.work.replicas.list());
     return open.length === 3 * entries.length && entries.every(isAsWanted);
   }
 
@@ -217,7 +216,7 @@ class LargeCluster {
   async verifyRecords(): Promise<void> {
     assert.ok(this.#acknowledged.size > 0, "nothing was appended");
     for (const { node, name: server } of this.several.running()) {
-      for (const { entry } of node.work.replicas.topics()) {
+      for (const { entry } of node.work.replicas.list()) {
         const acknowledged = this.#acknowledged.get(entry.name);
         if (acknowledged === undefined) continue;
         const records = await this.several.run(readAll(node, entry.name));
@@ -278,7 +277,7 @@ class LargeCluster {
   /** By running server: its open replicas of the topic that are selected. */
   #countsOf(topic: string, isCounted: (isLeader: boolean) => boolean): number[] {
     return this.several.running().map(({ node }) => {
-      const open = node.work.replicas.topics();
+      const open = node.work.replicas.list();
       const own = open.filter(({ entry }) => entry.name.startsWith(`${topic}~`));
       return own.filter(({ partition }) => isCounted(partition.raft.isLeaderReady)).length;
     });
@@ -288,7 +287,7 @@ class LargeCluster {
     const { state } = this.#catalogue();
     return [...replicas, ...leaving]
       .map(({ nodeId }) => this.several.servers.get(state.member(nodeId)?.address ?? ""))
-      .find((server) => server?.opened?.work.replicas.topic(id)?.partition.raft.isLeaderReady);
+      .find((server) => server?.opened?.work.replicas.get(id)?.partition.raft.isLeaderReady);
   }
 
   #entries(): readonly CatalogueEntry[] {

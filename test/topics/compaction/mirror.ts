@@ -18,12 +18,12 @@ import { decodeEntry, encodeEntry, type ProposedCommand } from "../../../src/top
 import type { CompactionHost } from "../../../src/topics/compactor.ts";
 import { KeyFiles } from "../../../src/topics/keys/key-files.ts";
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
+import type { CompactionPoint } from "../../../src/topics/partition-data.ts";
+import { PartitionMachine } from "../../../src/topics/partition-machine.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import type { RecordRepair } from "../../../src/topics/reader.ts";
 import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/recent-records.ts";
-import { TopicReplica } from "../../../src/topics/replica.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
-import type { CompactionPoint } from "../../../src/topics/topic-data.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
 import { checkedOptions, DIR } from "../../storage/fixture.ts";
 import { keptBatch } from "../../support/stored-batches.ts";
 import { recordsOf } from "../../support/topic-reads.ts";
@@ -55,7 +55,7 @@ export class History {
   /** The entry of each of them. */
   readonly indexes: number[] = [];
   /** After all entries. */
-  readonly state = TopicState.empty({});
+  readonly state = PartitionState.empty({});
 
   get lastIndex(): number {
     return this.payloads.length + 1;
@@ -115,7 +115,7 @@ export class Mirror {
   fs: SimFileSystem;
   appliedIndex = 1;
   #log: Log | undefined;
-  #replica: TopicReplica | undefined;
+  #replica: PartitionMachine | undefined;
   /** Asked when a damaged record is met. */
   repair: RecordRepair["repair"] = () => Promise.resolve(false);
 
@@ -130,7 +130,7 @@ export class Mirror {
     return this.#log;
   }
 
-  get replica(): TopicReplica {
+  get replica(): PartitionMachine {
     if (this.#replica === undefined) throw new Error("The replica is closed");
     return this.#replica;
   }
@@ -146,10 +146,10 @@ export class Mirror {
     const options = checkedOptions(this.fs, { ...this.limits, clock });
     const log = await Log.openAt(options, checkpoint?.extent ?? { segments: [] });
     const state =
-      checkpoint === undefined ? TopicState.empty({}) : TopicState.decode(checkpoint.state);
+      checkpoint === undefined ? PartitionState.empty({}) : PartitionState.decode(checkpoint.state);
     this.appliedIndex = checkpoint?.appliedIndex ?? 1;
     this.#log = log;
-    this.#replica = new TopicReplica({
+    this.#replica = new PartitionMachine({
       name: "t",
       log,
       clock,

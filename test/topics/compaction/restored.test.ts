@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { spansOf } from "../../../src/base/bytes.ts";
 import { encodeBlock } from "../../../src/storage/record-block.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { startNode } from "../../support/simulated/node.ts";
@@ -14,7 +14,7 @@ test("the gap of a quarantined record does not make a restore compact its topic"
   const life = await startNode({ settings: { retentionIntervalMs: 1_000 } });
   const { clock, node } = life;
   const { backups } = node.topics;
-  const state = TopicState.empty({}).encode();
+  const state = PartitionState.empty({}).encode();
   const block = encodeBlock({
     ...spansOf(["a", "c", "d"].map((value) => keyed("k", value))),
     offsets: Float64Array.of(0, 2, 3),

@@ -9,7 +9,7 @@ import { CHECKPOINT_NAME, topicDir } from "../../../src/storage/layout.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
-import type { Topic } from "../../../src/topics/topics.ts";
+import type { Partition } from "../../../src/topics/topics.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
 import { MemoryStore } from "../../archive/memory-store.ts";
 import { stop } from "../../cluster/refusals.ts";
@@ -29,7 +29,7 @@ const DELAY_MS = 2_000;
 const A_WHILE_MS = 12_000;
 
 /** Appends a delayed record and the tombstone of its key. The copy will be the last record of the topic. */
-async function appendErased(topic: Topic, key = "user", value = "SECRET"): Promise<void> {
+async function appendErased(topic: Partition, key = "user", value = "SECRET"): Promise<void> {
   await append(topic, key, value, DELAY_MS);
   await topic.produce({ records: [toBody({ key, value: undefined })] });
 }

@@ -3,7 +3,7 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import type { SimClock } from "../../../src/testing/sim-clock.ts";
 import { OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
-import type { ReceiveResult, Topic } from "../../../src/topics/topics.ts";
+import type { Partition, ReceiveResult } from "../../../src/topics/topics.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { textOf } from "../../support/simulated/node.ts";
 import { readToEnd, recordsOf, type StoredRecord } from "../../support/topic-reads.ts";
@@ -26,12 +26,18 @@ export function toJob({ offset, body }: StoredRecord): Job {
   return { offset, key: textOf(key), value: textOf(value), originalOffset };
 }
 
-export function append(topic: Topic, key: string, value: string, delayMs?: number) {
+export function append(topic: Partition, key: string, value: string, delayMs?: number) {
   const options = delayMs === undefined ? undefined : [{ index: 0, delayMs }];
   return topic.produce({ records: [keyed(key, value)], options });
 }
 
-export function receive(topic: Topic, group: string, member = "m", waitMs = 0, recordsMax = 100) {
+export function receive(
+  topic: Partition,
+  group: string,
+  member = "m",
+  waitMs = 0,
+  recordsMax = 100,
+) {
   const call = { group, member, waitMs, recordsMax, sequence: 0, settlements: [], bytesMax: 1e6 };
   return topic.groups.receive(call, CALLER, NOT_DRAINING);
 }
@@ -42,7 +48,7 @@ export function jobsOf({ received }: ReceiveResult): Job[] {
 }
 
 export function settle(
-  topic: Topic,
+  topic: Partition,
   group: string,
   { received }: ReceiveResult,
   { member = "m", outcome = OUTCOME_DONE, delayMs = 0 } = {},
@@ -53,7 +59,7 @@ export function settle(
 }
 
 /** Receives and acknowledges everything that a consumer group can deliver now. @returns the values */
-export async function drain(topic: Topic, group: string): Promise<string[]> {
+export async function drain(topic: Partition, group: string): Promise<string[]> {
   const values: string[] = [];
   for (let result = await receive(topic, group); jobsOf(result).length > 0; ) {
     values.push(...jobsOf(result).map(({ value }) => value));
@@ -75,7 +81,7 @@ export async function withTime<T>(clock: SimClock, work: Promise<T>): Promise<T>
 }
 
 /** The values that a reader of the whole topic gets. */
-export async function readValues(topic: Topic): Promise<string[]> {
+export async function readValues(topic: Partition): Promise<string[]> {
   const limits = { recordsMax: 3, bytesMax: 1_000 };
   const records = await readToEnd(topic, topic.status().firstOffset, limits);
   return records.map((record) => toJob(record).value);

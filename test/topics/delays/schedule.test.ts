@@ -7,8 +7,8 @@ import { copyOf, findCopy } from "../../../src/topics/delays/copies.ts";
 import { OffsetRanges, RANGES_MAX } from "../../../src/topics/delays/offset-ranges.ts";
 import { Schedule, type Waiting } from "../../../src/topics/delays/schedule.ts";
 import { WAITING_RECORDS_MAX } from "../../../src/topics/delays/table.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { COPY_OVERHEAD_BYTES } from "../../../src/topics/server-headers.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { applyCommand } from "../apply-command.ts";
 
@@ -84,7 +84,7 @@ test("a copy stays within its overhead, and names its original", () => {
 });
 
 test("a topic at its limit of waiting records refuses delayed records, and accepts others", () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   const append = (recordCount: number, delayedCount: number) => {
     const dueTimes = Array.from({ length: delayedCount }, (_, index) => ({ index, dueUs: 5 }));
     const marks = { isStamped: false, owner: 0, ids: [], dueTimes };
@@ -106,7 +106,7 @@ test("a topic at its limit of waiting records refuses delayed records, and accep
 });
 
 test("a release that was picked before another one was applied is ignored", () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   const copies = [copyOf(new Uint8Array(0), 0)];
   const release = { kind: "release", clockUs: 1, seenOffset: 0, lost: [], copies } as const;
   applyCommand(state, release, 1);

@@ -2,20 +2,20 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { TopicCommand } from "../../../src/topics/commands.ts";
+import type { PartitionCommand } from "../../../src/topics/commands.ts";
 import type { GroupCommand } from "../../../src/topics/groups/commands.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { applyCommand } from "../apply-command.ts";
 import { enlistment, Machine } from "../transactions/machine.ts";
 
 const CREATE = { group: "g", topicsBefore: 0, offset: 0, settings: {} } as const;
 
-function append(recordCount: number, expectedNextOffset?: number): TopicCommand {
+function append(recordCount: number, expectedNextOffset?: number): PartitionCommand {
   const conditions = { expectedNextOffset, producer: undefined, fencingToken: undefined };
   return { kind: "append", clockUs: 1, recordCount, ...conditions };
 }
 
-function group(command: GroupCommand): TopicCommand {
+function group(command: GroupCommand): PartitionCommand {
   return { kind: "group", clockUs: 1, atMs: 1, command };
 }
 
@@ -31,7 +31,7 @@ const EARLY = group({
 
 test("records are delivered by the entry that appends them, unless one before them was refused", () => {
   for (const isRefused of [false, true]) {
-    const state = TopicState.empty({});
+    const state = PartitionState.empty({});
     applyCommand(state, group({ kind: "create-group", ...CREATE }), 1, 1);
     applyCommand(state, append(1), 2, 1);
     applyCommand(state, append(1, isRefused ? 7 : 1), 2, 1);

@@ -14,7 +14,7 @@ import {
   OUTCOME_SET_ASIDE,
   type Settlement,
 } from "../../../src/topics/groups/commands.ts";
-import { TopicReader } from "../../../src/topics/reader.ts";
+import { PartitionReader } from "../../../src/topics/reader.ts";
 import type { ReceiveCall, ReceiveResult } from "../../../src/topics/topics.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
@@ -37,7 +37,7 @@ function receive(
 
 /** Index of the last command in the log of the topic "t". */
 function lastCommand({ node }: Life): number {
-  const found = node.work.replicas.topics().find(({ entry }) => entry.name === "t");
+  const found = node.work.replicas.list().find(({ entry }) => entry.name === "t");
   assert.ok(found?.partition.raft !== undefined);
   return found.partition.raft.lastCommandIndex;
 }
@@ -263,8 +263,8 @@ async function restartWithKeyBehind(): Promise<{ life: Life; held: ReceiveResult
 
 test("other keys go on while the records of a key that is behind cannot be read", async () => {
   const { life, held } = await restartWithKeyBehind();
-  const { readRun } = TopicReader.prototype;
-  TopicReader.prototype.readRun = function (offset, limits) {
+  const { readRun } = PartitionReader.prototype;
+  PartitionReader.prototype.readRun = function (offset, limits) {
     if (offset !== 100) return readRun.call(this, offset, limits);
     return Promise.reject(new ProglogError("STORE_CORRUPT", "The record is damaged"));
   };
@@ -279,7 +279,7 @@ test("other keys go on while the records of a key that is behind cannot be read"
   try {
     await Promise.all(["m", "m2", "m3", "m4"].map(work));
   } finally {
-    TopicReader.prototype.readRun = readRun;
+    PartitionReader.prototype.readRun = readRun;
   }
   await stop(life);
 });

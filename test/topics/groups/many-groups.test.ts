@@ -94,7 +94,7 @@ test("groups that hold all that a topic allows stop, the others continue, and al
   assert.equal((await topic.groups.get("healthy")).effectiveSettings.openMax, SHARE.openMax);
 
   // A replica that starts from a snapshot has the same limits.
-  const replica = life.node.work.replicas.topics().find(({ entry }) => entry.name === "t");
+  const replica = life.node.work.replicas.list().find(({ entry }) => entry.name === "t");
   const writer = new ByteWriter();
   replica?.partition.machine.state.groups.encode(writer);
   const copy = GroupTable.decode(new ByteReader(writer.finish()));

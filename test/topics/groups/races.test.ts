@@ -11,8 +11,8 @@ import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
 import { LedGroups } from "../../../src/topics/groups/led-groups.ts";
 import { Members } from "../../../src/topics/groups/members.ts";
-import { TopicReader } from "../../../src/topics/reader.ts";
-import type { ReceiveCall, ReceiveResult, Topic } from "../../../src/topics/topics.ts";
+import { PartitionReader } from "../../../src/topics/reader.ts";
+import type { Partition, ReceiveCall, ReceiveResult } from "../../../src/topics/topics.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
@@ -39,7 +39,7 @@ async function startWithBacklog(offset: number) {
   return { life, topic: life.node.topics.topic("t") };
 }
 
-function receive({ groups }: Topic, member: string, call: Partial<ReceiveCall> = {}) {
+function receive({ groups }: Partition, member: string, call: Partial<ReceiveCall> = {}) {
   return groups.receive({ ...CALL, waitMs: 0, member, ...call }, new AbortSource(), NOT_DRAINING);
 }
 
@@ -150,8 +150,8 @@ for (const place of [0, 1]) {
 }
 
 for (const [what, follow] of [
-  ["a move", (topic: Topic) => topic.groups.move("g", 0)],
-  ["a drain", (_: Topic, draining: AbortController) => draining.abort()],
+  ["a move", (topic: Partition) => topic.groups.move("g", 0)],
+  ["a drain", (_: Partition, draining: AbortController) => draining.abort()],
 ] as const) {
   test(`all tries of a call get its records when ${what} follows the delivery`, async () => {
     const { life, topic } = await startGroup(["a"], 1);
@@ -276,12 +276,12 @@ test("not all is settled when a key is opened while its records are passed", asy
   await stop(first);
   const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
   const topic = life.node.topics.topic("t");
-  const { readRun } = TopicReader.prototype;
-  async function settleAndRead(this: TopicReader, ...call: Parameters<typeof readRun>) {
+  const { readRun } = PartitionReader.prototype;
+  async function settleAndRead(this: PartitionReader, ...call: Parameters<typeof readRun>) {
     await topic.groups.settle({ ...CALL, member: "m", settlements });
     return await readRun.apply(this, call);
   }
-  const reads = t.mock.method(TopicReader.prototype, "readRun");
+  const reads = t.mock.method(PartitionReader.prototype, "readRun");
   reads.mock.mockImplementationOnce(settleAndRead, 1);
   const calls = [receive(topic, "m1"), receive(topic, "m2")];
   await life.clock.advance(100);

@@ -7,12 +7,12 @@ import type { LogExtent } from "../../../src/storage/log-types.ts";
 import { OpenSegments } from "../../../src/storage/open-segments.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { KeyFiles } from "../../../src/topics/keys/key-files.ts";
-import { TopicKeyedRecords } from "../../../src/topics/keys/keyed-records.ts";
+import { PartitionKeyedRecords } from "../../../src/topics/keys/keyed-records.ts";
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
+import { PartitionMachine } from "../../../src/topics/partition-machine.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/recent-records.ts";
-import { TopicReplica } from "../../../src/topics/replica.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
 import type {
   ReadLimits,
   RecordRun,
@@ -22,7 +22,7 @@ import type {
   WaitingReader,
 } from "../../../src/topics/topics.ts";
 import type { Enlistment } from "../../../src/topics/transactions/commands.ts";
-import { TopicUsage } from "../../../src/topics/usage.ts";
+import { PartitionUsage } from "../../../src/topics/usage.ts";
 import { checkedOptions } from "../../storage/fixture.ts";
 import { plainHost } from "../compaction/mirror.ts";
 import { recordsOf } from "./support.ts";
@@ -33,7 +33,7 @@ export interface Saved {
   readonly state: Uint8Array;
 }
 
-const EMPTY: Saved = { extent: { segments: [] }, state: TopicState.empty({}).encode() };
+const EMPTY: Saved = { extent: { segments: [] }, state: PartitionState.empty({}).encode() };
 
 /** Goes on when a topic is opened again. */
 let nowUs = 1_767_225_600_000_000;
@@ -60,8 +60,8 @@ class StoppedClock extends SimClock {
 
 /** A topic's replica without Raft. */
 export class KeyedTopic implements RecordSource {
-  readonly replica: TopicReplica;
-  readonly usage = new TopicUsage();
+  readonly replica: PartitionMachine;
+  readonly usage = new PartitionUsage();
   readonly #fs: FileSystem;
   readonly #clock: Clock;
   #index = 1;
@@ -71,11 +71,11 @@ export class KeyedTopic implements RecordSource {
     const keyMemory = new KeyMemory(keyBytesMax);
     this.#fs = fs;
     this.#clock = clock ?? new StoppedClock();
-    this.replica = new TopicReplica({
+    this.replica = new PartitionMachine({
       name: "t",
       log,
       clock: this.#clock,
-      state: TopicState.decode(saved.state),
+      state: PartitionState.decode(saved.state),
       defaults: { ...DEFAULT_TOPIC_SETTINGS, maxSegmentRecords: segmentRecords },
       buffers: poisoningPool(),
       recent: new RecentRecords(new RecentRecordsMemory(2_000), 2_000),
@@ -128,9 +128,9 @@ export class KeyedTopic implements RecordSource {
     return { extent, state };
   }
 
-  ofKey(key: string): TopicKeyedRecords {
+  ofKey(key: string): PartitionKeyedRecords {
     const { reader, keys } = this.replica;
-    return new TopicKeyedRecords(this, reader, keys, this.#clock, Buffer.from(key));
+    return new PartitionKeyedRecords(this, reader, keys, this.#clock, Buffer.from(key));
   }
 
   status(): TopicStatus {
@@ -159,7 +159,7 @@ export class KeyedTopic implements RecordSource {
     return this.replica.reader.waiting.whenAppended(offset, reader);
   }
 
-  #apply(command: Parameters<TopicReplica["encode"]>[0][number]): void {
+  #apply(command: Parameters<PartitionMachine["encode"]>[0][number]): void {
     this.#index += 1;
     nowUs += 1000;
     this.replica.apply(this.replica.encode([command], nowUs), this.#index);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader } from "../../../src/base/bytes.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { nextErasedEnd } from "../../../src/topics/transactions/eraser.ts";
 import { ExactRanges } from "../../../src/topics/transactions/ranges.ts";
 import { commitOf, enlistment, Machine } from "./machine.ts";
@@ -24,7 +24,7 @@ function withAbortedRecord(): Machine {
 
 test("a topic that is being restored accepts no offset and no commit", () => {
   const machine = new Machine();
-  machine.state = TopicState.awaitingRestore({});
+  machine.state = PartitionState.awaitingRestore({});
   assert.equal(machine.run(stageOf(1)), "TOPIC_RESTORING");
   assert.equal(machine.run(commitOf("a")), "TOPIC_RESTORING");
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { propose } from "../../../src/cluster/transactions/propose.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import type { RecordOptions } from "../../../src/topics/topics.ts";
 import type { TransactionCommand } from "../../../src/topics/transactions/commands.ts";
 import { withTransactionsEnded } from "../../../src/topics/transactions/cut-state.ts";
@@ -28,7 +28,7 @@ async function start(t: TestContext) {
     state,
     term: replica.partition.raft.term,
     run: (command: TransactionCommand) => propose(replica, command, "done"),
-    reload: () => state.become(TopicState.decode(state.encode())),
+    reload: () => state.become(PartitionState.decode(state.encode())),
     drained: () => withTime(clock, drain(topic, "g")),
     open: (value: string, options: Omit<RecordOptions, "index">) =>
       appendOpen(node, "t", [keyed("k", value)], [{ index: 0, ...options }]),
@@ -142,7 +142,7 @@ test("a cut has all staged effects of its committed transactions, and none of th
   await holdOpen(node, "t", (await deliver()).settlement);
   await open("reminder", { id: "1", delayMs: 100 });
   for (const isCommitted of [true, false]) {
-    const cut = TopicState.decode(
+    const cut = PartitionState.decode(
       withTransactionsEnded(state.encode(), () => isCommitted, 1).state,
     );
     const isSettled = cut.groups.get("g")?.state.recordAt(0) === undefined;

@@ -8,7 +8,7 @@ import { appendBatch } from "../../../src/service/log/narrow-append.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { KeyIndex } from "../../../src/topics/keys/key-index.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { fetchFrom } from "../../kafka/support/batches.ts";
 import { commit as commitOffset } from "../../kafka/support/offsets.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -169,7 +169,7 @@ test("a snapshot that ends a transaction wakes readers, although it adds no reco
   const keyed = topic.ofKey("a");
   const waiting = [recordsBeyond(topic, 0), recordsBeyond(keyed, 0)];
   const captured = replica.capture();
-  const state = TopicState.decode(captured.state);
+  const state = PartitionState.decode(captured.state);
   state.transactions.end(key, false, 1);
   replica.adopt({ ...captured, state: state.encode() });
   await Promise.all(waiting);

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { spansOf } from "../../../src/base/bytes.ts";
 import { decodeEntry, encodeEntry, type ProposedCommand } from "../../../src/topics/commands.ts";
-import { TopicState, UNKNOWN_KEYS } from "../../../src/topics/topic-state.ts";
+import { PartitionState, UNKNOWN_KEYS } from "../../../src/topics/partition-state.ts";
 import type { Enlistment, TransactionCommand } from "../../../src/topics/transactions/commands.ts";
 
 /** Applies encoded commands to a topic's state. */
 export class Machine {
-  state = TopicState.empty({});
+  state = PartitionState.empty({});
   clockUs = 1;
   #index = 1;
   readonly #reloads: boolean;
@@ -26,7 +26,7 @@ export class Machine {
     this.clockUs += 1;
     const [command = assert.fail()] = decodeEntry(encodeEntry([proposed], this.clockUs)).commands;
     const outcome = this.state.apply(command, this.#index, term, UNKNOWN_KEYS);
-    if (this.#reloads) this.state = TopicState.decode(this.state.encode());
+    if (this.#reloads) this.state = PartitionState.decode(this.state.encode());
     return outcome.kind === "refused" ? outcome.reason : "ok";
   }
 

@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { TRANSACTIONAL_ID_LENGTH_MAX } from "../../../src/topics/transactions/transactional-ids.ts";
 import { retainedBytes } from "../../support/retained.ts";
 import { commitOf, enlistment, initOf, Machine } from "./machine.ts";
@@ -29,7 +29,7 @@ for (const [name, add] of Object.entries(ADD)) {
     for (let at = 0; at < 2_000; at += 1) add(machine, at);
     const bytes = machine.state.encode();
     const before = await retainedBytes();
-    const states = Array.from({ length: 20 }, () => TopicState.decode(bytes));
+    const states = Array.from({ length: 20 }, () => PartitionState.decode(bytes));
     const used = (await retainedBytes()) - before;
     const counted = states
       .flatMap((state) => [state.transactions, state.decisions, state.transactionalIds])

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TopicState } from "../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { EVICTION_IDLE_MS } from "../../../src/topics/transactions/id-limits.ts";
 import { IdStore, type TransactionalId } from "../../../src/topics/transactions/id-store.ts";
 import { initOf, Machine } from "./machine.ts";
@@ -76,7 +76,7 @@ test("an application takes new IDs indefinitely, and evicts only its own", () =>
     machine.clockUs += (EVICTION_IDLE_MS * 1_000) / 250;
     assert.deepEqual([init(`job-${at}`), add(`job-${at}`, 4)], ["ok", "ok"]);
     commit(`job-${at}`);
-    if (at % 300 === 0) machine.state = TopicState.decode(machine.state.encode());
+    if (at % 300 === 0) machine.state = PartitionState.decode(machine.state.encode());
   }
   fill((at) => init(`job-${2_000 + at}`));
   assert.equal(idOf("job-1751")?.last?.isCommitted, true);

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KAFKA_GROUPS_MAX } from "../../../src/topics/kafka-offsets.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { checkRestoredState } from "../../../src/topics/restore-limits.ts";
-import { TopicState } from "../../../src/topics/topic-state.ts";
 import {
   OPEN_TRANSACTIONS_MAX,
   TRANSACTION_RANGES_MAX,
@@ -218,7 +218,7 @@ test("a pending offset is committed beyond the limit of groups, and that state c
   for (let at = 0; at < KAFKA_GROUPS_MAX; at += 1)
     machine.state.kafkaOffsets.apply({ group: `${at}`, ...stamp, committed }, 1);
   machine.end(1, true);
-  const saved = TopicState.decode(machine.state.encode("backup"));
+  const saved = PartitionState.decode(machine.state.encode("backup"));
   checkRestoredState(saved);
   assert.equal(saved.kafkaOffsets.restored(0, 1).count, KAFKA_GROUPS_MAX + 1);
 });

@@ -1,6 +1,6 @@
 import { ProglogError } from "../../../base/errors.ts";
 import type { HeldRecords } from "../../../topics/groups/state.ts";
-import type { TopicGroups } from "../../../topics/topics.ts";
+import type { PartitionGroups } from "../../../topics/topics.ts";
 import { type Effect, GIVEN_BACK, SESSION_LOST } from "./acknowledgements.ts";
 
 interface Holder {
@@ -10,11 +10,11 @@ interface Holder {
 
 /** One delivery to a member of a share group. The front end keeps it to return records after its request has ended. */
 export class ShareLease {
-  readonly #groups: TopicGroups;
+  readonly #groups: PartitionGroups;
   readonly #holder: Holder;
   readonly #deliveryId: number;
 
-  constructor(groups: TopicGroups, { group, member }: Holder, deliveryId: number) {
+  constructor(groups: PartitionGroups, { group, member }: Holder, deliveryId: number) {
     this.#groups = groups;
     this.#holder = { group, member };
     this.#deliveryId = deliveryId;

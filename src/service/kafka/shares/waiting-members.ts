@@ -1,5 +1,5 @@
 import { ProglogError } from "../../../base/errors.ts";
-import type { TopicGroups } from "../../../topics/topics.ts";
+import type { PartitionGroups } from "../../../topics/topics.ts";
 
 interface Waiter {
   readonly listener: () => void;
@@ -8,14 +8,18 @@ interface Waiter {
 }
 
 /** By partition and by consumer group, in order of arrival. */
-const queues = new WeakMap<TopicGroups, Map<string, Set<Waiter>>>();
+const queues = new WeakMap<PartitionGroups, Map<string, Set<Waiter>>>();
 
 /**
- * As `TopicGroups.whenReady`, but wakes only the member that has waited longest. Every member of a share group waits for
+ * As `PartitionGroups.whenReady`, but wakes only the member that has waited longest. Every member of a share group waits for
  * every partition, so each append would otherwise wake all of them.
  * @returns the function that passes the turn on. A member that was woken calls it after it has tried to get records
  */
-export function waitInTurn(groups: TopicGroups, group: string, listener: () => void): () => void {
+export function waitInTurn(
+  groups: PartitionGroups,
+  group: string,
+  listener: () => void,
+): () => void {
   const byGroup = queues.get(groups) ?? new Map<string, Set<Waiter>>();
   const queue = byGroup.get(group) ?? new Set();
   queues.set(groups, byGroup.set(group, queue));

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "../../../../src/base/errors.ts";
 import { waitInTurn } from "../../../../src/service/kafka/shares/waiting-members.ts";
-import type { TopicGroups } from "../../../../src/topics/topics.ts";
+import type { PartitionGroups } from "../../../../src/topics/topics.ts";
 
-const groupsWith = (whenReady: TopicGroups["whenReady"]) => ({ whenReady }) as TopicGroups;
+const groupsWith = (whenReady: PartitionGroups["whenReady"]) => ({ whenReady }) as PartitionGroups;
 
 test("only the member that has waited longest is subscribed, and passes its turn on once", () => {
   const events: string[] = [];

@@ -6,7 +6,7 @@ import type { Readable } from "node:stream";
 import { FolderStore } from "../../../../src/archive/folder-store.ts";
 import type { ArchiveStore } from "../../../../src/archive/store.ts";
 import type { Clock, Random } from "../../../../src/base/environment.ts";
-import { LocalServer } from "../../../../src/cluster/control/local-server.ts";
+import { LocalServer } from "../../../../src/cluster/local-server.ts";
 import { KAFKA_LEVEL } from "../../../../src/metadata/feature-levels.ts";
 import type { FileSystem } from "../../../../src/platform/file-system.ts";
 import { NodeFileSystem } from "../../../../src/platform/node-file-system.ts";

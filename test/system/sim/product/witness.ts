@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { fromBinary } from "@bufbuild/protobuf";
 import { STREAM_STATE_PREFIX } from "../../../../src/base/partitions.ts";
-import type { OpenTopic } from "../../../../src/cluster/replicas/reconciler.ts";
+import type { LocalReplica } from "../../../../src/cluster/replicas/reconciler.ts";
 import { RecordSchema } from "../../../../src/gen/proglog/v1/record_pb.ts";
 import { findCopy } from "../../../../src/topics/delays/copies.ts";
 import { oldestOpenOf } from "../../../../src/topics/groups/lag.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/names.ts";
+import type { PartitionState } from "../../../../src/topics/partition-state.ts";
 import { partitionOf } from "../../../../src/topics/partitioning.ts";
-import type { TopicState } from "../../../../src/topics/topic-state.ts";
 import { firstOffsetOf } from "./boundaries/start.ts";
 import type { Cluster } from "./cluster.ts";
 import { describe, type Entry, fromWire, type Moment, TopicHistory } from "./history.ts";
@@ -74,7 +74,7 @@ export class Witness {
   look(): boolean {
     let isReading = false;
     for (const machine of this.#cluster.machines) {
-      for (const open of this.#cluster.nodeOf(machine)?.work.replicas.topics() ?? []) {
+      for (const open of this.#cluster.nodeOf(machine)?.work.replicas.list() ?? []) {
         const { name } = open.entry;
         if (name === TRANSACTIONS_TOPIC_NAME || name.startsWith(UNWATCHED_PREFIX)) continue;
         const watched = this.#watched.get(open.entry.id) ?? this.#add(open);
@@ -87,7 +87,7 @@ export class Witness {
   }
 
   /** Adds all partitions of the topic, because they are created together. One that is added later stands alone. */
-  #add({ entry, partition }: OpenTopic): Watched {
+  #add({ entry, partition }: LocalReplica): Watched {
     const { id, name } = entry;
     const partitioned = entry.generations === undefined ? partitionOf(entry)?.topic : undefined;
     const whole = partitioned ?? { id, name, partitionCount: 1, isByKey: true };
@@ -99,7 +99,11 @@ export class Witness {
     return this.#watched.get(id) ?? assert.fail(`No history has the ID of ${name}`);
   }
 
-  async #read(watched: Watched, { partition }: OpenTopic, isServed: () => boolean): Promise<void> {
+  async #read(
+    watched: Watched,
+    { partition }: LocalReplica,
+    isServed: () => boolean,
+  ): Promise<void> {
     const { topic } = watched;
     const { state, effectiveSettings, uncommitted: reader } = partition.machine;
     const index = partition.raft.lastCommandIndex;
@@ -198,7 +202,7 @@ export class Witness {
 type Hidden = ReadonlyMap<number, "open" | "aborted">;
 
 /** The offsets from `from` on whose records are not committed. */
-function hiddenOf({ transactions }: TopicState, from: number): Hidden {
+function hiddenOf({ transactions }: PartitionState, from: number): Hidden {
   const hidden = new Map<number, "open" | "aborted">();
   const add = (ranges: typeof transactions.aborted, why: "open" | "aborted") => {
     for (const [first, end] of ranges.between(from))
@@ -230,7 +234,7 @@ function decide(
 }
 
 function momentOf(
-  { state, effectiveSettings }: OpenTopic["partition"]["machine"],
+  { state, effectiveSettings }: LocalReplica["partition"]["machine"],
   timeUs: number,
 ): Moment {
   const groups = new Map<string, number>();

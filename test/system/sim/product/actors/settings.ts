@@ -286,7 +286,7 @@ class SettingsActor implements Actor {
     const world = this.#world;
     const { cluster } = world;
     const without = ({ id }: TopicHistory) =>
-      cluster.machines.filter((one) => cluster.nodeOf(one)?.work.replicas.topic(id) === undefined);
+      cluster.machines.filter((one) => cluster.nodeOf(one)?.work.replicas.get(id) === undefined);
     await this.#updateTopic({ replicationFactor: 1 });
     while (this.#partitions.some((topic) => without(topic).length < 2)) await world.sleep(200);
     const added = this.#partitions.map((topic) => ({ topic, machines: without(topic) }));

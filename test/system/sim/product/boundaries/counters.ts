@@ -9,8 +9,8 @@ interface Counter {
 
 const MODEL = "test/system/sim/product";
 const REPLICA_FILES = "src/cluster/replicas/replica-files.ts";
-const PARTITION = "src/cluster/replicas/topic-partition.ts";
-const REPLICA = "src/topics/replica.ts";
+const PARTITION = "src/cluster/replicas/open-partition.ts";
+const REPLICA = "src/topics/partition-machine.ts";
 const APPLIER = "src/raft/applier.ts";
 const RECOVERY = "src/journal/recovery.ts";
 const FILE_SET = "src/journal/file-set.ts";
@@ -42,7 +42,7 @@ const WRAPPING: Readonly<Record<string, Counter>> = {
     start: [
       startAt(FIRST_KAFKA_SEQUENCE, KAFKA_PRODUCERS, "isFirst = sequence === 0"),
       startAt(FIRST_KAFKA_SEQUENCE, KAFKA_PRODUCERS, "% SEQUENCE_END : 0"),
-      startAt(FIRST_KAFKA_SEQUENCE, "src/topics/topic.ts", "producer.sequence === 0"),
+      startAt(FIRST_KAFKA_SEQUENCE, "src/topics/partition-handle.ts", "producer.sequence === 0"),
       startAt(FIRST_KAFKA_SEQUENCE, "src/service/kafka/append.ts", "producer.sequence === 0"),
       [
         `${MODEL}/kafka/produce.ts`,
@@ -99,8 +99,8 @@ export function countersAt(boundary: number): Readonly<Record<string, Counter>> 
       start: [
         [
           PARTITION,
-          "TopicState.empty(entry.settings)",
-          "new TopicState({ settings: entry.settings, startOffset: firstOffsetOf(entry), nextOffset: firstOffsetOf(entry) })",
+          "PartitionState.empty(entry.settings)",
+          "new PartitionState({ settings: entry.settings, startOffset: firstOffsetOf(entry), nextOffset: firstOffsetOf(entry) })",
         ],
         [PARTITION, "extent: { segments: [] }", "extent: emptyExtent(state.nextOffset)"],
         [PARTITION, "Log.begin(options", "$&, state.nextOffset"],

@@ -61,7 +61,7 @@ export class Import {
   verify(): void {
     const { cluster, report } = this.#stage.world;
     const count = cluster.machines
-      .flatMap((machine) => cluster.nodeOf(machine)?.work.replicas.topics() ?? [])
+      .flatMap((machine) => cluster.nodeOf(machine)?.work.replicas.list() ?? [])
       .filter(({ entry }) => entry.name.startsWith(UNWATCHED_PREFIX))
       .filter(({ partition }) => partition.raft.isLeaderReady)
       .reduce((sum, { partition }) => sum + partition.machine.state.nextOffset, 0);

@@ -11,7 +11,7 @@ export function watchServers(world: ActorContext): Promise<void> {
   const servers = cluster.machines.flatMap((machine) => {
     const node = cluster.nodeOf(machine);
     if (node === undefined) return [];
-    const replicas = node.work.replicas.all().filter(({ raft }) => raft.isLeaderReady);
+    const replicas = node.work.replicas.checkpointers().filter(({ raft }) => raft.isLeaderReady);
     return {
       name: machine.name,
       node,

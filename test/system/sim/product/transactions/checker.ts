@@ -168,7 +168,7 @@ export class Transactions {
   #replicas() {
     const { cluster } = this.#world;
     return cluster.machines.flatMap((machine) => [
-      ...(cluster.nodeOf(machine)?.work.replicas.topics() ?? []),
+      ...(cluster.nodeOf(machine)?.work.replicas.list() ?? []),
     ]);
   }
 

@@ -10,7 +10,7 @@ import { Replica } from "../../../../../src/raft/replica.ts";
 import { FETCH_PARTITION } from "../../../../../src/service/kafka/fetch.ts";
 import { ClassicGroup } from "../../../../../src/service/kafka/groups/classic-group.ts";
 import { ConnectionOrder } from "../../../../../src/service/kafka/transactions/connection-order.ts";
-import { TopicState } from "../../../../../src/topics/topic-state.ts";
+import { PartitionState } from "../../../../../src/topics/partition-state.ts";
 import { DecisionTable } from "../../../../../src/topics/transactions/decisions.ts";
 import { AbortedFilter } from "../../../../../src/topics/transactions/filter.ts";
 import { TransactionTable } from "../../../../../src/topics/transactions/table.ts";
@@ -65,14 +65,19 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
     race: "Kafka's coordinator changes during a transaction",
     violation: /Lost write/,
     introduce(mock) {
-      const terms = new WeakMap<TopicState, number>();
-      wrap(mock, TopicState.prototype, "apply", (apply, state) => (command, index, term, keys) => {
-        const ids = state.transactionalIds;
-        if (terms.get(state) !== term)
-          for (const id of [...ids.open.values()]) ids.set({ ...id, open: undefined });
-        terms.set(state, term);
-        return apply(command, index, term, keys);
-      });
+      const terms = new WeakMap<PartitionState, number>();
+      wrap(
+        mock,
+        PartitionState.prototype,
+        "apply",
+        (apply, state) => (command, index, term, keys) => {
+          const ids = state.transactionalIds;
+          if (terms.get(state) !== term)
+            for (const id of [...ids.open.values()]) ids.set({ ...id, open: undefined });
+          terms.set(state, term);
+          return apply(command, index, term, keys);
+        },
+      );
     },
   },
   "nothing ends an abandoned transaction (Redpanda)": {
@@ -96,7 +101,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
     race: "two producers write to two partitions in opposite orders",
     violation: /does not arrive/,
     introduce(mock) {
-      const cached = new WeakMap<TopicState, { nextOffset: number; stable: number }>();
+      const cached = new WeakMap<PartitionState, { nextOffset: number; stable: number }>();
       withStableOffset(mock, (state) => {
         const { nextOffset, transactions } = state;
         if (cached.get(state)?.nextOffset !== nextOffset)
@@ -167,7 +172,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
     race: "a native coordinator loses and regains its leadership",
     violation: /Lost write/,
     introduce: (mock) =>
-      wrap(mock, TopicState.prototype, "apply", (apply) => (change, index, term, keys) => {
+      wrap(mock, PartitionState.prototype, "apply", (apply) => (change, index, term, keys) => {
         const command = change.kind === "transaction" ? change.command : undefined;
         return apply(change, index, command?.kind === "commit" ? command.term : term, keys);
       }),
@@ -287,8 +292,8 @@ function withoutHold(mock: Mock): void {
   });
 }
 
-function withStableOffset(mock: Mock, offsetOf: (state: TopicState) => number): void {
-  mock.getter(TopicState.prototype, "stableOffset", function (this: TopicState) {
+function withStableOffset(mock: Mock, offsetOf: (state: PartitionState) => number): void {
+  mock.getter(PartitionState.prototype, "stableOffset", function (this: PartitionState) {
     return Math.min(this.nextOffset, offsetOf(this));
   });
 }

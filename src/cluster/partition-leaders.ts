@@ -1,10 +1,10 @@
-import { ProglogError } from "../../base/errors.ts";
-import { pause } from "../../base/pause.ts";
-import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
-import { atMost } from "../waiting.ts";
-import { callServer } from "./peer-calls.ts";
-import type { ResponseOf } from "./peer-messages.ts";
+import { ProglogError } from "../base/errors.ts";
+import { pause } from "../base/pause.ts";
+import type { CatalogueEntry } from "../metadata/catalogue-topics.ts";
+import { callServer } from "./kafka/peer-calls.ts";
+import type { ResponseOf } from "./kafka/peer-messages.ts";
+import type { LocalNode } from "./local-node.ts";
+import { atMost } from "./waiting.ts";
 
 /** How long a server's response is used without asking it again. */
 const FRESH_MS = 200;
@@ -41,7 +41,7 @@ export class PartitionLeaders {
   /** Updates what {@link of} knows about these partitions, with at most one call to each server. */
   async refresh(entries: readonly CatalogueEntry[]): Promise<void> {
     const { catalogue, directory, replicas, server } = this.#node;
-    const elsewhere = entries.filter(({ id }) => replicas.topic(id) === undefined);
+    const elsewhere = entries.filter(({ id }) => replicas.get(id) === undefined);
     if (elsewhere.length === 0) return;
     for (const nodeId of this.#servers.keys()) {
       if (catalogue.state.member(nodeId) === undefined) this.#servers.delete(nodeId);
@@ -73,7 +73,7 @@ export class PartitionLeaders {
   /** The ID of the server that leads a partition; undefined if none is known to. */
   of(entry: CatalogueEntry): string | undefined {
     const { directory, replicas } = this.#node;
-    const partition = replicas.topic(entry.id)?.partition;
+    const partition = replicas.get(entry.id)?.partition;
     if (partition !== undefined) {
       // A quiesced partition holds no election until something wakes it.
       if (partition.raft.leaderReplicaId === undefined) partition.raft.wake();

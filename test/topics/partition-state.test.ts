@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MalformedBytesError } from "../../src/base/bytes.ts";
 import type { AppendCommand } from "../../src/topics/batches.ts";
-import type { TopicCommand } from "../../src/topics/commands.ts";
+import type { PartitionCommand } from "../../src/topics/commands.ts";
 import { FENCING_SCOPES_MAX } from "../../src/topics/fencing.ts";
+import { PartitionState } from "../../src/topics/partition-state.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import type { TopicSettingName, TopicSettings } from "../../src/topics/settings.ts";
-import { TopicState } from "../../src/topics/topic-state.ts";
 import fc from "../support/fast-check.ts";
 import { runGolden } from "../support/golden.ts";
 import { applyCommand } from "./apply-command.ts";
@@ -58,7 +58,7 @@ const step: fc.Arbitrary<Step> = fc.record({
 /** Enough of them that a producer outruns the answers that are remembered. */
 const manySteps = fc.array(step, { minLength: 50, maxLength: 250, size: "max" });
 
-function commandOf(step: Step, twin: TopicTwin): TopicCommand {
+function commandOf(step: Step, twin: TopicTwin): PartitionCommand {
   const { clockUs } = step;
   switch (step.kind) {
     case "open":
@@ -95,7 +95,7 @@ test("a topic's state answers as its history does, and refuses for the first rea
   const seen = new Set<string>();
   fc.assert(
     fc.property(manySteps, (steps) => {
-      const state = TopicState.empty({});
+      const state = PartitionState.empty({});
       const twin = new TopicTwin();
       let raftIndex = 1;
       for (const next of steps) {
@@ -132,13 +132,13 @@ test("a topic's state answers as its history does, and refuses for the first rea
 test("the same commands make the same snapshot bytes, also through a snapshot", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
-      const state = TopicState.empty({ retentionBytes: 5 });
-      let other = TopicState.decode(state.encode());
+      const state = PartitionState.empty({ retentionBytes: 5 });
+      let other = PartitionState.decode(state.encode());
       const twin = new TopicTwin();
       for (const [at, next] of steps.entries()) {
         const command = commandOf(next, twin);
         twin.apply(command, at + 2);
-        other = TopicState.decode(other.encode());
+        other = PartitionState.decode(other.encode());
         assert.deepEqual(
           applyCommand(other, command, at + 2),
           applyCommand(state, command, at + 2),
@@ -151,22 +151,22 @@ test("the same commands make the same snapshot bytes, also through a snapshot", 
 });
 
 test("a snapshot that is cut, longer, or of an unknown version is malformed", () => {
-  const state = TopicState.empty({ maxRecordBytes: 2048 });
+  const state = PartitionState.empty({ maxRecordBytes: 2048 });
   applyCommand(state, { kind: "open", clockUs: 1, producerId: "p" }, 2);
   applyCommand(state, append({ id: "p", epoch: 2, sequence: 0 }, 5), 3);
   const bytes = state.encode();
   for (let cut = 0; cut < bytes.length; cut += 1) {
-    assert.throws(() => TopicState.decode(bytes.subarray(0, cut)), MalformedBytesError);
+    assert.throws(() => PartitionState.decode(bytes.subarray(0, cut)), MalformedBytesError);
   }
-  assert.throws(() => TopicState.decode(Uint8Array.of(...bytes, 0)), /trailing bytes/);
-  assert.throws(() => TopicState.decode(Uint8Array.of(4, ...bytes.subarray(1))), /version 4/);
+  assert.throws(() => PartitionState.decode(Uint8Array.of(...bytes, 0)), /trailing bytes/);
+  assert.throws(() => PartitionState.decode(Uint8Array.of(4, ...bytes.subarray(1))), /version 4/);
   // No time resets, and one section of a newer program.
   const newer = Uint8Array.of(3, ...bytes.subarray(1), 0, 1, 99, 2, 7, 7);
-  assert.throws(() => TopicState.decode(newer), /unknown section 99/);
+  assert.throws(() => PartitionState.decode(newer), /unknown section 99/);
 });
 
 test("the producer idle for longest is forgotten for one more, refused, and opened again with a new epoch", () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   let index = 1;
   const open = (producerId: string) => {
     index += 1;
@@ -185,7 +185,7 @@ test("the producer idle for longest is forgotten for one more, refused, and open
   // p0 was opened first but used last, so p1 had to go; its retries are refused, not taken for new.
   assert.equal(send("p1", epochs[1] ?? 0, 0), "PRODUCER_UNKNOWN");
   assert.equal(send("p0", epochs[0] ?? 0, 1), "appended");
-  const restored = TopicState.decode(state.encode());
+  const restored = PartitionState.decode(state.encode());
   applyCommand(restored, { kind: "open", clockUs: 0, producerId: "two-more" }, index + 1);
   const afterRestore = applyCommand(
     restored,
@@ -200,7 +200,7 @@ test("the producer idle for longest is forgotten for one more, refused, and open
 });
 
 test("of too many fencing scopes the least recently used is dropped, and its token still fences", () => {
-  let state = TopicState.empty({});
+  let state = PartitionState.empty({});
   const use = (fencingScope: string, fencingToken: number) => {
     const outcome = applyCommand(state, { ...append(), fencingToken, fencingScope }, 2);
     return outcome.kind === "refused" ? outcome.metadata["currentFencingToken"] : outcome.kind;
@@ -208,7 +208,7 @@ test("of too many fencing scopes the least recently used is dropped, and its tok
   for (let scope = 0; scope < FENCING_SCOPES_MAX; scope += 1) use(`s${scope}`, 7 + scope);
   use("s0", 8);
   assert.equal(use("new", 3), "appended");
-  state = TopicState.decode(state.encode());
+  state = PartitionState.decode(state.encode());
   // s1 had 8 and was dropped: nobody unknown can use less. s0 was used after it.
   assert.equal(use("s1", 7), "8");
   assert.equal(use("other", 7), "8");
@@ -217,14 +217,14 @@ test("of too many fencing scopes the least recently used is dropped, and its tok
 });
 
 test("a larger window for conditions begins where the smaller one did", () => {
-  let state = TopicState.empty({ conflictWindowRecords: 10 });
+  let state = PartitionState.empty({ conflictWindowRecords: 10 });
   const change = (settings: TopicSettings, cleared: readonly TopicSettingName[] = []) =>
     applyCommand(state, { kind: "settings", clockUs: 1, changes: settings, cleared }, 2);
   applyCommand(state, { ...append(), recordCount: 100 }, 2);
   assert.equal(state.conflictWindowStart, 90);
   change({ conflictWindowRecords: 50 });
   assert.equal(state.conflictWindowStart, 90);
-  state = TopicState.decode(state.encode());
+  state = PartitionState.decode(state.encode());
   applyCommand(state, { ...append(), recordCount: 30 }, 2);
   assert.equal(state.conflictWindowStart, 90);
   applyCommand(state, { ...append(), recordCount: 30 }, 2);
@@ -238,7 +238,7 @@ test("a larger window for conditions begins where the smaller one did", () => {
 });
 
 test("so many answers are remembered as may be in flight, and no more", () => {
-  const state = TopicState.empty({});
+  const state = PartitionState.empty({});
   applyCommand(state, { kind: "open", clockUs: 0, producerId: "p" }, 2);
   for (let sequence = 0; sequence <= IN_FLIGHT_MAX; sequence += 1) {
     applyCommand(state, append({ id: "p", epoch: 2, sequence }), 3 + sequence);
@@ -250,10 +250,10 @@ test("so many answers are remembered as may be in flight, and no more", () => {
 });
 
 test("outcomes and state are those of the golden file", async () => {
-  let state = TopicState.empty({});
+  let state = PartitionState.empty({});
   await runGolden(new URL("testdata/topic-state.txt", import.meta.url), {
     new: (input) => {
-      state = TopicState.empty(JSON.parse(input === "" ? "{}" : input));
+      state = PartitionState.empty(JSON.parse(input === "" ? "{}" : input));
       return "ok";
     },
     apply: (input) =>
@@ -264,14 +264,14 @@ test("outcomes and state are those of the golden file", async () => {
         .join("\n"),
     snapshot: () => {
       const bytes = state.encode();
-      assert.deepEqual(TopicState.decode(bytes).encode(), bytes);
+      assert.deepEqual(PartitionState.decode(bytes).encode(), bytes);
       return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
     },
   });
 });
 
 /** `INDEX KIND key=value ...`, such as `5 append clock=9 producer=p/2/0 expect=3 token=1 records=2`. */
-function applyLine(state: TopicState, line: string): string {
+function applyLine(state: PartitionState, line: string): string {
   const [index, kind, ...pairs] = line.split(" ");
   const values = new Map(pairs.map((pair) => pair.split("=") as [string, string]));
   const numberOf = (key: string) => (values.has(key) ? Number(values.get(key)) : undefined);
@@ -280,7 +280,7 @@ function applyLine(state: TopicState, line: string): string {
   const { kind: what, ...rest } = outcome;
   return `${what} ${JSON.stringify(rest)}`;
 
-  function commandFrom(): TopicCommand {
+  function commandFrom(): PartitionCommand {
     if (kind === "clock") return { kind, clockUs };
     if (kind === "compact") {
       const [endOffset = 0, cleanOffset = 0, marksBefore = 0] = ["end", "clean", "marks"].map(

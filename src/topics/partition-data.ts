@@ -1,5 +1,5 @@
 /*
- * The fields of a topic's replicated state, and their encoding. `topic-state.ts` and `restore-commands.ts` change them.
+ * The fields of a topic's replicated state, and their encoding. `partition-state.ts` and `restore-commands.ts` change them.
  *
  * A new feature adds a field to `SectionData`. The compiler then requires its row in `SECTIONS`, its initial value in
  * `newTopicData`, and its value after a restore in `restore-commands.ts`.
@@ -77,11 +77,11 @@ export type ArchivedPoint = Decoded<typeof ARCHIVED_POINT>;
 const NOT_ARCHIVED: ArchivedPoint = { generation: 0, endOffset: 0 };
 
 /** The fields that have no initial value. */
-export interface TopicExtent {
+export interface PartitionExtent {
   settings: TopicSettings;
   /** Invariant: `startOffset <= nextOffset`, and no command lowers either. */
   startOffset: number;
-  /** Invariant: offsets are dense, so an accepted batch begins here. `TopicReplica` asserts this against the log. */
+  /** Invariant: offsets are dense, so an accepted batch begins here. `PartitionMachine` asserts this against the log. */
   nextOffset: number;
   lastAppendTimeUs: number | undefined;
 }
@@ -112,14 +112,14 @@ interface SectionData {
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
-export interface TopicData extends TopicExtent, SectionData {
+export interface PartitionData extends PartitionExtent, SectionData {
   fencingToken: number | undefined;
   producers: ProducerTable;
   timeResets: readonly number[];
 }
 
 /** Returns the data of a topic that has used no feature. */
-export function newTopicData(extent: TopicExtent): TopicData {
+export function newTopicData(extent: PartitionExtent): PartitionData {
   return {
     settings: extent.settings,
     startOffset: extent.startOffset,
@@ -150,7 +150,7 @@ export function newTopicData(extent: TopicExtent): TopicData {
 }
 
 /** Raises the first offset to `offset`, which is at most the next offset. */
-export function raiseStartOffset(data: TopicData, offset: number): void {
+export function raiseStartOffset(data: PartitionData, offset: number): void {
   data.startOffset = Math.max(data.startOffset, offset);
   if (data.timeResets.length === 0) return;
   data.timeResets = data.timeResets.filter((reset) => reset > data.startOffset);
@@ -158,9 +158,9 @@ export function raiseStartOffset(data: TopicData, offset: number): void {
 
 /**
  * No command removes a record from this offset on. It is the stable offset, except that it does not depend on the first
- * offset, which `TopicReplica.captureTrim` may have raised before the command is applied again.
+ * offset, which `PartitionMachine.captureTrim` may have raised before the command is applied again.
  */
-export function removableEndOf({ nextOffset, transactions }: TopicData): number {
+export function removableEndOf({ nextOffset, transactions }: PartitionData): number {
   return Math.min(nextOffset, transactions.firstOpenOffset);
 }
 
@@ -298,7 +298,7 @@ export type EncodingPurpose = "replica" | "backup";
  *     [time reset count varint][offset varint] per time reset, from version 2 on
  *     [section count varint][tag varint][length varint][bytes] per section, by rising tag, with version 3 only
  */
-export function encodeTopicData(data: TopicData, purpose: EncodingPurpose): Uint8Array {
+export function encodeTopicData(data: PartitionData, purpose: EncodingPurpose): Uint8Array {
   const { lastAppendTimeUs, fencingToken, timeResets } = data;
   const present =
     (lastAppendTimeUs === undefined ? 0 : HAS_APPEND_TIME) |
@@ -334,7 +334,10 @@ function encodeSection<Name extends SectionName>(
 }
 
 /** Reads what {@link encodeTopicData} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version or section */
-export function decodeTopicData(bytes: Uint8Array, { skipsLargeSections = false } = {}): TopicData {
+export function decodeTopicData(
+  bytes: Uint8Array,
+  { skipsLargeSections = false } = {},
+): PartitionData {
   const reader = new ByteReader(bytes);
   const version = reader.u8();
   if (version < VERSION_PLAIN || version > VERSION_SECTIONS) {

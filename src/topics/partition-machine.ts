@@ -17,7 +17,7 @@ import { endOfFrames } from "../storage/peer-frames.ts";
 import { framesOfBlock, type RecordBlock } from "../storage/record-block.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
 import type { AppendCommand } from "./batches.ts";
-import { TopicChanges } from "./changes.ts";
+import { PartitionChanges } from "./changes.ts";
 import {
   canShare,
   encodeEntry,
@@ -36,14 +36,14 @@ import { COMPARED_OFFSETS_MAX, compareHistories, type History } from "./history.
 import { segmentMsOf } from "./kafka-configs.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
 import { KeyIndex } from "./keys/key-index.ts";
-import { type StoredTopic, TopicReader } from "./reader.ts";
+import { decodeTopicData } from "./partition-data.ts";
+import { type CommandOutcome, PartitionState } from "./partition-state.ts";
+import { PartitionReader, type StoredPartition } from "./reader.ts";
 import type { RecentRecords } from "./recent-records.ts";
 import { restoredMarksBefore } from "./restore.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.ts";
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import { SizeMeter } from "./size-meter.ts";
-import { decodeTopicData } from "./topic-data.ts";
-import { type TopicOutcome, TopicState } from "./topic-state.ts";
 import type { CompactionProgress, DeletionMarks, TopicStatus } from "./topics.ts";
 import { CutHooks } from "./transactions/cut-hooks.ts";
 import { AbortedEraser } from "./transactions/eraser.ts";
@@ -63,7 +63,7 @@ export const CONFLICT_BYTES_MAX = 512 * MIB;
 /** Smaller files are left as they are. */
 const SPLIT_BYTES_MIN = MIB;
 
-interface ReplicaOptions extends StoredTopic {
+interface ReplicaOptions extends StoredPartition {
   /** Values of the settings that the topic does not have itself. */
   readonly defaults: EffectiveSettings;
   readonly keyFiles: KeyFiles;
@@ -94,11 +94,11 @@ interface OffsetRange {
 }
 
 /**
- * One topic's state machine on this node: applies its entries to {@link TopicState} and to its log, and serves its
+ * One topic's state machine on this node: applies its entries to {@link PartitionState} and to its log, and serves its
  * readers. `raft/replica.ts` decides which entries.
  */
-export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedCommand> {
-  readonly state: TopicState;
+export class PartitionMachine implements DurableStateMachine<CommandOutcome, ProposedCommand> {
+  readonly state: PartitionState;
   /** The last entry since the start that may have changed what a backup contains; 0: none. */
   changedIndex = 0;
   effectiveSettings: EffectiveSettings;
@@ -108,10 +108,10 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   onDelayed: (() => void) | undefined;
   /** Called after each entry. It must not propose anything. */
   onApplied: (() => void) | undefined;
-  readonly reader: TopicReader;
+  readonly reader: PartitionReader;
   /** Also reads the records of open and aborted transactions. `test/architecture.test.ts` lists its users. */
-  readonly uncommitted: TopicReader;
-  readonly changes = new TopicChanges();
+  readonly uncommitted: PartitionReader;
+  readonly changes = new PartitionChanges();
   readonly cutHooks = new CutHooks();
   /** Finds records by their keys. */
   readonly keys: KeyIndex;
@@ -135,7 +135,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   /** What the last durable checkpoint says of compaction. */
   #savedCompacted: Log["compacted"];
   /** The states that {@link prepare} has decoded. A second copy of a large one could exceed the memory limit. */
-  readonly #prepared = new WeakMap<Captured, TopicState>();
+  readonly #prepared = new WeakMap<Captured, PartitionState>();
   #isPreparing = false;
   /** Set while {@link prepare} copies records that begin after those of the log. */
   #gap: LogGap | undefined;
@@ -147,8 +147,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.state = state;
     this.#recent = recent;
     this.#gap = options.gap;
-    this.reader = new TopicReader(options);
-    this.uncommitted = new TopicReader(options, "uncommitted");
+    this.reader = new PartitionReader(options);
+    this.uncommitted = new PartitionReader(options, "uncommitted");
     this.keys = new KeyIndex(keyFiles, this.uncommitted, state);
     this.conflicts = new ConflictWindow(this.uncommitted, state, keyFiles.memory);
     const mayReplace = () => this.mayReplaceFiles;
@@ -214,11 +214,11 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     return canShare(command);
   }
 
-  apply(payload: Uint8Array, index: number, term = 0): readonly TopicOutcome[] {
+  apply(payload: Uint8Array, index: number, term = 0): readonly CommandOutcome[] {
     this.cutHooks.beforeChange();
     const { commands, records } = this.#decoder.take(payload);
     if (commands[0]?.kind !== "archived") this.changedIndex = index;
-    const outcomes: TopicOutcome[] = [];
+    const outcomes: CommandOutcome[] = [];
     const accepted = new AcceptedRecords(records, this.#options.buffers);
     const conflicts = this.conflicts;
     const waitingCount = this.state.delays.waiting.count;
@@ -249,7 +249,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   /** An occurrence has an ID, so other appends cost nothing. It is never in a transaction, which could abort. */
   #noteOccurrences(
     command: AppendCommand,
-    outcome: TopicOutcome,
+    outcome: CommandOutcome,
     { parts }: AcceptedRecords,
   ): void {
     const { schedules } = this.state;
@@ -322,7 +322,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     }
   }
 
-  #carryOut(outcome: TopicOutcome): void {
+  #carryOut(outcome: CommandOutcome): void {
     if (outcome.kind === "trimmed") {
       const [oldest] = this.#log.segments();
       const isTrimmed = oldest !== undefined && oldest.nextOffset <= outcome.firstOffset;
@@ -521,7 +521,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   async prepare(bytes: Uint8Array, source: CopySource): Promise<Captured> {
     this.#isPreparing = true;
     try {
-      const state = TopicState.decode(bytes);
+      const state = PartitionState.decode(bytes);
       const { startOffset, nextOffset, settings, usesTransactions } = state;
       const log = this.#log;
       // Should the copy be given up, the last checkpoint must find its files.
@@ -547,7 +547,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   adopt(captured: Captured): void {
     this.cutHooks.beforeChange();
     this.#gap = undefined;
-    this.state.become(this.#prepared.get(captured) ?? TopicState.decode(captured.state));
+    this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
     this.effectiveSettings = this.#configure();
     this.#times.clear();
     this.sizes.reset();
@@ -560,7 +560,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   captureTrim(last: Captured): TrimmedCapture | undefined {
     const { startOffset: trimmed, nextOffset } = this.state;
     if (trimmed === nextOffset) this.#log.roll();
-    const state = TopicState.decode(last.state);
+    const state = PartitionState.decode(last.state);
     // What came after `last` is applied again after a crash, and must find the keys that it found before.
     const trimmedBefore = this.conflicts.wasUsed
       ? Math.min(trimmed, state.conflictWindowStart)

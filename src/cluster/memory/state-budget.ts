@@ -1,7 +1,7 @@
 import type { Clock, Logger } from "../../base/environment.ts";
 import { printSize } from "../../base/units.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
-import type { LocalTopic, TopicPartition } from "../replicas/topic-partition.ts";
+import type { LocalEntry, PartitionCheckpointer } from "../replicas/open-partition.ts";
 
 /** The replicas are counted again after this time. Until then, what was admitted is added to the last count. */
 const COUNT_MS = 250;
@@ -10,28 +10,28 @@ export const FRESH_COUNT_MS = 10;
 /** At most one refusal of each kind is logged in this time. */
 const LOG_MS = 10_000;
 
-export interface LocalReplica {
-  readonly entry: LocalTopic;
-  readonly partition: TopicPartition;
+export interface CountedReplica {
+  readonly entry: LocalEntry;
+  readonly partition: PartitionCheckpointer;
 }
 
 export interface BudgetOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly bytesMax: number;
-  replicas(): readonly LocalReplica[];
+  replicas(): readonly CountedReplica[];
 }
 
 /** One kind of state in all replicas of a node. A topic may use as much as it leaves free, so none can take it all. */
 export class StateBudget {
   readonly #options: BudgetOptions;
-  readonly #bytesOf: (replica: LocalReplica) => number;
+  readonly #bytesOf: (replica: CountedReplica) => number;
   readonly #byTopic = new Map<number, number>();
   #bytes = 0;
   #countedMs = Number.NEGATIVE_INFINITY;
   #loggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: BudgetOptions, bytesOf: (replica: LocalReplica) => number) {
+  constructor(options: BudgetOptions, bytesOf: (replica: CountedReplica) => number) {
     this.#options = options;
     this.#bytesOf = bytesOf;
   }
@@ -45,7 +45,7 @@ export class StateBudget {
    * @param weight the topic may use this multiple of what it leaves free
    * @param countMs an older count is repeated before a refusal
    */
-  take(replica: LocalReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
+  take(replica: CountedReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
     if (bytes <= 0) return true;
     if (!this.hasRoom(replica, bytes, weight, countMs)) return false;
     this.#add(replica, bytes);
@@ -53,7 +53,7 @@ export class StateBudget {
   }
 
   /** Whether {@link take} would succeed. */
-  hasRoom(replica: LocalReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
+  hasRoom(replica: CountedReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
     const fits = (usedBytes: number) =>
       (this.#byTopic.get(topicOf(replica).id) ?? 0) + bytes <=
       weight * (this.#options.bytesMax - usedBytes - bytes);
@@ -61,7 +61,7 @@ export class StateBudget {
   }
 
   /** Logs that {@link take} has failed. @returns why */
-  refuse(replica: LocalReplica, what: string, remedy: string): string {
+  refuse(replica: CountedReplica, what: string, remedy: string): string {
     return this.report(replica, this.describeLimit(what, remedy));
   }
 
@@ -71,7 +71,7 @@ export class StateBudget {
   }
 
   /** Logs a refusal. @returns `why` */
-  report(replica: LocalReplica, why: string): string {
+  report(replica: CountedReplica, why: string): string {
     const { clock, logger } = this.#options;
     const topic = topicOf(replica).name;
     if (clock.monotonicMs() - this.#loggedMs >= LOG_MS) {
@@ -91,7 +91,7 @@ export class StateBudget {
     return this.#bytes;
   }
 
-  #add(replica: LocalReplica, bytes: number): void {
+  #add(replica: CountedReplica, bytes: number): void {
     if (bytes === 0) return;
     const { id } = topicOf(replica);
     this.#byTopic.set(id, (this.#byTopic.get(id) ?? 0) + bytes);
@@ -99,7 +99,7 @@ export class StateBudget {
   }
 }
 
-export function topicOf({ entry }: LocalReplica): { readonly id: number; readonly name: string } {
+export function topicOf({ entry }: CountedReplica): { readonly id: number; readonly name: string } {
   const topic = partitionOf(entry)?.topic ?? entry;
   return { name: topic.name, id: firstIdOf(topic) };
 }

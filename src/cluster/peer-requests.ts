@@ -1,23 +1,19 @@
-import type { Abortable } from "../../base/abortable.ts";
-import { MalformedBytesError } from "../../base/bytes.ts";
-import { hasReason, ProglogError } from "../../base/errors.ts";
+import type { Abortable } from "../base/abortable.ts";
+import { MalformedBytesError } from "../base/bytes.ts";
+import { hasReason, ProglogError } from "../base/errors.ts";
 import {
   type CatalogueState,
   decodeCatalogueCommand,
   type ProposedCatalogueCommand,
-} from "../../metadata/catalogue-state.ts";
-import { SPARSE_COPY_LEVEL } from "../../metadata/feature-levels.ts";
-import type { Member } from "../../metadata/members.ts";
-import type { RaftEnvelope } from "../../raft/state-machine.ts";
-import { expandRuns } from "../../storage/peer-frames.ts";
-import type { Archiver } from "../backup/archiver.ts";
-import type { History, Rates, ServerReport } from "../cluster-view.ts";
-import { serveCall } from "../kafka/peer-calls.ts";
-import { type AcceptedOutcome, foreignOutcome } from "../replicas/catalogue-replica.ts";
-import type { LocalNode } from "../replicas/reconciler.ts";
-import { type Bootstrap, isRefusedInvitation } from "../startup/bootstrap.ts";
-import type { Survey } from "../status/survey.ts";
-import type { Transactions } from "../transactions/transactions.ts";
+} from "../metadata/catalogue-state.ts";
+import { SPARSE_COPY_LEVEL } from "../metadata/feature-levels.ts";
+import type { Member } from "../metadata/members.ts";
+import type { RaftEnvelope } from "../raft/state-machine.ts";
+import { expandRuns } from "../storage/peer-frames.ts";
+import type { Archiver } from "./backup/archiver.ts";
+import type { History, Rates, ServerReport } from "./cluster-view.ts";
+import { serveCall } from "./kafka/peer-calls.ts";
+import type { LocalNode } from "./local-node.ts";
 import type {
   ArchivedRange,
   CopyPiece,
@@ -32,7 +28,11 @@ import type {
   LeaderPin,
   PeerHost,
   PeerSelf,
-} from "./peers.ts";
+} from "./peers/peers.ts";
+import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
+import { type Bootstrap, isRefusedInvitation } from "./startup/bootstrap.ts";
+import type { Survey } from "./status/survey.ts";
+import type { Transactions } from "./transactions/transactions.ts";
 
 const NOTHING = new Uint8Array(0);
 
@@ -184,7 +184,7 @@ export class PeerRequestHandler implements PeerHost {
 
   async *copyRange(_fromNode: string, request: CopyRequest): AsyncGenerator<CopyPiece> {
     const { partitionId, fromReplica, toReplica, firstOffset, endOffset } = request;
-    const partition = this.#node.replicas.topic(partitionId)?.partition;
+    const partition = this.#node.replicas.get(partitionId)?.partition;
     if (partition === undefined || partition.replicaId !== toReplica) {
       throw new ProglogError(
         "REPLICA_MISSING",

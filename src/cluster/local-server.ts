@@ -1,11 +1,11 @@
-import type { Random } from "../../base/environment.ts";
-import { ProglogError } from "../../base/errors.ts";
-import { FEATURE_LEVEL } from "../../metadata/feature-levels.ts";
-import type { ServerInfo } from "../../metadata/members.ts";
-import type { FileSystem } from "../../platform/file-system.ts";
-import { type NodeIdentity, readNodeFile, writeNodeFile } from "../../storage/node-file.ts";
-import type { ClusterOptions } from "../node-options.ts";
-import type { JoinRequest } from "../peers/peers.ts";
+import type { Random } from "../base/environment.ts";
+import { ProglogError } from "../base/errors.ts";
+import { FEATURE_LEVEL } from "../metadata/feature-levels.ts";
+import type { ServerInfo } from "../metadata/members.ts";
+import type { FileSystem } from "../platform/file-system.ts";
+import { type NodeIdentity, readNodeFile, writeNodeFile } from "../storage/node-file.ts";
+import type { ClusterOptions } from "./node-options.ts";
+import type { JoinRequest } from "./peers/peers.ts";
 
 /** Hidden files, files of a new file system, and files that an interrupted start leaves. */
 const MAY_BE_IN_A_NEW_FOLDER = /^(\.|lost\+found$|LOCK|reserve|node\.json\.|genesis\.json)/;

@@ -31,21 +31,21 @@ import {
 import { Log } from "../../storage/log.ts";
 import { emptyExtent, type LogExtent, type LogOptions } from "../../storage/log-types.ts";
 import { lastRecordBehind } from "../../storage/recovery.ts";
-import { decodeEntry, type ProposedCommand, type TopicCommand } from "../../topics/commands.ts";
+import { decodeEntry, type PartitionCommand, type ProposedCommand } from "../../topics/commands.ts";
 import { ForgottenState } from "../../topics/forgotten.ts";
 import { NO_CLOCK } from "../../topics/groups/table.ts";
 import { idBaseOf } from "../../topics/id-base.ts";
 import { KeyFiles } from "../../topics/keys/key-files.ts";
+import { type LogGap, PartitionMachine } from "../../topics/partition-machine.ts";
+import { type CommandOutcome, PartitionState } from "../../topics/partition-state.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import { rebuildExtent } from "../../topics/rebuild.ts";
 import { RecentRecords } from "../../topics/recent-records.ts";
-import { type LogGap, TopicReplica } from "../../topics/replica.ts";
 import { effectiveSettings } from "../../topics/settings.ts";
-import { type TopicOutcome, TopicState } from "../../topics/topic-state.ts";
 import type { NodeContext } from "../context.ts";
-import { ReplicaRepair } from "../maintenance/repair.ts";
 import { insist } from "../waiting.ts";
 import { Checkpointer } from "./checkpointer.ts";
+import { ReplicaRepair } from "./repair.ts";
 import {
   addReplica,
   confIn,
@@ -64,30 +64,30 @@ import {
 } from "./replica-files.ts";
 
 /** A topic of which this node has a replica, or will have one. */
-export interface LocalTopic extends CatalogueEntry {
+export interface LocalEntry extends CatalogueEntry {
   /** Of the replica here; a Raft id. */
   readonly replicaId: number;
 }
 
 /** Undefined when the catalogue has no replica of the topic on the node. */
-export function localTopic(entry: CatalogueEntry, nodeId: string): LocalTopic | undefined {
+export function localEntry(entry: CatalogueEntry, nodeId: string): LocalEntry | undefined {
   const place = placeOn(entry, nodeId);
   return place === undefined ? undefined : { ...entry, replicaId: place.replicaId };
 }
 
-export type TopicPartition = Checkpointer<TopicOutcome, ProposedCommand, TopicReplica>;
+export type PartitionCheckpointer = Checkpointer<CommandOutcome, ProposedCommand, PartitionMachine>;
 
 /**
  * Makes the replica of a new topic.
  * @throws STORE_CORRUPT when an attempt before this one came so far, and its files are damaged since
  */
-export async function createTopic(
+export async function createPartition(
   context: NodeContext,
-  entry: LocalTopic,
-): Promise<TopicPartition> {
+  entry: LocalEntry,
+): Promise<PartitionCheckpointer> {
   // An attempt before this one may have come so far.
   const isBegun = context.journal.replica(entry.replicaId) !== undefined;
-  if (isBegun) return await openTopic(context, entry);
+  if (isBegun) return await openPartition(context, entry);
   const isEmpty = await clearFolder(context, entry);
   const state = firstStateOf(entry).encode();
   // Version 0.1.0 takes a topic whose folder is missing for a damaged one.
@@ -103,7 +103,7 @@ export async function createTopic(
  *
  * @returns true when there is no folder
  */
-async function clearFolder(context: NodeContext, entry: LocalTopic): Promise<boolean> {
+async function clearFolder(context: NodeContext, entry: LocalEntry): Promise<boolean> {
   const { fs, journal, logger } = context;
   const dir = topicDir(entry.id);
   if (!(await fs.exists(dir))) return true;
@@ -140,7 +140,10 @@ async function clearFolder(context: NodeContext, entry: LocalTopic): Promise<boo
  * @throws STORE_CORRUPT when the folder or a file in it is missing or damaged and cannot be restored from the
  *   journal; nothing is cut off then
  */
-export async function openTopic(context: NodeContext, entry: LocalTopic): Promise<TopicPartition> {
+export async function openPartition(
+  context: NodeContext,
+  entry: LocalEntry,
+): Promise<PartitionCheckpointer> {
   const { fs, journal } = context;
   const { id: partitionId, replicaId } = entry;
   const dir = topicDir(partitionId);
@@ -172,22 +175,22 @@ export async function openTopic(context: NodeContext, entry: LocalTopic): Promis
   return await openFound(context, entry, found, { copied });
 }
 
-function placeOf({ id, replicaId }: LocalTopic): Place {
+function placeOf({ id, replicaId }: LocalEntry): Place {
   return { partitionId: id, replicaId };
 }
 
 /** The state in which a topic's replica is opened, before later entries of the journal are applied. */
-interface FoundTopic extends ReplicaBeginning {
-  readonly state: TopicState;
+interface FoundPartition extends ReplicaBeginning {
+  readonly state: PartitionState;
   readonly extent: LogExtent;
   /** False when it is exactly what the checkpoint on disk says. */
   readonly isUnsaved: boolean;
 }
 
 /** It depends only on what the catalogue had when the partition was created, so all replicas get the same. */
-function firstStateOf(entry: LocalTopic): TopicState {
-  if (entry.restoreSource !== undefined) return TopicState.awaitingRestore(entry.settings);
-  const state = TopicState.empty(entry.settings);
+function firstStateOf(entry: LocalEntry): PartitionState {
+  if (entry.restoreSource !== undefined) return PartitionState.awaitingRestore(entry.settings);
+  const state = PartitionState.empty(entry.settings);
   const generation = generationOf(entry.generations, partitionOf(entry)?.index ?? 0);
   if (generation === undefined) return state;
   const topicsBefore = generation.topicsBefore + entry.id - generation.id;
@@ -205,22 +208,22 @@ function firstStateOf(entry: LocalTopic): TopicState {
 }
 
 /** A replica without any applied entry in its files. */
-function nothingApplied(entry: LocalTopic): FoundTopic {
+function nothingApplied(entry: LocalEntry): FoundPartition {
   const state = firstStateOf(entry);
   return { state, extent: { segments: [] }, ...beginningOf(entry), isUnsaved: true };
 }
 
 /** The first state of the replica here: that of a new topic, or an empty one when the replica was added later. */
-function beginningOf({ initial, replicaId }: LocalTopic): ReplicaBeginning {
+function beginningOf({ initial, replicaId }: LocalEntry): ReplicaBeginning {
   if (!initial.some((place) => place.replicaId === replicaId)) return KNOWS_NOTHING;
   const idsOf = (role: ReplicaRole) =>
     initial.filter((place) => place.role === role).map((place) => place.replicaId);
   return fromTheStart(idsOf("voter"), idsOf("learner"));
 }
 
-function atCheckpoint({ name }: LocalTopic, checkpoint: Checkpoint): FoundTopic {
+function atCheckpoint({ name }: LocalEntry, checkpoint: Checkpoint): FoundPartition {
   const { extent, appliedIndex, appliedTerm } = checkpoint;
-  const read = () => TopicState.decode(checkpoint.state);
+  const read = () => PartitionState.decode(checkpoint.state);
   const state = readSaved(`the state of topic "${name}"`, read, { topic: name });
   const conf = confIn(checkpoint.confState);
   // One of its two checkpoints may be lost.
@@ -239,10 +242,10 @@ interface FoundFiles {
 
 async function openFound(
   context: NodeContext,
-  entry: LocalTopic,
-  found: FoundTopic,
+  entry: LocalEntry,
+  found: FoundPartition,
   { copied, isNew = false, isEmpty = false }: FoundFiles = {},
-): Promise<TopicPartition> {
+): Promise<PartitionCheckpointer> {
   const { fs, logger, clock, settings, openSegments, listener } = context;
   const { state, appliedIndex, appliedTerm, conf, isUnsaved } = found;
   const dir = topicDir(entry.id);
@@ -279,7 +282,7 @@ async function openFound(
   const nothing = { partitionId, extent: emptyExtent(toOffset(0)) };
   const onCutOff = () => insist(partition, context, () => keepCopied(fs, dir, nothing));
   const keyFiles = new KeyFiles(fs, dir, context.keyMemory, logger);
-  const machine = new TopicReplica({
+  const machine = new PartitionMachine({
     name,
     log,
     gap,
@@ -298,7 +301,7 @@ async function openFound(
   });
   // A version before 0.12.0 may have written key files without the quarantined records.
   if (log.quarantine.ranges.length > 0) await machine.keys.discard();
-  const partition: TopicPartition = new Checkpointer(context, machine, {
+  const partition: PartitionCheckpointer = new Checkpointer(context, machine, {
     partitionId,
     replicaId,
     appliedIndex,
@@ -317,8 +320,8 @@ async function openFound(
 /** Finds the records that an offline repair has quarantined, and gives them up if the topic has no other replica. */
 async function loadQuarantine(
   { logger }: NodeContext,
-  { name: topic, replicaId, replicas, leaving }: LocalTopic,
-  { conf }: FoundTopic,
+  { name: topic, replicaId, replicas, leaving }: LocalEntry,
+  { conf }: FoundPartition,
   log: Log,
 ): Promise<void> {
   try {
@@ -342,7 +345,7 @@ async function loadQuarantine(
  */
 async function openLog(
   options: LogOptions,
-  { state: { startOffset }, extent }: FoundTopic,
+  { state: { startOffset }, extent }: FoundPartition,
   copied: LogExtent | undefined,
 ): Promise<{ readonly log: Log; readonly gap?: LogGap | undefined; readonly hasCopied: boolean }> {
   const { dir, logger } = options;
@@ -384,8 +387,8 @@ async function openLog(
  */
 async function refuseLostEntries(
   { fs, journal, unsynced, hasLevel, logger }: NodeContext,
-  entry: LocalTopic,
-  { extent, appliedIndex, conf }: FoundTopic,
+  entry: LocalEntry,
+  { extent, appliedIndex, conf }: FoundPartition,
 ): Promise<void> {
   if (!journal.recovery.isAlwaysSynced || unsynced.wasFound) return;
   const { id, replicaId, name } = entry;
@@ -426,7 +429,7 @@ export async function provenEntry(
 }
 
 /** True when the journal still has every entry of the replica: its files can be written again. */
-function isAllJournalled({ journal }: NodeContext, entry: LocalTopic): boolean {
+function isAllJournalled({ journal }: NodeContext, entry: LocalEntry): boolean {
   return journal.firstIndex(entry.replicaId) - 1 === beginningOf(entry).appliedIndex;
 }
 
@@ -438,7 +441,7 @@ function isAllJournalled({ journal }: NodeContext, entry: LocalTopic): boolean {
  * @throws STORE_CORRUPT when records may be missing, or when an entry of the journal was decided
  *   by what is forgotten; JOURNAL_CORRUPT
  */
-async function withoutCheckpoint(context: NodeContext, entry: LocalTopic): Promise<FoundTopic> {
+async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promise<FoundPartition> {
   const { fs, journal, logger } = context;
   const { replicaId, settings } = entry;
   const dir = topicDir(entry.id);
@@ -477,7 +480,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalTopic): Promi
     "A topic's checkpoint is lost. Its records are intact, but its producers, record IDs, consumer groups, fencing token, setting changes and trims up to this entry are lost",
     { topic: entry.name, dir, startOffset, nextOffset, appliedIndex },
   );
-  const state = new TopicState({
+  const state = new PartitionState({
     settings,
     startOffset,
     nextOffset,
@@ -494,7 +497,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalTopic): Promi
 }
 
 /** True when the replica here has always been the only one. */
-function isAlone({ initial, placementVersion }: LocalTopic): boolean {
+function isAlone({ initial, placementVersion }: LocalEntry): boolean {
   return initial.length === 1 && placementVersion === 1;
 }
 
@@ -506,7 +509,7 @@ async function isTrimmed(
 ): Promise<boolean> {
   const savedIndex = context.journal.firstIndex(replicaId) - 1;
   for await (const { commands } of entriesAfter(context, replicaId, savedIndex)) {
-    const isTrim = (command: TopicCommand) =>
+    const isTrim = (command: PartitionCommand) =>
       command.kind === "trim" && command.beforeOffset >= offset;
     if (commands.some(isTrim)) return true;
   }
@@ -514,8 +517,8 @@ async function isTrimmed(
 }
 
 /** True if the journal would bring back aborted records that this replica may have reported as erased. */
-async function hasErased(context: NodeContext, entry: LocalTopic): Promise<boolean> {
-  const isErasure = (one: TopicCommand) =>
+async function hasErased(context: NodeContext, entry: LocalEntry): Promise<boolean> {
+  const isErasure = (one: PartitionCommand) =>
     one.kind === "transaction" && one.command.kind === "erase-aborted";
   const { appliedIndex } = beginningOf(entry);
   for await (const { commands } of entriesAfter(context, entry.replicaId, appliedIndex))
@@ -526,7 +529,7 @@ async function hasErased(context: NodeContext, entry: LocalTopic): Promise<boole
 /** Throws when an entry after `appliedIndex` would come out otherwise than its callers were told. */
 async function refuseForgotten(
   context: NodeContext,
-  entry: LocalTopic,
+  entry: LocalEntry,
   appliedIndex: number,
   erasedEnd: number,
 ): Promise<void> {
@@ -551,7 +554,7 @@ async function* entriesAfter(
   { journal }: NodeContext,
   replicaId: number,
   appliedIndex: number,
-): AsyncGenerator<{ readonly index: number; readonly commands: readonly TopicCommand[] }> {
+): AsyncGenerator<{ readonly index: number; readonly commands: readonly PartitionCommand[] }> {
   const lastIndex = journal.lastIndex(replicaId);
   let next = appliedIndex + 1;
   for await (const { index, kind, payload } of journal.entries(replicaId, next)) {
@@ -564,7 +567,7 @@ async function* entriesAfter(
 }
 
 /** The commands of an entry; none if it cannot be read: all replicas skip it. */
-function commandsOf(payload: Uint8Array): readonly TopicCommand[] {
+function commandsOf(payload: Uint8Array): readonly PartitionCommand[] {
   try {
     return decodeEntry(payload).commands;
   } catch (error) {
@@ -575,7 +578,7 @@ function commandsOf(payload: Uint8Array): readonly TopicCommand[] {
 
 const REMEDY = 'Restore that file, or save the records with "proglog log import"';
 
-function transactionsLost(entry: LocalTopic): ProglogError {
+function transactionsLost(entry: LocalEntry): ProglogError {
   return damaged(
     entry,
     `"${joinPath(topicDir(entry.id), CHECKPOINT_NAME)}" is lost, and it held the outcomes of transactions. ` +
@@ -584,7 +587,7 @@ function transactionsLost(entry: LocalTopic): ProglogError {
 }
 
 /** The error for a topic of which nothing says how much of it a restore has brought. */
-function restoreLost(entry: LocalTopic): ProglogError {
+function restoreLost(entry: LocalEntry): ProglogError {
   return damaged(
     entry,
     `"${joinPath(topicDir(entry.id), CHECKPOINT_NAME)}" was lost during a restore, so the topic may be incomplete. ` +

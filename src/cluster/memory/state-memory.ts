@@ -13,8 +13,8 @@ import { TransactionAdmission } from "../transactions/admission.ts";
 import { ProducerMemory } from "./producer-memory.ts";
 import {
   type BudgetOptions,
+  type CountedReplica,
   FRESH_COUNT_MS,
-  type LocalReplica,
   StateBudget,
 } from "./state-budget.ts";
 
@@ -43,7 +43,7 @@ interface Options extends BudgetOptions {
  * state is replicated, so a replica cannot refuse or drop any of it. The leader of a partition decides before it proposes,
  * by what all replicas on its own node hold.
  */
-export class KafkaStateMemory {
+export class StateMemory {
   readonly transactions: TransactionAdmission;
   readonly producers: ProducerMemory;
   readonly #options: Options;
@@ -78,13 +78,13 @@ export class KafkaStateMemory {
   }
 
   /** Whether the partition may keep one more change of a job until its consumer group reaches that job. */
-  admitJobChange(replica: LocalReplica): boolean {
+  admitJobChange(replica: CountedReplica): boolean {
     if (!this.#options.hasLevel(BUDGETS_LEVEL)) return true;
     return this.#jobChanges.take(replica, DEFERRED_BYTES, 1, FRESH_COUNT_MS);
   }
 
   /** @throws FEATURE_LEVEL_LOW, SCHEDULE_LIMIT */
-  admitSchedule(replica: LocalReplica, bytes: number): void {
+  admitSchedule(replica: CountedReplica, bytes: number): void {
     needLevel(this.#options.hasLevel, QUEUES_LEVEL, "store a schedule");
     if (this.#schedules.take(replica, bytes)) return;
     const why = this.#schedules.describeLimit("schedules", "delete retired ones");
@@ -107,7 +107,7 @@ export class KafkaStateMemory {
   }
 
   /** Whether the partition may remember one more ID of a native transaction. */
-  admitCommitId(replica: LocalReplica): boolean {
+  admitCommitId(replica: CountedReplica): boolean {
     return this.#commitIds.take(replica, COMMIT_ID_BYTES);
   }
 
@@ -117,7 +117,7 @@ export class KafkaStateMemory {
   }
 
   /** A commit that replaces an offset, with no longer metadata, is always admitted. @returns why it is not */
-  admitOffset(replica: LocalReplica, group: string, metadata: string): string | undefined {
+  admitOffset(replica: CountedReplica, group: string, metadata: string): string | undefined {
     const { kafkaOffsets } = replica.partition.machine.state;
     const weight = kafkaOffsets.get(group) === undefined ? 1 : KNOWN_GROUP_WEIGHT;
     if (this.#offsets.take(replica, kafkaOffsets.growthBy(group, metadata), weight))

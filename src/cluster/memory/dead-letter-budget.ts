@@ -2,7 +2,7 @@ import type { Clock } from "../../base/environment.ts";
 import type { PackedBytes } from "../../topics/groups/dead-letters/packed-letters.ts";
 import { packedBytesOf } from "../../topics/groups/dead-letters/planner.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
-import type { LocalTopic, TopicPartition } from "./topic-partition.ts";
+import type { LocalEntry, PartitionCheckpointer } from "../replicas/open-partition.ts";
 
 /** Reasons have a budget of their own, which is this part of the other one. */
 const FAILURES_PART = 1 / 4;
@@ -12,8 +12,8 @@ const TOPIC_PART = 7 / 8;
 const COUNT_MS = 250;
 
 interface LocalReplica {
-  readonly entry: LocalTopic;
-  readonly partition: TopicPartition;
+  readonly entry: LocalEntry;
+  readonly partition: PartitionCheckpointer;
 }
 
 /**

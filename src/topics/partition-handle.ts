@@ -12,7 +12,7 @@ import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
 import type { UnchangedHashes } from "./batches.ts";
-import type { TopicChanges } from "./changes.ts";
+import type { PartitionChanges } from "./changes.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
 import { checkRoomForCopies, DueTimes } from "./delays/due-times.ts";
 import type { ErasureRange } from "./delays/erasure.ts";
@@ -24,26 +24,26 @@ import type { GroupBugListener, OtherPartitions } from "./groups/led-groups.ts";
 import { idBaseOf } from "./id-base.ts";
 import { JobsHandle } from "./jobs/jobs.ts";
 import { hashOfKey, toNumber } from "./keys/hash.ts";
-import { TopicKeyedRecords } from "./keys/keyed-records.ts";
+import { PartitionKeyedRecords } from "./keys/keyed-records.ts";
 import { checkProducerId } from "./names.ts";
+import type { PartitionMachine } from "./partition-machine.ts";
+import type { CommandOutcome } from "./partition-state.ts";
 import {
   checkKeyBelongs,
   checkRecordsBelong,
-  type Partition,
+  type PartitionOfTopic,
   partitionOf,
   withLayout,
 } from "./partitioning.ts";
 import { ownedId } from "./producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers.ts";
-import type { TopicReader } from "./reader.ts";
+import type { PartitionReader } from "./reader.ts";
 import { clientTimeBytesOf } from "./record.ts";
-import type { TopicReplica } from "./replica.ts";
 import { hasArchivedName } from "./restore.ts";
 import { confirmRetry, repeatsArchived } from "./restored-retries.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import { type MarkedBatch, markBatch } from "./server-headers.ts";
 import type { StoredSettingName, TopicSettings } from "./settings.ts";
-import type { TopicOutcome } from "./topic-state.ts";
 import type {
   Acknowledgement,
   Appending,
@@ -53,21 +53,21 @@ import type {
   DeletionMarks,
   KafkaProducerBatch,
   KeyedRecords,
+  Partition,
+  PartitionView,
   ProduceBatch,
   ReadLimits,
   RecordOptions,
   RecordRun,
   StartPlace,
-  Topic,
   TopicInfo,
   TopicLevels,
   TopicStatus,
-  TopicView,
   UnchangedKeys,
   Waiting,
   WaitingReader,
 } from "./topics.ts";
-import { TopicUsage } from "./usage.ts";
+import { PartitionUsage } from "./usage.ts";
 
 /** These limits exceed what any server can be configured to accept. */
 const BATCH_BYTES_MAX = 1024 * MIB;
@@ -94,14 +94,14 @@ export type TrimCause =
       readonly sizeBytes: number;
     };
 
-interface TopicHandleOptions {
+interface PartitionHandleOptions {
   readonly entry: Entry;
-  readonly replica: TopicReplica;
-  readonly raft: Replica<TopicOutcome, ProposedCommand>;
+  readonly replica: PartitionMachine;
+  readonly raft: Replica<CommandOutcome, ProposedCommand>;
   /** Whether records are synced before they are acknowledged: see `--sync`. */
   readonly isSynced: boolean;
   /** The usage of all topics together. */
-  readonly usage: TopicUsage;
+  readonly usage: PartitionUsage;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly levels: TopicLevels;
@@ -118,18 +118,18 @@ interface TopicHandleOptions {
 }
 
 /** The API of one topic. It turns calls into commands, and their outcomes into responses. */
-export class TopicHandle implements Topic {
-  readonly usage: TopicUsage;
+export class PartitionHandle implements Partition {
+  readonly usage: PartitionUsage;
   readonly groups: GroupsHandle;
   readonly jobs: JobsHandle;
-  readonly changes: TopicChanges;
+  readonly changes: PartitionChanges;
   /** See `id-base.ts`. */
   readonly idBase: number;
-  partition: Partition | undefined;
+  partition: PartitionOfTopic | undefined;
   isGrowing = false;
   #entry: Entry;
-  readonly #replica: TopicReplica;
-  readonly #raft: Replica<TopicOutcome, ProposedCommand>;
+  readonly #replica: PartitionMachine;
+  readonly #raft: Replica<CommandOutcome, ProposedCommand>;
   readonly #isSynced: boolean;
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -141,11 +141,11 @@ export class TopicHandle implements Topic {
   /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
   #held: Promise<unknown> | undefined;
   #gone: ProglogError | undefined;
-  #uncommitted: TopicView | undefined;
+  #uncommitted: PartitionView | undefined;
   /** Proposed updates that turn on `stampWriter`. The appends that follow them are stamped already. */
   #stampingUpdates = 0;
 
-  constructor(options: TopicHandleOptions) {
+  constructor(options: PartitionHandleOptions) {
     const { entry, replica, raft, isSynced, usage, clock, levels, topicsBefore, delayHost } =
       options;
     this.#delayHost = delayHost;
@@ -167,7 +167,7 @@ export class TopicHandle implements Topic {
     this.#levels = levels;
     this.#clock = clock;
     this.#logger = options.logger;
-    this.usage = new TopicUsage(usage);
+    this.usage = new PartitionUsage(usage);
     this.#entry = entry;
     this.partition = partitionOf(entry);
     this.#replica = replica;
@@ -347,7 +347,7 @@ export class TopicHandle implements Topic {
     // A delivery that a consumer group proposes now can share the append's entry, if the records are deliverable at once.
     if (!marked?.marks.dueTimes.length && batch.transaction === undefined)
       this.groups.appending(records);
-    const acknowledge = (outcome: TopicOutcome): Acknowledgement => {
+    const acknowledge = (outcome: CommandOutcome): Acknowledgement => {
       if (outcome.kind !== "appended") throw this.#refused(outcome);
       const { recordCount, duplicate, duplicates } = outcome;
       if (!duplicate) {
@@ -522,14 +522,14 @@ export class TopicHandle implements Topic {
   }
 
   /** @throws why the command is refused */
-  async #propose<K extends TopicOutcome["kind"]>(
+  async #propose<K extends CommandOutcome["kind"]>(
     command: ProposedCommand,
     kind: K,
     options: { readonly caller?: Waiting["caller"]; readonly makesRoom?: boolean } = {},
-  ): Promise<Extract<TopicOutcome, { readonly kind: K }>> {
+  ): Promise<Extract<CommandOutcome, { readonly kind: K }>> {
     const outcome = await this.#raft.propose(command, { bytes: PROPOSAL_BYTES, ...options });
     if (outcome.kind !== kind) throw this.#refused(outcome);
-    return outcome as Extract<TopicOutcome, { readonly kind: K }>;
+    return outcome as Extract<CommandOutcome, { readonly kind: K }>;
   }
 
   async resolve(start: StartPlace): Promise<number> {
@@ -566,14 +566,14 @@ export class TopicHandle implements Topic {
   ofKey(key: Uint8Array): KeyedRecords {
     checkKeyBelongs(this.partition, key);
     const { reader, keys } = this.#replica;
-    return new TopicKeyedRecords(this, reader, keys, this.#clock, key);
+    return new PartitionKeyedRecords(this, reader, keys, this.#clock, key);
   }
 
-  get outcomes(): Topic["outcomes"] {
+  get outcomes(): Partition["outcomes"] {
     return this.#replica.state.transactions;
   }
 
-  get uncommitted(): TopicView {
+  get uncommitted(): PartitionView {
     const { uncommitted: reader, keys } = this.#replica;
     this.#uncommitted ??= {
       usage: this.usage,
@@ -591,7 +591,7 @@ export class TopicHandle implements Topic {
       whenAppended: (offset, waiting) => reader.waiting.whenAppended(offset, waiting),
       ofKey: (key) => {
         checkKeyBelongs(this.partition, key);
-        return new TopicKeyedRecords(this.uncommitted, reader, keys, this.#clock, key);
+        return new PartitionKeyedRecords(this.uncommitted, reader, keys, this.#clock, key);
       },
     };
     return this.#uncommitted;
@@ -654,7 +654,7 @@ export class TopicHandle implements Topic {
 
   async #reading<T>(
     offset: number | undefined,
-    read: (reader: TopicReader) => Promise<T>,
+    read: (reader: PartitionReader) => Promise<T>,
   ): Promise<T> {
     this.#checkReadable();
     // The record may have been acknowledged before a restart, and not be applied again yet: then it is not out of
@@ -674,7 +674,7 @@ export class TopicHandle implements Topic {
     }
   }
 
-  #refused(outcome: TopicOutcome): ProglogError {
+  #refused(outcome: CommandOutcome): ProglogError {
     const { name } = this.#entry;
     if (outcome.kind === "refused") return refusalError(outcome, name);
     return new ProglogError(

@@ -1,7 +1,7 @@
 import { assert, InvariantError } from "../base/errors.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import type { AppendCommand, UnchangedHashes } from "./batches.ts";
-import type { CommandOf, TopicCommand } from "./commands.ts";
+import type { CommandOf, PartitionCommand } from "./commands.ts";
 import { type Erasure, erasureAfter } from "./delays/erasure.ts";
 import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "./delays/table.ts";
 import { type Refusal, refuse } from "./errors.ts";
@@ -14,13 +14,6 @@ import type { KafkaOffsetTable } from "./kafka-offsets.ts";
 import { KafkaProducerTable, refusalOfPlainBatch } from "./kafka-producers.ts";
 import type { KeyHash } from "./keys/hash.ts";
 import { forEachAppended } from "./marks.ts";
-import { clientIdOf } from "./producer-owners.ts";
-import { type AppendedBatch, ProducerTable } from "./producers.ts";
-import type { RecordSizes } from "./record-sizes.ts";
-import type { RestoredOutcome, RestorePoint } from "./restore.ts";
-import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
-import type { ScheduleOutcome, ScheduleTable } from "./schedules/table.ts";
-import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
 import {
   type ArchivedPoint,
   type CompactionPoint,
@@ -29,11 +22,18 @@ import {
   encodeTopicData,
   NOT_COMPACTED,
   newTopicData,
+  type PartitionData,
+  type PartitionExtent,
   raiseStartOffset,
   removableEndOf,
-  type TopicData,
-  type TopicExtent,
-} from "./topic-data.ts";
+} from "./partition-data.ts";
+import { clientIdOf } from "./producer-owners.ts";
+import { type AppendedBatch, ProducerTable } from "./producers.ts";
+import type { RecordSizes } from "./record-sizes.ts";
+import type { RestoredOutcome, RestorePoint } from "./restore.ts";
+import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
+import type { ScheduleOutcome, ScheduleTable } from "./schedules/table.ts";
+import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
 import type { DeduplicationStatus, DuplicateRecord, ProducerBatch } from "./topics.ts";
 import {
   applyTransactionCommand,
@@ -46,8 +46,8 @@ import type { StagedEffects } from "./transactions/staged.ts";
 import type { TransactionTable } from "./transactions/table.ts";
 import type { TransactionalIdTable } from "./transactions/transactional-ids.ts";
 
-/** The outcome of a command: for its proposer, and for the `TopicReplica` that changes the files. */
-export type TopicOutcome =
+/** The outcome of a command: for its proposer, and for the `PartitionMachine` that changes the files. */
+export type CommandOutcome =
   | AppendedOutcome
   | { readonly kind: "opened"; readonly epoch: number }
   /** `delayedCount` is the number of waiting records that it has removed. */
@@ -86,17 +86,17 @@ interface DueOutcome {
 export const TIME_RESETS_MAX = 64;
 
 /** The known part of a topic's state when its records remain but the state was lost. */
-interface KnownExtent extends TopicExtent {
-  /** See {@link TopicState.timeResets}. */
+interface KnownExtent extends PartitionExtent {
+  /** See {@link PartitionState.timeResets}. */
   readonly timeResets?: readonly number[];
-  /** See {@link TopicState.conflictWindowStart}. */
+  /** See {@link PartitionState.conflictWindowStart}. */
   readonly conflictFloor?: number;
   /** Compaction was there, and may have removed tombstones below this offset. */
   readonly compactedTo?: number;
   readonly delays?: DelayTable;
 }
 
-/** The last records of the topic by the hashes of their keys: of each one that {@link TopicState} asks for. */
+/** The last records of the topic by the hashes of their keys: of each one that {@link PartitionState} asks for. */
 export interface LatestKeys {
   /** The offset of the latest record with this hash at or after `since`, if there is one. */
   latest(hash: KeyHash, since: number): number | undefined;
@@ -116,10 +116,10 @@ const keyHash: KeyHash = { high: 0, low: 0 };
  * The state of one topic and its rules. Deterministic: outcome and new state depend only on the old state, the
  * command, its Raft index and, for conditions over keys, the topic's last records; the leader's clock is part of the
  * command. So every replica, and every restart, comes to the same result. It does no I/O: the records are written by
- * `TopicReplica`.
+ * `PartitionMachine`.
  */
-export class TopicState {
-  #data: TopicData;
+export class PartitionState {
+  #data: PartitionData;
 
   constructor(known: KnownExtent) {
     const data = newTopicData(known);
@@ -134,8 +134,8 @@ export class TopicState {
   }
 
   /** The state of a new topic. */
-  static empty(settings: TopicSettings): TopicState {
-    return new TopicState({
+  static empty(settings: TopicSettings): PartitionState {
+    return new PartitionState({
       settings,
       startOffset: 0,
       nextOffset: 0,
@@ -144,8 +144,8 @@ export class TopicState {
   }
 
   /** The state of a partition that a restore has created. It is unavailable before it has its first block. */
-  static awaitingRestore(settings: TopicSettings): TopicState {
-    const state = TopicState.empty(settings);
+  static awaitingRestore(settings: TopicSettings): PartitionState {
+    const state = PartitionState.empty(settings);
     state.#data.restore = { source: "", isDone: false, epochFloor: 0, gapEnd: 0 };
     return state;
   }
@@ -342,7 +342,12 @@ export class TopicState {
    * Applies a command of the entry at `raftIndex`, which has that term. Commands come in order, each once.
    * @param keys the keys of the records before this command
    */
-  apply(command: TopicCommand, raftIndex: number, term: number, keys: LatestKeys): TopicOutcome {
+  apply(
+    command: PartitionCommand,
+    raftIndex: number,
+    term: number,
+    keys: LatestKeys,
+  ): CommandOutcome {
     const data = this.#data;
     const { startOffset, nextOffset } = data;
     const { stableOffset } = this;
@@ -358,7 +363,12 @@ export class TopicState {
     return outcome;
   }
 
-  #apply(command: TopicCommand, raftIndex: number, term: number, keys: LatestKeys): TopicOutcome {
+  #apply(
+    command: PartitionCommand,
+    raftIndex: number,
+    term: number,
+    keys: LatestKeys,
+  ): CommandOutcome {
     const data = this.#data;
     switch (command.kind) {
       case "restore":
@@ -439,7 +449,7 @@ export class TopicState {
     }
   }
 
-  #setArchived({ generation, endOffset }: ArchivedPoint): TopicOutcome {
+  #setArchived({ generation, endOffset }: ArchivedPoint): CommandOutcome {
     this.#data.archived = { generation, endOffset: Math.min(endOffset, this.#data.nextOffset) };
     return { kind: "archived" };
   }
@@ -484,7 +494,7 @@ export class TopicState {
   }
 
   /** The entry's index makes the epoch higher than all earlier ones, also those of forgotten producers. */
-  #open(producerId: string, idBase: number, raftIndex: number): TopicOutcome {
+  #open(producerId: string, idBase: number, raftIndex: number): CommandOutcome {
     const epoch = Math.max(idBase, this.#data.restore?.epochFloor ?? 0) + raftIndex;
     this.#data.producers.open(producerId, epoch);
     return { kind: "opened", epoch };
@@ -495,7 +505,7 @@ export class TopicState {
    * producer, expected offset and unchanged keys are checked, in this order. A refused batch changes nothing, its
    * fencing token included. A batch whose records all repeat an ID is a retry too, but must fit its producer's sequence.
    */
-  #append(command: AppendCommand, keys: LatestKeys): TopicOutcome {
+  #append(command: AppendCommand, keys: LatestKeys): CommandOutcome {
     const data = this.#data;
     const { kafkaProducer, producer, recordCount, transaction } = command;
     const ofTransaction = transaction
@@ -677,7 +687,7 @@ export class TopicState {
     data.settings = settings;
   }
 
-  #trim(beforeOffset: number): TopicOutcome {
+  #trim(beforeOffset: number): CommandOutcome {
     const data = this.#data;
     const [firstOffset, nextOffset] = [data.startOffset, removableEndOf(data)];
     if (beforeOffset > nextOffset) {
@@ -717,7 +727,7 @@ export class TopicState {
   }
 
   /** Raises the point. No part of it ever falls. */
-  #compact(command: CommandOf<"compact">): TopicOutcome {
+  #compact(command: CommandOf<"compact">): CommandOutcome {
     const data = this.#data;
     const { clockUs, endOffset, cleanOffset, marksBefore } = command;
     const point = data.compaction;
@@ -742,7 +752,7 @@ export class TopicState {
   }
 
   /** Replaces this state with that of a leader's snapshot. `other` must not be used afterwards. */
-  become(other: TopicState): void {
+  become(other: PartitionState): void {
     this.#data = other.#data;
   }
 
@@ -752,9 +762,9 @@ export class TopicState {
   }
 
   /** Reads what {@link encode} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version */
-  static decode(bytes: Uint8Array): TopicState {
+  static decode(bytes: Uint8Array): PartitionState {
     const data = decodeTopicData(bytes);
-    const state = TopicState.empty(data.settings);
+    const state = PartitionState.empty(data.settings);
     state.#data = data;
     return state;
   }

@@ -8,9 +8,9 @@ import type { ProposedCommand } from "../../topics/commands.ts";
 import { FINISHED_PRODUCER_BYTES } from "../../topics/finished-producers.ts";
 import { isTransactional, KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
 import { PRODUCERS_MAX } from "../../topics/producer-slots.ts";
-import type { TopicPartition } from "../replicas/topic-partition.ts";
+import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { ProducerArrivals, type SendingProducer } from "./producer-arrivals.ts";
-import { type BudgetOptions, type LocalReplica, StateBudget, topicOf } from "./state-budget.ts";
+import { type BudgetOptions, type CountedReplica, StateBudget, topicOf } from "./state-budget.ts";
 
 /** When memory is short, a producer is forgotten after this time without a batch. Clients stop retrying much sooner. */
 export const PRODUCER_IDLE_MS = 15 * 60_000;
@@ -38,9 +38,9 @@ export class ProducerMemory {
   readonly #inTopics: ProducerArrivals;
   readonly #inPartitions: ProducerArrivals;
   /** The batches that were admitted, and have no result yet. */
-  readonly #pendingBatches = new WeakMap<TopicPartition, { count: number }>();
-  readonly #forgetting = new WeakSet<TopicPartition>();
-  readonly #packing = new WeakSet<TopicPartition>();
+  readonly #pendingBatches = new WeakMap<PartitionCheckpointer, { count: number }>();
+  readonly #forgetting = new WeakSet<PartitionCheckpointer>();
+  readonly #packing = new WeakSet<PartitionCheckpointer>();
 
   constructor(options: Options) {
     this.#options = options;
@@ -54,7 +54,7 @@ export class ProducerMemory {
 
   /** Calls `append` for a batch of the producer. One that the partition knows is always admitted. @throws RATE_LIMITED */
   async admit<T>(
-    replica: LocalReplica,
+    replica: CountedReplica,
     producer: SendingProducer,
     append: () => Promise<T>,
   ): Promise<T> {
@@ -120,7 +120,7 @@ export class ProducerMemory {
   }
 
   /** @returns why the producer is not admitted */
-  #reserve(replica: LocalReplica, producer: SendingProducer, pendingCount: number) {
+  #reserve(replica: CountedReplica, producer: SendingProducer, pendingCount: number) {
     const { bytesMax, clock, hasLevel } = this.#options;
     const { kafkaProducers, restore, transactions } = replica.partition.machine.state;
     const id =
@@ -151,9 +151,9 @@ export class ProducerMemory {
 
 /** Proposes the command if this node leads the partition, and `busy` does not have it. The next round repeats a failure. */
 function proposeOnce(
-  partition: TopicPartition,
+  partition: PartitionCheckpointer,
   command: ProposedCommand,
-  busy: WeakSet<TopicPartition>,
+  busy: WeakSet<PartitionCheckpointer>,
 ): void {
   if (!partition.raft.isLeaderReady || busy.has(partition)) return;
   busy.add(partition);
