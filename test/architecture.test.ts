@@ -325,7 +325,7 @@ test("only the listed files read a topic without the filter of transactions", as
     .filter(([path]) => !/^(gen|storage)\//.test(path))
     .filter(([, text]) => [view, files].some((pattern) => pattern.test(withoutComments(text))))
     .map(([path]) => path);
-  assert.deepEqual(found.sort(), Object.keys(UNFILTERED_READERS));
+  assert.deepEqual(found.sort(), Object.keys(UNFILTERED_READERS).sort());
 });
 
 test("client-core/ runs on every runtime", async () => {
