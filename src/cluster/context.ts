@@ -1,7 +1,7 @@
 import type { BufferPool } from "../base/buffer-pool.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
+import type { HasLevel } from "../base/features.ts";
 import type { Journal } from "../journal/journal.ts";
-import type { HasLevel } from "../metadata/feature-levels.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import type { RaftNode, ReplicaListener } from "../raft/raft-node.ts";
 import type { BatchCache } from "../storage/batches/batch-cache.ts";
@@ -63,7 +63,7 @@ export interface NodeContext {
     repaired: number;
   };
   readonly usage: PartitionUsage;
-  /** What may be proposed and written: see `metadata/feature-levels.ts`. */
+  /** What may be proposed and written: see `base/features.ts`. */
   readonly hasLevel: HasLevel;
   /** Notified when a leader, a replica here or the catalogue has changed. */
   readonly changes: ChangeNotifier;

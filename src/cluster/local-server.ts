@@ -1,6 +1,6 @@
 import type { Random } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
-import { FEATURE_LEVEL } from "../metadata/feature-levels.ts";
+import { FEATURE_LEVEL } from "../base/features.ts";
 import type { ServerInfo } from "../metadata/members.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import { type NodeIdentity, readNodeFile, writeNodeFile } from "../storage/node-file.ts";

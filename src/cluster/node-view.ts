@@ -1,12 +1,12 @@
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { isContainable, ProglogError } from "../base/errors.ts";
+import { LEVELS } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { countTopics } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../metadata/catalogue-topics.ts";
-import { PINNED_PLACEMENT_LEVEL } from "../metadata/feature-levels.ts";
 import { ClusterLayout, type KnownServers } from "../metadata/layout.ts";
 import type { Member, MemberState, PartitionPlacement, ReplicaPlace } from "../metadata/members.ts";
 import { misplacementTest } from "../metadata/misplacement.ts";
@@ -303,7 +303,7 @@ export class NodeView implements ClusterView {
     const layout = this.layout();
     const change = planMove(layout, request);
     const isPinned =
-      this.#node.hasLevel(PINNED_PLACEMENT_LEVEL) && misplacementTest(layout)(change.places);
+      this.#node.hasLevel(LEVELS.pinnedPlacement) && misplacementTest(layout)(change.places);
     await this.#node.catalogue.propose({ kind: isPinned ? "pin" : "place", ...change }, { caller });
   }
 

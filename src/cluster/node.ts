@@ -18,10 +18,10 @@
 import { poisoningPool } from "../base/buffer-pool.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
+import { LEVELS } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../metadata/catalogue-state.ts";
-import { ACCESS_LEVEL } from "../metadata/feature-levels.ts";
 import { CONTRADICTED, LogContradictedError } from "../raft/errors.ts";
 import { ProposalBudget } from "../raft/proposal-budget.ts";
 import { RaftNode } from "../raft/raft-node.ts";
@@ -222,7 +222,7 @@ export class Node implements NodeListener {
       members: directory,
       fitness,
       listener: this,
-      sendsLargeStates: () => hasLevel(2),
+      sendsLargeStates: () => hasLevel(LEVELS.largeClusters),
     });
     const clockWatch: ClockWatch = new ClockWatch({
       clock,
@@ -376,7 +376,7 @@ export class Node implements NodeListener {
     const { nodeId } = this.work.server;
     const { access, featureLevel } = this.work.catalogue.state;
     const known = access.administrators().get(nodeId);
-    if (featureLevel < ACCESS_LEVEL || (known !== undefined && bytesEqual(known, hash))) return;
+    if (featureLevel < LEVELS.access || (known !== undefined && bytesEqual(known, hash))) return;
     const change = { kind: "administrator", nodeId, hash } as const;
     await this.work.catalogue.submit({ kind: "access", change });
   }

@@ -1,12 +1,12 @@
 import type { Abortable } from "../base/abortable.ts";
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
+import { LEVELS } from "../base/features.ts";
 import {
   type CatalogueState,
   decodeCatalogueCommand,
   type ProposedCatalogueCommand,
 } from "../metadata/catalogue-state.ts";
-import { SPARSE_COPY_LEVEL } from "../metadata/feature-levels.ts";
 import type { Member } from "../metadata/members.ts";
 import type { RaftEnvelope } from "../raft/state-machine.ts";
 import { expandRuns } from "../storage/peer-frames.ts";
@@ -197,7 +197,7 @@ export class PeerRequestHandler implements PeerHost {
     let isWhole = false;
     const stored = partition.machine.stored({ firstOffset, endOffset });
     try {
-      for await (const piece of this.#node.hasLevel(SPARSE_COPY_LEVEL)
+      for await (const piece of this.#node.hasLevel(LEVELS.sparseCopy)
         ? stored
         : expandRuns(stored)) {
         partition.raft.sentSnapshots.progressed(fromReplica);
@@ -278,7 +278,8 @@ export class PeerRequestHandler implements PeerHost {
  * @throws SERVER_LIMIT
  */
 export function refuseTooMany(state: Pick<CatalogueState, "featureLevel" | "members">): void {
-  if (state.featureLevel >= 2 || state.members().length < LEVEL_1_MEMBERS_MAX) return;
+  if (state.featureLevel >= LEVELS.largeClusters || state.members().length < LEVEL_1_MEMBERS_MAX)
+    return;
   throw new ProglogError(
     "SERVER_LIMIT",
     `Cannot add a server: the cluster has ${LEVEL_1_MEMBERS_MAX} servers, the most that version 0.1.0 supports. ` +

@@ -1,6 +1,6 @@
 import { ProglogError } from "../base/errors.ts";
+import { LEVELS, needLevel } from "../base/features.ts";
 import { PARTITION_COUNT_MAX, topicOfName } from "../base/partitions.ts";
-import { GROWTH_LEVEL, needLevel } from "../metadata/feature-levels.ts";
 import { isReserved } from "../metadata/topic-commands.ts";
 import { ORDER_TOTAL } from "../topics/settings.ts";
 import type { Growth } from "../topics/topics.ts";
@@ -54,7 +54,7 @@ export function checkGrowth(
       `its consumer group "${name}" has total order, which needs a single partition. Delete that group first`,
     );
   }
-  needLevel(node.hasLevel, GROWTH_LEVEL, what);
+  needLevel(node.hasLevel, LEVELS.growth, what);
   const { topicCountMax } = node.settings;
   if (node.catalogue.state.partitionCount + partitionCount - present <= topicCountMax) return;
   throw new ProglogError(

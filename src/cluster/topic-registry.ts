@@ -1,5 +1,6 @@
 import { ByteWriter } from "../base/bytes.ts";
 import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
+import { LEVELS, needLevel } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { topicOfName } from "../base/partitions.ts";
@@ -10,11 +11,11 @@ import {
   FIRST_GROUPS,
   TOPIC_ENTRY_BYTES_MAX,
 } from "../metadata/catalogue-topics.ts";
-import { needLevel, needLevelOfSettings, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import { refusalError, refuse, topicNotFound, topicRestoring } from "../topics/errors.ts";
 import { kafkaConfigsOf } from "../topics/kafka-configs.ts";
+import { needLevelOfSettings } from "../topics/levels.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
 import type { PartitionHandle } from "../topics/partition-handle.ts";
 import { partitionOf, withLayout } from "../topics/partitioning.ts";
@@ -82,7 +83,7 @@ export class TopicRegistry implements Topics {
     checkTopicName(name);
     if (!isOriginalTopicName(name)) {
       const what = `create topic "${name}", whose name is not valid before version 0.5.0`;
-      needLevel(this.#node.hasLevel, PARTITIONS_LEVEL, what);
+      needLevel(this.#node.hasLevel, LEVELS.partitions, what);
     }
     const given = TOPIC_SETTING_TABLE.check(settings);
     const isPartitioned = (given.partitions ?? 1) > 1;
@@ -294,7 +295,7 @@ export class TopicRegistry implements Topics {
   ): void {
     const { state } = this.#node.catalogue;
     // A server that is alone can raise the feature level before another one joins.
-    const isLarge = state.members().length < 2 || this.#node.hasLevel(2);
+    const isLarge = state.members().length < 2 || this.#node.hasLevel(LEVELS.largeClusters);
     const bytesMax = isLarge ? CATALOGUE_BYTES_MAX : CORE_STATE_BYTES_MAX;
     const topicCount = state.partitionCount;
     const entryBytes = TOPIC_ENTRY_BYTES_MAX + kafkaConfigsOf(settings).flat().join().length;

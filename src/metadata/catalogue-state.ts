@@ -16,6 +16,7 @@ import {
   TEXT,
 } from "../base/codec.ts";
 import { assertShared, never } from "../base/errors.ts";
+import { LEVELS } from "../base/features.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
 import { type Refusal, refuse } from "../topics/errors.ts";
@@ -24,16 +25,6 @@ import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { ArchiveState, SERVER_ARCHIVE } from "./archive-state.ts";
 import { type CatalogueEntry, TOPIC_ENTRY, TopicTable } from "./catalogue-topics.ts";
-import {
-  ACCESS_LEVEL,
-  ARCHIVE_STATE_LEVEL,
-  FIRST_GUARDED_LEVEL,
-  KAFKA_LEVEL,
-  PINNED_PLACEMENT_LEVEL,
-  RETENTION_LEVEL,
-  SKIPPED_IDS_LEVEL,
-  TICKETS_LEVEL,
-} from "./feature-levels.ts";
 import { KAFKA_GROUP_CHANGE, STORED_GROUP_LIMITS } from "./kafka-groups.ts";
 import { KafkaState } from "./kafka-state.ts";
 import { MEMBER_ADDRESS, MemberAddresses } from "./member-addresses.ts";
@@ -259,7 +250,7 @@ const NOWHERE: PartitionPlacement = { initial: [], replicas: [], leaving: [], pl
  */
 export class CatalogueState {
   #clusterId = "";
-  #featureLevel = FIRST_GUARDED_LEVEL - 1;
+  #featureLevel = LEVELS.initial;
   #members = new Map<string, Member>();
   /** {@link #members} in id order; undefined after a change. */
   #membersInOrder: readonly Member[] | undefined;
@@ -267,7 +258,7 @@ export class CatalogueState {
   #removed = new Set<string>();
   #cluster = NOWHERE;
   #topics = new TopicTable();
-  /** Who may do what. Empty below {@link ACCESS_LEVEL}. */
+  /** Who may do what. Empty below {@link LEVELS.access}. */
   readonly access = new AccessState();
   #kafka = new KafkaState();
   #externalAddresses = new MemberAddresses();
@@ -642,8 +633,8 @@ export class CatalogueState {
   #place(command: CommandOf<"place" | "pin">): CatalogueOutcome {
     const { kind, partitionId, placementVersion, places } = command;
     const { featureLevel } = this;
-    if (kind === "pin" && featureLevel < PINNED_PLACEMENT_LEVEL)
-      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: PINNED_PLACEMENT_LEVEL });
+    if (kind === "pin" && featureLevel < LEVELS.pinnedPlacement)
+      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: LEVELS.pinnedPlacement });
     const partition = this.partition(partitionId);
     if (partition?.placementVersion !== placementVersion || !this.#canHold(places, partitionId)) {
       return refuse("PLACEMENT_STALE", { topicId: partitionId });
@@ -692,7 +683,7 @@ export class CatalogueState {
 
   #changeAccess(change: AccessCommand, clockUs: number, earliestUs = clockUs): CatalogueOutcome {
     const { featureLevel } = this;
-    const featureLevelMin = change.kind === "ticketKey" ? TICKETS_LEVEL : ACCESS_LEVEL;
+    const featureLevelMin = change.kind === "ticketKey" ? LEVELS.tickets : LEVELS.access;
     if (featureLevel >= featureLevelMin) return this.access.apply(change, clockUs, earliestUs);
     return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin });
   }
@@ -702,7 +693,7 @@ export class CatalogueState {
       return refuse("FIELD_INVALID", { field: "topicsBefore" });
     }
     const nextTopicId = Math.max(this.#nextTopicId, this.firstTopicId + topicsBefore);
-    if (this.featureLevel >= SKIPPED_IDS_LEVEL) {
+    if (this.featureLevel >= LEVELS.skippedIds) {
       this.#skippedIds = withSkipped(this.#skippedIds, this.#nextTopicId, nextTopicId);
     }
     this.#nextTopicId = nextTopicId;
@@ -727,8 +718,8 @@ export class CatalogueState {
 
   #announceArchive(server: CommandOf<"archive">): CatalogueOutcome {
     const { featureLevel } = this;
-    if (featureLevel < ARCHIVE_STATE_LEVEL)
-      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: ARCHIVE_STATE_LEVEL });
+    if (featureLevel < LEVELS.archiveState)
+      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: LEVELS.archiveState });
     if (!this.#members.has(server.nodeId))
       return refuse("SERVER_NOT_FOUND", { serverId: server.nodeId });
     this.#archive.announce(server, this.#members.size);
@@ -741,8 +732,8 @@ export class CatalogueState {
     retentionBytes,
   }: ServerRetention): CatalogueOutcome {
     const { featureLevel } = this;
-    if (featureLevel < RETENTION_LEVEL)
-      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: RETENTION_LEVEL });
+    if (featureLevel < LEVELS.retention)
+      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: LEVELS.retention });
     if (!this.#members.has(nodeId)) return refuse("SERVER_NOT_FOUND", { serverId: nodeId });
     const announced = { nodeId, retentionAgeMs, retentionBytes };
     if (isSameRetention(announced, NO_RETENTION)) this.#retentions.delete(nodeId);
@@ -847,7 +838,7 @@ export class CatalogueState {
       pinnedIds.length > 0 ? SNAPSHOT_VERSION_BEFORE_EXTERNAL : unpinnedVersion;
     const version = this.#externalAddresses.size > 0 ? SNAPSHOT_VERSION : internalVersion;
     writer.u8(version);
-    if (featureLevel >= FIRST_GUARDED_LEVEL) writer.varint(featureLevel);
+    if (featureLevel >= LEVELS.versionGuard) writer.varint(featureLevel);
     writer.varint(this.#nextTopicId).varint(this.#nextReplicaId).varint(this.#lastTimeUs);
     PARTITION.write(writer.text(this.#clusterId), this.#cluster);
     writer.varint(this.#members.size);
@@ -857,10 +848,10 @@ export class CatalogueState {
     }
     writer.varint(this.#removed.size);
     for (const nodeId of this.#removed) writer.text(nodeId);
-    if (featureLevel >= ACCESS_LEVEL) this.access.write(writer);
-    if (featureLevel >= TICKETS_LEVEL) this.access.writeTicketKeys(writer);
-    if (featureLevel >= KAFKA_LEVEL) this.#kafka.write(writer);
-    if (featureLevel >= ARCHIVE_STATE_LEVEL) this.#archive.write(writer);
+    if (featureLevel >= LEVELS.access) this.access.write(writer);
+    if (featureLevel >= LEVELS.tickets) this.access.writeTicketKeys(writer);
+    if (featureLevel >= LEVELS.kafka) this.#kafka.write(writer);
+    if (featureLevel >= LEVELS.archiveState) this.#archive.write(writer);
     if (version > SNAPSHOT_VERSION_BEFORE_RETENTION)
       RETENTIONS.write(writer, [...this.#retentions.values()]);
     if (version > SNAPSHOT_VERSION_BEFORE_PINS) PINNED_IDS.write(writer, pinnedIds);
@@ -892,7 +883,7 @@ export class CatalogueState {
     if (version > SNAPSHOT_VERSION_BEFORE_EXTERNAL) state.#externalAddresses.read(reader);
     state.#topics.read(reader, version > SNAPSHOT_VERSION_BEFORE_GROWTH);
     for (const id of pinnedIds) state.#topics.setPinned(id, true);
-    if (state.featureLevel >= SKIPPED_IDS_LEVEL) state.#skippedIds = readSkipped(reader);
+    if (state.featureLevel >= LEVELS.skippedIds) state.#skippedIds = readSkipped(reader);
     if (reader.remaining > 0) {
       throw new MalformedBytesError(`The cluster metadata has ${reader.remaining} trailing bytes`);
     }
@@ -925,7 +916,7 @@ function newMember(server: ServerInfo, clusterReplicaId: number): Member {
 }
 
 function isTooOld(server: ServerInfo, featureLevel: number): boolean {
-  return featureLevel >= FIRST_GUARDED_LEVEL && server.featureLevel < featureLevel;
+  return featureLevel >= LEVELS.versionGuard && server.featureLevel < featureLevel;
 }
 
 function tooOld({ nodeId, featureLevel }: ServerInfo, wanted: number): Refusal {
@@ -934,11 +925,11 @@ function tooOld({ nodeId, featureLevel }: ServerInfo, wanted: number): Refusal {
 }
 
 function versionOf(featureLevel: number): number {
-  if (featureLevel < FIRST_GUARDED_LEVEL) return SNAPSHOT_VERSION_FIRST;
-  if (featureLevel < ACCESS_LEVEL) return SNAPSHOT_VERSION_BEFORE_ACCESS;
-  if (featureLevel < TICKETS_LEVEL) return SNAPSHOT_VERSION_BEFORE_TICKETS;
-  if (featureLevel < KAFKA_LEVEL) return SNAPSHOT_VERSION_BEFORE_KAFKA;
-  return featureLevel < ARCHIVE_STATE_LEVEL
+  if (featureLevel < LEVELS.versionGuard) return SNAPSHOT_VERSION_FIRST;
+  if (featureLevel < LEVELS.access) return SNAPSHOT_VERSION_BEFORE_ACCESS;
+  if (featureLevel < LEVELS.tickets) return SNAPSHOT_VERSION_BEFORE_TICKETS;
+  if (featureLevel < LEVELS.kafka) return SNAPSHOT_VERSION_BEFORE_KAFKA;
+  return featureLevel < LEVELS.archiveState
     ? SNAPSHOT_VERSION_BEFORE_ARCHIVE
     : SNAPSHOT_VERSION_BEFORE_GROWTH;
 }

@@ -1,8 +1,8 @@
+import { LEVELS } from "../base/features.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { CLUSTER_TOPIC_NAME, TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "./catalogue-state.ts";
 import type { CatalogueEntry } from "./catalogue-topics.ts";
-import { SYSTEM_VOTERS_LEVEL } from "./feature-levels.ts";
 import type { Member, PartitionPlacement } from "./members.ts";
 import { SYSTEM_VOTERS_MIN, systemVoterCount } from "./system-voters.ts";
 
@@ -56,7 +56,7 @@ export class ClusterLayout {
 
   /** False while an older server may lead the catalogue, because it would undo the plans for the system partitions. */
   get hasSystemRules(): boolean {
-    return this.#state.featureLevelKnown >= SYSTEM_VOTERS_LEVEL;
+    return this.#state.featureLevelKnown >= LEVELS.systemVoters;
   }
 
   /** How many voters a system partition shall have, if there are so many servers. See `system-voters.ts`. */

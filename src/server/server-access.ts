@@ -2,12 +2,12 @@ import { AccessControl, type AccessRules } from "../access/access-control.ts";
 import { type ClusterProofs, NO_PROOFS } from "../access/cluster-proofs.ts";
 import { TicketSigner } from "../access/tickets.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
+import { LEVELS } from "../base/features.ts";
 import { Serial } from "../base/serial.ts";
 import { DAY_MS } from "../base/units.ts";
 import type { Node } from "../cluster/node.ts";
 import type { ClientTls } from "../http/client.ts";
 import type { TlsMaterial } from "../http/port.ts";
-import { TICKETS_LEVEL } from "../metadata/feature-levels.ts";
 import { ServerTrust } from "../rpc/peer/trust.ts";
 import {
   type Administrator,
@@ -197,7 +197,7 @@ export class ServerAccess {
     );
     // The first ticket would do this too, but then it could not be created during an election.
     const { cluster } = node;
-    const hasTickets = this.control.isGuarded && cluster.access.featureLevel >= TICKETS_LEVEL;
+    const hasTickets = this.control.isGuarded && cluster.access.featureLevel >= LEVELS.tickets;
     const signer = hasTickets ? this.#signer() : undefined;
     if (signer === undefined) return;
     await cluster.announceTicketKey(signer.publicKey).catch((error: unknown) =>

@@ -1,6 +1,6 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
+import { LEVELS, needLevel } from "../base/features.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
-import { needLevel, SHARE_GROUPS_LEVEL } from "../metadata/feature-levels.ts";
 import { refusalError, refuse } from "../topics/errors.ts";
 import type { Settlement } from "../topics/groups/commands.ts";
 import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
@@ -67,7 +67,7 @@ export const CREATE_GROUP = operation(TO_CREATE, async (node, request: CreateReq
   const topic = node.topicOf(request);
   if (isWideGroupName(request.group)) {
     const what = "create a consumer group whose name has capitals or more than 64 characters";
-    needLevel((level) => node.view.access.featureLevel >= level, SHARE_GROUPS_LEVEL, what);
+    needLevel(node.view.access.featureLevel, LEVELS.shareGroups, what);
   }
   const { partition } = topic;
   if (partition !== undefined && request.settings.order === ORDER_TOTAL)

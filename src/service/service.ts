@@ -1,8 +1,8 @@
 import { unknownAccess } from "../access/access-control.ts";
 import { InvariantError } from "../base/errors.ts";
+import { LEVELS } from "../base/features.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
-import { RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { topicNotFound } from "../topics/errors.ts";
 import {
   checkNotGrown,
@@ -132,7 +132,7 @@ export class Service {
   /** False if the cluster's feature level is too low for record IDs. While the server is starting, it is true. */
   get hasRecordIds(): boolean {
     const { cluster } = this.#node;
-    return cluster === undefined || cluster.access.featureLevel >= RECORD_OPTIONS_LEVEL;
+    return cluster === undefined || cluster.access.featureLevel >= LEVELS.recordOptions;
   }
 
   /** When a topic or partition was created; 0 if this server does not know it. This authorizes nothing. */

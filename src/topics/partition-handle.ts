@@ -3,6 +3,7 @@
 import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
+import { type HasLevel, LEVELS, needLevel } from "../base/features.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Generations } from "../base/generations.ts";
 import { MIB } from "../base/units.ts";
@@ -61,7 +62,6 @@ import type {
   RecordRun,
   StartPlace,
   TopicInfo,
-  TopicLevels,
   TopicStatus,
   UnchangedKeys,
   Waiting,
@@ -104,7 +104,7 @@ interface PartitionHandleOptions {
   readonly usage: PartitionUsage;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly levels: TopicLevels;
+  readonly hasLevel: HasLevel;
   /** The number of topics that the cluster created before this one. */
   readonly topicsBefore: number;
   readonly onGroupBug: GroupBugListener;
@@ -133,7 +133,7 @@ export class PartitionHandle implements Partition {
   readonly #isSynced: boolean;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #levels: TopicLevels;
+  readonly #hasLevel: HasLevel;
   readonly #delayHost: DelayHost;
   readonly #dueTimes: DueTimes;
   readonly delays: Releaser;
@@ -146,10 +146,10 @@ export class PartitionHandle implements Partition {
   #stampingUpdates = 0;
 
   constructor(options: PartitionHandleOptions) {
-    const { entry, replica, raft, isSynced, usage, clock, levels, topicsBefore, delayHost } =
+    const { entry, replica, raft, isSynced, usage, clock, hasLevel, topicsBefore, delayHost } =
       options;
     this.#delayHost = delayHost;
-    this.delays = new Releaser(replica, raft, clock, delayHost, levels);
+    this.delays = new Releaser(replica, raft, clock, delayHost, hasLevel);
     this.schedules = new Schedules({
       clock,
       table: () => {
@@ -164,7 +164,7 @@ export class PartitionHandle implements Partition {
     replica.onDelayed = () => this.delays.update();
     this.changes = replica.changes;
     raft.freshness.subscribe(() => this.changes.note());
-    this.#levels = levels;
+    this.#hasLevel = hasLevel;
     this.#clock = clock;
     this.#logger = options.logger;
     this.usage = new PartitionUsage(usage);
@@ -180,7 +180,7 @@ export class PartitionHandle implements Partition {
       replica,
       raft,
       clock,
-      levels,
+      hasLevel,
       topicsBefore,
       idBase,
       onBug: options.onGroupBug,
@@ -312,9 +312,10 @@ export class PartitionHandle implements Partition {
       marked = this.#mark(sent, batch.options, options.sender);
       recordBytes = this.#check(marked?.records ?? sent, sent);
       if (producer !== undefined) checkProducerId(producer.id);
-      if (fencingScope !== undefined) this.#levels.needKeys("use a fencing token with a scope");
+      if (fencingScope !== undefined)
+        needLevel(this.#hasLevel, LEVELS.keys, "use a fencing token with a scope");
       if (unchanged !== undefined) {
-        this.#levels.needKeys("make a conditional append on keys");
+        needLevel(this.#hasLevel, LEVELS.keys, "make a conditional append on keys");
         const { since } = unchanged;
         if (this.#replica.isFarBack(since)) return this.#produceExpired(batch, since, options);
         if (this.#raft.isLeaderReady && !this.#replica.conflicts.isKnown(since)) {
@@ -389,7 +390,7 @@ export class PartitionHandle implements Partition {
     const writer = sender?.writer;
     if (isStamped && writer === undefined) throw this.#refused(refuse("WRITER_UNKNOWN", {}));
     if (options === undefined) return markBatch(sent, { options: [], writer, isStamped });
-    this.#levels.needRecordOptions();
+    needLevel(this.#hasLevel, LEVELS.recordOptions, "append a record with an ID or a delay");
     const { maxDelayMs, maxRecordBytes } = this.#replica.effectiveSettings;
     const now = { wallUs: this.#clock.wallUs(), aheadUs: this.#delayHost.clusterAheadUs() };
     const resolved = this.#dueTimes.resolve(options, now, maxDelayMs);
@@ -445,9 +446,9 @@ export class PartitionHandle implements Partition {
     const { state } = this.#replica;
     const floor = state.restore?.epochFloor ?? 0;
     // A new leader may not know the feature level yet, and its epochs must not be lower than its predecessor's.
-    const hasLevel =
-      this.#levels.mayUseIdBase() || (floor === 0 && state.highestEpoch > this.idBase);
-    if (!hasLevel) return { kind: "open", producerId };
+    const hasIdBase =
+      this.#hasLevel(LEVELS.idBase) || (floor === 0 && state.highestEpoch > this.idBase);
+    if (!hasIdBase) return { kind: "open", producerId };
     // With the floor in it, the entry gives the same epoch when it is replayed without a checkpoint.
     return { kind: "open-above", producerId, idBase: Math.max(this.idBase, floor) };
   }

@@ -1,5 +1,6 @@
 import { type ByteReader, type ByteWriter, NewerFormatError } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
+import { LEVELS } from "../base/features.ts";
 import {
   GROUP_SETTINGS,
   type SettingDefinition,
@@ -146,7 +147,7 @@ export type TopicSettingName = keyof typeof TOPIC_SETTINGS;
  * Present, with an empty value, if the topic has grown from one partition. Partition 0 then keeps the topic's name in its
  * idempotency keys. No request can set it. It is a setting so that it survives a restore, which generations do not.
  */
-const GROWN_FROM_ONE = { tag: 999, lengthMax: 0, level: 14 } as const;
+const GROWN_FROM_ONE = { tag: 999, lengthMax: 0, level: LEVELS.growth } as const;
 
 type TextSettingName = KafkaConfigName | "grownFromOne";
 
@@ -160,7 +161,7 @@ export type TopicSettings = Values<TopicSettingName, TextSettingName>;
 export type EffectiveSettings = Readonly<Record<TopicSettingName, number>> & KafkaConfigs;
 
 /** The tag of the first of {@link KAFKA_CONFIG_NAMES}, and the feature level that all of them need. */
-const KAFKA_CONFIGS = { firstTag: 1_000, level: 11 } as const;
+const KAFKA_CONFIGS = { firstTag: 1_000, level: LEVELS.kafkaSettings } as const;
 
 export const TOPIC_SETTING_TABLE = new SettingTable<TopicSettingName, TextSettingName>(
   TOPIC_SETTINGS,
@@ -192,7 +193,7 @@ export function levelOfSetting(name: StoredSettingName): number {
   if (isKafkaConfigName(name)) return KAFKA_CONFIGS.level;
   if (name === "grownFromOne") return GROWN_FROM_ONE.level;
   const rule: SettingDefinition = TOPIC_SETTINGS[name];
-  return rule.level ?? 1;
+  return rule.level ?? LEVELS.initial;
 }
 
 /** Records with the same key in order; all records in order; no order. */

@@ -812,27 +812,3 @@ export interface PartitionGroups {
   /** @returns how many count as done now */
   skipAside(group: string, offsets: readonly number[], includesRetrying?: boolean): Promise<number>;
 }
-
-/** What the cluster's feature level lets a topic write. */
-export interface TopicLevels {
-  /** See `needLevel`. @throws FEATURE_LEVEL_LOW in a cluster without keys and groups */
-  needKeys(what: string): void;
-  /** @throws FEATURE_LEVEL_LOW in a cluster without record IDs and delays */
-  needRecordOptions(): void;
-  /** @throws FEATURE_LEVEL_LOW in a cluster that cannot cancel waiting records */
-  needJobs(what: string): void;
-  /** @throws FEATURE_LEVEL_LOW unless {@link hasQueueRules} */
-  needQueues(what: string): void;
-  /** See `GroupCounters.hasQueueRules`. */
-  hasQueueRules(): boolean;
-  /** See `groups/failures.ts`. */
-  mayStoreFailures(): boolean;
-  /** See `GroupState.leaveBehind`. */
-  mayLeaveBehind(): boolean;
-  /** See `OUTCOME_POSTPONED`. */
-  mayPostpone(): boolean;
-  /** See `SharedLimits`. */
-  mayOversubscribe(): boolean;
-  /** See `id-base.ts`. */
-  mayUseIdBase(): boolean;
-}

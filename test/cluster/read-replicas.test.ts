@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { QUEUES_LEVEL } from "../../src/metadata/feature-levels.ts";
+import { LEVELS } from "../../src/base/features.ts";
 import { Several } from "../support/simulated/cluster.ts";
 
 /** Each server's zone has its name, and `a` leads. */
@@ -66,6 +66,6 @@ test("a draining follower serves no consumers", async (t) => {
 test("a server of an earlier version is not chosen", async (t) => {
   const { cluster, choose } = await start(t);
   const member = cluster.node("a").work.catalogue.state.member(cluster.server("b").id);
-  Object.assign(member ?? assert.fail(), { featureLevel: QUEUES_LEVEL - 1 });
+  Object.assign(member ?? assert.fail(), { featureLevel: LEVELS.queues - 1 });
   assert.equal(await choose("b"), undefined);
 });

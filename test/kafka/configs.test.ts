@@ -5,9 +5,9 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { extract } from "tar";
+import { LEVELS } from "../../src/base/features.ts";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/gen/messages.ts";
-import { KAFKA_SETTINGS_LEVEL } from "../../src/metadata/feature-levels.ts";
 import { KAFKA_CONFIG_NAMES } from "../../src/topics/kafka-configs.ts";
 import { levelOfSetting } from "../../src/topics/settings.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
@@ -352,7 +352,7 @@ test("at feature level 10, settings are translated but not stored", async (t) =>
   assert.equal((await alter(client, "old", limit)).errorCode, 0);
   const { own } = await describe(client, "old");
   assert.deepEqual([own["cleanup.policy"], own["retention.ms"]], ["compact", "5000"]);
-  for (const name of KAFKA_CONFIG_NAMES) assert.equal(levelOfSetting(name), KAFKA_SETTINGS_LEVEL);
+  for (const name of KAFKA_CONFIG_NAMES) assert.equal(levelOfSetting(name), LEVELS.kafkaSettings);
 });
 
 test("topics from feature level 12 stay uncompressed until compression.type is set again", async (t) => {

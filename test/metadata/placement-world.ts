@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
+import { FEATURE_LEVEL } from "../../src/base/features.ts";
 import {
   CatalogueState,
   type ProposedCatalogueCommand,
 } from "../../src/metadata/catalogue-state.ts";
-import { FEATURE_LEVEL } from "../../src/metadata/feature-levels.ts";
 import { ClusterLayout } from "../../src/metadata/layout.ts";
 import {
   type PlaceProposal,

@@ -7,9 +7,9 @@ import { type TestContext, test } from "node:test";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { AbortSource } from "../../src/base/abortable.ts";
+import { LEVELS } from "../../src/base/features.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
-import { ID_BASE_LEVEL } from "../../src/metadata/feature-levels.ts";
 import { DeletionWatch } from "../../src/service/log/deletion-watch.ts";
 import { OUTCOME_DONE } from "../../src/topics/groups/commands.ts";
 import { idBaseAfter } from "../../src/topics/id-base.ts";
@@ -73,7 +73,7 @@ async function receive({ groups }: Partition, member: string): Promise<number> {
 
 const UNKNOWN = { reason: "PRODUCER_UNKNOWN" };
 
-for (const level of [ID_BASE_LEVEL - 1, ID_BASE_LEVEL]) {
+for (const level of [LEVELS.idBase - 1, LEVELS.idBase]) {
   for (const count of [3, IN_FLIGHT_MAX + 3]) {
     test(`at level ${level} a batch for another topic is none of ${count} restored ones`, async (t) => {
       setLevel(t, () => level);
@@ -94,7 +94,7 @@ for (const level of [ID_BASE_LEVEL - 1, ID_BASE_LEVEL]) {
     });
   }
 
-  test(`at level ${level} a restored batch whose records are gone is ${level < ID_BASE_LEVEL ? "unknown" : "a duplicate"}`, async (t) => {
+  test(`at level ${level} a restored batch whose records are gone is ${level < LEVELS.idBase ? "unknown" : "a duplicate"}`, async (t) => {
     setLevel(t, () => level);
     const { node } = await start(t);
     const first = await create(node);
@@ -103,7 +103,7 @@ for (const level of [ID_BASE_LEVEL - 1, ID_BASE_LEVEL]) {
     await old(first, 1, "b");
     const restored = await restore(node, await backUp(node));
     await restored.trim(1);
-    if (level < ID_BASE_LEVEL) await assert.rejects(old(restored, 0, "a"), UNKNOWN);
+    if (level < LEVELS.idBase) await assert.rejects(old(restored, 0, "a"), UNKNOWN);
     else assert.equal((await old(restored, 0, "a")).duplicate, true);
   });
 }
@@ -162,7 +162,7 @@ test("a member of a deleted topic settles nothing in the next one", async (t) =>
 });
 
 test("a leader that does not know the feature level yet issues no lower epoch", async (t) => {
-  let level = ID_BASE_LEVEL;
+  let level = LEVELS.idBase;
   setLevel(t, () => level);
   const topic = await create((await start(t)).node);
   const { epoch } = await topic.openProducer("p");
@@ -198,7 +198,7 @@ function resume(topic: Partition): void {
   new DeletionWatch(topic, { start: { at: "offset", offset: 1 }, cleanOffset: 0 }, 1).check(1);
 }
 
-for (const level of [ID_BASE_LEVEL - 1, ID_BASE_LEVEL]) {
+for (const level of [LEVELS.idBase - 1, LEVELS.idBase]) {
   test(`at level ${level} a restored topic knows which tombstones it lacks`, async (t) => {
     setLevel(t, () => level);
     const { node, clock } = await start(t);

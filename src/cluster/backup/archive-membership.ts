@@ -1,6 +1,6 @@
 import { ArchiveIdentity, findVisit, writeVisit } from "../../archive/identity.ts";
+import { LEVELS } from "../../base/features.ts";
 import { ARCHIVING_OFF, type ArchiveState } from "../../metadata/archive-state.ts";
-import { ARCHIVE_STATE_LEVEL, NUMBERED_VISITS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 
 /** For so long the status reports that the archive had vanished, although the uploads have begun again. */
@@ -136,7 +136,7 @@ export class ArchiveMembership {
   async announce(): Promise<void> {
     const { node, isConfigured } = this.#session;
     const { catalogue, server, hasLevel } = node;
-    if (!hasLevel(ARCHIVE_STATE_LEVEL)) return;
+    if (!hasLevel(LEVELS.archiveState)) return;
     // What another server has noticed may be true here too.
     if (isConfigured && this.#checkedFor !== JSON.stringify(this.#cluster.servers()))
       await this.check();
@@ -183,7 +183,7 @@ export class ArchiveMembership {
       else this.#uploads.distrust();
     }
     // A failure of this step is reported, but does not stop the uploads.
-    if (node.hasLevel(ARCHIVE_STATE_LEVEL))
+    if (node.hasLevel(LEVELS.archiveState))
       await this.#session.attempt("visit", undefined, () => this.#compareVisits());
     // A copy that was made after the last start has the same ID and visits.
     if (await this.#uploads.isLastUploadLost()) this.#lost();
@@ -221,7 +221,7 @@ export class ArchiveMembership {
       if (own === "missing") this.#lost();
     }
     // Older servers would look for a higher number in an object that this one does not overwrite.
-    const hasOldReaders = !hasLevel(NUMBERED_VISITS_LEVEL);
+    const hasOldReaders = !hasLevel(LEVELS.numberedVisits);
     const visit = hasOldReaders ? Math.max(last, 1) : last + 1;
     await writeVisit(store, clusterId, server.nodeId, visit, hasOldReaders);
     this.#visit = visit;

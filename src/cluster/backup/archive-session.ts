@@ -1,7 +1,7 @@
 import type { ArchiveStore } from "../../archive/store.ts";
 import { TopicArchive } from "../../archive/topic-archive.ts";
 import type { Abortable } from "../../base/abortable.ts";
-import { PART_LISTS_LEVEL } from "../../metadata/feature-levels.ts";
+import { LEVELS } from "../../base/features.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -56,7 +56,7 @@ export class ArchiveSession {
     const { catalogue, hasLevel } = this.node;
     const { clusterId } = catalogue.state;
     const store = await this.store();
-    return await TopicArchive.openToWrite(store, clusterId, topicId, hasLevel(PART_LISTS_LEVEL));
+    return await TopicArchive.openToWrite(store, clusterId, topicId, hasLevel(LEVELS.partLists));
   }
 
   /**

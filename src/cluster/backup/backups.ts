@@ -19,26 +19,8 @@
 
 import { EMPTY_BYTES, MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { KIB } from "../../base/units.ts";
-import {
-  COMPRESSION_LEVEL,
-  ERASURE_LEVEL,
-  EXACT_RESTORE_LEVEL,
-  ID_BASE_LEVEL,
-  JOBS_LEVEL,
-  KAFKA_LEVEL,
-  MANY_GROUPS_LEVEL,
-  needLevel,
-  needLevelOfSettings,
-  PART_LISTS_LEVEL,
-  QUEUES_LEVEL,
-  RECORD_OPTIONS_LEVEL,
-  RESTORE_LEVEL,
-  RETENTION_LEVEL,
-  SPARSE_COPY_LEVEL,
-  STATE_OBJECTS_LEVEL,
-  STATE_PIECES_LEVEL,
-} from "../../metadata/feature-levels.ts";
 import {
   type ArchivedBlock,
   BLOCK_BYTES_MAX,
@@ -52,6 +34,7 @@ import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import { hasCancellation, hasDelayed, hasNewTime } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
+import { needLevelOfSettings } from "../../topics/levels.ts";
 import { PartitionState } from "../../topics/partition-state.ts";
 import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
 import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/record-sizes.ts";
@@ -184,10 +167,10 @@ export class ClusterBackups implements TopicBackups {
     source = "",
   ): Promise<BegunRestore> {
     const { hasLevel } = this.#node;
-    needLevel(hasLevel, RESTORE_LEVEL, "restore a topic");
+    needLevel(hasLevel, LEVELS.restore, "restore a topic");
     const abilities = {
-      takesPieces: hasLevel(STATE_PIECES_LEVEL),
-      takesCompressed: hasLevel(COMPRESSION_LEVEL),
+      takesPieces: hasLevel(LEVELS.statePieces),
+      takesCompressed: hasLevel(LEVELS.compression),
     };
     const archived = readState(state);
     const { settings } = archived;
@@ -217,22 +200,22 @@ export class ClusterBackups implements TopicBackups {
   ): Promise<RestoreProgress> {
     const decoded = reading("block", () => decodeBlock(block));
     if (decoded.isCompressed)
-      needLevel(this.#node.hasLevel, COMPRESSION_LEVEL, "restore a compressed block");
-    const usesRuns = this.#node.hasLevel(SPARSE_COPY_LEVEL);
+      needLevel(this.#node.hasLevel, LEVELS.compression, "restore a compressed block");
+    const usesRuns = this.#node.hasLevel(LEVELS.sparseCopy);
     reading("block", () => checkRestoredBlock(decoded, usesRuns));
     const partition = partitionOf(this.#node.replicas.find(topic, topicId).entry);
     if (partition !== undefined) checkRecordsBelong(partition, decoded);
-    if (!this.#node.hasLevel(RECORD_OPTIONS_LEVEL) && hasDelayed(decoded)) {
-      needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
+    if (!this.#node.hasLevel(LEVELS.recordOptions) && hasDelayed(decoded)) {
+      needLevel(this.#node.hasLevel, LEVELS.recordOptions, "restore delayed records");
     }
-    if (!this.#node.hasLevel(RECORD_OPTIONS_LEVEL) && !storedIdsOf(decoded).next().done) {
-      needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore records with IDs");
+    if (!this.#node.hasLevel(LEVELS.recordOptions) && !storedIdsOf(decoded).next().done) {
+      needLevel(this.#node.hasLevel, LEVELS.recordOptions, "restore records with IDs");
     }
-    if (!this.#node.hasLevel(JOBS_LEVEL) && hasCancellation(decoded)) {
-      needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore canceled records");
+    if (!this.#node.hasLevel(LEVELS.jobs) && hasCancellation(decoded)) {
+      needLevel(this.#node.hasLevel, LEVELS.jobs, "restore canceled records");
     }
-    if (!this.#node.hasLevel(QUEUES_LEVEL) && hasNewTime(decoded)) {
-      needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore rescheduled jobs");
+    if (!this.#node.hasLevel(LEVELS.queues) && hasNewTime(decoded)) {
+      needLevel(this.#node.hasLevel, LEVELS.queues, "restore rescheduled jobs");
     }
     const command = { kind: usesRuns ? "restore-sparse" : "restore", source, block } as const;
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
@@ -246,7 +229,7 @@ export class ClusterBackups implements TopicBackups {
     piece: StatePiece,
     waiting: Waiting,
   ): Promise<number> {
-    needLevel(this.#node.hasLevel, STATE_PIECES_LEVEL, "restore a topic's state in pieces");
+    needLevel(this.#node.hasLevel, LEVELS.statePieces, "restore a topic's state in pieces");
     if (piece.totalBytes > STATE_BYTES_MAX) {
       const problem = `must be at most ${STATE_BYTES_MAX}, got ${piece.totalBytes}`;
       throw new ProglogError("FIELD_INVALID", `Cannot use total_bytes: ${problem}`, {
@@ -269,8 +252,8 @@ export class ClusterBackups implements TopicBackups {
     const { hasLevel } = this.#node;
     return {
       ...verdict,
-      hasExactEnd: hasLevel(EXACT_RESTORE_LEVEL),
-      takesWideBlocks: hasLevel(SPARSE_COPY_LEVEL),
+      hasExactEnd: hasLevel(LEVELS.exactRestore),
+      takesWideBlocks: hasLevel(LEVELS.sparseCopy),
     };
   }
 
@@ -282,7 +265,7 @@ export class ClusterBackups implements TopicBackups {
     waiting: Waiting,
   ): Promise<EndedRestore> {
     const open = this.#node.replicas.find(topic, topicId);
-    const hasSizes = this.#node.hasLevel(RETENTION_LEVEL);
+    const hasSizes = this.#node.hasLevel(LEVELS.retention);
     if (hasSizes) await recordRestoredSizes(open, source, end, waiting);
     const { restore: point } = open.partition.machine.state;
     const isInPieces = end.state.length === 0 && point?.isDone === false;
@@ -297,10 +280,10 @@ export class ClusterBackups implements TopicBackups {
     const { hasLevel } = this.#node;
     const above = { ...fields, idBase: open.handle.idBase };
     let command: RestoringCommand = { kind: "end-restore", ...fields };
-    if (hasLevel(EXACT_RESTORE_LEVEL)) {
+    if (hasLevel(LEVELS.exactRestore)) {
       const startOffset = Math.min(end.startOffset ?? 0, end.endOffset);
       command = { kind: "end-restore-exact", ...above, startOffset };
-    } else if (hasLevel(ID_BASE_LEVEL)) command = { kind: "end-restore-above", ...above };
+    } else if (hasLevel(LEVELS.idBase)) command = { kind: "end-restore-above", ...above };
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     // Leases may run in its consumer groups.
     open.handle.leaderChanged();
@@ -321,32 +304,36 @@ export class ClusterBackups implements TopicBackups {
   #needLevelOf(archived: PartitionState): void {
     needLevelOfSettings(this.#node.hasLevel, "restore the setting", archived.settings);
     if (archived.deduplicationAt(0) !== undefined) {
-      needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore records with IDs");
+      needLevel(this.#node.hasLevel, LEVELS.recordOptions, "restore records with IDs");
     }
     if (!archived.delays.isUnused) {
-      needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
+      needLevel(this.#node.hasLevel, LEVELS.recordOptions, "restore delayed records");
     }
     if (archived.delays.hasNewTimes) {
-      needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore rescheduled jobs");
+      needLevel(this.#node.hasLevel, LEVELS.queues, "restore rescheduled jobs");
     }
     if (archived.erasure.id > 0) {
-      needLevel(this.#node.hasLevel, ERASURE_LEVEL, "restore a topic with erased delayed records");
+      needLevel(this.#node.hasLevel, LEVELS.erasure, "restore a topic with erased delayed records");
     }
     if (archived.schedules.isUsed) {
-      needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore a topic with schedules");
+      needLevel(this.#node.hasLevel, LEVELS.queues, "restore a topic with schedules");
     }
     if (archived.usesKafka) {
-      needLevel(this.#node.hasLevel, KAFKA_LEVEL, "restore a topic that Kafka's clients have used");
+      needLevel(
+        this.#node.hasLevel,
+        LEVELS.kafka,
+        "restore a topic that Kafka's clients have used",
+      );
     }
     const { groups } = archived;
     if ([...groups.all()].some(needsJobsLevel)) {
-      needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore the retries of a job queue");
+      needLevel(this.#node.hasLevel, LEVELS.jobs, "restore the retries of a job queue");
     }
     if (needsQueuesLevel(groups)) {
-      needLevel(this.#node.hasLevel, QUEUES_LEVEL, "restore the state of this job queue");
+      needLevel(this.#node.hasLevel, LEVELS.queues, "restore the state of this job queue");
     }
     if (groups.limits.isOversubscribed) {
-      needLevel(this.#node.hasLevel, MANY_GROUPS_LEVEL, "restore so many consumer groups");
+      needLevel(this.#node.hasLevel, LEVELS.manyGroups, "restore so many consumer groups");
     }
   }
 
@@ -356,7 +343,7 @@ export class ClusterBackups implements TopicBackups {
     command: RestoringCommand,
     { caller }: Waiting,
   ): Promise<RestoredOutcome> {
-    needLevel(this.#node.hasLevel, RESTORE_LEVEL, "restore a topic");
+    needLevel(this.#node.hasLevel, LEVELS.restore, "restore a topic");
     const { entry, partition } = this.#node.replicas.find(topic, topicId);
     checkStepSource(entry, command.source);
     const { raft } = partition;
@@ -481,9 +468,9 @@ export async function captureTopic(
         ? status.diskBytes
         : status.decodedBytes,
     topicsMade: catalogue.topicsMade,
-    hasPartLists: hasLevel(PART_LISTS_LEVEL),
+    hasPartLists: hasLevel(LEVELS.partLists),
     isGuarded: catalogue.access.isGuarded,
-    hasStateObjects: hasLevel(STATE_OBJECTS_LEVEL),
+    hasStateObjects: hasLevel(LEVELS.stateObjects),
     ...(await captureStable(partition.machine, TOPIC_SETTING_TABLE.change(settings, {}, omitted))),
     sizes: encodeSizes(await partition.machine.sizes.measure()),
   };

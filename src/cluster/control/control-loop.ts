@@ -30,14 +30,9 @@
 
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
-import {
-  EXTERNAL_ADDRESS_LEVEL,
-  FIRST_GUARDED_LEVEL,
-  KAFKA_LEVEL,
-  RETENTION_LEVEL,
-} from "../../metadata/feature-levels.ts";
 import { planTopic } from "../../metadata/placement.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
@@ -117,7 +112,7 @@ export class ControlLoop {
   #previouslyLeaderless = new Set<string>();
   #isLeaderlessLogged = false;
   #isLeaving = false;
-  #savedLevel = FIRST_GUARDED_LEVEL - 1;
+  #savedLevel = LEVELS.initial;
   /** The highest level of which the log has said that it can be enabled. */
   #loggedLevel = 0;
   /** Time at which the catalogue here last had a known leader, or at which other servers were last asked. */
@@ -481,7 +476,7 @@ export class ControlLoop {
   async #announceKafkaAddress(): Promise<void> {
     const { catalogue, hasLevel, server } = this.#node;
     const { nodeId, kafkaAddress: address } = server;
-    if (!hasLevel(KAFKA_LEVEL) || catalogue.state.kafka.addresses.of(nodeId) === address) return;
+    if (!hasLevel(LEVELS.kafka) || catalogue.state.kafka.addresses.of(nodeId) === address) return;
     if (catalogue.replica.raft.leaderReplicaId === undefined) return;
     await catalogue.submit({ kind: "kafkaAddress", nodeId, address });
   }
@@ -490,7 +485,7 @@ export class ControlLoop {
     const { catalogue, hasLevel, server } = this.#node;
     const { nodeId, externalAddress: address } = server;
     const isKnown = catalogue.state.externalAddressOf(nodeId) === address;
-    if (isKnown || !hasLevel(EXTERNAL_ADDRESS_LEVEL)) return;
+    if (isKnown || !hasLevel(LEVELS.externalAddress)) return;
     if (catalogue.replica.raft.leaderReplicaId === undefined) return;
     await catalogue.submit({ kind: "externalAddress", nodeId, address });
   }
@@ -499,7 +494,10 @@ export class ControlLoop {
     const { catalogue, hasLevel, server, settings } = this.#node;
     const { retentionAgeMs, retentionBytes } = settings.topicDefaults;
     const own = { nodeId: server.nodeId, retentionAgeMs, retentionBytes };
-    if (!hasLevel(RETENTION_LEVEL) || isSameRetention(catalogue.state.retentionOf(own.nodeId), own))
+    if (
+      !hasLevel(LEVELS.retention) ||
+      isSameRetention(catalogue.state.retentionOf(own.nodeId), own)
+    )
       return;
     if (catalogue.replica.raft.leaderReplicaId === undefined) return;
     await catalogue.submit({ kind: "retention", ...own });

@@ -1,5 +1,5 @@
+import { LEVELS } from "../../base/features.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
-import { PINNED_PLACEMENT_LEVEL } from "../../metadata/feature-levels.ts";
 import { planRepairs } from "../../metadata/misplacement.ts";
 import { type PlaceProposal, planChange } from "../../metadata/placement.ts";
 import { PlacementModel } from "../../metadata/placement-model.ts";
@@ -59,7 +59,7 @@ export class Placer {
   /** Begins to move apart a few of the replicas that share a zone or a machine. */
   async repair(): Promise<void> {
     const { catalogue, clock, hasLevel, logger } = this.#node;
-    if (!catalogue.isLedHere || !hasLevel(PINNED_PLACEMENT_LEVEL)) return;
+    if (!catalogue.isLedHere || !hasLevel(LEVELS.pinnedPlacement)) return;
     this.#observeMembers();
     if (!this.#mayNeedRepair || clock.monotonicMs() - this.#members.sinceMs < STABLE_MS) return;
     this.#mayNeedRepair = planRepairs(this.#view.layout(), () => true).length > 0;

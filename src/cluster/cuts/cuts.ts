@@ -14,7 +14,7 @@
 import { concat, MalformedBytesError } from "../../base/bytes.ts";
 import { decodeWith, encodeWith } from "../../base/codec.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { CUTS_LEVEL } from "../../metadata/feature-levels.ts";
+import { LEVELS } from "../../base/features.ts";
 import type {
   ClusterCuts,
   CutPiece,
@@ -91,7 +91,7 @@ export class Cuts implements ClusterCuts {
 
   #participantIds(): string[] {
     const { catalogue, directory, hasLevel } = this.#node;
-    const nodeIds = hasLevel(CUTS_LEVEL)
+    const nodeIds = hasLevel(LEVELS.cuts)
       ? catalogue.state.members().map(({ nodeId }) => nodeId)
       : [];
     return nodeIds.filter((nodeId) => directory.isUp(nodeId) !== false);
@@ -131,7 +131,7 @@ export class Cuts implements ClusterCuts {
 
   async read({ nodeId, ...request }: PieceRequest): Promise<CutPiece | undefined> {
     const { catalogue, hasLevel } = this.#node;
-    if (!hasLevel(CUTS_LEVEL) || catalogue.state.member(nodeId) === undefined) return undefined;
+    if (!hasLevel(LEVELS.cuts) || catalogue.state.member(nodeId) === undefined) return undefined;
     return await this.#ask(nodeId, "read", request);
   }
 

@@ -1,7 +1,7 @@
 /* The configs of Kafka's share groups in the catalogue. They can be set before the group exists. */
 import { encodeText } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { needLevel, SHARE_GROUPS_LEVEL } from "../../metadata/feature-levels.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { CONFIGS_PREFIX } from "../../metadata/kafka-groups.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { RequestOf } from "./peer-messages.ts";
@@ -24,7 +24,7 @@ export async function storeGroupConfigs(
   { catalogue, hasLevel }: LocalNode,
   request: RequestOf<"configure">,
 ) {
-  needLevel(hasLevel, SHARE_GROUPS_LEVEL, "configure a share group");
+  needLevel(hasLevel, LEVELS.shareGroups, "configure a share group");
   const group = CONFIGS_PREFIX + request.group;
   const { all } = catalogue.state.kafka.groups;
   const isNew = !all.has(group) && request.configs.some(({ value }) => value !== "");

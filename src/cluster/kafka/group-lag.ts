@@ -1,6 +1,6 @@
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { KAFKA_LEVEL } from "../../metadata/feature-levels.ts";
 import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -21,7 +21,7 @@ export async function readLags(
   node: LocalNode,
   entries: readonly CatalogueEntry[],
 ): Promise<KafkaGroupLags> {
-  if (!node.hasLevel(KAFKA_LEVEL)) return { groups: [], unknownPartitions: [] };
+  if (!node.hasLevel(LEVELS.kafka)) return { groups: [], unknownPartitions: [] };
   const { covered, missed } = await scanOffsets(node, entries, undefined, 0);
   const withRecords = covered.filter(({ replica }) => replica.nextOffset > replica.startOffset);
   const commits = covered.flatMap(({ replica }) =>

@@ -1,8 +1,8 @@
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { COMPRESSION_LEVEL, KAFKA_SETTINGS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { GroupParts } from "../../metadata/kafka-groups.ts";
 import type { Member } from "../../metadata/members.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
@@ -190,11 +190,11 @@ export class KafkaView implements KafkaCluster {
   }
 
   get storesConfigs(): boolean {
-    return this.#node.hasLevel(KAFKA_SETTINGS_LEVEL);
+    return this.#node.hasLevel(LEVELS.kafkaSettings);
   }
 
   get hasCompression(): boolean {
-    return this.#node.hasLevel(COMPRESSION_LEVEL);
+    return this.#node.hasLevel(LEVELS.compression);
   }
 
   reassignments(topic: string): readonly KafkaReassignment[] {

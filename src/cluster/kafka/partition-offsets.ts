@@ -1,10 +1,10 @@
 import { assert, ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { KIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { topicNotFound, topicRestoring } from "../../topics/errors.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../topics/kafka-offsets.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
@@ -92,7 +92,7 @@ export class PartitionOffsets implements CommittedOffsets {
     partitions: readonly TopicPartition[],
     mustBeStable = false,
   ): Promise<PromiseSettledResult<CommittedOffset | undefined>[]> {
-    const kind = mustBeStable && this.#node.hasLevel(TRANSACTIONS_LEVEL) ? "readStable" : "read";
+    const kind = mustBeStable && this.#node.hasLevel(LEVELS.transactions) ? "readStable" : "read";
     const tasks = await this.#atLeaders(partitions, (nodeId, sent) => {
       const partitionIds = sent.map(({ partitionId }) => partitionId);
       return callServer(this.#node, nodeId, kind, { group, partitionIds });
@@ -111,7 +111,7 @@ export class PartitionOffsets implements CommittedOffsets {
   }
 
   async findPending(group?: string, topics?: readonly string[]): Promise<GroupPartition[]> {
-    if (!this.#node.hasLevel(TRANSACTIONS_LEVEL)) return [];
+    if (!this.#node.hasLevel(LEVELS.transactions)) return [];
     return (await this.#scanAll(group, topics, "scanPending")).flatMap(({ entry, replica }) =>
       replica.offsets.map((one) => ({ ...topicPartitionOf(entry), group: one.group })),
     );

@@ -1,8 +1,8 @@
 import { AbortSource } from "../../base/abortable.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { MIB } from "../../base/units.ts";
-import { KAFKA_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { offeredPartitions } from "./follower-reads.ts";
@@ -86,7 +86,7 @@ type Handlers = {
 
 const HANDLERS: Handlers = {
   async change(node, { changes, ...stamped }) {
-    needLevel(node.hasLevel, KAFKA_LEVEL, "commit offsets of Kafka's consumer groups");
+    needLevel(node.hasLevel, LEVELS.kafka, "commit offsets of Kafka's consumer groups");
     return await inLedPartitions(node, changes, async (topic, { committed }, caller) => {
       const { partition } = topic;
       const why =

@@ -1,5 +1,5 @@
 import { ProglogError } from "../../base/errors.ts";
-import { QUEUES_LEVEL } from "../../metadata/feature-levels.ts";
+import { LEVELS } from "../../base/features.ts";
 import type { LocalNode } from "../local-node.ts";
 import { atMost } from "../waiting.ts";
 import { brokerIdOf } from "./broker-id.ts";
@@ -39,7 +39,7 @@ export class ZoneReplicas implements ReadReplicas {
     for (const { nodeId } of catalogue.state.byId(partitionId)?.replicas ?? []) {
       const member = catalogue.state.member(nodeId);
       // Version 0.14.0 has this level too. It refuses the call, and so offers nothing.
-      if (member?.zone !== zone || member.featureLevel < QUEUES_LEVEL) continue;
+      if (member?.zone !== zone || member.featureLevel < LEVELS.queues) continue;
       if (member.state !== "active" || !isBrokerUp(this.#node, nodeId)) continue;
       const offer = this.#offerOf(nodeId);
       await offer.asked;

@@ -17,10 +17,10 @@
 
 import type { Random } from "../../base/environment.ts";
 import { hasReason, InvariantError, ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
-import { DOUBTED_CLOCK_LEVEL, ERASURE_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
 import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/append-times.ts";
 import { type CompactionHost, nextEnd } from "../../topics/compactor.ts";
@@ -169,7 +169,7 @@ export class Retention {
     if (aheadUs <= TIME_AHEAD_US_MAX) {
       this.#ahead.delete(entry.id);
       const hasIdsAhead = newestIdTimeUs - nowUs > TIME_AHEAD_US_MAX;
-      if (hasIdsAhead && hasLevel(DOUBTED_CLOCK_LEVEL) && isRight()) await handle.resetIdTimes();
+      if (hasIdsAhead && hasLevel(LEVELS.doubtedClock) && isRight()) await handle.resetIdTimes();
       return;
     }
     if (!this.#ahead.has(entry.id)) {
@@ -180,7 +180,7 @@ export class Retention {
         fields,
       );
     }
-    if (hasLevel(2) && isRight()) await handle.resetTime();
+    if (hasLevel(LEVELS.timeResets) && isRight()) await handle.resetTime();
   }
 
   // --- Compaction: the leader's part ---
@@ -196,7 +196,7 @@ export class Retention {
           this.#report(topic, error),
         );
       if (effectiveSettings.compaction === 0 || state.isRestoring) continue;
-      if (!topic.partition.raft.isLeaderReady || !this.#node.hasLevel(KEYS_LEVEL)) continue;
+      if (!topic.partition.raft.isLeaderReady || !this.#node.hasLevel(LEVELS.keys)) continue;
       await this.#planTopic(topic, reports).catch((error) => this.#report(topic, error));
     }
   }
@@ -205,7 +205,7 @@ export class Retention {
     const { machine: replica } = topic.partition;
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
-    const mayErase = this.#node.hasLevel(ERASURE_LEVEL);
+    const mayErase = this.#node.hasLevel(LEVELS.erasure);
     const dueOffset = await nextEnd(replica, nowUs, this.#node.clockWatch.isTrusted, mayErase);
     const { offsets: archived } = this.#archiver;
     const isOutOfSpace = await reports.isOutOfSpace(topic);

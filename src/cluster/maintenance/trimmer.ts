@@ -1,5 +1,5 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
-import { RETENTION_LEVEL } from "../../metadata/feature-levels.ts";
+import { LEVELS } from "../../base/features.ts";
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
 import type { TrimCause } from "../../topics/partition-handle.ts";
 import {
@@ -77,7 +77,7 @@ export class Trimmer {
     } as const;
     await this.#remove(topic, reports, trimBySize(sizes, retentionBytes, countedFrom), cause);
     const kept = sizesWithin(sizes, state.startOffset, state.nextOffset);
-    const mayRecord = this.#node.hasLevel(RETENTION_LEVEL) && !topic.partition.raft.isDiskFull;
+    const mayRecord = this.#node.hasLevel(LEVELS.retention) && !topic.partition.raft.isDiskFull;
     if (
       mayRecord &&
       topic.partition.raft.isLeaderReady &&
@@ -103,7 +103,7 @@ export class Trimmer {
     // A server that has just joined does not know the members, or the feature level.
     const members = catalogue.state.members();
     if (members.length === 0) return 0;
-    if (!hasLevel(RETENTION_LEVEL)) return limit;
+    if (!hasLevel(LEVELS.retention)) return limit;
     const others = members.filter(({ nodeId }) => nodeId !== this.#node.server.nodeId);
     const defaults = others.map(({ nodeId }) => catalogue.state.retentionOf(nodeId));
     return longestRetention([settings.topicDefaults, ...defaults])[name];

@@ -1,9 +1,5 @@
 import { ProglogError } from "../../base/errors.ts";
-import {
-  type HasLevel,
-  KAFKA_IDLE_PRODUCERS_LEVEL,
-  PACKED_PRODUCERS_LEVEL,
-} from "../../metadata/feature-levels.ts";
+import { type HasLevel, LEVELS } from "../../base/features.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import { FINISHED_PRODUCER_BYTES } from "../../topics/finished-producers.ts";
 import { isTransactional, KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
@@ -77,7 +73,7 @@ export class ProducerMemory {
   /** If room is short, makes the partitions that this node leads forget their idle producers. The clock must be right. */
   forgetIdle(): void {
     const { bytesMax, clock, hasLevel, replicas } = this.#options;
-    if (!hasLevel(KAFKA_IDLE_PRODUCERS_LEVEL)) return;
+    if (!hasLevel(LEVELS.kafkaIdleProducers)) return;
     const isShort = this.#budget.bytes + this.#totals().packedBytes > SHORT_PART * bytesMax;
     const beforeUs = Math.max(0, clock.wallUs() - PRODUCER_IDLE_MS * 1_000);
     for (const { partition } of replicas()) {
@@ -105,7 +101,7 @@ export class ProducerMemory {
   }
 
   get #mayPack(): boolean {
-    return this.#options.hasLevel(PACKED_PRODUCERS_LEVEL);
+    return this.#options.hasLevel(LEVELS.packedProducers);
   }
 
   #totals() {
@@ -128,7 +124,7 @@ export class ProducerMemory {
         ? producer.id
         : kafkaProducers.idAfterRestore(producer.id, restore.epochFloor);
     // Where idle producers cannot be forgotten, a refusal would last for ever.
-    if (kafkaProducers.has(id) || !hasLevel(KAFKA_IDLE_PRODUCERS_LEVEL)) return undefined;
+    if (kafkaProducers.has(id) || !hasLevel(LEVELS.kafkaIdleProducers)) return undefined;
     const isExempt = this.#mayPack && isTransactional(id);
     const [partitionId, topicId] = [replica.entry.id, topicOf(replica).id];
     const slots = isExempt ? 0 : this.#inPartitions.reserveOf(partitionId, producer, PRODUCERS_MAX);

@@ -1,9 +1,4 @@
-import {
-  BUDGETS_LEVEL,
-  type HasLevel,
-  needLevel,
-  QUEUES_LEVEL,
-} from "../../metadata/feature-levels.ts";
+import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
 import { DEFERRED_BYTES } from "../../topics/jobs/ledger.ts";
 import { COMMIT_ID_BYTES, COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
@@ -79,13 +74,13 @@ export class StateMemory {
 
   /** Whether the partition may keep one more change of a job until its consumer group reaches that job. */
   admitJobChange(replica: CountedReplica): boolean {
-    if (!this.#options.hasLevel(BUDGETS_LEVEL)) return true;
+    if (!this.#options.hasLevel(LEVELS.budgets)) return true;
     return this.#jobChanges.take(replica, DEFERRED_BYTES, 1, FRESH_COUNT_MS);
   }
 
   /** @throws FEATURE_LEVEL_LOW, SCHEDULE_LIMIT */
   admitSchedule(replica: CountedReplica, bytes: number): void {
-    needLevel(this.#options.hasLevel, QUEUES_LEVEL, "store a schedule");
+    needLevel(this.#options.hasLevel, LEVELS.queues, "store a schedule");
     if (this.#schedules.take(replica, bytes)) return;
     const why = this.#schedules.describeLimit("schedules", "delete retired ones");
     throw refusalError(refuse("SCHEDULE_LIMIT", { why }), replica.entry.name);

@@ -1,6 +1,7 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import { assertShared, ProglogError } from "../../base/errors.ts";
+import { FEATURE_LEVEL, LEVELS } from "../../base/features.ts";
 import { DAY_MS } from "../../base/units.ts";
 import {
   CATALOGUE_PARTITION_ID,
@@ -12,7 +13,6 @@ import {
   encodeCatalogueCommand,
   type ProposedCatalogueCommand,
 } from "../../metadata/catalogue-state.ts";
-import { DOUBTED_CLOCK_LEVEL, FEATURE_LEVEL } from "../../metadata/feature-levels.ts";
 import { differentAccess, lostChange } from "../../metadata/lost-changes.ts";
 import { ENTRY_COMMAND } from "../../raft/entries.ts";
 import type { Captured, DurableStateMachine } from "../../raft/state-machine.ts";
@@ -273,7 +273,7 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
       command !== undefined && commands.length === 1,
       "A catalogue entry has one command",
     );
-    if (command.kind === "access" && this.state.featureLevel >= DOUBTED_CLOCK_LEVEL) {
+    if (command.kind === "access" && this.state.featureLevel >= LEVELS.doubtedClock) {
       const earliestUs = Math.min(...this.#clockWatch.otherTimesUs(DAY_MS));
       if (earliestUs < clockUs)
         return encodeCatalogueCommand({ ...command, kind: "accessInDoubt", earliestUs, clockUs });

@@ -1,10 +1,10 @@
 import { isMalformed } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { generationOf } from "../../base/generations.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { toOffset } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { DOUBTED_CLOCK_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
 import { placeOn, type ReplicaRole } from "../../metadata/members.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { isOnlyVoter, isSoleMember } from "../../raft/core.ts";
@@ -91,7 +91,7 @@ export async function createPartition(
   const isEmpty = await clearFolder(context, entry);
   const state = firstStateOf(entry).encode();
   // Version 0.1.0 takes a topic whose folder is missing for a damaged one.
-  const isFolderSynced = !isEmpty || !context.hasLevel(2);
+  const isFolderSynced = !isEmpty || !context.hasLevel(LEVELS.journalRecovery);
   await addReplica(context, placeOf(entry), beginningOf(entry), state, isFolderSynced);
   const found = { ...nothingApplied(entry), isUnsaved: false };
   return await openFound(context, entry, found, { isNew: true, isEmpty });
@@ -296,7 +296,7 @@ async function openFound(
     onCutOff,
     buffers: context.buffers,
     otherTimesUs: (lifetimeMs) =>
-      context.hasLevel(DOUBTED_CLOCK_LEVEL) ? context.clockWatch.otherTimesUs(lifetimeMs) : [],
+      context.hasLevel(LEVELS.doubtedClock) ? context.clockWatch.otherTimesUs(lifetimeMs) : [],
     defaults: settings.topicDefaults,
   });
   // A version before 0.12.0 may have written key files without the quarantined records.
@@ -395,12 +395,15 @@ async function refuseLostEntries(
   const lastIndex = Math.max(journal.lastIndex(replicaId), appliedIndex);
   const provenIndex = (await provenEntry(fs, { partitionId: id, extent })) ?? 0;
   if (provenIndex <= lastIndex) {
-    const needsCommit = provenIndex > appliedIndex && !isOnlyVoter(conf, replicaId) && hasLevel(2);
+    const needsCommit =
+      provenIndex > appliedIndex &&
+      !isOnlyVoter(conf, replicaId) &&
+      hasLevel(LEVELS.journalRecovery);
     if (needsCommit) await restoreCommit(journal, replicaId, provenIndex);
     return;
   }
   // Version 0.1.0 does not note that a copy is under way.
-  if (!isOnlyVoter(conf, replicaId) && !hasLevel(2)) {
+  if (!isOnlyVoter(conf, replicaId) && !hasLevel(LEVELS.journalRecovery)) {
     const fields = { topic: name, provenIndex, lastIndex };
     logger.warn("A topic has records beyond the end of the journal; discarding them", fields);
     return;
@@ -487,7 +490,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
     lastAppendTimeUs,
     timeResets,
     // Settings are forgotten: compaction may have removed records that the window seems to have.
-    conflictFloor: context.hasLevel(KEYS_LEVEL) ? nextOffset : 0,
+    conflictFloor: context.hasLevel(LEVELS.keys) ? nextOffset : 0,
     compactedTo: rebuilt.compactedEnd,
     delays: rebuilt.delays,
   });

@@ -2,16 +2,6 @@ import { hasReason, type InvariantError, isFatal, ProglogError } from "../../bas
 import { forEachOf } from "../../base/for-each.ts";
 import { Serial } from "../../base/serial.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
-import {
-  ID_BASE_LEVEL,
-  JOBS_LEVEL,
-  KEYS_LEVEL,
-  LEAVE_BEHIND_LEVEL,
-  MANY_GROUPS_LEVEL,
-  needLevel,
-  QUEUES_LEVEL,
-  RECORD_OPTIONS_LEVEL,
-} from "../../metadata/feature-levels.ts";
 import { placeOn } from "../../metadata/members.ts";
 import type { LogContradictedError } from "../../raft/errors.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
@@ -531,19 +521,6 @@ export class Reconciler {
   #adopt(entry: LocalEntry, partition: PartitionCheckpointer): void {
     const { clock, hasLevel, settings, usage } = this.#context;
     const isSynced = settings.sync === "always";
-    const levels = {
-      needKeys: (what: string) => needLevel(hasLevel, KEYS_LEVEL, what),
-      needRecordOptions: () =>
-        needLevel(hasLevel, RECORD_OPTIONS_LEVEL, "append a record with an ID or a delay"),
-      needJobs: (what: string) => needLevel(hasLevel, JOBS_LEVEL, what),
-      needQueues: (what: string) => needLevel(hasLevel, QUEUES_LEVEL, what),
-      hasQueueRules: () => hasLevel(QUEUES_LEVEL),
-      mayStoreFailures: () => hasLevel(JOBS_LEVEL),
-      mayLeaveBehind: () => hasLevel(LEAVE_BEHIND_LEVEL),
-      mayOversubscribe: () => hasLevel(MANY_GROUPS_LEVEL),
-      mayPostpone: () => hasLevel(RECORD_OPTIONS_LEVEL),
-      mayUseIdBase: () => hasLevel(ID_BASE_LEVEL),
-    };
     const { machine, raft } = partition;
     const before = this.#catalogue.state.topicsBefore(entry.id);
     const onGroupBug = (group: string, error: InvariantError) => {
@@ -560,7 +537,7 @@ export class Reconciler {
       usage,
       clock,
       logger: this.#context.logger,
-      levels,
+      hasLevel,
       topicsBefore: before,
       onGroupBug,
       otherPartitions: () =>

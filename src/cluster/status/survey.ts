@@ -1,8 +1,8 @@
 import { hasReason } from "../../base/errors.ts";
 import type { FailureTolerance } from "../../base/failure-tolerance.ts";
+import { LEVELS } from "../../base/features.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
-import { EXTERNAL_ADDRESS_LEVEL, PINNED_PLACEMENT_LEVEL } from "../../metadata/feature-levels.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import type { Archiver } from "../backup/archiver.ts";
@@ -249,8 +249,8 @@ export class Survey {
     const problems = [
       ...taken.map(addressTakenProblem),
       ...problemsOf(unexplained, members, answers, nowMs, quarantines, names),
-      ...misplacementProblemsOf(this.#view.layout(), this.#node.hasLevel(PINNED_PLACEMENT_LEVEL)),
-      ...externalProblemsOf(members, this.#view, this.#node.hasLevel(EXTERNAL_ADDRESS_LEVEL)),
+      ...misplacementProblemsOf(this.#view.layout(), this.#node.hasLevel(LEVELS.pinnedPlacement)),
+      ...externalProblemsOf(members, this.#view, this.#node.hasLevel(LEVELS.externalAddress)),
       ...retentionProblemsOf(members, this.#node.catalogue.state),
       ...secondClusterWarningsOf(members, reports),
     ];

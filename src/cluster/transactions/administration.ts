@@ -1,9 +1,9 @@
 import { quoted } from "../../access/caller.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { textOf } from "../../topics/transactions/table.ts";
@@ -37,7 +37,7 @@ export class Administration implements TransactionAdministration {
     const { catalogue, clock, hasLevel } = this.#node;
     const entries =
       topic === undefined ? catalogue.state.clientEntries() : await this.#entriesOf(topic, caller);
-    if (!hasLevel(TRANSACTIONS_LEVEL)) return { transactions: [], omittedCount: 0, unknown: [] };
+    if (!hasLevel(LEVELS.transactions)) return { transactions: [], omittedCount: 0, unknown: [] };
     const endMs = clock.monotonicMs() + RETRY_MS_MAX;
     const unknown: string[] = [];
     const ask = async ({ id, name }: CatalogueEntry, share: number) => {

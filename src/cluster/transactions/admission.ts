@@ -10,8 +10,8 @@
  * The room is the memory that other topics leave, and in one partition also `TransactionTable.usedPart`.
  */
 import { ProglogError } from "../../base/errors.ts";
+import { type HasLevel, LEVELS } from "../../base/features.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
-import { BUDGETS_LEVEL, type HasLevel } from "../../metadata/feature-levels.ts";
 import { type Refusal, refusalError } from "../../topics/errors.ts";
 import type {
   Enlistment,
@@ -100,7 +100,7 @@ export class TransactionAdmission {
       if (limit === undefined && this.#take(growth, NEW_PART)) return enlistment;
       if (!this.#hasBegun(replica, key)) throw this.#refuse(growth, limit);
     }
-    const usesReserve = limit !== undefined && this.#options.hasLevel(BUDGETS_LEVEL);
+    const usesReserve = limit !== undefined && this.#options.hasLevel(LEVELS.budgets);
     const usedPart = usesReserve ? table.usedPart(key) : Number(limit !== undefined);
     const fatal = this.#continue(growth, key, usedPart < BEGUN_PART ? undefined : limit, usedPart);
     if (fatal === undefined) return usesReserve ? { ...enlistment, usesReserve } : enlistment;

@@ -7,7 +7,7 @@
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
-import { DELEGATION_LEVEL, STAGED_EFFECTS_LEVEL } from "../../metadata/feature-levels.ts";
+import { LEVELS } from "../../base/features.ts";
 import { delegationIdOf } from "../../topics/transactions/decisions.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -43,14 +43,14 @@ export class Delegation {
     parts: readonly TransactionPart[],
     caller: Abortable,
   ): Promise<number | undefined> {
-    if (transaction.isDelegated || !this.#node.hasLevel(DELEGATION_LEVEL)) return undefined;
+    if (transaction.isDelegated || !this.#node.hasLevel(LEVELS.delegation)) return undefined;
     let delegateId = home.entry.id;
     for (const { partitionId, records } of parts) {
       if (records.length > 0 && this.#voterCount(partitionId) > this.#voterCount(delegateId))
         delegateId = partitionId;
     }
     if (delegateId === home.entry.id) return undefined;
-    if (transaction.settlement !== undefined && !this.#node.hasLevel(STAGED_EFFECTS_LEVEL)) {
+    if (transaction.settlement !== undefined && !this.#node.hasLevel(LEVELS.stagedEffects)) {
       this.#warnOnce(home, delegateId);
       return undefined;
     }

@@ -1,5 +1,5 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
+import { LEVELS } from "../../base/features.ts";
 import type { Decision } from "../../topics/transactions/decisions.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -23,7 +23,7 @@ export async function completeBeforeDeletion(
   calls: PartitionCalls,
   topic: string,
 ): Promise<void> {
-  if (!hasLevel(TRANSACTIONS_LEVEL)) return;
+  if (!hasLevel(LEVELS.transactions)) return;
   const ownIds = new Set(catalogue.state.partitionsOf(topic).map(({ id }) => id));
   const found: (Decision & { readonly coordinatorId: number })[] = [];
   const nowMs = clock.monotonicMs();

@@ -12,14 +12,9 @@
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, hasReason, ProglogError } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import {
-  KEPT_FENCES_LEVEL,
-  needLevel,
-  PACKED_PRODUCERS_LEVEL,
-  TRANSACTIONS_LEVEL,
-} from "../../metadata/feature-levels.ts";
 import { planTopic } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
@@ -85,7 +80,7 @@ export class KafkaCoordinator implements KafkaTransactions {
 
   async find(): Promise<number | undefined> {
     const { catalogue, hasLevel } = this.#node;
-    needLevel(hasLevel, TRANSACTIONS_LEVEL, "use transactions");
+    needLevel(hasLevel, LEVELS.transactions, "use transactions");
     if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined) {
       this.#creating ??= this.#create().finally(() => {
         this.#creating = undefined;
@@ -248,8 +243,8 @@ export class KafkaCoordinator implements KafkaTransactions {
     return {
       spareProducerId: random.safeInteger(),
       bytesMax: stateMemory.transactionalIdBytesMax,
-      keepsFences: hasLevel(KEPT_FENCES_LEVEL),
-      packsIds: hasLevel(PACKED_PRODUCERS_LEVEL),
+      keepsFences: hasLevel(LEVELS.keptFences),
+      packsIds: hasLevel(LEVELS.packedProducers),
     };
   }
 

@@ -17,7 +17,7 @@
 
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
-import { KEPT_COMMIT_IDS_LEVEL } from "../../metadata/feature-levels.ts";
+import { LEVELS } from "../../base/features.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
 import { findLost } from "../../topics/groups/strict-settlement.ts";
 import type { TransactionKey, TransactionSettlement } from "../../topics/transactions/commands.ts";
@@ -192,7 +192,7 @@ export class NativeCoordinator {
     caller: Abortable,
   ): Promise<void> {
     if (firstAttemptMs === undefined || (settlement ?? input) !== undefined) return;
-    if (!this.#node.hasLevel(KEPT_COMMIT_IDS_LEVEL)) return;
+    if (!this.#node.hasLevel(LEVELS.keptCommitIds)) return;
     const number = coordinator.partition.machine.state.decisions.numberOf(id);
     const replacesOldestId = !this.#node.stateMemory.admitCommitId(coordinator);
     await propose(coordinator, { kind: "keep-id", id, number, replacesOldestId }, "done", caller);

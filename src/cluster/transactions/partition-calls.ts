@@ -9,10 +9,10 @@ import {
 } from "../../base/bytes.ts";
 import type { Codec, Decoded } from "../../base/codec.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
 import { isReason, REASONS } from "../../base/reasons.ts";
 import { MIB } from "../../base/units.ts";
-import { TRANSACTIONS_LEVEL } from "../../metadata/feature-levels.ts";
 import { countAllocation } from "../../platform/allocations.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { PartitionLeaders } from "../partition-leaders.ts";
@@ -221,7 +221,7 @@ export class PartitionCalls {
   ): Promise<ResponseOf<K>> {
     const { clock, hasLevel, replicas } = this.#node;
     const topic = replicas.get(partitionId);
-    if (!topic?.partition.raft.isLeaderReady || !hasLevel(TRANSACTIONS_LEVEL)) throw noLeader();
+    if (!topic?.partition.raft.isLeaderReady || !hasLevel(LEVELS.transactions)) throw noLeader();
     const caller = new AbortSource();
     const cancel = clock.schedule(SERVE_MS_MAX, () => {
       caller.abort(

@@ -1,10 +1,6 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
-import {
-  needLevel,
-  STAGED_EFFECTS_LEVEL,
-  TRANSACTIONS_LEVEL,
-} from "../../metadata/feature-levels.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import { Cuts } from "../cuts/cuts.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -97,7 +93,7 @@ export class Transactions implements ClusterTransactions {
   }
 
   needRecordOptions(): void {
-    needLevel(this.#node.hasLevel, STAGED_EFFECTS_LEVEL, "use an ID or a delay in a transaction");
+    needLevel(this.#node.hasLevel, LEVELS.stagedEffects, "use an ID or a delay in a transaction");
   }
 
   async enlist<T>(
@@ -118,7 +114,7 @@ export class Transactions implements ClusterTransactions {
 
   /** @throws FEATURE_LEVEL_LOW, NOT_LEADER */
   #led(partitionId: number): LocalReplica {
-    needLevel(this.#node.hasLevel, TRANSACTIONS_LEVEL, "use transactions");
+    needLevel(this.#node.hasLevel, LEVELS.transactions, "use transactions");
     const topic = this.#node.replicas.get(partitionId);
     if (topic?.partition.raft.isLeaderReady) return topic;
     const metadata = { topic: topic?.entry.name, outcome: "none" };

@@ -15,12 +15,8 @@ import type { Abortable } from "../../base/abortable.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
 import type { Clock, Random } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { Serial } from "../../base/serial.ts";
-import {
-  NAMED_ISSUERS_LEVEL,
-  NARROW_GRANTS_LEVEL,
-  needLevel,
-} from "../../metadata/feature-levels.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
 import type { NodeSource } from "../node-source.ts";
@@ -130,7 +126,7 @@ export function accessOperations(
       // An older server would give the grants to a certificate or JWT that spells the name.
       await view.confirmCatalogue({ caller });
       const what = "grant permissions to the callers of a named issuer";
-      needLevel((level) => view.access.featureLevel >= level, NAMED_ISSUERS_LEVEL, what);
+      needLevel(view.access.featureLevel, LEVELS.namedIssuers, what);
     }
     const store = async () => (await change(command, "named", node, caller)).named;
     if (!command.grants.some(({ key }) => hasPlaceholder(key))) return await store();
@@ -254,7 +250,7 @@ async function needLevelFor(
   { view }: NodeSource,
   caller: Abortable,
 ): Promise<void> {
-  if (view.access.featureLevel >= NARROW_GRANTS_LEVEL) return;
+  if (view.access.featureLevel >= LEVELS.narrowGrants) return;
   const extended = grants.find(hasExtendedPattern);
   if (extended === undefined && !grants.some(isNarrow)) return;
   // A new leader may not have applied the last upgrade yet.
@@ -263,7 +259,7 @@ async function needLevelFor(
     extended === undefined
       ? "use the permissions read, append and work"
       : `use "${extended.topic}" in a grant, which is not a valid topic pattern before version 0.5.0`;
-  needLevel((level) => view.access.featureLevel >= level, NARROW_GRANTS_LEVEL, what);
+  needLevel(view.access.featureLevel, LEVELS.narrowGrants, what);
 }
 
 /** @throws FIELD_INVALID */

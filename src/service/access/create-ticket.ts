@@ -3,8 +3,8 @@ import { TICKET_CHARACTERS_MAX } from "../../access/tickets.ts";
 import { encodeText } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { HOUR_MS } from "../../base/units.ts";
-import { needLevel, TICKETS_LEVEL } from "../../metadata/feature-levels.ts";
 import { ANYWHERE, operation, type Rule } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { useOfKeys } from "./topic-use.ts";
@@ -37,7 +37,7 @@ export function createTicket(control: AccessControl, clock: Clock) {
     }
     await node.get(context);
     const { view } = node;
-    needLevel((level) => view.access.featureLevel >= level, TICKETS_LEVEL, "create a ticket");
+    needLevel(view.access.featureLevel, LEVELS.tickets, "create a ticket");
     const { caller } = context.access;
     const signer = control.ticketSigner;
     if (caller === undefined || signer === undefined) {

@@ -14,9 +14,9 @@ import type { NarrowAction } from "../../access/grants.ts";
 import { type Abortable, AbortSource } from "../../base/abortable.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import type { Reason } from "../../base/reasons.ts";
-import { NARROW_GRANTS_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
 import { checkTopicName, PARTITION_NAME_LENGTH } from "../../topics/names.ts";
 import { ownerFor } from "../../topics/producer-owners.ts";
 import { FairTurns } from "../admission/fair-turns.ts";
@@ -213,7 +213,7 @@ export class AccessGuard implements Guard {
   #needNarrowLevel(): void {
     const { access } = this.#node.view;
     const what = "use the permissions read, append and work";
-    needLevel((level) => access.featureLevel >= level, NARROW_GRANTS_LEVEL, what);
+    needLevel(access.featureLevel, LEVELS.narrowGrants, what);
   }
 
   refused(context: RequestContext, error: ProglogError): void {

@@ -1,13 +1,8 @@
 import type { Abortable } from "../../base/abortable.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import type { Freshness } from "../../base/freshness.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
-import {
-  KAFKA_LEVEL,
-  needLevel,
-  QUEUES_LEVEL,
-  TRANSACTIONS_LEVEL,
-} from "../../metadata/feature-levels.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
@@ -37,11 +32,11 @@ export class KafkaDirectory {
 
   /** @throws STARTING */
   get hasTransactions(): boolean {
-    return this.#node.view.access.featureLevel >= TRANSACTIONS_LEVEL;
+    return this.#node.view.access.featureLevel >= LEVELS.transactions;
   }
 
   get hasQueueRules(): boolean {
-    return this.#node.view.access.featureLevel >= QUEUES_LEVEL;
+    return this.#node.view.access.featureLevel >= LEVELS.queues;
   }
 
   /** Looks up a topic by its name or ID, so that the front end can address its partitions. */
@@ -105,6 +100,6 @@ export class KafkaDirectory {
   async whenServed(caller: Abortable): Promise<void> {
     await this.#node.get(caller);
     const { access } = this.#node.view;
-    needLevel((level) => access.featureLevel >= level, KAFKA_LEVEL, "serve Kafka's protocol");
+    needLevel(access.featureLevel, LEVELS.kafka, "serve Kafka's protocol");
   }
 }

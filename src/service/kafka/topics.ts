@@ -1,6 +1,6 @@
 import { mayKnow } from "../../access/caller.ts";
+import { LEVELS } from "../../base/features.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
-import { APPEND_TIME_LEVEL } from "../../metadata/feature-levels.ts";
 import { voterCountOf } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { cleanupPolicyOf } from "../../topics/kafka-configs.ts";
@@ -42,7 +42,7 @@ function environmentOf({ view }: NodeSource): TopicEnvironment {
     defaults: view.kafka.topicSettings.topicDefaults,
     storesConfigs: view.kafka.storesConfigs,
     hasCompression: view.kafka.hasCompression,
-    hasAppendTime: view.access.featureLevel >= APPEND_TIME_LEVEL,
+    hasAppendTime: view.access.featureLevel >= LEVELS.appendTime,
     voterCounts: (factor) => [voterCountOf(factor, serverCount), voterCountOf(factor, factor)],
   };
 }

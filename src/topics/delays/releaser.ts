@@ -1,5 +1,6 @@
 import type { Clock } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
+import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
 import { Serial } from "../../base/serial.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
@@ -9,7 +10,7 @@ import type { JobEffects } from "../jobs/commands.ts";
 import type { RescheduleCall } from "../jobs/job.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
-import type { PartitionDelays, RecordRun, StoredRecord, TopicLevels } from "../topics.ts";
+import type { PartitionDelays, RecordRun, StoredRecord } from "../topics.ts";
 import { cancellationOf, copyOf, newTimeOf } from "./copies.ts";
 import type { Waiting } from "./schedule.ts";
 
@@ -65,7 +66,7 @@ export class Releaser implements PartitionDelays {
   readonly #raft: Replica<CommandOutcome, ProposedCommand>;
   readonly #clock: Clock;
   readonly #host: DelayHost;
-  readonly #levels: TopicLevels;
+  readonly #hasLevel: HasLevel;
   /** A release is ignored if another one overtakes it, so releases and cancellations take turns. */
   readonly #turns = new Serial();
   #stopTimer = () => {};
@@ -86,13 +87,13 @@ export class Releaser implements PartitionDelays {
     raft: Replica<CommandOutcome, ProposedCommand>,
     clock: Clock,
     host: DelayHost,
-    levels: TopicLevels,
+    hasLevel: HasLevel,
   ) {
     this.#replica = replica;
     this.#raft = raft;
     this.#clock = clock;
     this.#host = host;
-    this.#levels = levels;
+    this.#hasLevel = hasLevel;
   }
 
   list(fromOffset: number, limit: number): readonly Waiting[] {
@@ -106,7 +107,7 @@ export class Releaser implements PartitionDelays {
   }
 
   cancel(offsets: readonly number[]): Promise<number> {
-    this.#levels.needJobs("cancel a delayed record");
+    needLevel(this.#hasLevel, LEVELS.jobs, "cancel a delayed record");
     return this.#turns.run(async () => {
       // A release whose outcome was unknown can still be applied first.
       for (;;) {

@@ -25,6 +25,7 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import { InvariantError, type ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import type { Received, RecordRun, WaitingReader } from "../topics.ts";
@@ -329,7 +330,7 @@ export class Dispatcher implements WaitingReader {
     const { halt } = state;
     this.#roundMs = this.#groups.nowMs;
     this.#respondToRetries(state);
-    if (halt !== undefined && !state.hasQueueRules && this.#groups.levels.hasQueueRules()) {
+    if (halt !== undefined && !state.hasQueueRules && this.#groups.hasLevel(LEVELS.queues)) {
       // The limit may not apply under the new rules, which any command brings into force.
       await this.#groups.propose({ kind: "tick" }, "ticked");
       return true;
@@ -471,7 +472,7 @@ export class Dispatcher implements WaitingReader {
     const countMin = state.settings.openMax * STRANDED_PART_MAX;
     if (Math.min(state.lanes.stalledCount, state.openCount - state.inFlight) < countMin)
       return false;
-    return this.#groups.levels.mayLeaveBehind() && state.strandedCount >= countMin;
+    return this.#groups.hasLevel(LEVELS.leaveBehind) && state.strandedCount >= countMin;
   }
 
   #refuseExcessMembers(state: GroupState): void {

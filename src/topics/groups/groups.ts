@@ -2,6 +2,7 @@ import { type Abortable, onAbort } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
+import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
 import { Serial } from "../../base/serial.ts";
 import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
@@ -33,7 +34,6 @@ import type {
   RetryingRecord,
   SettleResult,
   StoredRecord,
-  TopicLevels,
 } from "../topics.ts";
 import { OUTCOME_DONE, OUTCOME_POSTPONED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
 import { countBlocking, type DeadLetter, listDeadLetters } from "./dead-letters/listing.ts";
@@ -57,16 +57,20 @@ const NOTHING_LOST: SettleResult = { lost: [], lostCount: 0, leaseEndsAfterMs: u
 /** The dead letters of one command, when all are retried. */
 const RETRIED_AT_ONCE = 10_000;
 
-function toLogged(settlement: Settlement, levels: TopicLevels): Settlement {
+function toLogged(settlement: Settlement, hasLevel: HasLevel): Settlement {
   const { outcome, delayMs = 0, reason } = settlement;
-  if (outcome === OUTCOME_RELEASED && delayMs >= POSTPONED_MS_MIN && levels.mayPostpone()) {
+  if (
+    outcome === OUTCOME_RELEASED &&
+    delayMs >= POSTPONED_MS_MIN &&
+    hasLevel(LEVELS.recordOptions)
+  ) {
     return {
       ...settlement,
       outcome: OUTCOME_POSTPONED,
-      reason: levels.hasQueueRules() ? reason : "",
+      reason: hasLevel(LEVELS.queues) ? reason : "",
     };
   }
-  if (reason === "" || levels.mayStoreFailures()) return settlement;
+  if (reason === "" || hasLevel(LEVELS.jobs)) return settlement;
   return { ...settlement, reason: shortReason(reason, SHORT_REASON_BYTES_MAX) };
 }
 
@@ -85,7 +89,7 @@ interface GroupsHandleOptions {
   readonly replica: PartitionMachine;
   readonly raft: Replica<CommandOutcome, ProposedCommand>;
   readonly clock: Clock;
-  readonly levels: TopicLevels;
+  readonly hasLevel: HasLevel;
   /** The number of topics that the cluster created before this one. */
   readonly topicsBefore: number;
   /** See `id-base.ts`. */
@@ -117,7 +121,7 @@ export class GroupsHandle implements PartitionGroups {
   readonly #watched = new Map<AbortSignal, () => void>();
 
   constructor(options: GroupsHandleOptions) {
-    const { topic, replica, raft, clock, levels, topicsBefore, idBase, onBug } = options;
+    const { topic, replica, raft, clock, hasLevel, topicsBefore, idBase, onBug } = options;
     this.#replica = replica;
     this.#idBase = idBase;
     this.#topicsBefore = topicsBefore;
@@ -126,7 +130,7 @@ export class GroupsHandle implements PartitionGroups {
       replica,
       raft,
       clock,
-      levels,
+      hasLevel,
       onBug,
       options.deadLetterMemory,
       options.otherPartitions,
@@ -152,10 +156,10 @@ export class GroupsHandle implements PartitionGroups {
   }
 
   async create(group: string, offset: number, given: GroupSettings): Promise<GroupInfo> {
-    this.#led.levels.needKeys("create a consumer group");
+    needLevel(this.#led.hasLevel, LEVELS.keys, "create a consumer group");
     const settings = this.#toStored(given);
     const topicsBefore = this.#topicsBefore;
-    const idBase = this.#led.levels.mayUseIdBase() ? this.#idBase : undefined;
+    const idBase = this.#led.hasLevel(LEVELS.idBase) ? this.#idBase : undefined;
     const command = {
       kind: "create-group",
       group,
@@ -163,7 +167,7 @@ export class GroupsHandle implements PartitionGroups {
       idBase,
       offset,
       settings,
-      mayOversubscribe: this.#led.levels.mayOversubscribe(),
+      mayOversubscribe: this.#led.hasLevel(LEVELS.manyGroups),
     } as const;
     const outcome = await this.#led.propose(command, "group-changed");
     return await this.#describe(outcome.group);
@@ -173,16 +177,24 @@ export class GroupsHandle implements PartitionGroups {
   #toStored(settings: GroupSettings): GroupSettings {
     const { attemptsMax = 0 } = GROUP_SETTING_TABLE.check(settings);
     if (attemptsMax > OLD_ATTEMPTS_MAX) {
-      this.#led.levels.needJobs(`retry a record for more than ${OLD_ATTEMPTS_MAX} attempts`);
+      needLevel(
+        this.#led.hasLevel,
+        LEVELS.jobs,
+        `retry a record for more than ${OLD_ATTEMPTS_MAX} attempts`,
+      );
     }
-    if (this.#led.levels.hasQueueRules()) return settings;
+    if (this.#led.hasLevel(LEVELS.queues)) return settings;
     if ((settings.asideMax ?? 0) > OLD_ASIDE_MAX.max) {
-      this.#led.levels.needQueues(`keep more than ${OLD_ASIDE_MAX.max} dead letters`);
+      needLevel(
+        this.#led.hasLevel,
+        LEVELS.queues,
+        `keep more than ${OLD_ASIDE_MAX.max} dead letters`,
+      );
     }
     for (const name of QUEUE_SETTING_NAMES) {
       const { field, fallback } = GROUP_SETTINGS[name];
       if ((settings[name] ?? fallback) === fallback) continue;
-      this.#led.levels.needQueues(`set "${field}" for a consumer group`);
+      needLevel(this.#led.hasLevel, LEVELS.queues, `set "${field}" for a consumer group`);
     }
     return GROUP_SETTING_TABLE.change(settings, {}, QUEUE_SETTING_NAMES);
   }
@@ -221,9 +233,9 @@ export class GroupsHandle implements PartitionGroups {
     reset: readonly GroupSettingName[],
   ): Promise<GroupInfo> {
     const changes = this.#toStored(given);
-    const knowsAll = this.#led.levels.hasQueueRules();
+    const knowsAll = this.#led.hasLevel(LEVELS.queues);
     const cleared = reset.filter((name) => knowsAll || !QUEUE_SETTING_NAMES.includes(name));
-    const mayOversubscribe = this.#led.levels.mayOversubscribe();
+    const mayOversubscribe = this.#led.hasLevel(LEVELS.manyGroups);
     const command = { kind: "update-group", group, changes, cleared, mayOversubscribe } as const;
     const outcome = await this.#led.propose(command, "group-changed");
     this.#changed(group);
@@ -446,7 +458,7 @@ export class GroupsHandle implements PartitionGroups {
     let settled: Settled;
     try {
       const command = { kind: "settle", group, member, isReceive, sequence } as const;
-      const logged = settlements.map((one) => toLogged(one, this.#led.levels));
+      const logged = settlements.map((one) => toLogged(one, this.#led.hasLevel));
       const count = settlements.reduce((sum, { offsets }) => sum + offsets.length, 0);
       ({ settled } = await this.#led.propose(
         { ...command, settlements: logged },
@@ -549,7 +561,7 @@ export class GroupsHandle implements PartitionGroups {
     offsets: readonly number[],
   ): Promise<number> {
     if (kind === "retry-failed" || kind === "skip-failed") {
-      this.#led.levels.needJobs("retry or skip a record that awaits a retry");
+      needLevel(this.#led.hasLevel, LEVELS.jobs, "retry or skip a record that awaits a retry");
     }
     const { count } = await this.#led.propose({ kind, group, offsets }, "released", offsets.length);
     this.#changed(group);

@@ -1,6 +1,7 @@
 import { type RecordSpans, spansOf } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { type ErrorMetadata, type InvariantError, ProglogError } from "../../base/errors.ts";
+import { type HasLevel, LEVELS } from "../../base/features.ts";
 import type { Reason } from "../../base/reasons.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
@@ -8,7 +9,6 @@ import { GroupReader } from "../delays/views.ts";
 import { refusalError, refuse } from "../errors.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
-import type { TopicLevels } from "../topics.ts";
 import type { GroupCommand } from "./commands.ts";
 import type { DeadLetterMemory } from "./dead-letters/planner.ts";
 import { AppendTally } from "./gathering.ts";
@@ -34,7 +34,7 @@ export class LedGroups {
   /** Consumer groups read only through this, so that they see delayed records when these are due. */
   readonly reader: GroupReader;
   readonly clock: Clock;
-  readonly levels: TopicLevels;
+  readonly hasLevel: HasLevel;
   readonly deadLetterMemory: DeadLetterMemory;
   readonly appends = new AppendTally();
   /** The dispatchers whose members wait for records. Only they are told about an append. */
@@ -48,7 +48,7 @@ export class LedGroups {
     replica: PartitionMachine,
     raft: Replica<CommandOutcome, ProposedCommand>,
     clock: Clock,
-    levels: TopicLevels,
+    hasLevel: HasLevel,
     onBug: GroupBugListener,
     deadLetterMemory: DeadLetterMemory,
     otherPartitions: OtherPartitions,
@@ -58,7 +58,7 @@ export class LedGroups {
     this.replica = replica;
     this.reader = new GroupReader(replica);
     this.clock = clock;
-    this.levels = levels;
+    this.hasLevel = hasLevel;
     this.deadLetterMemory = deadLetterMemory;
     this.#raft = raft;
     this.#onBug = onBug;
@@ -146,8 +146,8 @@ export class LedGroups {
   ): Promise<OutcomeOf<K>> {
     const command = {
       ...change,
-      storesFailures: this.levels.mayStoreFailures(),
-      hasQueueRules: this.levels.hasQueueRules(),
+      storesFailures: this.hasLevel(LEVELS.jobs),
+      hasQueueRules: this.hasLevel(LEVELS.queues),
       partitionCount: this.replica.state.settings.partitions,
     };
     const bytes = PROPOSAL_BYTES + offsetCount * OFFSET_BYTES;

@@ -11,6 +11,7 @@
  */
 import { readU48 } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import type { Releaser } from "../delays/releaser.ts";
@@ -79,7 +80,7 @@ export class JobsHandle implements PartitionJobs {
 
   async #find(address: JobAddress, caller: JobCaller): Promise<FoundJob> {
     const led = this.#led;
-    led.levels.needQueues("inspect or change a single job");
+    needLevel(led.hasLevel, LEVELS.queues, "inspect or change a single job");
     for (;;) {
       if (caller.reason !== undefined) throw caller.reason;
       const { state } = led.group(address.group);

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FEATURE_LEVEL } from "../../../src/metadata/feature-levels.ts";
+import { FEATURE_LEVEL } from "../../../src/base/features.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";

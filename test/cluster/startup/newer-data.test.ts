@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter, viewOf } from "../../../src/base/bytes.ts";
+import { FEATURE_LEVEL } from "../../../src/base/features.ts";
 import { CatalogueState, encodeCatalogueCommand } from "../../../src/metadata/catalogue-state.ts";
 import { TOPIC_ENTRY } from "../../../src/metadata/catalogue-topics.ts";
-import { FEATURE_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { crc32 } from "../../../src/platform/crc32.ts";
 import { ENTRY_COMMAND } from "../../../src/raft/entries.ts";
 import { decodeCheckpoint, encodeCheckpoint } from "../../../src/storage/checkpoint.ts";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import type { CallKind } from "../../../src/cluster/transactions/messages.ts";
 import { PartitionCalls } from "../../../src/cluster/transactions/partition-calls.ts";
-import { STAGED_EFFECTS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";
@@ -100,7 +100,7 @@ test("a delegated transaction settles a job after its lease, if it was not deliv
 test("the input decides, and records have no options, while an older server may be a member", async (t) => {
   const { cluster, home, step } = await begin(t);
   const { catalogue, replicas } = home.node.work;
-  t.mock.getter(catalogue.state, "featureLevel", () => STAGED_EFFECTS_LEVEL - 1);
+  t.mock.getter(catalogue.state, "featureLevel", () => LEVELS.stagedEffects - 1);
   await cluster.run(step("a"));
   assert.notEqual(replicas.find("jobs").partition.machine.state.decisions.numberOf("a"), undefined);
   assert.throws(() => home.node.cluster.transactions.needRecordOptions(), {

@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import { Administration } from "../../../src/cluster/transactions/administration.ts";
 import { reportOldTransactions } from "../../../src/cluster/transactions/descriptions.ts";
 import { PartitionCalls } from "../../../src/cluster/transactions/partition-calls.ts";
 import { leaveToSweep, propose } from "../../../src/cluster/transactions/propose.ts";
-import { KEPT_COMMIT_IDS_LEVEL, TRANSACTIONS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
 import { COMMIT_ID_BYTES } from "../../../src/topics/transactions/decisions.ts";
 import { textOf } from "../../../src/topics/transactions/table.ts";
@@ -231,11 +231,11 @@ test("a condition has expired if the records since then are too large or damaged
 
 test("a cluster with older servers uses no command or call that they lack", async (t) => {
   const { cluster, lowerLevel, node, state, transactions } = await begin(t);
-  lowerLevel(KEPT_COMMIT_IDS_LEVEL - 1);
+  lowerLevel(LEVELS.keptCommitIds - 1);
   await commit(cluster, "a", { firstAttemptMs: node.work.clock.monotonicMs() });
   await cluster.until(() => state.decisions.pending.size === 0);
   assert.equal(state.decisions.memoryBytes, COMMIT_ID_BYTES);
-  lowerLevel(TRANSACTIONS_LEVEL - 1);
+  lowerLevel(LEVELS.transactions - 1);
   const { mock } = t.mock.method(PartitionCalls.prototype, "call");
   await cluster.run(transactions.administration.list("t", 9, caller));
   await cluster.run(node.topics.delete("t"));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { DELEGATION_LEVEL } from "../../../src/metadata/feature-levels.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import { DecisionTable, delegationIdOf } from "../../../src/topics/transactions/decisions.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";
@@ -127,7 +127,7 @@ test("the outcome of a retry is unknown while its delegate is unavailable", asyn
 test("nothing is delegated while an older server may be a member", async (t) => {
   const { cluster, home } = await begin(t);
   const { catalogue, replicas } = home.node.work;
-  t.mock.getter(catalogue.state, "featureLevel", () => DELEGATION_LEVEL - 1);
+  t.mock.getter(catalogue.state, "featureLevel", () => LEVELS.delegation - 1);
   await commit(cluster, "a", { topics });
   assert.notEqual(
     replicas.find("debug").partition.machine.state.decisions.numberOf("a"),

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import { notCoordinator } from "../../../src/cluster/kafka/coordinator-term.ts";
-import { TRANSACTIONS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import { groupCall } from "../../../src/service/kafka/groups/group-operation.ts";
 import { OffsetSearch } from "../../../src/service/kafka/groups/offset-search.ts";
@@ -24,7 +24,7 @@ test("an offset on its way holds up reads, and is not acknowledged by a coordina
   };
   const node = {
     view: {
-      access: { featureLevel: TRANSACTIONS_LEVEL },
+      access: { featureLevel: LEVELS.transactions },
       kafka: {
         offsets: { findPending: async () => [] },
         beginCoordinating: () => term,

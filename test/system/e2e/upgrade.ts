@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { FEATURE_LEVEL, KEYS_LEVEL } from "../../../src/metadata/feature-levels.ts";
+import { FEATURE_LEVEL, LEVELS } from "../../../src/base/features.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import { EXECUTABLE, makeFolder, removeFolder } from "../../support/child-process/server.ts";
@@ -40,7 +40,7 @@ async function upgrade(t: TestContext, release: Release): Promise<void> {
     hasPings: false,
   });
   t.after(() => cluster.close());
-  const hasWorkers = release.featureLevel >= KEYS_LEVEL;
+  const hasWorkers = release.featureLevel >= LEVELS.keys;
   const checker = new Checker({
     nodes: () => cluster.nodes,
     seed: SEED,

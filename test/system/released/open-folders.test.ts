@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { extract } from "tar";
-import { FEATURE_LEVEL } from "../../../src/metadata/feature-levels.ts";
+import { FEATURE_LEVEL } from "../../../src/base/features.ts";
 import { runCli } from "../../support/in-process/cli.ts";
 import { compactOn, goOn, readBack, readOn } from "./read-back.ts";
 import type { ReleasedFolder } from "./released-folder.ts";

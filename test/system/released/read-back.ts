@@ -5,6 +5,7 @@ import { setTimeout } from "node:timers/promises";
 import { toJson } from "@bufbuild/protobuf";
 import { createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
+import { LEVELS } from "../../../src/base/features.ts";
 import {
   AccessService,
   type Action,
@@ -16,7 +17,6 @@ import { GroupService } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { type ConsumedRecord, ReadDirection } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { TopicService, TopicSettingsSchema } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import { KEYS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { failsWith } from "../../support/in-process/api.ts";
 import { callAsMember, compareGroups, workOff } from "./read-groups.ts";
 import {
@@ -131,7 +131,7 @@ export async function goOn(transport: Transport, folder: ReleasedFolder): Promis
   const clients = clientsOf(transport);
   for (const attempt of folder.attempts) await make(clients, folder, attempt);
   for (const call of folder.calls ?? []) await callAsMember(clients.groups, call);
-  if (folder.featureLevel < KEYS_LEVEL) await refuseConditions(clients, folder);
+  if (folder.featureLevel < LEVELS.keys) await refuseConditions(clients, folder);
   const { featureLevel } = await clients.cluster.raiseFeatureLevel({});
   const { topic } = await clients.topics.createTopic({ topic: "new" });
   assert.equal(topic?.id, folder.nextTopicId);

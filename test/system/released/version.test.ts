@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { FEATURE_LEVEL } from "../../../src/metadata/feature-levels.ts";
+import { FEATURE_LEVEL } from "../../../src/base/features.ts";
 import { versionInfo } from "../../../src/server/version.ts";
 import { RELEASES } from "./releases.ts";
 

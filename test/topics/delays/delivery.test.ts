@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS, toPosition } from "../../../src/base/units.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { JOBS_LEVEL, RECORD_OPTIONS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import {
   OUTCOME_FAILED,
@@ -346,7 +346,7 @@ test("below feature level 9, the state of a topic that once had delays is not re
   await append(topic, "k", "plain");
   await topic.trim(2);
   const { state } = await backups.capture("t", 0, {});
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => RECORD_OPTIONS_LEVEL - 1);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.recordOptions - 1);
   await refused(backups.begin("copy", state, 0, {}), "FEATURE_LEVEL_LOW");
   await node.topics.create("copy", {});
   await backups.restore("copy", 0, "source", (await backups.read(topic, 2, 3)).block, {});
@@ -370,7 +370,7 @@ test("below feature level 14, nothing is stored that version 0.9.0 would misread
   await append(topic, "k", "canceled", 1_000);
   await topic.delays.cancel([1]);
 
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => JOBS_LEVEL - 1);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.jobs - 1);
   await topic.groups.update("g", { attemptsMax: 100 }, []);
   await refused(topic.groups.update("g", { attemptsMax: 101 }, []), "FEATURE_LEVEL_LOW");
   await refused(topic.groups.create("new", 0, { attemptsMax: 101 }), "FEATURE_LEVEL_LOW");

@@ -5,8 +5,8 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { hasReason, ProglogError } from "../../../src/base/errors.ts";
+import { FEATURE_LEVEL, LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { FEATURE_LEVEL, LEAVE_BEHIND_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -80,7 +80,7 @@ test("other keys go on beside any number of runs whose first record is set aside
 });
 
 test("below its feature level a group is held up by such runs, and names the record to skip", async (t) => {
-  const { life, topic } = await startWithAside(t, 10, LEAVE_BEHIND_LEVEL - 1);
+  const { life, topic } = await startWithAside(t, 10, LEVELS.leaveBehind - 1);
   await topic.groups.update("g", { openMax: 10 * (RUN - 1) }, []);
   assert.deepEqual(await work(life, OUTCOME_DONE), []);
   const { halt, blockingOffset, keysBehind } = (await topic.groups.get("g")).status;
@@ -93,7 +93,7 @@ async function isAllSettled(life: Life): Promise<boolean> {
   return (await receive(life)).allSettled;
 }
 
-for (const level of [LEAVE_BEHIND_LEVEL - 1, FEATURE_LEVEL]) {
+for (const level of [LEVELS.leaveBehind - 1, FEATURE_LEVEL]) {
   test(`at level ${level} all is settled when only records wait whose key is closed`, async (t) => {
     const { life, topic } = await startWithAside(t, 1, level);
     await work(life, OUTCOME_DONE);

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { QUEUES_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import type { GroupSettings } from "../../../src/topics/settings.ts";
 import { stop } from "../../cluster/refusals.ts";
@@ -118,14 +118,14 @@ test("healthy keys continue beside more blocked keys than any limit, and a retry
 });
 
 test("a group that has stopped at the old default resumes after the upgrade", async (t) => {
-  let level = QUEUES_LEVEL - 1;
+  let level = LEVELS.queues - 1;
   t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
   const queue = await start(t, {});
   await assert.rejects(queue.fail(1_010), FULL);
   await assert.rejects(queue.groups().update("g", { asideMax: 10_001 }, []), {
     reason: "FEATURE_LEVEL_LOW",
   });
-  level = QUEUES_LEVEL;
+  level = LEVELS.queues;
   assert.deepEqual(await queue.work(OUTCOME_DONE), range(1_000, 10));
   await queue.groups().update("g", { asideMax: 1_000 }, []);
   await assert.rejects(queue.work(OUTCOME_DONE), FULL);

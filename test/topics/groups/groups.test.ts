@@ -5,8 +5,8 @@ import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { QUEUES_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import {
   OUTCOME_DONE,
@@ -525,7 +525,7 @@ test("members that wait cost nothing while a key is closed by a record that is s
 
 test("below feature level 18, overdue records get their last attempt one after the other", async (t) => {
   const life = await startNode();
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => QUEUES_LEVEL - 1);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.queues - 1);
   await life.node.topics.create("t", {});
   const topic = life.node.topics.topic("t");
   await topic.groups.create("g", 0, { leaseMs: 1_000, attemptsMax: 2, retryDelayMs: 0 });

@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { MANY_GROUPS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { Dispatcher } from "../../../src/topics/groups/dispatcher.ts";
 import { Members } from "../../../src/topics/groups/members.ts";
@@ -63,7 +63,7 @@ test("a topic takes 1,000 consumer groups with default settings, and an append s
 
 test("below feature level 9 the limits of released versions apply", async (t) => {
   const { life, topic } = await startTopic();
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => MANY_GROUPS_LEVEL - 1);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.manyGroups - 1);
   for (const name of namesOf(10)) await topic.groups.create(name, 0, LARGE);
   const refusal = { reason: "GROUP_LIMIT", message: /max_aside_records .* must not exceed 100000/ };
   await assert.rejects(topic.groups.create("more", 0, {}), refusal);

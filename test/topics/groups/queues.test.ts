@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { QUEUES_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -76,7 +76,7 @@ test("a paused group delivers nothing, accepts settlements, and wakes its member
 
 test("below feature level 18, the new settings can only have their defaults", async (t) => {
   const { groups } = await startQueue(t);
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => QUEUES_LEVEL - 1);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.queues - 1);
   for (const settings of [{ paused: 1 }, { expiriesMax: 1 }, { decodeGraceMs: 1 }]) {
     await assert.rejects(groups.update("g", settings, []), { reason: "FEATURE_LEVEL_LOW" });
     await assert.rejects(groups.create("h", 0, settings), { reason: "FEATURE_LEVEL_LOW" });

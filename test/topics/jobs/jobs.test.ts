@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { QUEUES_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { KeyEntries } from "../../../src/topics/keys/key-entries.ts";
 import { keyed } from "../../support/keyed-records.ts";
@@ -306,13 +306,13 @@ test("a backup with a new time needs feature level 18, also without consumer gro
   await queue.reschedule(await queue.append("k", "", { delayMs: 1_000 }), { delayMs: 9_000 });
   await queue.topic.groups.delete("g");
   const state = await queue.capture();
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => QUEUES_LEVEL - 1);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.queues - 1);
   await assert.rejects(queue.restore(state, 0), { reason: "FEATURE_LEVEL_LOW" });
   await queue.stop();
 });
 
 test("after an upgrade, only the jobs that had finished are not recorded", async (t) => {
-  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => QUEUES_LEVEL - 1);
+  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.queues - 1);
   const queue = await Queue.start();
   for (const key of "abbc") await queue.append(key);
   await settle(queue.topic, "g", await queue.receive(1));

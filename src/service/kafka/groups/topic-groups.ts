@@ -4,6 +4,7 @@
  * and the change itself, which is the operation of Kafka's OffsetCommit or OffsetDelete.
  */
 import { hasReason, ProglogError } from "../../../base/errors.ts";
+import { LEVELS, needLevel } from "../../../base/features.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import {
@@ -15,7 +16,6 @@ import {
 import { visibleLine } from "../../../base/visible-text.ts";
 import { HISTORY_INTERVAL_MS } from "../../../cluster/cluster-view.ts";
 import type { KafkaGroupProgress, KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
-import { KAFKA_LEVEL, needLevel } from "../../../metadata/feature-levels.ts";
 import { topicNotFound, topicReplaced } from "../../../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../../../topics/names.ts";
 import { checkNotGrown, offsetNeedsPartition } from "../../../topics/partitioning.ts";
@@ -174,7 +174,7 @@ function inTopic<Own extends Request, Result>(
       const { view } = node;
       needLevel(
         (level) => view.access.featureLevel >= level,
-        KAFKA_LEVEL,
+        LEVELS.kafka,
         "use Kafka's consumer groups",
       );
       let found = locate(node, request.topic);

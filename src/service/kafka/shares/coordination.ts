@@ -1,9 +1,9 @@
 /* The operations on the membership, the topics and the configs of a share group. */
 import { ProglogError } from "../../../base/errors.ts";
+import { LEVELS, needLevel } from "../../../base/features.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import type { ClusterView } from "../../../cluster/cluster-view.ts";
 import type { KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
-import { needLevel, SHARE_GROUPS_LEVEL } from "../../../metadata/feature-levels.ts";
 import { GROUP_NAME } from "../../../topics/names.ts";
 import { ANYWHERE, operation } from "../../operation.ts";
 import { groupNotEmpty, groupNotFound, invalid, unknownMember } from "../groups/errors.ts";
@@ -27,7 +27,7 @@ export function checkShareGroupId(group: string): void {
 /** @throws UNSUPPORTED_VERSION, which clients show with its message and do not retry */
 function needShareGroups({ access }: ClusterView): void {
   try {
-    needLevel((level) => access.featureLevel >= level, SHARE_GROUPS_LEVEL, "use share groups");
+    needLevel(access.featureLevel, LEVELS.shareGroups, "use share groups");
   } catch (thrown) {
     if (!(thrown instanceof ProglogError)) throw thrown;
     throw new KafkaError("UNSUPPORTED_VERSION", thrown.reason, thrown.message);

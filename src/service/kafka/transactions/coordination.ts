@@ -1,9 +1,9 @@
 /* The requests of a transactional producer to its coordinator (ADR 75). */
 import { hasReason, ProglogError } from "../../../base/errors.ts";
+import { LEVELS, needLevel } from "../../../base/features.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import type { ClusterView } from "../../../cluster/cluster-view.ts";
 import type { TopicPartition } from "../../../cluster/kafka/committed-offsets.ts";
-import { needLevel, TRANSACTIONS_LEVEL } from "../../../metadata/feature-levels.ts";
 import type { TransactionalProducer } from "../../../topics/transactions/commands.ts";
 import { TRANSACTION_TIMEOUT_MS_MAX } from "../../../topics/transactions/transactional-ids.ts";
 import { ANYWHERE, operation } from "../../operation.ts";
@@ -111,7 +111,7 @@ export const END_TRANSACTION = operation(
 
 /** @throws FEATURE_LEVEL_LOW */
 export function needTransactions({ access }: ClusterView): void {
-  needLevel((level) => access.featureLevel >= level, TRANSACTIONS_LEVEL, "use transactions");
+  needLevel(access.featureLevel, LEVELS.transactions, "use transactions");
 }
 
 function checkInit({ producer, timeoutMs }: InitRequest): void {

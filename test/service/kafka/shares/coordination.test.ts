@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../../src/base/environment.ts";
-import { SHARE_GROUPS_LEVEL } from "../../../../src/metadata/feature-levels.ts";
+import { LEVELS } from "../../../../src/base/features.ts";
 import type { RequestContext } from "../../../../src/service/context.ts";
 import {
   BEGIN_SHARE_CHANGE,
@@ -14,7 +14,7 @@ import { beatRequest, FakeOffsets } from "../../../kafka/groups/fake-cluster.ts"
 type Arguments = Parameters<typeof SHARE_HEARTBEAT.serve>;
 
 /** A coordinator in whose cluster every topic exists. */
-function start(featureLevel = SHARE_GROUPS_LEVEL) {
+function start(featureLevel = LEVELS.shareGroups) {
   const clock = new SimClock();
   const term = {
     term: 1,
@@ -96,7 +96,7 @@ for (const [what, fields, code] of REFUSED)
   });
 
 test("share groups are refused below their feature level", async () => {
-  await assert.rejects(start(SHARE_GROUPS_LEVEL - 1).beat(), {
+  await assert.rejects(start(LEVELS.shareGroups - 1).beat(), {
     code: "UNSUPPORTED_VERSION",
     reason: "FEATURE_LEVEL_LOW",
   });

@@ -6,8 +6,8 @@ import type { Readable } from "node:stream";
 import { FolderStore } from "../../../../src/archive/folder-store.ts";
 import type { ArchiveStore } from "../../../../src/archive/store.ts";
 import type { Clock, Random } from "../../../../src/base/environment.ts";
+import { LEVELS } from "../../../../src/base/features.ts";
 import { LocalServer } from "../../../../src/cluster/local-server.ts";
-import { KAFKA_LEVEL } from "../../../../src/metadata/feature-levels.ts";
 import type { FileSystem } from "../../../../src/platform/file-system.ts";
 import { NodeFileSystem } from "../../../../src/platform/node-file-system.ts";
 import type { Archives } from "./archives.ts";
@@ -74,7 +74,7 @@ export function simulateProcess(clock: Clock, random: Random, archives: Archives
       info(this: LocalServer) {
         const real = info.call(this);
         return real.version === OUTDATED_VERSION
-          ? { ...real, featureLevel: KAFKA_LEVEL - 1 }
+          ? { ...real, featureLevel: LEVELS.kafka - 1 }
           : real;
       },
     }),

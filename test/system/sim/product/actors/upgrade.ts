@@ -1,5 +1,5 @@
+import { LEVELS } from "../../../../../src/base/features.ts";
 import { METADATA } from "../../../../../src/kafka/gen/messages.ts";
-import { KAFKA_LEVEL } from "../../../../../src/metadata/feature-levels.ts";
 import type { Feature } from "../actor-context.ts";
 import { KafkaClient } from "../kafka/client.ts";
 
@@ -27,7 +27,7 @@ export const UPGRADE: Feature = {
           machine.start();
         }
         await world.insist("upgrade the cluster", async () => {
-          const request = { featureLevel: KAFKA_LEVEL };
+          const request = { featureLevel: LEVELS.kafka };
           const { failure } = await world.attempt(() => admin.cluster.raiseFeatureLevel(request));
           return failure?.message;
         });

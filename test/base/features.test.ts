@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
-import { COMPRESSION_LEVEL, KEYS_LEVEL, needLevel } from "../../src/metadata/feature-levels.ts";
+import { LEVELS, needLevel } from "../../src/base/features.ts";
 import { levelOfSetting } from "../../src/topics/settings.ts";
 
 test("what a cluster cannot do yet is refused with its level and the wanted one", () => {
@@ -24,6 +24,6 @@ test("what a cluster cannot do yet is refused with its level and the wanted one"
 
 test("settings that version 0.1.0 cannot read need a feature level", () => {
   assert.equal(levelOfSetting("replicationFactor"), 1);
-  assert.equal(levelOfSetting("conflictWindowRecords"), KEYS_LEVEL);
-  assert.equal(levelOfSetting("compression"), COMPRESSION_LEVEL);
+  assert.equal(levelOfSetting("conflictWindowRecords"), LEVELS.keys);
+  assert.equal(levelOfSetting("compression"), LEVELS.compression);
 });
