@@ -14,6 +14,7 @@ import type { PartitionUsage } from "../topics/usage.ts";
 import type { ClockWatch } from "./clock-watch.ts";
 import type { MemberDirectory } from "./control/directory.ts";
 import type { LeaderPins } from "./control/leader-pins.ts";
+import type { ErrorPolicy } from "./error-policy.ts";
 import type { DiskSpace } from "./fitness/disk-space.ts";
 import type { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import type { ShareDeliveries } from "./kafka/share-deliveries.ts";
@@ -69,6 +70,7 @@ export interface NodeContext {
   readonly changes: ChangeNotifier;
   /** Whether the node keeps running after a failed assertion about one topic: see `NodeOptions.onBrokenInvariant`. */
   readonly containsBugs: boolean;
+  readonly errors: ErrorPolicy;
   readonly listener: NodeListener;
 }
 

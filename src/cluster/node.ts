@@ -9,7 +9,7 @@
  * | 4 | `startup/bootstrap.ts` | `openCatalogue` opens the catalogue, which lists the replicas of this node. |
  * | 5 | `replicas/reconciler.ts` | `recover` opens each topic at its checkpoint, and applies the later entries of all topics in one pass over the journal. |
  * | 6 | `raft/replica.ts` | `recover` opens each Raft core. A partition's only voter leads at once; other partitions elect a leader. |
- * | 7 | `control/control-loop.ts` | The control loop starts, and the node is ready. |
+ * | 7 | `tasks.ts` | The remaining periodic tasks start, and the node is ready. |
  *
  * Opening a topic truncates the records that are newer than its checkpoint (`storage/recovery.ts`), and step 5 writes them
  * again from the journal. A topic that is corrupt, or in which an assertion fails, is set aside while the others are served.
@@ -43,6 +43,7 @@ import type { NodeContext, NodeListener } from "./context.ts";
 import { ControlLoop } from "./control/control-loop.ts";
 import { MemberDirectory, namingLogger } from "./control/directory.ts";
 import { LeaderPins } from "./control/leader-pins.ts";
+import { ErrorPolicy } from "./error-policy.ts";
 import { DiskSpace } from "./fitness/disk-space.ts";
 import { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import { KafkaLagSamples } from "./kafka/lag-samples.ts";
@@ -50,7 +51,6 @@ import { ShareDeliveries } from "./kafka/share-deliveries.ts";
 import type { LocalNode } from "./local-node.ts";
 import { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { Retention } from "./maintenance/retention.ts";
-import { Scrubber } from "./maintenance/scrubber.ts";
 import { StateMemory } from "./memory/state-memory.ts";
 import { NodeFailure } from "./node-failure.ts";
 import { DEFAULT_NODE_SETTINGS, type NodeOptions, type NodeSettings } from "./node-options.ts";
@@ -62,11 +62,14 @@ import { Checkpoints } from "./replicas/checkpoints.ts";
 import { metadataDiverged } from "./replicas/divergence-file.ts";
 import { Reconciler } from "./replicas/reconciler.ts";
 import { syncFolder } from "./replicas/replica-files.ts";
+import { ReplicaIndex } from "./replicas/replica-index.ts";
 import { Throttle } from "./replicas/throttle.ts";
 import { Bootstrap, confirmMembership } from "./startup/bootstrap.ts";
 import { type DataFolder, openDataFolder } from "./startup/data-folder.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { Survey } from "./status/survey.ts";
+import { TaskRunner } from "./task-runner.ts";
+import { type NodeTasks, nodeTasks } from "./tasks.ts";
 import { TopicRegistry } from "./topic-registry.ts";
 import { atMost, ChangeNotifier, callerOf, orDiskFull } from "./waiting.ts";
 
@@ -95,7 +98,8 @@ export class Node implements NodeListener {
   readonly #failure: NodeFailure;
   readonly #bootstrap: Bootstrap;
   readonly #throttle: Throttle;
-  readonly #scrubber: Scrubber;
+  readonly #runner: TaskRunner;
+  readonly #tasks: NodeTasks;
   readonly #kafka: NodeView["kafka"];
   readonly #transactions: NodeView["transactions"];
   readonly #freshness: NodeView["freshness"];
@@ -170,6 +174,8 @@ export class Node implements NodeListener {
     const state = new CatalogueState();
     const directory = new MemberDirectory(server, state, network);
     const logger = namingLogger(options.logger, state, directory);
+    const containsBugs = options.onBrokenInvariant === "quarantine";
+    const errors = new ErrorPolicy({ clock, logger, containsBugs, listener: this });
     const hasLevel = (level: number) => state.featureLevel >= level;
     const topicOf = (partitionId: number) => {
       const name = state.byId(partitionId)?.name ?? "";
@@ -268,7 +274,8 @@ export class Node implements NodeListener {
       damage: { scrubbedBytes: 0, found: 0, repaired: 0 },
       usage: new PartitionUsage(),
       changes: new ChangeNotifier(),
-      containsBugs: options.onBrokenInvariant === "quarantine",
+      containsBugs,
+      errors,
       listener: this,
     };
     this.#options = options;
@@ -285,8 +292,16 @@ export class Node implements NodeListener {
     const replicas: Reconciler = new Reconciler(context, catalogue, stateMemory);
     catalogue.beforeOverwrite = (cause, names) =>
       replicas.diverged.keepAccess(catalogue.replica.replicaId, cause, names);
-    const kafkaLag = new KafkaLagSamples(() => replicas.list());
-    const local: LocalNode = { ...context, catalogue, replicas, stateMemory, kafkaLag };
+    const replicaIndex = new ReplicaIndex(replicas);
+    const kafkaLag = new KafkaLagSamples(() => replicaIndex.using("kafkaOffsets"));
+    const local: LocalNode = {
+      ...context,
+      catalogue,
+      replicas,
+      replicaIndex,
+      stateMemory,
+      kafkaLag,
+    };
     this.#bootstrap = new Bootstrap(context, catalogue, (what) => options.onWaiting?.(what));
     this.#throttle = new Throttle({
       journal,
@@ -297,7 +312,8 @@ export class Node implements NodeListener {
       topicOf,
       needsCheckpoint: (partitionId) => replicas.get(partitionId)?.partition.isDirty === true,
     });
-    this.#scrubber = new Scrubber(local);
+    this.#runner = new TaskRunner(context);
+    const { signal: stopping } = this.#runner;
     const health = new ReplicaHealth(local);
     this.#health = health;
     const view = new NodeView(local, health);
@@ -306,10 +322,11 @@ export class Node implements NodeListener {
     view.survey = () => survey.ask();
     view.histories = survey.histories;
     view.archiveStatusOf = (topicId) => archiver.verificationOf(topicId);
-    this.#loop = new ControlLoop(local, view, health, survey);
+    this.#loop = new ControlLoop(local, view, stopping);
     const checkpoints = new Checkpoints(local);
-    const retention = new Retention(local, archiver, options.random);
+    const retention = new Retention(local, archiver, stopping);
     this.work = { ...local, survey, checkpoints, archiver, retention };
+    this.#tasks = nodeTasks({ ...this.work, view, health, control: this.#loop }, stopping);
     this.cluster = view;
     this.#kafka = view.kafka;
     this.#freshness = view.freshness;
@@ -329,7 +346,7 @@ export class Node implements NodeListener {
 
   async #start(signal: AbortSignal): Promise<void> {
     const { fs, raft, server, catalogue, replicas } = this.work;
-    const { checkpoints, archiver, retention, survey } = this.work;
+    const { checkpoints, archiver, survey } = this.work;
     // A process that was killed may have created a journal file without syncing its name. A power cut must not remove
     // that file when it has entries.
     await syncFolder(fs, JOURNAL_DIR);
@@ -339,13 +356,15 @@ export class Node implements NodeListener {
     await this.#bootstrap.openCatalogue(firstTopicId, signal);
     await catalogue.replica.raft.recover();
     if (catalogue.state.isRemoved(server.nodeId)) throw server.removedError();
-    for (const part of [checkpoints, archiver, retention, this.#transactions]) part.start();
-    this.#scrubber.start();
+    checkpoints.start();
+    archiver.start();
+    this.#runner.start(this.#tasks.fromRecovery);
     // At the same time, since the answer may take a while. Both end before the folder is released.
     const steps = [() => replicas.recover(), () => confirmMembership(this.work, catalogue, signal)];
     await forEachOf(steps, steps.length, (step) => step());
     await this.#catalogueArrived(signal);
     await this.#loop.start();
+    this.#runner.start(this.#tasks.afterRecovery);
     this.#freshness.start();
     // An only voter was elected before the recovery of its topics, during which no member of a group could reach it.
     this.#kafka.controllerChanged();
@@ -403,8 +422,10 @@ export class Node implements NodeListener {
       .checkpointers()
       .filter(({ raft }) => raft.role === "leader" && raft.conf.voters.length > 1);
     if (led.length === 0) return;
-    const transfers = led.map(({ raft }) => raft.transferLeadership());
-    await atMost(this.work.clock, TRANSFER_MS, Promise.allSettled(transfers));
+    const transfers = led.map(({ raft, partitionId }) =>
+      raft.transferLeadership().catch(this.work.errors.tolerate(partitionId)),
+    );
+    await atMost(this.work.clock, TRANSFER_MS, Promise.all(transfers));
   }
 
   /**
@@ -435,6 +456,7 @@ export class Node implements NodeListener {
     if (archiver.isArchived) await archiver.lastUploads.atStop();
     this.#throttle.close();
     const draining = this.work.replicas.checkpointers().map(({ raft }) => raft.drain());
+    this.#runner.stop();
     for (const part of this.#background) await part.close();
     // With those that were made meanwhile.
     const all = this.work.replicas.checkpointers();
@@ -450,7 +472,7 @@ export class Node implements NodeListener {
 
   /** What works by itself, in the order in which it ends. */
   get #background(): readonly { close(): Promise<void> }[] {
-    const { archiver, retention, replicas } = this.work;
+    const { archiver, replicas } = this.work;
     return [
       this.#freshness,
       this.work.fitness,
@@ -458,8 +480,8 @@ export class Node implements NodeListener {
       this.#loop,
       this.#transactions,
       archiver,
-      retention,
-      this.#scrubber,
+      // After the archiver, for which retention may be waiting.
+      this.#runner,
       replicas,
     ];
   }
@@ -471,7 +493,7 @@ export class Node implements NodeListener {
     this.#throttle.close();
     raft.stop();
     const closing = [network, ...this.#background, this.work.checkpoints].map((part) =>
-      part.close(),
+      part.close().catch(this.work.errors.tolerate("attempt")),
     );
     await journal.close();
     if (journal.isStoppedCleanly) {
@@ -486,7 +508,7 @@ export class Node implements NodeListener {
     // Thousands of them may still have records in the write buffer.
     await forEachOf(replicas, CHECKPOINTS_AT_STOP, async (replica) => {
       await replica.close().catch((error) => {
-        if (hasReason(error, "DISK_FAILED")) return;
+        if (hasReason(error, "DISK_FAILED") || this.work.errors.reportBug(error, "attempt")) return;
         logger.warn(
           "A log was closed before all records were written; they remain in the journal",
           {},
@@ -494,7 +516,7 @@ export class Node implements NodeListener {
         );
       });
     });
-    await Promise.allSettled(closing);
+    await Promise.all(closing);
     await this.#lock.release().catch((error) => {
       // All data is saved, and the next process takes over the lock of one that has ended.
       logger.warn("Failed to release the lock on the data directory", {}, error);
@@ -503,6 +525,8 @@ export class Node implements NodeListener {
 
   partitionChanged(partitionId: number): void {
     this.#loop.partitionChanged(partitionId);
+    this.#runner.changed();
+    this.work.replicaIndex.changed(partitionId);
     this.#health.histories.partitionChanged(partitionId);
     if (partitionId === CATALOGUE_PARTITION_ID) this.#kafka.controllerChanged();
     this.work.replicas.get(partitionId)?.handle.leaderChanged();
@@ -512,6 +536,7 @@ export class Node implements NodeListener {
   catalogueChanged(partitionIds: readonly number[] | undefined): void {
     this.work.replicas.noteGrowth(partitionIds);
     this.#loop.catalogueChanged(partitionIds);
+    this.#runner.changed();
     this.work.changes.notify();
   }
 
@@ -530,7 +555,8 @@ export class Node implements NodeListener {
     return true;
   }
 
-  entriesApplied(): void {
+  entriesApplied(partitionId: number): void {
+    this.work.replicaIndex.changed(partitionId);
     this.#checkJournal();
   }
 

@@ -1,24 +1,7 @@
 import { type Abortable, AbortSource, onAbort } from "../base/abortable.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { isFatal, ProglogError } from "../base/errors.ts";
-import { pause, pauseUnlessAborted } from "../base/pause.ts";
-
-/**
- * Does `work` every so often, with pauses of `intervalMs`, until `signal` is aborted. Resolves when the last one has
- * ended.
- */
-export async function repeat(
-  clock: Clock,
-  intervalMs: number,
-  signal: AbortSignal,
-  work: () => Promise<void>,
-): Promise<void> {
-  for (;;) {
-    await pauseUnlessAborted(clock, intervalMs, signal);
-    if (signal.aborted) return;
-    await work();
-  }
-}
+import { pause } from "../base/pause.ts";
 
 /** Settles as `work` does, or resolves after `durationMs`: then `work` goes on by itself. */
 export async function atMost(

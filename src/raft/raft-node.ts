@@ -105,7 +105,7 @@ export interface NodeFitness {
 /** Gets the events of a node's replicas. Its methods must not throw. */
 export interface ReplicaListener {
   /** Some entries of a partition were applied together. Called often: must be cheap. */
-  entriesApplied?(): void;
+  entriesApplied?(partitionId: number): void;
   /**
    * Role, term, leader, readiness or membership of a replica has changed; not called for entries that change none of
    * them.

@@ -788,7 +788,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#dropApplied(this.#isLeader && !this.isSole ? this.#node.limits.keptBytesMax : 0);
     this.#reads.applied(this.appliedIndex);
     this.freshness.applied();
-    this.#node.options.listener.entriesApplied?.();
+    this.#node.options.listener.entriesApplied?.(this.partitionId);
     this.#changed();
   }
 

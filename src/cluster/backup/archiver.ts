@@ -20,7 +20,7 @@ import type { Cuts } from "../cuts/cuts.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { atMost, repeat } from "../waiting.ts";
+import { atMost } from "../waiting.ts";
 import { ArchiveCleanup } from "./archive-cleanup.ts";
 import { ArchiveMembership } from "./archive-membership.ts";
 import { ArchiveSession } from "./archive-session.ts";
@@ -31,9 +31,6 @@ import { ContinuousCuts } from "./continuous-cuts.ts";
 import { LastUploads } from "./last-uploads.ts";
 import { LedArchive } from "./led-archive.ts";
 import { UploadTurns } from "./upload-turns.ts";
-
-/** Time between two looks at the catalogue and at the leaderships. A look makes no request unless these have changed. */
-const WATCH_MS = 1_000;
 
 /** An upload that has not completed a part for so long is reported: requests to a file server may never fail. */
 const STALLED_MS = 600_000;
@@ -88,24 +85,14 @@ export class Archiver {
     });
   }
 
+  /** Call it when the catalogue has been recovered. */
   start(): void {
-    const { clock, logger } = this.#node;
-    const { signal, isConfigured } = this.#session;
-    const retrying = (step: () => Promise<void>) => () =>
-      step().catch((error) => {
-        logger.debug("A step of the archiver failed and will be retried", { why: `${error}` });
-      });
-    const steps = [() => this.#membership.announce(), () => this.#watch()];
-    for (const step of steps) void repeat(clock, WATCH_MS, signal, retrying(step));
-    if (!isConfigured) return;
-    this.#list.start();
-    void repeat(
-      clock,
-      WATCH_MS,
-      signal,
-      retrying(() => this.#watchCuts()),
-    );
-    void repeat(clock, this.#session.options.intervalMs, signal, () => this.#round());
+    if (this.#session.isConfigured) this.#list.start();
+  }
+
+  /** The time between two rounds. Undefined if this server has no archive. */
+  get intervalMs(): number | undefined {
+    return this.#session.isConfigured ? this.#session.options.intervalMs : undefined;
   }
 
   /** Ends uploads in progress: the next leader continues them. */
@@ -239,7 +226,12 @@ export class Archiver {
     return [...this.#led.values()];
   }
 
-  async #watch(): Promise<void> {
+  announce(): Promise<void> {
+    return this.#membership.announce();
+  }
+
+  /** Follows the catalogue and the leaderships. It makes no request unless these have changed. */
+  async watch(): Promise<void> {
     const topics = this.#refresh();
     const nowMs = this.#node.clock.monotonicMs();
     for (const led of topics) {
@@ -254,13 +246,13 @@ export class Archiver {
     }
   }
 
-  async #watchCuts(): Promise<void> {
+  async watchCuts(): Promise<void> {
     if (this.#reportsCuts) await this.#cuts.watch();
     else if (!this.#membership.isListWriter) this.#cuts.distrust();
   }
 
   /** Starts the uploads and clean-ups that are due. It waits for none, so a slow topic does not delay the next round. */
-  async #round(): Promise<void> {
+  async round(): Promise<void> {
     if (this.#node.catalogue.state.clusterId === "") return;
     const isIdentified = await this.#membership.check();
     const { isListWriter } = this.#membership;

@@ -10,7 +10,7 @@
  * | 3 | `../replicas/reconciler.ts` | Each node creates the replicas that it should have, and deletes the others. |
  * | 4 | `membership.ts` | Each partition's leader adds learners, promotes them when they have caught up, and removes old replicas. |
  *
- * The loop runs these steps every half second and soon after each change, for the partitions that have changed or are
+ * `../tasks.ts` runs these steps every half second and soon after each change, for the partitions that have changed or are
  * incomplete. A step that fails is repeated, so there is never anything to undo.
  *
  * New nodes. A node with an empty directory either creates a cluster, or asks the servers in `--join` until one of them adds
@@ -37,22 +37,14 @@ import { planTopic } from "../../metadata/placement.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import type { LocalNode } from "../local-node.ts";
-import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { inspectFolders } from "../replicas/replica-files.ts";
 import { joinCluster } from "../startup/bootstrap.ts";
-import type { Survey } from "../status/survey.ts";
 import { callerOf } from "../waiting.ts";
 import { LeaderMover } from "./leader-mover.ts";
 import { MembershipController } from "./membership.ts";
 import { Placer } from "./placer.ts";
-import { announceReplicationFactors } from "./replication-factors.ts";
-
-/** Time between two rounds when nothing changes. */
-const ROUND_MS = 500;
-/** Time from a change to the next round: other changes may follow at once. */
-const CHANGED_MS = 10;
 
 /**
  * Time from when a server learns that it was removed until it ends: earlier responses and messages can still be sent.
@@ -68,33 +60,17 @@ const DUPLICATE_MS = 10_000;
 /** Servers that one line names. */
 const NAMED_MAX = 10;
 
-/** A step of the loop. It is cheap when there is nothing to do. One that fails is repeated. */
-interface Step {
-  /** For the log. */
-  readonly name: string;
-  run(): Promise<void>;
-  /** Time between two runs, and from the start to the first one. Absent: it runs in every round. */
-  readonly everyMs?: number;
-  begunMs?: number;
-  running?: Promise<void> | undefined;
-}
-
 /**
  * Changes this node to what the catalogue wants, in the background. Each step compares the two again, so it may fail
- * at any point. The steps run regularly, and soon after a change. Different steps run at the same time, so that one
- * that waits for other servers does not delay the rest.
+ * at any point. `../tasks.ts` schedules the steps.
  */
 export class ControlLoop {
   readonly #node: LocalNode;
   readonly #view: NodeView;
   readonly #membership: MembershipController;
-  readonly #leaders: LeaderMover;
-  readonly #placer: Placer;
-  readonly #steps: readonly Step[];
-  readonly #stopping = new AbortController();
-  #cancelRound: (() => void) | undefined;
-  /** True when the next round begins soon after a change. */
-  #isHurried = false;
+  readonly leaders: LeaderMover;
+  readonly placer: Placer;
+  readonly #stopping: AbortSignal;
 
   /** The catalogue is known to have been up to date since the start. */
   #isCatalogueCurrent = false;
@@ -122,62 +98,30 @@ export class ControlLoop {
   /** Cancels the end of a server that was removed. */
   #cancelEnd: (() => void) | undefined;
 
-  constructor(node: LocalNode, view: NodeView, health: ReplicaHealth, survey: Survey) {
+  constructor(node: LocalNode, view: NodeView, stopping: AbortSignal) {
     this.#node = node;
     this.#view = view;
-    this.#placer = new Placer(node, view);
-    this.#membership = new MembershipController(node.logger, node.catalogue, node.shareDeliveries);
+    this.placer = new Placer(node, view);
+    this.#membership = new MembershipController(
+      node.logger,
+      node.catalogue,
+      node.shareDeliveries,
+      node.errors,
+    );
     const nowMs = node.clock.monotonicMs();
     this.#ledMs = nowMs;
     this.#uniqueMs = nowMs;
-    const { signal } = this.#stopping;
-    this.#leaders = new LeaderMover(node, () => this.#isLeaving || signal.aborted);
-    const ifCurrent = async (work: () => Promise<void>) => {
-      if (this.#isCatalogueCurrent) await work();
-    };
-    this.#steps = [
-      { name: "check connections", run: () => this.#checkConnections() },
-      { name: "check the data directory", run: () => health.checkFiles(), everyMs: 5_000 },
-      { name: "check replicas that are behind", run: () => health.checkProgress(), everyMs: 5_000 },
-      { name: "compare replicas with their leaders", run: () => health.histories.run(signal) },
-      { name: "compare the cluster metadata", run: () => health.catalogue.run(signal) },
-      { name: "check diverged replicas", run: () => health.checkDiverged(), everyMs: 1_000 },
-      { name: "check the load and the disk", run: () => survey.look() },
-      // An election takes less.
-      { name: "check for leaders", run: () => this.#checkLeaders(), everyMs: 5_000 },
-      { name: "create the cluster", run: () => this.#found() },
-      { name: "create and delete replicas", run: () => this.#reconcile() },
-      { name: "change the members of Raft groups", run: () => this.#settleMembers() },
-      { name: "place replicas", run: () => this.#place() },
-      {
-        name: "announce replication factors",
-        run: () => announceReplicationFactors(node, callerOf(signal)),
-        everyMs: 10_000,
-      },
-      { name: "repair placements", run: () => this.#placer.repair(), everyMs: 2_000 },
-      { name: "move leaders off an unfit server", run: () => this.#leaders.evacuate() },
-      // So that elections can settle, and all servers see the result.
-      { name: "balance leaders", run: () => this.#balanceLeaders(), everyMs: 10_000 },
-      {
-        name: "replace corrupt replicas",
-        run: () => ifCurrent(() => health.replaceDamaged(signal)),
-      },
-      { name: "check the feature level", run: () => this.#checkLevel() },
-      {
-        name: "recover after a power failure",
-        run: () => ifCurrent(() => health.checkRejoining()),
-      },
-      { name: "announce the address", run: () => this.#announce(signal) },
-      { name: "announce the Kafka address", run: () => this.#announceKafkaAddress() },
-      { name: "announce the external address", run: () => this.#announceExternalAddress() },
-      { name: "announce the default retention", run: () => this.#announceRetention() },
-    ];
-    for (const step of this.#steps) step.begunMs = nowMs;
+    this.#stopping = stopping;
+    this.leaders = new LeaderMover(node, () => this.#isLeaving || stopping.aborted);
   }
 
-  /** Runs the steps that need no other server, and starts the loop. */
+  get isCatalogueCurrent(): boolean {
+    return this.#isCatalogueCurrent;
+  }
+
+  /** Runs the steps that need no other server. */
   async start(): Promise<void> {
-    await this.#found();
+    await this.createCluster();
     this.#addChanged(this.#allPartitions());
     const isAlone = this.#node.catalogue.replica.raft.conf.voters.length === 1;
     if (isAlone && this.#node.catalogue.isLedHere) {
@@ -185,7 +129,6 @@ export class ControlLoop {
       await this.#reconcileReplicas();
       await this.#createDefaultTopic();
     }
-    this.#schedule(CHANGED_MS);
   }
 
   /** See `NodeListener`. The cost does not depend on the number of topics, unless all may have changed. */
@@ -194,14 +137,14 @@ export class ControlLoop {
     if (!this.#node.catalogue.isOpen) return;
     if (partitionIds === undefined) this.#endIfRemoved();
     this.#addChanged(partitionIds ?? this.#allPartitions());
-    this.#hurry();
+    this.#changeCount += 1;
   }
 
   /** The leader or the members of a partition have changed. */
   partitionChanged(partitionId: number): void {
-    this.#placer.changed(partitionId);
+    this.placer.changed(partitionId);
     this.#unsettled.add(partitionId);
-    this.#hurry();
+    this.#changeCount += 1;
   }
 
   /** The server is about to stop: leaderships that it still gets are transferred. */
@@ -209,54 +152,14 @@ export class ControlLoop {
     this.#isLeaving = true;
   }
 
-  /** Starts no more steps; resolves when those in progress have ended. */
   async close(): Promise<void> {
     this.#cancelEnd?.();
-    this.#stopping.abort();
-    this.#cancelRound?.();
-    await Promise.all(this.#steps.map(({ running }) => running));
-  }
-
-  #hurry(): void {
-    this.#changeCount += 1;
-    // Nothing is scheduled before the start.
-    if (this.#isHurried || this.#cancelRound === undefined) return;
-    this.#isHurried = true;
-    this.#schedule(CHANGED_MS);
-  }
-
-  #schedule(delayMs: number): void {
-    this.#cancelRound?.();
-    if (this.#stopping.signal.aborted) return;
-    this.#cancelRound = this.#node.clock.schedule(delayMs, () => {
-      this.#isHurried = false;
-      const nowMs = this.#node.clock.monotonicMs();
-      for (const step of this.#steps) {
-        const { everyMs = 0, begunMs = 0 } = step;
-        if (step.running !== undefined || nowMs - begunMs < everyMs) continue;
-        step.begunMs = nowMs;
-        step.running = this.#run(step);
-      }
-      this.#schedule(ROUND_MS);
-    });
-  }
-
-  async #run(step: Step): Promise<void> {
-    try {
-      await step.run();
-    } catch (error) {
-      if (this.#stopping.signal.aborted) return;
-      const fields = { step: step.name, why: `${error}` };
-      this.#node.logger.debug("A step of the control loop failed and will be retried", fields);
-    } finally {
-      step.running = undefined;
-    }
   }
 
   #addChanged(partitionIds: Iterable<number>): void {
     for (const partitionId of partitionIds) {
       this.#unreconciled.add(partitionId);
-      this.#placer.changed(partitionId);
+      this.placer.changed(partitionId);
       this.#unsettled.add(partitionId);
       const partition = this.#node.replicas.get(partitionId)?.partition;
       if (partition !== undefined) this.#wakeLeaderless(partition);
@@ -286,7 +189,7 @@ export class ControlLoop {
   }
 
   /** Keeps a connection to every member, and ends this server if the others report another process with its id. */
-  async #checkConnections(): Promise<void> {
+  async checkConnections(): Promise<void> {
     const { clock, network, server, listener } = this.#node;
     for (const { nodeId } of this.#node.catalogue.state.members()) network.isUp(nodeId);
     const nowMs = clock.monotonicMs();
@@ -295,7 +198,7 @@ export class ControlLoop {
   }
 
   /** Logs when topics have lost their majority, once for all of them, and when all have a leader again. */
-  async #checkLeaders(): Promise<void> {
+  async checkLeaders(): Promise<void> {
     const { logger } = this.#node;
     const isDamaged = this.#node.replicas.damagedReplicas().length > 0;
     if (this.#ledAt === this.#changeCount && !isDamaged) return;
@@ -323,7 +226,7 @@ export class ControlLoop {
   }
 
   /** Proposes the first command of a new cluster. Repeated if a crash came before it. */
-  async #found(): Promise<void> {
+  async createCluster(): Promise<void> {
     const { server } = this.#node;
     const { state, replica, isLedHere } = this.#node.catalogue;
     if (state.clusterId === "") {
@@ -334,10 +237,10 @@ export class ControlLoop {
     await server.noteCluster(state.clusterId);
   }
 
-  async #reconcile(): Promise<void> {
+  async reconcile(): Promise<void> {
     if (!this.#isCatalogueCurrent) {
       if (this.#node.catalogue.state.clusterId === "") return;
-      await this.#node.catalogue.replica.raft.readIndex(callerOf(this.#stopping.signal));
+      await this.#node.catalogue.replica.raft.readIndex(callerOf(this.#stopping));
       await this.#catalogueIsCurrent();
     }
     // Not awaited: a slow topic does not delay the others.
@@ -360,7 +263,7 @@ export class ControlLoop {
     await this.#node.replicas.reconcile(partitionIds);
   }
 
-  async #settleMembers(): Promise<void> {
+  async settleMembers(): Promise<void> {
     const due = [...this.#unsettled];
     // Later changes are added again.
     this.#unsettled.clear();
@@ -371,7 +274,7 @@ export class ControlLoop {
       if (this.#isLeaving && partition.raft.conf.voters.length > 1) {
         this.#unsettled.add(partitionId);
         // Other servers may not know yet that this one must not lead.
-        void this.#leaders.transfer(partition);
+        void this.leaders.transfer(partition);
         continue;
       }
       void this.#membership.reconcile(partition).then((isSettled) => {
@@ -381,10 +284,10 @@ export class ControlLoop {
   }
 
   /** The leader of `_cluster` plans the placement of replicas, a few changes in each round. */
-  async #place(): Promise<void> {
+  async place(): Promise<void> {
     if (!this.#node.catalogue.isLedHere || this.#node.catalogue.state.clusterId === "") return;
     await this.#createDefaultTopic();
-    await this.#placer.place();
+    await this.placer.place();
   }
 
   /** A text that changes when a member goes down or comes up. */
@@ -409,21 +312,21 @@ export class ControlLoop {
     }
   }
 
-  async #balanceLeaders(): Promise<void> {
+  async balanceLeaders(): Promise<void> {
     const { catalogue, fitness } = this.#node;
     const members = catalogue.state.members();
     if (!this.#isCatalogueCurrent || this.#isLeaving || members.length < 2) return;
     const fitnesses = members.map(({ nodeId }) => fitness.isEligible(nodeId));
     const now = `${this.#changeCount} ${this.#membersUp()} ${fitnesses}`;
     if (now === this.#balancedAt) return;
-    if (await this.#leaders.balance(this.#view.layout())) this.#balancedAt = now;
+    if (await this.leaders.balance(this.#view.layout())) this.#balancedAt = now;
   }
 
   /**
    * Logs once that the feature level can be raised. Saves a raised one in a checkpoint, so that older programs refuse
    * the folder with a clear error.
    */
-  async #checkLevel(): Promise<void> {
+  async checkLevel(): Promise<void> {
     const { featureLevel, featureLevelKnown } = this.#node.catalogue.state;
     if (featureLevelKnown > Math.max(featureLevel, this.#loggedLevel)) {
       this.#loggedLevel = featureLevelKnown;
@@ -440,7 +343,7 @@ export class ControlLoop {
   }
 
   /** Tells the members this server's address and version if these have changed. */
-  async #announce(signal: AbortSignal): Promise<void> {
+  async announce(signal: AbortSignal): Promise<void> {
     const { server, directory, listener } = this.#node;
     const known = this.#node.catalogue.state.member(server.nodeId);
     if (server.clusterId === "" || known === undefined) return;
@@ -463,7 +366,7 @@ export class ControlLoop {
         (address) => address !== server.address,
       );
     const { clock, peers } = this.#node;
-    // {@link #checkLeaders} logs that it is alone.
+    // {@link checkLeaders} logs that it is alone.
     const context = { clock, peers, logger: SILENT_LOGGER };
     try {
       await joinCluster(context, server.joinRequest(), addresses, signal);
@@ -473,7 +376,7 @@ export class ControlLoop {
     }
   }
 
-  async #announceKafkaAddress(): Promise<void> {
+  async announceKafkaAddress(): Promise<void> {
     const { catalogue, hasLevel, server } = this.#node;
     const { nodeId, kafkaAddress: address } = server;
     if (!hasLevel(LEVELS.kafka) || catalogue.state.kafka.addresses.of(nodeId) === address) return;
@@ -481,7 +384,7 @@ export class ControlLoop {
     await catalogue.submit({ kind: "kafkaAddress", nodeId, address });
   }
 
-  async #announceExternalAddress(): Promise<void> {
+  async announceExternalAddress(): Promise<void> {
     const { catalogue, hasLevel, server } = this.#node;
     const { nodeId, externalAddress: address } = server;
     const isKnown = catalogue.state.externalAddressOf(nodeId) === address;
@@ -490,7 +393,7 @@ export class ControlLoop {
     await catalogue.submit({ kind: "externalAddress", nodeId, address });
   }
 
-  async #announceRetention(): Promise<void> {
+  async announceRetention(): Promise<void> {
     const { catalogue, hasLevel, server, settings } = this.#node;
     const { retentionAgeMs, retentionBytes } = settings.topicDefaults;
     const own = { nodeId: server.nodeId, retentionAgeMs, retentionBytes };

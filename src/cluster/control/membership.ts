@@ -2,6 +2,7 @@ import type { Logger } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import type { PartitionPlacement, ReplicaPlace } from "../../metadata/members.ts";
 import type { ConfChange, ConfState, CoreStatus } from "../../raft/core.ts";
+import type { ErrorPolicy } from "../error-policy.ts";
 import type { ShareDeliveries } from "../kafka/share-deliveries.ts";
 import type { CatalogueCheckpointer, CatalogueClient } from "../replicas/catalogue-replica.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
@@ -14,12 +15,19 @@ const CAUGHT_UP_ENTRIES = 256;
  * tells the catalogue which replicas have left. Every step may fail and is repeated.
  */
 export class MembershipController {
+  readonly #errors: ErrorPolicy;
   readonly #logger: Logger;
   readonly #catalogue: CatalogueClient;
   readonly #shareDeliveries: ShareDeliveries;
   readonly #busy = new Set<number>();
 
-  constructor(logger: Logger, catalogue: CatalogueClient, shareDeliveries: ShareDeliveries) {
+  constructor(
+    logger: Logger,
+    catalogue: CatalogueClient,
+    shareDeliveries: ShareDeliveries,
+    errors: ErrorPolicy,
+  ) {
+    this.#errors = errors;
     this.#logger = logger;
     this.#catalogue = catalogue;
     this.#shareDeliveries = shareDeliveries;
@@ -38,7 +46,7 @@ export class MembershipController {
     try {
       return await this.#step(partition, placement);
     } catch (error) {
-      if (!hasReason(error, "DRAINING")) {
+      if (!this.#errors.reportBug(error, partitionId) && !hasReason(error, "DRAINING")) {
         const fields = { topicId: partitionId, why: `${error}` };
         this.#logger.debug("A step of a Raft membership change failed", fields);
       }

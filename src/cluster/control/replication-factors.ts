@@ -6,7 +6,7 @@ import type { LocalNode } from "../local-node.ts";
  * changes the topic first and the catalogue afterwards, so a failure in between leaves them different.
  */
 export async function announceReplicationFactors(
-  { catalogue, replicas }: LocalNode,
+  { catalogue, errors, replicas }: LocalNode,
   caller: Abortable,
 ): Promise<void> {
   for (const { partition } of replicas.list()) {
@@ -14,8 +14,11 @@ export async function announceReplicationFactors(
     const factor = () => machine.state.settings.replicationFactor ?? 0;
     const differs = () => catalogue.state.byId(topicId)?.replicationFactor !== factor();
     if (!raft.isLeaderReady || !differs()) continue;
-    // A deposed leader must not announce an old factor.
-    await raft.readIndex(caller);
-    if (differs()) await catalogue.submit({ kind: "target", topicId, replicationFactor: factor() });
+    await errors.isolateAsync(topicId, async () => {
+      // A deposed leader must not announce an old factor.
+      await raft.readIndex(caller);
+      if (differs())
+        await catalogue.submit({ kind: "target", topicId, replicationFactor: factor() });
+    });
   }
 }

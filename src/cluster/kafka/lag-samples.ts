@@ -39,7 +39,7 @@ export class KafkaLagSamples {
   }
 
   /** Call it often. It takes one sample in each interval. */
-  look(monotonicMs: number): void {
+  sample(monotonicMs: number): void {
     const interval = intervalAt(monotonicMs);
     if (interval === this.#sampled) return;
     this.#sampled = interval;

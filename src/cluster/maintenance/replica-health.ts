@@ -78,10 +78,12 @@ export class ReplicaHealth {
       .slice(this.#lookedAt, this.#lookedAt + TOPICS_AT_ONCE);
     this.#lookedAt = topics.length < TOPICS_AT_ONCE ? 0 : this.#lookedAt + TOPICS_AT_ONCE;
     for (const { entry, partition } of topics) {
-      const lost = await partition.machine.lostFile();
-      if (lost !== undefined && !partition.isStopped) {
-        this.#node.replicas.giveUp(entry.id, `"${lost}" no longer exists`);
-      }
+      await this.#node.errors.isolateAsync(entry.id, async () => {
+        const lost = await partition.machine.lostFile();
+        if (lost !== undefined && !partition.isStopped) {
+          this.#node.replicas.giveUp(entry.id, `"${lost}" no longer exists`);
+        }
+      });
     }
   }
 
@@ -110,7 +112,10 @@ export class ReplicaHealth {
       const known = this.#quiesced.get(entry.id);
       const isSame = known?.hardState.commit === partition.raft.hardState.commit;
       const isQuiesced = !raft.isAwake(partition.raft);
-      const status = isQuiesced && isSame ? known : partition.raft.status();
+      const status =
+        isQuiesced && isSame
+          ? known
+          : this.#node.errors.isolate(entry.id, () => partition.raft.status());
       if (isQuiesced && status !== undefined) quiesced.set(entry.id, status);
       const before = this.#committed.get(entry.id) ?? 0;
       committed.set(entry.id, status?.hardState.commit ?? 0);
@@ -193,7 +198,8 @@ export class ReplicaHealth {
         try {
           for await (const _ of this.#node.peers.copyRange(nodeId, request, options)) break;
           return true;
-        } catch {
+        } catch (error) {
+          this.#node.errors.reportBug(error, "attempt");
           return false;
         }
       }),

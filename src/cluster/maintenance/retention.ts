@@ -3,20 +3,19 @@
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | this file | At each retention interval, `#planCompaction` checks the compacted topics that this node leads. |
+ * | 1 | this file | At each retention interval, `planCompaction` checks the compacted topics that this node leads. |
  * | 2 | `topics/compactor.ts` | `nextEnd` decides whether a compaction is due, and up to which offset. The leader proposes that offset. |
  * | 3 | `topics/partition-state.ts` | When the entry is applied, the offset becomes part of the topic's state on every replica. |
- * | 4 | this file | `#compactAll` compacts this node's replicas up to that offset. Four workers share a limited rate. |
+ * | 4 | this file | `compactAll` compacts this node's replicas up to that offset. Four workers share a limited rate. |
  * | 5 | `topics/compactor.ts` | The compactor finds each key's latest record, in memory or in a spill file (`topics/compaction/`). |
  * | 6 | `storage/segment-rewrite.ts` | The records that remain are written to a new segment. |
  * | 7 | `../replicas/checkpointer.ts` | A checkpoint names the new files. Only then are the old files deleted. |
  *
- * Compression needs no decision of the leader. `#compressAll` takes the segments that `topics/compression.ts` selects
+ * Compression needs no decision of the leader. `compressAll` takes the segments that `topics/compression.ts` selects
  * through steps 6 and 7.
  */
 
-import type { Random } from "../../base/environment.ts";
-import { hasReason, InvariantError, ProglogError } from "../../base/errors.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
@@ -32,7 +31,6 @@ import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { propose } from "../transactions/propose.ts";
-import { repeat } from "../waiting.ts";
 import { ReplicaReports } from "./replica-reports.ts";
 import { Trimmer } from "./trimmer.ts";
 
@@ -43,7 +41,7 @@ const BYTES_PER_SECOND_MAX = 32 * MIB;
  * A server compacts one topic with each worker, and the workers take turns. Each has an equal share of the memory for keys.
  * So that large topics cannot occupy all workers, some accept only topics up to this multiple of that memory.
  */
-const WORKER_SIZE_FACTORS = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY, 32, 1];
+export const WORKER_SIZE_FACTORS = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY, 32, 1];
 
 /** Shorter pauses are saved up. */
 const PAUSE_MS_MIN = 10;
@@ -61,8 +59,7 @@ export class Retention {
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
   readonly #trimmer: Trimmer;
-  readonly #random: Random;
-  readonly #abort = new AbortController();
+  readonly #stopping: AbortSignal;
   /** Topics whose append times are ahead of the clock, and were reported. */
   readonly #ahead = new Set<number>();
   /** Topics whose deduplication window is shorter than configured, and were reported. */
@@ -77,50 +74,25 @@ export class Retention {
   readonly #rewrites = new Serial();
   /** Disk space for the segment that a worker is rewriting. The spill files of other workers must leave it free. */
   #rewriteBytes = 0;
-  #running: Promise<unknown> | undefined;
   /** Time that compaction has not paused yet, since it was too short. */
   #owedMs = 0;
 
-  constructor(node: LocalNode, archiver: Archiver, random: Random) {
+  constructor(node: LocalNode, archiver: Archiver, stopping: AbortSignal) {
     this.#node = node;
     this.#archiver = archiver;
     this.#trimmer = new Trimmer(node, archiver);
-    this.#random = random;
-  }
-
-  /** None waits for another: a trim may be what makes the room that the others need. */
-  start(): void {
-    const { clock, settings } = this.#node;
-    const workers = WORKER_SIZE_FACTORS.map((factor) => {
-      return () => this.#compactAll(factor * settings.compactionKeyBytesMax);
-    });
-    const works = [
-      () => this.#trimAll(),
-      () => this.#planCompaction(),
-      ...workers,
-      () => this.#compressAll(),
-    ];
-    this.#running = Promise.all(
-      works.map((work) => repeat(clock, settings.retentionIntervalMs, this.#abort.signal, work)),
-    );
-  }
-
-  /** Begins nothing new; resolves when what is under way has ended. */
-  async close(): Promise<void> {
-    this.#abort.abort();
-    await this.#running;
+    this.#stopping = stopping;
   }
 
   // --- Trims ---
 
-  async #trimAll(): Promise<void> {
+  async trimAll(): Promise<void> {
     const topics = this.#node.replicas.list();
-    const reports = new ReplicaReports(this.#node, this.#abort.signal);
-    if (this.#node.clockWatch.isTrusted) this.#node.stateMemory.producers.forgetIdle();
+    const reports = new ReplicaReports(this.#node, this.#stopping);
     for (const topic of topics) {
-      if (this.#abort.signal.aborted) return;
+      if (this.#stopping.aborted) return;
       if (topic.partition.machine.state.isRestoring) continue;
-      this.#reportEvictedIds(topic);
+      this.#node.errors.isolate(topic.entry.id, () => this.#reportEvictedIds(topic));
       await this.#trim(topic, reports);
     }
   }
@@ -131,8 +103,7 @@ export class Retention {
       await topic.partition.machine.closeOldSegment(this.#node.clock.wallUs());
       await this.#trimmer.trim(topic, reports);
     } catch (error) {
-      if (this.#abort.signal.aborted) return;
-      if (error instanceof InvariantError) this.#node.listener.failed(error, topic.entry.id);
+      if (this.#node.errors.reportBug(error, topic.entry.id) || this.#stopping.aborted) return;
       // The topic is damaged or was deleted, or the disk is full. The next round tries again.
       const fields = { topic: topic.entry.name };
       this.#node.logger.warn("Failed to apply retention to a topic", fields, error);
@@ -185,11 +156,12 @@ export class Retention {
 
   // --- Compaction: the leader's part ---
 
-  async #planCompaction(): Promise<void> {
-    const reports = new ReplicaReports(this.#node, this.#abort.signal);
-    const rangesMax = this.#node.stateMemory.abortedRangesMax();
-    for (const topic of this.#node.replicas.list()) {
-      if (this.#abort.signal.aborted) return;
+  async planCompaction(): Promise<void> {
+    const topics = this.#node.replicaIndex.using("compaction");
+    const reports = new ReplicaReports(this.#node, this.#stopping);
+    const rangesMax = this.#node.stateMemory.abortedRangesMax(topics);
+    for (const topic of topics) {
+      if (this.#stopping.aborted) return;
       const { effectiveSettings, state } = topic.partition.machine;
       if (topic.partition.raft.isLeaderReady && !state.transactions.isUnused)
         await this.#planErasure(topic, reports, rangesMax).catch((error) =>
@@ -273,14 +245,16 @@ export class Retention {
   // --- Compaction: every replica's part ---
 
   /** One round of a worker. */
-  async #compactAll(topicBytesMax: number): Promise<void> {
-    for (const topic of this.#node.replicas.list()) {
+  async compactAll(sizeFactor: number): Promise<void> {
+    const topicBytesMax = sizeFactor * this.#node.settings.compactionKeyBytesMax;
+    for (const topic of this.#node.replicaIndex.using("compaction")) {
       const { entry, partition } = topic;
-      if (this.#abort.signal.aborted) return;
+      if (this.#stopping.aborted) return;
       const { compactor, eraser } = partition.machine;
-      if (partition.isStopped || !(compactor.isDue || eraser.isDue) || !isFree(partition)) continue;
-      if (this.#compacting.has(entry.id) || partition.machine.status.decodedBytes > topicBytesMax)
-        continue;
+      if (partition.isStopped || !isFree(partition) || this.#compacting.has(entry.id)) continue;
+      const isDue = () =>
+        (compactor.isDue || eraser.isDue) && partition.machine.status.decodedBytes <= topicBytesMax;
+      if (!this.#node.errors.isolate(entry.id, isDue)) continue;
       this.#compacting.add(entry.id);
       await this.#compact(topic);
       this.#compacting.delete(entry.id);
@@ -310,24 +284,20 @@ export class Retention {
   }
 
   /** One round of the compressing worker. The topics take turns, with one segment each. */
-  async #compressAll(): Promise<void> {
+  async compressAll(): Promise<void> {
     // A segment that fails is tried again in the next round.
     const passed = new Map<number, number>();
     for (let hasAdvanced = true; hasAdvanced; ) {
       hasAdvanced = false;
-      for (const topic of this.#node.replicas.list()) {
+      for (const topic of this.#node.replicaIndex.using("compression")) {
         const { entry, partition } = topic;
         const { compactor, compressor } = partition.machine;
-        if (this.#abort.signal.aborted) return;
+        if (this.#stopping.aborted) return;
+        if (partition.isStopped || !isFree(partition) || this.#compacting.has(entry.id)) continue;
         // Compaction comes first, and compresses what it rewrites.
-        if (
-          partition.isStopped ||
-          !isFree(partition) ||
-          compactor.isDue ||
-          this.#compacting.has(entry.id)
-        )
-          continue;
-        const segment = compressor.nextFrom(passed.get(entry.id) ?? 0);
+        const segment = this.#node.errors.isolate(entry.id, () =>
+          compactor.isDue ? undefined : compressor.nextFrom(passed.get(entry.id) ?? 0),
+        );
         if (segment === undefined) continue;
         passed.set(entry.id, segment.nextOffset);
         this.#compacting.add(entry.id);
@@ -352,7 +322,7 @@ export class Retention {
       // Retention by age removes whole segments, so they must not become older ones.
       segmentBytesMax: effectiveSettings.retentionAgeMs > 0 ? 0 : segmentBytesOf(effectiveSettings),
       keyBytesMax: settings.compactionKeyBytesMax / WORKER_SIZE_FACTORS.length,
-      seed: this.#random.safeInteger() % 2 ** 32,
+      seed: this.#node.random.safeInteger() % 2 ** 32,
       spill: {
         fs,
         path: joinPath(topicDir(topic.entry.id), SPILL_NAME),
@@ -387,14 +357,14 @@ export class Retention {
       const pauseMs = this.#owedMs;
       this.#owedMs = 0;
       const { clock } = this.#node;
-      await this.#pauses.run(() => pauseUnlessAborted(clock, pauseMs, this.#abort.signal));
+      await this.#pauses.run(() => pauseUnlessAborted(clock, pauseMs, this.#stopping));
     }
     this.#refuseBusy(topic);
   }
 
   /** @throws DRAINING when the replica may not be compacted any longer */
   #refuseBusy({ partition }: LocalReplica): void {
-    if (!this.#abort.signal.aborted && !partition.isStopped && isFree(partition)) return;
+    if (!this.#stopping.aborted && !partition.isStopped && isFree(partition)) return;
     throw new ProglogError(
       "DRAINING",
       "Compaction stopped: the replica is closed or is being copied",
@@ -432,8 +402,8 @@ export class Retention {
 
   /** The next round tries again. */
   #report({ entry }: LocalReplica, error: unknown, message = "Failed to compact a topic"): void {
-    if (this.#abort.signal.aborted || hasReason(error, "DRAINING")) return;
-    if (error instanceof InvariantError) this.#node.listener.failed(error, entry.id);
+    if (this.#node.errors.reportBug(error, entry.id)) return;
+    if (this.#stopping.aborted || hasReason(error, "DRAINING")) return;
     const isNew = !this.#failed.has(entry.id);
     this.#failed.add(entry.id);
     if (isNew) this.#node.logger.warn(message, { topic: entry.name }, error);

@@ -1,3 +1,4 @@
+import { rethrowBug } from "../../base/bugs.ts";
 import { hasReason } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
@@ -6,18 +7,12 @@ import { endOfFrames } from "../../storage/peer-frames.ts";
 import type { NodeContext } from "../context.ts";
 import type { OffsetRange } from "./repair-sources.ts";
 
-const MINUTE_MS = 60_000;
-
-const ROUND_MS = 7 * 24 * 60 * MINUTE_MS;
-
-const FIRST_ROUND_MS = 10 * MINUTE_MS;
-
 /** Of all topics together. */
 const BYTES_PER_SECOND_MAX = 8 * MIB;
 
 /** A topic as this sees it. */
 export interface ScrubbedPartition {
-  readonly entry: { readonly name: string };
+  readonly entry: { readonly id: number; readonly name: string };
   readonly partition: {
     readonly isStopped: boolean;
     readonly machine: {
@@ -34,7 +29,7 @@ export interface ScrubbedPartition {
   };
 }
 
-interface ScrubbedNode extends Pick<NodeContext, "clock" | "logger" | "damage"> {
+interface ScrubbedNode extends Pick<NodeContext, "clock" | "logger" | "damage" | "errors"> {
   readonly replicas: { list(): readonly ScrubbedPartition[] };
 }
 
@@ -44,42 +39,21 @@ interface ScrubbedNode extends Pick<NodeContext, "clock" | "logger" | "damage"> 
  */
 export class Scrubber {
   readonly #node: ScrubbedNode;
-  readonly #abort = new AbortController();
+  readonly #stopping: AbortSignal;
   readonly #bytesPerMs: number;
-  #running: Promise<void> | undefined;
 
-  constructor(node: ScrubbedNode, bytesPerSecondMax = BYTES_PER_SECOND_MAX) {
+  constructor(node: ScrubbedNode, stopping: AbortSignal, bytesPerSecondMax = BYTES_PER_SECOND_MAX) {
     this.#node = node;
+    this.#stopping = stopping;
     this.#bytesPerMs = bytesPerSecondMax / 1_000;
   }
 
-  start(): void {
-    this.#running = this.#run();
-  }
-
-  /** Resolves when what is under way has ended. */
-  async close(): Promise<void> {
-    this.#abort.abort();
-    await this.#running;
-  }
-
-  async #run(): Promise<void> {
-    const { clock } = this.#node;
-    const { signal } = this.#abort;
-    for (let pauseMs = FIRST_ROUND_MS; ; ) {
-      await pauseUnlessAborted(clock, pauseMs, signal);
-      if (signal.aborted) return;
-      const beganMs = clock.monotonicMs();
-      await this.#round();
-      pauseMs = Math.max(0, ROUND_MS - (clock.monotonicMs() - beganMs));
-    }
-  }
-
-  async #round(): Promise<void> {
+  async scrubAll(): Promise<void> {
     const { damage, logger } = this.#node;
     const before = { ...damage };
-    for (const topic of this.#node.replicas.list()) await this.#scrub(topic);
-    if (this.#abort.signal.aborted) return;
+    for (const topic of this.#node.replicas.list())
+      await this.#node.errors.isolateAsync(topic.entry.id, () => this.#scrub(topic));
+    if (this.#stopping.aborted) return;
     logger.info("Finished checking all closed segments for corruption", {
       bytes: damage.scrubbedBytes - before.scrubbedBytes,
       damaged: damage.found - before.found,
@@ -92,7 +66,7 @@ export class Scrubber {
     for (const { base, nextOffset, isOpen } of machine.segments()) {
       if (isOpen) continue;
       for (let next = base; next < nextOffset; ) {
-        if (this.#abort.signal.aborted || topic.partition.isStopped) return;
+        if (this.#stopping.aborted || topic.partition.isStopped) return;
         // What was trimmed meanwhile is of no use to anybody.
         next = Math.max(next, machine.state.startOffset);
         if (next >= nextOffset) break;
@@ -119,12 +93,13 @@ export class Scrubber {
         damage.scrubbedBytes += bytes;
         next = endOfFrames(piece);
         await partition.machine.repairGaps(piece);
-        await pauseUnlessAborted(clock, bytes / this.#bytesPerMs, this.#abort.signal);
-        if (this.#abort.signal.aborted) return undefined;
+        await pauseUnlessAborted(clock, bytes / this.#bytesPerMs, this.#stopping);
+        if (this.#stopping.aborted) return undefined;
       }
       return next;
     } catch (error) {
       if (hasReason(error, "STORE_CORRUPT")) return next;
+      rethrowBug(error);
       // Trimmed, deleted or closed meanwhile.
       logger.debug("Could not finish checking a segment for corruption", {
         topic: entry.name,

@@ -4,6 +4,7 @@ import type { ProposedCommand } from "../../topics/commands.ts";
 import { FINISHED_PRODUCER_BYTES } from "../../topics/finished-producers.ts";
 import { isTransactional, KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
 import { PRODUCERS_MAX } from "../../topics/producer-slots.ts";
+import type { ErrorPolicy } from "../error-policy.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { ProducerArrivals, type SendingProducer } from "./producer-arrivals.ts";
 import { type BudgetOptions, type CountedReplica, StateBudget, topicOf } from "./state-budget.ts";
@@ -71,32 +72,39 @@ export class ProducerMemory {
   }
 
   /** If room is short, makes the partitions that this node leads forget their idle producers. The clock must be right. */
-  forgetIdle(): void {
-    const { bytesMax, clock, hasLevel, replicas } = this.#options;
-    if (!hasLevel(LEVELS.kafkaIdleProducers)) return;
-    const isShort = this.#budget.bytes + this.#totals().packedBytes > SHORT_PART * bytesMax;
+  forgetIdle(replicas: readonly CountedReplica[], errors: ErrorPolicy): void {
+    const { bytesMax, clock, hasLevel } = this.#options;
+    if (replicas.length === 0 || !hasLevel(LEVELS.kafkaIdleProducers)) return;
+    const isShort = this.#budget.bytes + this.#totals(replicas).packedBytes > SHORT_PART * bytesMax;
     const beforeUs = Math.max(0, clock.wallUs() - PRODUCER_IDLE_MS * 1_000);
-    for (const { partition } of replicas()) {
+    for (const { partition } of replicas) {
       const { kafkaProducers, transactions } = partition.machine.state;
-      if ((isShort || kafkaProducers.isCrowded) && kafkaProducers.hasIdle(beforeUs, transactions))
-        proposeOnce(partition, { kind: "forget-kafka-producers", beforeUs }, this.#forgetting);
+      const hasIdle = () => kafkaProducers.hasIdle(beforeUs, transactions);
+      if ((isShort || kafkaProducers.isCrowded) && errors.isolate(partition.partitionId, hasIdle))
+        proposeOnce(
+          partition,
+          { kind: "forget-kafka-producers", beforeUs },
+          this.#forgetting,
+          errors,
+        );
     }
   }
 
   /** Makes the partitions that this node leads pack their finished producers. Call it about once a second. */
-  packFinished(): void {
+  packFinished(replicas: readonly CountedReplica[], errors: ErrorPolicy): void {
     if (!this.#mayPack) return;
-    const { bytesMax, replicas } = this.#options;
-    const { packableBytes, packedBytes, packingCount } = this.#totals();
+    const { bytesMax } = this.#options;
+    const { packableBytes, packedBytes, packingCount } = this.#totals(replicas);
     const countMin = packableBytes > SHORT_PART * bytesMax ? 1 : PACK_COUNT_MIN;
     const packedBytesMax = PACKED_PART * bytesMax;
     const share = Math.floor(packedBytesMax / FINISHED_PRODUCER_BYTES / packingCount);
     const countMax = packedBytes > packedBytesMax ? Math.min(PACKED_MAX, share) : PACKED_MAX;
     const command = { kind: "pack-producers", countMax } as const;
-    for (const { partition } of replicas()) {
+    for (const { partition } of replicas) {
       const { kafkaProducers, transactions } = partition.machine.state;
-      if (kafkaProducers.needsPacking(countMin, countMax, transactions))
-        proposeOnce(partition, { kind: "transaction", command }, this.#packing);
+      const isDue = () => kafkaProducers.needsPacking(countMin, countMax, transactions);
+      if (errors.isolate(partition.partitionId, isDue))
+        proposeOnce(partition, { kind: "transaction", command }, this.#packing, errors);
     }
   }
 
@@ -104,9 +112,9 @@ export class ProducerMemory {
     return this.#options.hasLevel(LEVELS.packedProducers);
   }
 
-  #totals() {
+  #totals(replicas: readonly CountedReplica[]) {
     const totals = { packableBytes: 0, packedBytes: 0, packingCount: 0 };
-    for (const { partition } of this.#options.replicas()) {
+    for (const { partition } of replicas) {
       const { packableCount, packedCount } = partition.machine.state.kafkaProducers;
       totals.packableBytes += packableCount * KAFKA_PRODUCER_BYTES;
       totals.packedBytes += packedCount * FINISHED_PRODUCER_BYTES;
@@ -150,9 +158,12 @@ function proposeOnce(
   partition: PartitionCheckpointer,
   command: ProposedCommand,
   busy: WeakSet<PartitionCheckpointer>,
+  errors: ErrorPolicy,
 ): void {
   if (!partition.raft.isLeaderReady || busy.has(partition)) return;
   busy.add(partition);
-  const done = () => busy.delete(partition);
-  partition.raft.propose(command, { bytes: PROPOSAL_BYTES }).then(done, done);
+  void partition.raft
+    .propose(command, { bytes: PROPOSAL_BYTES })
+    .catch(errors.tolerate(partition.partitionId))
+    .then(() => busy.delete(partition));
 }

@@ -91,9 +91,8 @@ export class StateMemory {
   }
 
   /** The aborted ranges that a partition may keep now. If memory is short, those that have any get equal shares. */
-  abortedRangesMax(): number {
-    const counts = this.#options
-      .replicas()
+  abortedRangesMax(replicas: readonly CountedReplica[]): number {
+    const counts = replicas
       .map(({ partition }) => partition.machine.state.transactions.aborted.rangeCount)
       .filter((count) => count > 0);
     const totalMax = (this.#options.bytesMax * ABORTED_PART) / RANGE_BYTES;

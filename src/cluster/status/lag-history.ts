@@ -19,13 +19,13 @@ export class LagHistory {
   }
 
   /** To be called often: takes one sample in each interval. */
-  look(): void {
+  sample(): void {
     const interval = intervalAt(this.#node.clock.monotonicMs());
     if (interval === this.#sampled) return;
     this.#sampled = interval;
     const before = this.#groups;
     this.#groups = new Map();
-    for (const { partition } of this.#node.replicas.list()) {
+    for (const { partition } of this.#node.replicaIndex.using("groups")) {
       if (!partition.raft.isLeaderReady) continue;
       const { groups } = partition.machine.state;
       for (const { state } of groups.all()) {

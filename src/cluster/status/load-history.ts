@@ -43,8 +43,8 @@ export class LoadHistory {
     this.#before = meter.last;
   }
 
-  /** To be called after `LoadMeter.look`, whose samples it uses. */
-  look(): void {
+  /** To be called after `LoadMeter.sample`, whose samples it uses. */
+  sample(): void {
     const [before, now] = [this.#before, this.#meter.last];
     const interval = intervalAt(now.atMs);
     if (now === before || !this.#recent.isDue(interval)) return;
@@ -114,7 +114,8 @@ export class LoadHistory {
     if (nodeId === this.#view.nodeId) return this.here(topicId);
     try {
       return await this.#node.peers.reportHistory(nodeId, topicId, { timeoutMs: ANSWER_MS });
-    } catch {
+    } catch (error) {
+      this.#node.errors.reportBug(error, "attempt");
       // The server does not respond, or is older than version 0.5.0. Its part is unknown.
       return [];
     }

@@ -5,9 +5,6 @@ import type { Rates, ServerLoad, TopicRates } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 
-/** Between two samples: rates are of the time since the last one but one. */
-const SAMPLE_MS = 2_000;
-
 const TOPICS_MAX = 50;
 
 /** Counts at one moment. */
@@ -43,11 +40,10 @@ export class LoadMeter {
     this.#before = this.#last;
   }
 
-  /** To be called often: takes a sample now and then. */
-  look(): void {
-    if (this.#node.clock.monotonicMs() - this.#last.atMs < SAMPLE_MS) return;
+  /** Rates cover the time since the last sample but one. */
+  sample(): void {
     this.#before = this.#last;
-    this.#last = this.#sample();
+    this.#last = this.#measure();
   }
 
   /** The latest sample. */
@@ -73,7 +69,7 @@ export class LoadMeter {
   }
 
   load(): ServerLoad {
-    const now = this.#sample();
+    const now = this.#measure();
     // At least 1 ms, so that the first call returns rates, too.
     const seconds = Math.max(1, now.atMs - this.#before.atMs) / 1_000;
     return {
@@ -99,7 +95,7 @@ export class LoadMeter {
     return busiest(ratesOfAll(loads), TOPICS_MAX);
   }
 
-  #sample(): Moment {
+  #measure(): Moment {
     const [atMs, total] = [this.#node.clock.monotonicMs(), sampleOf(this.#node.usage)];
     const isIdle = isSame(this.#last.total, this.#node.usage);
     const topics = isIdle ? this.#last.topics : this.#sampleTopics();

@@ -38,7 +38,6 @@ const KEPT_MS = 500;
 
 /** A report waits so long for the disk, and then uses what was read before. */
 const DISK_WAIT_MS = 250;
-const DISK_MS = 10_000;
 const STOPPED_GROUPS_MAX = 20;
 const DIVERGED_MAX = 20;
 
@@ -64,7 +63,6 @@ export class Survey {
   readonly #archiver: Archiver;
   readonly #meter: LoadMeter;
   #last: { readonly atMs: number; readonly survey: Promise<ClusterSurvey> } | undefined;
-  #diskDueMs = 0;
   #diskRead: Promise<unknown> | undefined;
 
   constructor(
@@ -94,7 +92,7 @@ export class Survey {
   async report(): Promise<ServerReport> {
     const { clock, fitness, replicas } = this.#node;
     // All reports share one read, so that they do not pile up on a stalled disk.
-    this.#diskRead ??= Promise.all([this.#lookAtDisk(), replicas.diverged.refresh()]).finally(
+    this.#diskRead ??= Promise.all([this.measureDisk(), replicas.diverged.refresh()]).finally(
       () => {
         this.#diskRead = undefined;
       },
@@ -201,20 +199,23 @@ export class Survey {
     return { ...survey, status, problems };
   }
 
-  /** To be called often: looks now and then. */
-  async look(): Promise<void> {
-    this.#meter.look();
-    this.loadHistory.look();
-    this.#lagHistory.look();
-    this.#node.kafkaLag.look(this.#node.clock.monotonicMs());
-    this.#view.kafka.missingTopics.prune();
-    const isOutdated = this.disk?.isFull === !this.#node.space.isFull;
-    if (isOutdated || this.#node.clock.monotonicMs() >= this.#diskDueMs) await this.#lookAtDisk();
+  sampleLoad(): void {
+    this.#meter.sample();
+    this.loadHistory.sample();
   }
 
-  async #lookAtDisk(): Promise<void> {
-    const { clock, fs, replicas } = this.#node;
-    this.#diskDueMs = clock.monotonicMs() + DISK_MS;
+  /** Call it several times in each interval of the histories, so that none is missed. */
+  sampleLag(): void {
+    this.#lagHistory.sample();
+    this.#node.kafkaLag.sample(this.#node.clock.monotonicMs());
+  }
+
+  async measureDiskIfOutdated(): Promise<void> {
+    if (this.disk?.isFull === !this.#node.space.isFull) await this.measureDisk();
+  }
+
+  async measureDisk(): Promise<void> {
+    const { fs, replicas } = this.#node;
     const space = await fs.space();
     const isFull = replicas.isDiskFull || this.#node.space.isFull;
     this.disk = space && { ...space, isFull };
@@ -266,6 +267,7 @@ export class Survey {
     try {
       return await this.#node.peers.report(nodeId, { timeoutMs: ANSWER_MS });
     } catch (error) {
+      this.#node.errors.reportBug(error, "attempt");
       // As a server of version 0.1.0 does.
       return hasReason(error, "UNIMPLEMENTED") || hasReason(error, "PROTOCOL_UNKNOWN")
         ? "unable"

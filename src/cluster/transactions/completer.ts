@@ -4,7 +4,7 @@ import { textOf } from "../../topics/transactions/table.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
-import { leaveToSweep, propose } from "./propose.ts";
+import { propose } from "./propose.ts";
 
 interface Completion {
   readonly coordinator: LocalReplica;
@@ -51,7 +51,7 @@ export class Completer {
   /** Repeats the failed attempts. A decision is valid indefinitely, also if its coordinator has a new leader or was deleted. */
   retry(): void {
     for (const completion of this.#completions.values())
-      this.#attempt(completion).catch(leaveToSweep);
+      this.#attempt(completion).catch(this.#node.errors.tolerate(completion.coordinator.entry.id));
   }
 
   #attempt(completion: Completion): Promise<void> {
@@ -79,7 +79,7 @@ export class Completer {
       throw new ProglogError("TRANSACTION_PENDING", problem, { metadata: { outcome: "unknown" } });
     // Nothing waits for it, because the producer's next command follows it in the log.
     void propose(coordinator, { kind: "complete", number }, "done")
-      .catch(leaveToSweep)
+      .catch(this.#node.errors.tolerate(coordinator.entry.id))
       .then(() => this.#completions.delete(textOf(key)));
   }
 }

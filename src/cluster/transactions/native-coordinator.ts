@@ -32,7 +32,7 @@ import { EarlyConflicts } from "./early-conflicts.ts";
 import type { RequestOf, ResponseOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 import { withoutDuplicates } from "./parts.ts";
-import { barrier, leaveToSweep, propose } from "./propose.ts";
+import { barrier, propose } from "./propose.ts";
 import type { RetryClock } from "./retry-clock.ts";
 
 export class NativeCoordinator {
@@ -219,7 +219,9 @@ export class NativeCoordinator {
     if (number === key.number) return number;
     if (used.length > 0) this.#completer.counts.aborted += 1;
     for (const partitionId of used)
-      this.#calls.call(partitionId, "end", { key, isCommitted: false }).catch(leaveToSweep);
+      this.#calls
+        .call(partitionId, "end", { key, isCommitted: false })
+        .catch(this.#node.errors.tolerate(partitionId));
     if (number === undefined) this.#checkRemembered(coordinator, transaction);
     return number;
   }

@@ -1,5 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
-import { assert, ProglogError } from "../../base/errors.ts";
+import { assert } from "../../base/errors.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import { refusalError } from "../../topics/errors.ts";
 import type { PartitionState } from "../../topics/partition-state.ts";
@@ -67,9 +67,4 @@ export async function barrier(coordinator: LocalReplica, caller?: Abortable): Pr
     if (raft.term === term) return;
   }
   await propose(coordinator, { kind: "barrier" }, "done", caller);
-}
-
-/** Handles the failure of work that the next sweep repeats. */
-export function leaveToSweep(error: unknown): void {
-  if (!(error instanceof ProglogError)) throw error;
 }

@@ -7,7 +7,7 @@ import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { Completer } from "./completer.ts";
 import type { KafkaCoordinator } from "./kafka-coordinator.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
-import { leaveToSweep, propose } from "./propose.ts";
+import { propose } from "./propose.ts";
 import type { RetryClock } from "./retry-clock.ts";
 
 export const SWEEP_MS = 1_000;
@@ -54,29 +54,33 @@ export class Sweeper {
     this.#deadlinesMs = new Map();
     this.#parts.retryClock.observe();
     this.#parts.completer.retry();
-    this.#node.stateMemory.producers.packFinished();
-    for (const topic of this.#node.replicas.list()) {
-      const { machine, raft } = topic.partition;
-      const { decisions, transactionalIds, transactions } = machine.state;
-      if (!raft.isLeaderReady) {
-        const workCount =
-          transactions.openCount + decisions.pending.size + transactionalIds.open.size;
-        // A quiesced partition holds no election until something wakes it.
-        if (workCount > 0 && raft.leaderReplicaId === undefined) raft.wake();
-        continue;
-      }
-      if (topic.entry.name === TRANSACTIONS_TOPIC_NAME) {
-        this.#parts.kafka.noteLeading();
-        this.#reportEvictions(transactionalIds.evictedUs);
-      }
-      if (transactions.openCount > 0)
-        for (const open of transactions.open()) this.#watch(topic, open);
-      if (decisions.isUnused && transactionalIds.isUnused) continue;
-      for (const number of decisions.pending.keys())
-        this.#parts.completer.complete(topic, number).catch(leaveToSweep);
-      this.#abortTimedOut(topic, deadlinesMs);
-      this.#expireIds(topic);
+    for (const topic of this.#node.replicaIndex.using("transactions"))
+      this.#node.errors.isolate(topic.entry.id, () => this.#sweepPartition(topic, deadlinesMs));
+  }
+
+  #sweepPartition(topic: LocalReplica, deadlinesMs: ReadonlyMap<number, number>): void {
+    const { machine, raft } = topic.partition;
+    const { decisions, transactionalIds, transactions } = machine.state;
+    if (!raft.isLeaderReady) {
+      const workCount =
+        transactions.openCount + decisions.pending.size + transactionalIds.open.size;
+      // A quiesced partition holds no election until something wakes it.
+      if (workCount > 0 && raft.leaderReplicaId === undefined) raft.wake();
+      return;
     }
+    if (topic.entry.name === TRANSACTIONS_TOPIC_NAME) {
+      this.#parts.kafka.noteLeading();
+      this.#reportEvictions(transactionalIds.evictedUs);
+    }
+    if (transactions.openCount > 0)
+      for (const open of transactions.open()) this.#watch(topic, open);
+    if (decisions.isUnused && transactionalIds.isUnused) return;
+    for (const number of decisions.pending.keys())
+      this.#parts.completer
+        .complete(topic, number)
+        .catch(this.#node.errors.tolerate(topic.entry.id));
+    this.#abortTimedOut(topic, deadlinesMs);
+    this.#expireIds(topic);
   }
 
   #reportEvictions(evictedUs: number): void {
@@ -107,7 +111,7 @@ export class Sweeper {
     }
     inquiry.dueMs = Number.POSITIVE_INFINITY;
     void this.#abortIfAbandoned(topic, open, inquiry)
-      .catch(leaveToSweep)
+      .catch(this.#node.errors.tolerate(topic.entry.id))
       .then(() => {
         inquiry.dueMs = clock.monotonicMs() + intervalMs;
       });
@@ -138,7 +142,8 @@ export class Sweeper {
       const fields = { transactionalId: name, owner, timeoutMs };
       this.#parts.kafka
         .abort({ name, number })
-        .then(() => logger.warn("Aborted a transaction that has timed out", fields), leaveToSweep);
+        .then(() => logger.warn("Aborted a transaction that has timed out", fields))
+        .catch(this.#node.errors.tolerate(partition.partitionId));
     }
   }
 
@@ -155,6 +160,8 @@ export class Sweeper {
     const nowUs = this.#node.clockWatch.earliestUs(lifetimeMs);
     if (!isDue(nowUs)) return;
     const beforeUs = Math.floor(nowUs) - lifetimeMs * 1_000;
-    propose(topic, { kind: "expire-ids", beforeUs }, "done").catch(leaveToSweep);
+    propose(topic, { kind: "expire-ids", beforeUs }, "done").catch(
+      this.#node.errors.tolerate(topic.entry.id),
+    );
   }
 }

@@ -6,7 +6,6 @@ import { Cuts } from "../cuts/cuts.ts";
 import type { LocalNode } from "../local-node.ts";
 import { PartitionLeaders } from "../partition-leaders.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { repeat } from "../waiting.ts";
 import { Administration } from "./administration.ts";
 import type { ClusterTransactions, Committed, NativeTransaction } from "./cluster-transactions.ts";
 import { Completer } from "./completer.ts";
@@ -19,7 +18,7 @@ import { Participant } from "./participant.ts";
 import { PartitionCalls } from "./partition-calls.ts";
 import { barrier } from "./propose.ts";
 import { RetryClock } from "./retry-clock.ts";
-import { SWEEP_MS, Sweeper } from "./sweeper.ts";
+import { Sweeper } from "./sweeper.ts";
 
 /** The part that one server plays in transactions. */
 export class Transactions implements ClusterTransactions {
@@ -28,12 +27,10 @@ export class Transactions implements ClusterTransactions {
   readonly counts: ClusterTransactions["counts"];
   readonly calls: PartitionCalls;
   readonly cuts: Cuts;
+  readonly sweeper: Sweeper;
   readonly #node: LocalNode;
   readonly #participant: Participant;
   readonly #native: NativeCoordinator;
-  readonly #sweeper: Sweeper;
-  readonly #stopping = new AbortController();
-  #sweeping: Promise<void> | undefined;
 
   constructor(node: LocalNode, layout: GetLayout) {
     const leaders = new PartitionLeaders(node);
@@ -65,21 +62,12 @@ export class Transactions implements ClusterTransactions {
     this.kafka = new KafkaCoordinator(node, leaders, completer, layout);
     this.#participant = new Participant(node, calls);
     this.#native = new NativeCoordinator(node, calls, completer, retryClock);
-    this.#sweeper = new Sweeper(node, { calls, completer, kafka: this.kafka, retryClock });
-  }
-
-  start(): void {
-    const { clock, listener } = this.#node;
-    this.#sweeping = repeat(clock, SWEEP_MS, this.#stopping.signal, async () =>
-      this.#sweeper.sweep(),
-    ).catch((error: unknown) => listener.failed(error));
+    this.sweeper = new Sweeper(node, { calls, completer, kafka: this.kafka, retryClock });
   }
 
   async close(): Promise<void> {
-    this.#stopping.abort();
     this.calls.close();
     this.cuts.close();
-    await this.#sweeping;
   }
 
   readonly call: ClusterTransactions["call"] = (...call) => this.calls.call(...call);

@@ -4,8 +4,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
+import { ErrorPolicy } from "../../../src/cluster/error-policy.ts";
 import type { ScrubbedPartition } from "../../../src/cluster/maintenance/scrubber.ts";
 import { Scrubber } from "../../../src/cluster/maintenance/scrubber.ts";
+import { TaskRunner } from "../../../src/cluster/task-runner.ts";
+import { SCRUBBING } from "../../../src/cluster/tasks.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 
 const FRAME_BYTES = 1_000;
@@ -23,7 +26,7 @@ function fakeTopic(options: {
   const read: number[] = [];
   const repaired: number[] = [];
   const topic: ScrubbedPartition = {
-    entry: { name: "events" },
+    entry: { id: 1, name: "events" },
     partition: {
       isStopped: false,
       machine: {
@@ -58,15 +61,19 @@ function scrub(topic: ScrubbedPartition, bytesPerSecondMax = 1_000_000) {
   const clock = new SimClock();
   const damage = { scrubbedBytes: 0, found: 0, repaired: 0 };
   const replicas = { list: () => [topic] };
-  const node = { clock, damage, logger: SILENT_LOGGER, replicas };
-  const scrubber = new Scrubber(node, bytesPerSecondMax);
-  scrubber.start();
-  return { clock, damage, scrubber };
+  const logger = SILENT_LOGGER;
+  const listener = { failed: assert.ifError };
+  const errors = new ErrorPolicy({ clock, logger, listener, containsBugs: false });
+  const node = { clock, damage, errors, logger, replicas };
+  const runner = new TaskRunner(node);
+  const scrubber = new Scrubber(node, runner.signal, bytesPerSecondMax);
+  runner.start([{ name: "scrub", ...SCRUBBING, run: () => scrubber.scrubAll() }]);
+  return { clock, damage, runner };
 }
 
 test("Closed segments are read at no more than the rate, and the open one is not", async () => {
   const { topic, read } = fakeTopic({ segments: 2 });
-  const { clock, damage, scrubber } = scrub(topic, FRAME_BYTES);
+  const { clock, damage, runner } = scrub(topic, FRAME_BYTES);
   await clock.advance(10 * MINUTE_MS);
   await clock.advance(5_500);
   assert.equal(read.length, 6);
@@ -76,33 +83,33 @@ test("Closed segments are read at no more than the rate, and the open one is not
     Array.from({ length: 20 }, (_, at) => at),
   );
   assert.equal(damage.scrubbedBytes, 20 * FRAME_BYTES);
-  await scrubber.close();
+  await runner.close();
   assert.equal(clock.timerCount, 0);
 });
 
 test("The next round begins a week after the last one", async () => {
   const { topic, read } = fakeTopic({ segments: 1 });
-  const { clock, scrubber } = scrub(topic);
+  const { clock, runner } = scrub(topic);
   await clock.advance(10 * MINUTE_MS + WEEK_MS - 1_000);
   assert.equal(read.length, 10);
   await clock.advance(2_000);
   assert.equal(read.length, 20);
-  await scrubber.close();
+  await runner.close();
 });
 
 test("It goes on after what was repaired, and leaves a segment where that was not possible", async () => {
   const { topic, read, repaired } = fakeTopic({ segments: 2, damaged: [3, 5], hopeless: [12] });
-  const { clock, scrubber } = scrub(topic);
+  const { clock, runner } = scrub(topic);
   await clock.advance(11 * MINUTE_MS);
   assert.deepEqual(repaired, [3, 5, 12]);
   assert.deepEqual(read, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
-  await scrubber.close();
+  await runner.close();
 });
 
 test("What was trimmed is not read", async () => {
   const { topic, read } = fakeTopic({ segments: 2, startOffset: 15 });
-  const { clock, scrubber } = scrub(topic);
+  const { clock, runner } = scrub(topic);
   await clock.advance(11 * MINUTE_MS);
   assert.deepEqual(read, [15, 16, 17, 18, 19]);
-  await scrubber.close();
+  await runner.close();
 });

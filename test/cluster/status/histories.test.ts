@@ -87,8 +87,8 @@ test("a topic that is left out for busier ones has an unknown load, not none", (
   for (const used of [topics, []]) {
     for (const { entry, handle } of used) handle.usage.appended(5 * entry.id, 1, 0.001);
     nowMs += 5_000;
-    meter.look();
-    history.look();
+    meter.sample();
+    history.sample();
   }
   const appended = (topicId: number) => history.here(topicId).map((one) => one?.appendedRecords);
   assert.deepEqual(appended(1), [undefined, 0]);

@@ -1,0 +1,117 @@
+/*
+ * The periodic tasks of a node. `task-runner.ts` runs them, and `error-policy.ts` handles their errors (ADR 3).
+ *
+ * Three timers are separate, because they detect failures and must not be retried or postponed: Raft's tick
+ * (`raft/raft-node.ts`), `fitness/fitness-monitor.ts` and `server-freshness.ts`. Checkpoints are not periodic: they
+ * follow the growth of the journal (`replicas/checkpoints.ts`).
+ */
+
+import type { ControlLoop } from "./control/control-loop.ts";
+import { announceReplicationFactors } from "./control/replication-factors.ts";
+import type { ReplicaHealth } from "./maintenance/replica-health.ts";
+import { WORKER_SIZE_FACTORS } from "./maintenance/retention.ts";
+import { Scrubber } from "./maintenance/scrubber.ts";
+import type { NodeView } from "./node-view.ts";
+import type { NodeWork } from "./status/metrics.ts";
+import { SOON_MS, type Task } from "./task-runner.ts";
+import { SWEEP_MS } from "./transactions/sweeper.ts";
+import { callerOf } from "./waiting.ts";
+
+type Options = Omit<Task, "name" | "run">;
+
+const CONTROL: Options = { everyMs: 500, firstMs: SOON_MS, followsChanges: true };
+const SAMPLING: Options = { ...CONTROL, bugScope: "attempt" };
+/** A request to a silent file server may never end, so the archiver limits its own wait at a stop. */
+const ARCHIVE: Options = { everyMs: 1_000, bugScope: "attempt", isDetached: true };
+export const SCRUBBING: Options = { everyMs: 7 * 24 * 3_600_000, firstMs: 600_000 };
+
+export interface NodeTasks {
+  /** These start before the topics are recovered, because a recovery may need the disk space that they free. */
+  readonly fromRecovery: readonly Task[];
+  readonly afterRecovery: readonly Task[];
+}
+
+interface Parts extends NodeWork {
+  readonly view: NodeView;
+  readonly control: ControlLoop;
+  readonly health: ReplicaHealth;
+}
+
+export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
+  const { archiver, control, health, retention, survey, view } = node;
+  const { producers } = node.stateMemory;
+  const scrubber = new Scrubber(node, signal);
+  const cleanup = every(node.settings.retentionIntervalMs);
+  const withProducers = () => node.replicaIndex.using("kafkaProducers");
+  return {
+    fromRecovery: [
+      task("announce the archive", ARCHIVE, () => archiver.announce()),
+      task("track the archive's lag", ARCHIVE, () => archiver.watch()),
+      ...(archiver.intervalMs === undefined
+        ? []
+        : [
+            task("find the latest usable cut", ARCHIVE, () => archiver.watchCuts()),
+            task("archive", { ...ARCHIVE, everyMs: archiver.intervalMs }, () => archiver.round()),
+          ]),
+      task("forget idle producers", cleanup, () => {
+        if (node.clockWatch.isTrusted) producers.forgetIdle(withProducers(), node.errors);
+      }),
+      task("apply retention", cleanup, () => retention.trimAll()),
+      task("plan compaction", cleanup, () => retention.planCompaction()),
+      ...WORKER_SIZE_FACTORS.map((factor) =>
+        task("compact topics", cleanup, () => retention.compactAll(factor)),
+      ),
+      task("compress segments", cleanup, () => retention.compressAll()),
+      task("pack finished producers", every(SWEEP_MS), () =>
+        producers.packFinished(withProducers(), node.errors),
+      ),
+      task("sweep transactions", every(SWEEP_MS), () => view.transactions.sweeper.sweep()),
+      task("check segments for corruption", SCRUBBING, () => scrubber.scrubAll()),
+    ],
+    afterRecovery: [
+      task("check connections", CONTROL, () => control.checkConnections()),
+      task("check the data directory", every(5_000), () => health.checkFiles()),
+      task("check replicas that are behind", every(5_000), () => health.checkProgress()),
+      task("compare replicas with their leaders", CONTROL, () => health.histories.run(signal)),
+      task("compare the cluster metadata", CONTROL, () => health.catalogue.run(signal)),
+      task("check diverged replicas", every(1_000), () => health.checkDiverged()),
+      task("sample the load", { everyMs: 2_000, bugScope: "attempt" }, () => survey.sampleLoad()),
+      task("sample the lag of groups", SAMPLING, () => survey.sampleLag()),
+      task("forget missing Kafka topics", CONTROL, () => view.kafka.missingTopics.prune()),
+      task("measure the disk", { everyMs: 10_000, firstMs: SOON_MS }, () => survey.measureDisk()),
+      task("report a full or freed disk", CONTROL, () => survey.measureDiskIfOutdated()),
+      // An election takes less time.
+      task("check for leaders", every(5_000), () => control.checkLeaders()),
+      task("create the cluster", CONTROL, () => control.createCluster()),
+      task("create and delete replicas", CONTROL, () => control.reconcile()),
+      task("change the members of Raft groups", CONTROL, () => control.settleMembers()),
+      task("place replicas", CONTROL, () => control.place()),
+      task("announce replication factors", every(10_000), () =>
+        announceReplicationFactors(node, callerOf(signal)),
+      ),
+      task("repair placements", every(2_000), () => control.placer.repair()),
+      task("move leaders off an unfit server", CONTROL, () => control.leaders.evacuate()),
+      // In this time, elections end and all servers see their results.
+      task("balance leaders", every(10_000), () => control.balanceLeaders()),
+      task("replace corrupt replicas", CONTROL, async () => {
+        if (control.isCatalogueCurrent) await health.replaceDamaged(signal);
+      }),
+      task("check the feature level", CONTROL, () => control.checkLevel()),
+      task("recover after a power failure", CONTROL, async () => {
+        if (control.isCatalogueCurrent) await health.checkRejoining();
+      }),
+      task("announce the address", CONTROL, () => control.announce(signal)),
+      task("announce the Kafka address", CONTROL, () => control.announceKafkaAddress()),
+      task("announce the external address", CONTROL, () => control.announceExternalAddress()),
+      task("announce the default retention", CONTROL, () => control.announceRetention()),
+    ],
+  };
+}
+
+function task(name: string, options: Options, run: Task["run"]): Task {
+  return { name, ...options, run };
+}
+
+function every(everyMs: number): Options {
+  return { everyMs };
+}
