@@ -191,6 +191,7 @@ export class Node implements NodeListener {
       topicOf,
     );
     const space: DiskSpace = new DiskSpace({
+      errors,
       fs,
       logger,
       journal,
@@ -251,7 +252,7 @@ export class Node implements NodeListener {
       peers,
       directory,
       fitness,
-      pins: new LeaderPins({ server, peers, logger }),
+      pins: new LeaderPins({ server, peers, logger, errors }),
       shareDeliveries: new ShareDeliveries(
         clock,
         (id) => this.work.replicas.get(id)?.partition.machine.state.groups,
@@ -546,6 +547,10 @@ export class Node implements NodeListener {
 
   failed(error: unknown, partitionId?: number): void {
     if (partitionId === undefined || !this.contain(error, partitionId)) this.#failure.report(error);
+  }
+
+  attemptFailed(error: unknown): void {
+    this.work.errors.reportBug(error, "attempt");
   }
 
   contain(error: unknown, partitionId: number): boolean {

@@ -1,11 +1,6 @@
+import { isBug } from "../base/bugs.ts";
 import { MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
-import {
-  assert,
-  InvariantError,
-  madeByNewer,
-  type ProglogError,
-  withOutcome,
-} from "../base/errors.ts";
+import { assert, madeByNewer, type ProglogError, withOutcome } from "../base/errors.ts";
 import type { StoredEntry } from "../journal/types.ts";
 import { ENTRY_COMMAND, ENTRY_KIND_MAX, isConfChange } from "./entries.ts";
 import type { EntryTraces } from "./entry-traces.ts";
@@ -215,7 +210,7 @@ export class Applier<O, C> {
       this.#applyEntry(entry, payload, undefined);
     } catch (error) {
       // The entry may be partly applied, so `recover` must not apply it again.
-      if (!(error instanceof InvariantError)) throw error;
+      if (!isBug(error)) throw error;
       this.#owner.fail(error);
     }
     return !this.#lifecycle.isHalted;

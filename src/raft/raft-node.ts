@@ -104,6 +104,8 @@ export interface NodeFitness {
 
 /** Gets the events of a node's replicas. Its methods must not throw. */
 export interface ReplicaListener {
+  /** See `Replica.attemptFailed`. */
+  attemptFailed?(error: unknown): void;
   /** Some entries of a partition were applied together. Called often: must be cheap. */
   entriesApplied?(partitionId: number): void;
   /**

@@ -890,7 +890,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       this.#reconfiguration.resetEviction();
       // A read wakes the leader. Its outcome is of no interest.
       if (this.#quiescence.tickFollower() || this.#isForgottenLearner)
-        this.readIndex().catch(() => {});
+        this.readIndex().catch((error) => this.attemptFailed(error));
       return !this.#node.isDiskStalled;
     }
     this.#reconfiguration.leaveJoint();
@@ -1185,6 +1185,11 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#sender.close();
     this.#traces?.close();
     this.#slot.core?.close();
+  }
+
+  /** Takes the error of work that leaves the replica unchanged and is repeated. The node logs it if it is a bug. */
+  attemptFailed(error: unknown): void {
+    this.#node.options.listener.attemptFailed?.(error);
   }
 
   /**

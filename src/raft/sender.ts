@@ -38,7 +38,8 @@ export interface SendingReplica {
 
 /** The part of a node that is needed here. */
 interface SendingNode extends Pick<RaftNode, "limits" | "nodeOf" | "whenRoom" | "inTurn"> {
-  readonly options: Pick<RaftNodeOptions, "journal" | "clock" | "proposalBudget">;
+  readonly options: Pick<RaftNodeOptions, "journal" | "clock" | "proposalBudget"> &
+    Partial<Pick<RaftNodeOptions, "listener">>;
 }
 
 /**
@@ -231,7 +232,8 @@ export class RaftSender {
     this.#waiting.add(queue);
     try {
       await this.#node.inTurn(partitionId, queue.to, () => this.#sendWhenRoom(queue));
-    } catch {
+    } catch (error) {
+      this.#node.options.listener?.attemptFailed?.(error);
       // The journal reports damage to its owner when that needs the entry. Here only the message is lost.
       this.#drop(queue);
     }

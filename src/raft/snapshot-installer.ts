@@ -14,6 +14,7 @@ interface SnapshotOffer extends OfferedSnapshot {
 /** The part of a replica that is needed here. */
 export interface InstallingReplica {
   readonly partitionId: number;
+  attemptFailed(error: unknown): void;
   /** Resolves when no entry is being applied. */
   whenApplied(): Promise<void> | undefined;
   /** The core gets the snapshot's message. @returns true when it wants the snapshot persisted */
@@ -89,6 +90,7 @@ export class SnapshotInstaller {
       this.#isPrepared = false;
       await this.#store.abandon();
     } catch (error) {
+      this.#replica.attemptFailed(error);
       if (!signal.aborted) this.#logger.warn("Failed to install a snapshot", fields, error);
     }
     this.end();

@@ -1,6 +1,7 @@
 import { AccessControl, type AccessRules } from "../access/access-control.ts";
 import { type ClusterProofs, NO_PROOFS } from "../access/cluster-proofs.ts";
 import { TicketSigner } from "../access/tickets.ts";
+import { rethrowBug } from "../base/bugs.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
 import { LEVELS } from "../base/features.ts";
 import { Serial } from "../base/serial.ts";
@@ -190,21 +191,23 @@ export class ServerAccess {
     if (this.#isUnstored || isGuarded !== known.isGuarded) {
       await this.#store(address, { ...known, isGuarded });
     }
-    await node.announceAdministrator(known.hash).catch((error: unknown) =>
+    await node.announceAdministrator(known.hash).catch((error: unknown) => {
+      rethrowBug(error);
       this.#logger.debug("Cannot register the administrator's token with the cluster", {
         why: String(error),
-      }),
-    );
+      });
+    });
     // The first ticket would do this too, but then it could not be created during an election.
     const { cluster } = node;
     const hasTickets = this.control.isGuarded && cluster.access.featureLevel >= LEVELS.tickets;
     const signer = hasTickets ? this.#signer() : undefined;
     if (signer === undefined) return;
-    await cluster.announceTicketKey(signer.publicKey).catch((error: unknown) =>
+    await cluster.announceTicketKey(signer.publicKey).catch((error: unknown) => {
+      rethrowBug(error);
       this.#logger.debug("Cannot register the key for tickets with the cluster", {
         why: String(error),
-      }),
-    );
+      });
+    });
   }
 
   /** Writes the administrator's token into the data folder. When the disk is full, it is tried again later. */

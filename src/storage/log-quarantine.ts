@@ -1,3 +1,4 @@
+import { rethrowBug } from "../base/bugs.ts";
 import { MIB, toOffset } from "../base/units.ts";
 import { namingPlatformErrors } from "./errors.ts";
 import type { StoredFrames } from "./frame-run.ts";
@@ -49,7 +50,7 @@ export class LogQuarantine {
     for (const segment of this.#segments.all()) {
       // A full disk must not keep the topic closed. Without the marker, the next start decides again.
       for (const range of segment.quarantine.ranges)
-        await writeMarker(this.#home.fs, segment, "lost", range).catch(() => {});
+        await writeMarker(this.#home.fs, segment, "lost", range).catch(rethrowBug);
       segment.quarantine.ranges = [];
     }
     return ranges;

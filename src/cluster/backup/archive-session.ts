@@ -83,6 +83,7 @@ export class ArchiveSession {
     try {
       await work();
     } catch (error) {
+      this.node.errors.reportBug(error, "attempt");
       // The topic was deleted meanwhile, or another server leads it and continues.
       const isGone = topic?.partition.isStopped || topic?.partition.raft.isLeaderReady === false;
       if (!this.signal.aborted && !isGone) this.#failed(task, topic, error);

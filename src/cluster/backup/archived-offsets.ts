@@ -59,7 +59,7 @@ export class ArchivedOffsets {
   record(led: LedArchive): Promise<void> | undefined {
     const { id } = led.open.entry;
     if (!this.#recording.has(id) && this.#commandFor(led) !== undefined) {
-      const recording = this.#record(led).catch(() => {});
+      const recording = this.#record(led).catch(this.#session.node.errors.tolerate("attempt"));
       this.#recording.set(
         id,
         recording.finally(() => this.#recording.delete(id)),
@@ -97,9 +97,9 @@ export class ArchivedOffsets {
     let isConfirmed: boolean | undefined;
     const asking = this.#ask({ topicId: topic.entry.id, firstOffset, endOffset })
       // The uploads report a store that fails, and the status a server that is down.
-      .catch(() => false)
+      .catch(this.#session.node.errors.tolerate("attempt"))
       .then((answer) => {
-        isConfirmed = answer;
+        isConfirmed = answer ?? false;
       });
     await atMost(this.#session.node.clock, CONFIRM_MS, asking);
     if (isConfirmed !== undefined) return isConfirmed && this.of(topic) >= endOffset;

@@ -58,7 +58,7 @@ export class LastUploads {
     const { clock, catalogue } = session.node;
     if (!membership.isArchived) return;
     // A server that has only just started may not have told the cluster about its archive yet.
-    const announcing = membership.announce().catch(() => {});
+    const announcing = membership.announce().catch(session.node.errors.tolerate("attempt"));
     if (!membership.isListWriter) list.leaveToOthers();
     await this.#saveCut();
     const nodeIds = catalogue.state.members().map(({ nodeId }) => nodeId);
@@ -161,7 +161,8 @@ export class LastUploads {
       if (nodeId === node.server.nodeId) return await this.flush(request);
       if (node.directory.isUp(nodeId) === false) return [];
       // A server that cannot be reached, or is older than version 0.8.0, has saved nothing.
-      return await node.peers.flushArchive(nodeId, shorter, { timeoutMs, signal }).catch(() => []);
+      const flushing = node.peers.flushArchive(nodeId, shorter, { timeoutMs, signal });
+      return (await flushing.catch(node.errors.tolerate("attempt"))) ?? [];
     };
     return new Set((await Promise.all(nodeIds.map(ask))).flat());
   }

@@ -52,7 +52,8 @@ export class LeaderMover {
       const target = partition.raft.conf.voters.find(isTarget);
       if (target === undefined || directory.isUp(targetNodeId) === false) return;
       // A server that is starting is up before it has opened its replicas, and a failed transfer is not repeated soon.
-      const progress = partition.raft.status()?.progress.find((one) => one.replicaId === target);
+      const status = this.#node.errors.isolate(partitionId, () => partition.raft.status());
+      const progress = status?.progress.find((one) => one.replicaId === target);
       if (progress?.state !== "replicate") return;
       if (!this.#balanced.mayTransfer(partitionId, targetNodeId, clock.monotonicMs())) return;
       await this.#node.shareDeliveries.pauseFor(partitionId, () =>
@@ -87,6 +88,7 @@ export class LeaderMover {
     try {
       await raft.transferLeadership(toReplica);
     } catch (error) {
+      this.#node.errors.reportBug(error, partitionId);
       const fields = { topicId: partitionId, why: `${error}` };
       this.#node.logger.debug("Failed to transfer leadership", fields);
     }
@@ -110,7 +112,7 @@ export class LeaderMover {
     const voters = raft.conf.voters.filter(isFitter);
     if (voters.length === 0) return undefined;
     const { commit } = raft.hardState;
-    const progress = raft.status()?.progress ?? [];
+    const progress = this.#node.errors.isolate(partitionId, () => raft.status())?.progress ?? [];
     // A link that still carries a snapshot is congested by it, and the next leader's link would be too.
     const isCongested = progress.some(
       ({ state, replicaId }) => state === "snapshot" && fitness.isSeparatedFrom(nodeOf(replicaId)),

@@ -1,4 +1,5 @@
 import type { Logger } from "../../base/environment.ts";
+import type { ErrorPolicy } from "../error-policy.ts";
 import type { LeaderPin, PeerCalls } from "../peers/peers.ts";
 
 const CALL_MS = 1_000;
@@ -6,6 +7,7 @@ const CALL_MS = 1_000;
 interface PinningNode {
   readonly server: { readonly nodeId: string };
   readonly peers: Pick<PeerCalls, "pinLeader">;
+  readonly errors: ErrorPolicy;
   readonly logger: Logger;
 }
 
@@ -39,6 +41,7 @@ export class LeaderPins {
       if (nodeId === server.nodeId) this.set(pin);
       else await peers.pinLeader(nodeId, pin, { timeoutMs: CALL_MS });
     } catch (error) {
+      this.#node.errors.reportBug(error, "attempt");
       logger.debug("Failed to change the pinned leaderships of a peer", {
         peer: nodeId,
         why: `${error}`,

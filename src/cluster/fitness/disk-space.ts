@@ -15,6 +15,7 @@ import { KIB } from "../../base/units.ts";
 import type { Journal } from "../../journal/journal.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import type { NodeSpace } from "../../raft/space-guard.ts";
+import type { ErrorPolicy } from "../error-policy.ts";
 import type { Reserve } from "../startup/reserve.ts";
 import type { Vitals } from "./vitals.ts";
 
@@ -28,6 +29,7 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 
 interface DiskSpaceOptions {
   readonly fs: Pick<FileSystem, "space">;
+  readonly errors: ErrorPolicy;
   readonly logger: Logger;
   readonly journal: Pick<Journal, "written" | "usedBytes" | "isDiskFull" | "isOutOfSpace">;
   readonly reserve: Reserve;
@@ -135,7 +137,7 @@ export class DiskSpace implements NodeSpace {
     const { fs, logger, headroomBytesMax } = this.#options;
     const writtenBytes = this.#writtenBytes;
     // A disk that has failed or vanished is reported by those who write to it.
-    const space = await fs.space().catch(() => undefined);
+    const space = await fs.space().catch(this.#options.errors.tolerate("server"));
     const { freeBytes = UNLIMITED, totalBytes = 0 } = space ?? {};
     const headroomBytes = Math.min(headroomBytesMax, Math.floor(totalBytes * HEADROOM_PART_MAX));
     const wasLow = this.#measured.freeBytes <= this.#measured.headroomBytes;

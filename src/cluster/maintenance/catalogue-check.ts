@@ -45,7 +45,7 @@ export class CatalogueCheck {
       if (nodeId === undefined || replicaId === ownId) return [];
       const report = await peers
         .report(nodeId, { timeoutMs: ANSWER_MS, signal })
-        .catch(() => undefined);
+        .catch(this.#node.errors.tolerate("attempt"));
       return report === undefined ? [] : [{ nodeId, replicaId, theirs: report.catalogue }];
     });
     const answers = (await Promise.all(asked)).flat();

@@ -61,6 +61,7 @@ export class HistoryChecks {
         const isDone = await this.#check(topic, check, signal);
         if (isDone && this.#checks.get(partitionId) === check) this.#checks.delete(partitionId);
       } catch (error) {
+        this.#node.errors.reportBug(error, "attempt");
         const fields = { topicId: partitionId, why: `${error}` };
         logger.debug("Failed to compare a replica with its leader; retrying", fields);
       }

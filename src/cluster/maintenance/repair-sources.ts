@@ -123,6 +123,7 @@ export class RepairSources {
           next += frames.length;
         }
       } catch (error) {
+        this.#context.errors.reportBug(error, "attempt");
         this.#signal.throwIfAborted();
         const absence = this.#absenceInError(source, range, error);
         absences.set(source.replicaId, absence);
@@ -146,7 +147,8 @@ export class RepairSources {
       try {
         for await (const { frames } of this.#read(source, range))
           if (frames.some(hasRecord)) return true;
-      } catch {
+      } catch (error) {
+        this.#context.errors.reportBug(error, "attempt");
         this.#signal.throwIfAborted();
       }
     }

@@ -76,7 +76,10 @@ export class ReplicaReports {
         compacted: new Map(compacted.map((one) => [one.replicaId, one])),
         isDiskFull: disk?.isFull === true,
       }),
-      () => NO_REPORT,
+      (error) => {
+        this.#node.errors.reportBug(error, "attempt");
+        return NO_REPORT;
+      },
     );
   }
 }

@@ -91,7 +91,7 @@ export class Trimmer {
     if (this.#recording.has(entry.id)) return;
     this.#recording.add(entry.id);
     const forget = () => this.#recording.delete(entry.id);
-    handle.recordSizes(sizes).then(forget, forget);
+    void handle.recordSizes(sizes).catch(this.#node.errors.tolerate(entry.id)).then(forget);
   }
 
   /** The topic's own limit, or else the most generous default of all members. */

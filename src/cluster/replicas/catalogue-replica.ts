@@ -1,4 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
+import { rethrowBug } from "../../base/bugs.ts";
 import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import { assertShared, ProglogError } from "../../base/errors.ts";
 import { FEATURE_LEVEL, LEVELS } from "../../base/features.ts";
@@ -169,7 +170,7 @@ export class CatalogueClient {
   async padLeaderLog(count: number): Promise<void> {
     const length = Math.min(count, PADDING_MAX);
     const command = { kind: "target", topicId: partitionId, replicationFactor: 0 } as const;
-    await Promise.allSettled(Array.from({ length }, () => this.submit(command)));
+    await Promise.all(Array.from({ length }, () => this.submit(command).catch(rethrowBug)));
   }
 
   /** False before this server has founded a cluster or joined one. */

@@ -263,7 +263,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   #free(beforeOffset: number): void {
     this.#freeing = this.machine.freeBefore(beforeOffset).catch((error) => {
       // A failed disk has been reported by the log; closing ends the wait for readers.
-      if (this.isStopped) return;
+      if (this.isStopped || this.#context.errors.reportBug(error, this.partitionId)) return;
       const fields = { dir: this.#dir };
       this.#context.logger.warn("Failed to delete trimmed files", fields, error);
     });

@@ -37,7 +37,10 @@ const LARGE_PART = 1 / 256;
 /** For so many bytes of journal, the replica that has waited longest gets a checkpoint, so no entry is copied for ever. */
 const BYTES_PER_OLD_REPLICA = 2 * MIB;
 
-type CheckpointedReplica = Pick<PartitionCheckpointer, "replicaId" | "isDirty" | "checkpoint">;
+type CheckpointedReplica = Pick<
+  PartitionCheckpointer,
+  "partitionId" | "replicaId" | "isDirty" | "checkpoint"
+>;
 
 /** Writes checkpoints in the background, with pauses as long as the work unless the journal is getting long. */
 export class Checkpoints {
@@ -178,7 +181,10 @@ export class Checkpoints {
   async #reclaim(): Promise<void> {
     const { journal, replicas } = this.#node;
     for (const replica of replicas.checkpointers())
-      if (replica.keepsSavedEntries && !this.#isClosed) await replica.releaseSavedEntries();
+      if (replica.keepsSavedEntries && !this.#isClosed)
+        await this.#node.errors.isolateAsync(replica.partitionId, () =>
+          replica.releaseSavedEntries(),
+        );
     if (this.#isClosed) return;
     // Saved entries may have records that were erased since, and a recovery reads its entries where they are.
     const open = replicas
@@ -275,7 +281,10 @@ export class Checkpoints {
   async #checkpoint(replica: CheckpointedReplica): Promise<boolean> {
     const { clock } = this.#node;
     const startMs = clock.monotonicMs();
-    const isDone = await replica.checkpoint().catch(() => true);
+    const isDone = await replica.checkpoint().catch((error) => {
+      this.#node.errors.reportBug(error, replica.partitionId);
+      return true;
+    });
     this.#waiting.delete(replica.replicaId);
     if (isDone) {
       this.durations.add((clock.monotonicMs() - startMs) / 1_000);

@@ -155,6 +155,7 @@ export class DivergedReplicas {
       return true;
     } catch (error) {
       if (this.#abort.signal.aborted) return false;
+      this.#context.errors.reportBug(error, "attempt");
       if (hasReason(error, "DISK_FAILED") && isFatal(error)) listener.failed(error);
       if (pending.dueMs === 0) {
         const fields = { topicId: partitionId, dir: pending.divergence.dir };
@@ -238,6 +239,7 @@ export class DivergedReplicas {
         const isExact = firstOffset === differentOffset || firstOffset >= other.nextOffset;
         return { firstOffset, nextOffset, isExact };
       } catch (error) {
+        this.#context.errors.reportBug(error, "attempt");
         const fields = { topic: topic.name, why: `${error}` };
         this.#context.logger.debug("Failed to compare a diverged replica with its leader", fields);
         await pauseUnlessAborted(this.#context.clock, COMPARISON_PAUSE_MS, this.#abort.signal);

@@ -54,14 +54,20 @@ export interface LocalReplica {
   readonly handle: PartitionHandle;
 }
 
-function delayHostOf({ directory, logger }: NodeContext, topic: string): DelayHost {
+function delayHostOf(
+  { directory, errors, logger }: NodeContext,
+  { id, name: topic }: LocalEntry,
+): DelayHost {
   return {
     clusterAheadUs: () => clusterAheadUs(directory.clockOffsetsUs()),
     removed: (recordCount, cause) => {
       const fields = { topic, recordCount, cause };
       logger.warn("Delayed records were removed before they were delivered", fields);
     },
-    failed: (error) => logger.warn("Failed to release delayed records", { topic }, error),
+    failed: (error) => {
+      if (!errors.reportBug(error, id))
+        logger.warn("Failed to release delayed records", { topic }, error);
+    },
   };
 }
 
@@ -229,6 +235,8 @@ export class Reconciler {
       }
     });
     await this.#replayJournal(partitions);
+    // The replay does not report the entries that it applies.
+    for (const { partitionId } of partitions) listener.partitionChanged(partitionId);
     await forEachOf(partitions, OPENING_MAX, async (partition) => {
       const recovering = partition.raft.recover().catch((error) => {
         if (!listener.contain(error, partition.partitionId)) throw error;
@@ -266,12 +274,15 @@ export class Reconciler {
           }
           // The partition's own recovery reports damage.
           if (!machine.isReadyFor(entry.payload)) {
-            await machine.whenReadyFor(entry.payload).catch(() => {});
+            await machine
+              .whenReadyFor(entry.payload)
+              .catch(this.#context.errors.tolerate("attempt"));
           }
           if (!partition.raft.replay(entry)) waiting.delete(entry.replicaId);
         }
       }
     } catch (error) {
+      this.#context.errors.reportBug(error, "attempt");
       logger.debug("Falling back to reading the journal one topic at a time", { why: `${error}` });
     }
   }
@@ -543,7 +554,7 @@ export class Reconciler {
       otherPartitions: () =>
         this.#otherPartitions(entry.id).map(({ partition }) => partition.machine.state.groups),
       deadLetterMemory: { free: () => this.#deadLetters.freeFor({ entry, partition }) },
-      delayHost: delayHostOf(this.#context, entry.name),
+      delayHost: delayHostOf(this.#context, entry),
       admitSchedule: (bytes) => this.#memory.admitSchedule({ entry, partition }, bytes),
       admitJobChange: () => this.#memory.admitJobChange({ entry, partition }),
     });

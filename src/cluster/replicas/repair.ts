@@ -144,6 +144,7 @@ export class ReplicaRepair implements RecordRepair {
       if (partition.raft.role === "leader") {
         // Without a quorum no other replica can take it, and others read all the same.
         await partition.raft.transferLeadership().catch((error) => {
+          this.#context.errors.reportBug(error, partition.partitionId);
           const why = `${error}`;
           logger.debug("Failed to transfer leadership away from a corrupt replica", { topic, why });
         });
@@ -154,6 +155,7 @@ export class ReplicaRepair implements RecordRepair {
       return true;
     } catch (error) {
       if (this.#abort.signal.aborted) return false;
+      this.#context.errors.reportBug(error, "attempt");
       this.#hopeless = { ...range, untilMs: clock.monotonicMs() + pauseMs };
       logger.error("Failed to repair corrupt records", { topic, ...range }, error);
       return false;

@@ -17,7 +17,7 @@ const USES = {
     state.compaction.endOffset > 0 ||
     state.transactions.erasedEnd > 0 ||
     !state.transactions.isUnused ||
-    !state.delays.isUnused,
+    state.erasure.id > 0,
   compression: ({ state }) => state.settings.compression === 1,
 } satisfies Record<string, (machine: PartitionMachine, name: string) => boolean>;
 

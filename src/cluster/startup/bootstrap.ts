@@ -403,7 +403,7 @@ export async function confirmMembership(
 type Answer = "member" | "unsure" | "silent";
 
 async function ask(
-  { server, peers }: NodeContext,
+  { server, peers, errors }: NodeContext,
   address: string,
   timeoutMs: number,
   signal: AbortSignal,
@@ -414,6 +414,7 @@ async function ask(
     return "member";
   } catch (error) {
     if (hasReason(error, "SERVER_REMOVED")) throw server.removedError(error);
+    errors.reportBug(error, "attempt");
     const isSilent =
       hasReason(error, "SERVER_UNREACHABLE") ||
       hasReason(error, "CLUSTER_FOREIGN") ||

@@ -678,7 +678,11 @@ export class TopicMetrics implements MetricSource<number> {
       if (ages !== undefined) next.set(key, ages);
       agesOf(open, name, state, nowUs).then(
         (found) => next.set(key, found),
-        () => next.delete(key), // another server leads now
+        (error) => {
+          // Usually another server leads now.
+          partition.raft.attemptFailed(error);
+          next.delete(key);
+        },
       );
       return { entry, lag, state, isStopped, ages };
     };

@@ -68,8 +68,10 @@ export class Completer {
       try {
         await this.#calls.call(partitionId, "end", { key, isCommitted });
       } catch (error) {
-        if (!(error instanceof ProglogError)) throw error;
-        problem = error.message;
+        // A bug in a participant on this server must not stop the coordinator.
+        if (error instanceof ProglogError) problem = error.message;
+        else if (this.#node.errors.reportBug(error, partitionId)) problem = "Internal error";
+        else throw error;
         if (!this.#node.catalogue.state.wasDeleted(partitionId)) return;
       }
       rest.delete(partitionId);

@@ -1,3 +1,4 @@
+import { fallBackTo } from "../../base/bugs.ts";
 import { hasReason } from "../../base/errors.ts";
 import type { RecordSource } from "../../topics/topics.ts";
 import type { CursorOptions } from "./cursor.ts";
@@ -58,7 +59,7 @@ async function readMore(
     const isFull = recordsMax <= 0 || bytesMax < limits.bytesMax / 4 || recordCount === 0;
     if (isFull || resumeOffset >= endOffset) return slice;
     const rest = { ...limits, bytesMax, recordsMax };
-    const run = await topic.readRun(resumeOffset, rest).catch(() => undefined);
+    const run = await topic.readRun(resumeOffset, rest).catch(fallBackTo(undefined));
     // The records before the damage are returned. The next read begins at the damaged one and reports it.
     if (run === undefined) return slice;
     const more = sliceOf(run, rest, highWatermark);

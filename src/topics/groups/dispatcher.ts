@@ -23,6 +23,7 @@
  * Both end in `#deliver`.
  */
 
+import { rethrowBug } from "../../base/bugs.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { InvariantError, type ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
@@ -543,7 +544,7 @@ export class Dispatcher implements WaitingReader {
     // Lanes that are behind must not wait until no other lane has records. If the search fails, the other lanes
     // continue, and the members get the error when nothing else is left to deliver.
     this.#gathering.end();
-    await this.#scanner.search(this.#index, state).catch(() => {});
+    await this.#scanner.search(this.#index, state).catch(rethrowBug);
   }
 
   /** @returns what each recipient got, or undefined if the delivery had no effect */

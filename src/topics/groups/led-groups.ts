@@ -126,6 +126,11 @@ export class LedGroups {
     );
   }
 
+  /** See `Replica.attemptFailed`. */
+  attemptFailed(error: unknown): undefined {
+    this.#raft.attemptFailed(error);
+  }
+
   notLeader(): ProglogError {
     return new ProglogError(
       "NOT_LEADER",

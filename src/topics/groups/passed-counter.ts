@@ -106,8 +106,9 @@ export class PassedCounter {
     this.#isCounting = true;
     try {
       await this.#read(this.#state.passed.rangeBelow(this.#state.position), onRead);
-    } catch {
+    } catch (error) {
       // The number stays unknown. Deliveries and the scrubber report records that cannot be read.
+      this.#groups.attemptFailed(error);
     }
     this.#isCounting = false;
     this.#endedMs = clock.monotonicMs();

@@ -69,7 +69,8 @@ export class Ticker {
       if (this.#delayMs() <= 0) await this.#groups.propose({ kind: "tick" }, "ticked");
       this.#onTick();
       this.update();
-    } catch {
+    } catch (error) {
+      this.#groups.attemptFailed(error);
       if (!this.#isClosed) this.#schedule(RETRY_MS);
     }
   }

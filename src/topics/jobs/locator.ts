@@ -1,5 +1,7 @@
 /* Finds the record by which consumer groups know a job. This is the only part of a job's state that needs the log. */
+
 import type { Abortable } from "../../base/abortable.ts";
+import { rethrowBug } from "../../base/bugs.ts";
 import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import { type FoundCopy, findCopy, notBeforeOf } from "../delays/copies.ts";
@@ -112,6 +114,7 @@ async function findCopyOf(replica: PartitionMachine, original: number, caller: A
     for (const offset of offsets.toReversed()) {
       // The index lists every corrupt record, which matters only if the copy is not found.
       const found = await readOne(replica, offset).catch((error: unknown) => {
+        rethrowBug(error);
         failure = error;
       });
       if (found?.copy?.originalOffset !== original) continue;

@@ -82,7 +82,8 @@ export class DeadLetterReporter {
   /** Never rejects. With total order, the dead letter blocks every key. */
   async #keyAt(offset: number, state: GroupState): Promise<{ key?: string }> {
     if (state.settings.order === ORDER_TOTAL) return {};
-    const { bytes } = (await readRecord(this.#led.reader, offset).catch(() => undefined)) ?? {};
+    const reading = readRecord(this.#led.reader, offset);
+    const { bytes } = (await reading.catch((error) => this.#led.attemptFailed(error))) ?? {};
     const place = { start: 0, end: 0, isDeletion: false };
     if (bytes === undefined || !findKey(bytes, 0, bytes.length, place)) return {};
     return { key: printKey(bytes.subarray(place.start, place.end)) };
