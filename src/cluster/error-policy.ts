@@ -1,6 +1,6 @@
 import { isBug } from "../base/bugs.ts";
 import type { Clock, Logger } from "../base/environment.ts";
-import { InvariantError, isContainable } from "../base/errors.ts";
+import { InvariantError, isContainable, ProglogError, platformCode } from "../base/errors.ts";
 
 /** Work is retried, so a bug that stops nothing is logged at most once in this time. */
 const LOG_MS = 60_000;
@@ -45,13 +45,17 @@ export class ErrorPolicy {
     const partitionId = typeof scope === "number" ? scope : undefined;
     const stops = error instanceof InvariantError && !(scope === "attempt" && isContainable(error));
     if (stops || !containsBugs) listener.failed(error, partitionId);
-    else this.#log(error, partitionId);
+    else this.#log(error, scope);
     return true;
   }
 
-  /** Returns a rejection handler that reports bugs and ignores operating errors, for work that is repeated or optional. */
+  /** Returns a rejection handler for work that is repeated or optional. It ignores only known operating errors. */
   tolerate(scope: BugScope): (error: unknown) => undefined {
-    return (error) => void this.reportBug(error, scope);
+    return (error) => {
+      if (error instanceof ProglogError || platformCode(error) !== undefined) return;
+      if (error instanceof Error && error.name === "AbortError") return;
+      if (!this.reportBug(error, scope)) this.#log(error, scope);
+    };
   }
 
   /** Runs one partition's part of a pass over many, so that a bug in it does not affect the others. */
@@ -73,7 +77,7 @@ export class ErrorPolicy {
     }
   }
 
-  #log(error: unknown, topicId: number | undefined): void {
+  #log(error: unknown, scope: BugScope): void {
     const { clock, logger } = this.#options;
     if (clock.monotonicMs() - this.#clearedMs >= LOG_MS) {
       this.#clearedMs = clock.monotonicMs();
@@ -81,7 +85,7 @@ export class ErrorPolicy {
     }
     if (this.#logged.has(`${error}`) || this.#logged.size === LOGGED_MAX) return;
     this.#logged.add(`${error}`);
-    const fields = topicId === undefined ? {} : { topicId };
+    const fields = typeof scope === "number" ? { topicId: scope } : {};
     logger.error("Background work failed with an unexpected error", fields, error);
   }
 }

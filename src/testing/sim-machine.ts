@@ -1,3 +1,4 @@
+import { isBug } from "../base/bugs.ts";
 import { type Clock, type Logger, type Random, SILENT_LOGGER } from "../base/environment.ts";
 import { hasReason } from "../base/errors.ts";
 import type { ClusterView } from "../cluster/cluster-view.ts";
@@ -335,17 +336,22 @@ export class Machine {
     return this.#diskBusyUntilMs - nowMs;
   }
 
-  /** No simulated fault loses synced data on a majority, so a replica that reports such a loss is wrong. */
+  /** Reports the bugs that a server only logs, and divergences: no simulated fault loses synced data on a majority. */
   #watched(logger: Logger): Logger {
-    if (this.#parts.settings.sync === "none") return logger;
+    const isSynced = this.#parts.settings.sync !== "none";
+    const watch =
+      (level: "warn" | "error"): Logger["warn"] =>
+      (message, fields, cause) => {
+        if (isBug(cause)) this.#report(`logs a bug: ${message}: ${cause}`);
+        if (isSynced && message === CONTRADICTED)
+          this.#report(`reports a false divergence: ${cause}`);
+        logger[level](message, fields, cause);
+      };
     return {
       debug: (message, fields) => logger.debug(message, fields),
       info: (message, fields) => logger.info(message, fields),
-      warn: (message, fields, cause) => logger.warn(message, fields, cause),
-      error: (message, fields, cause) => {
-        if (message === CONTRADICTED) this.#report(`reports a false divergence: ${cause}`);
-        logger.error(message, fields, cause);
-      },
+      warn: watch("warn"),
+      error: watch("error"),
     };
   }
 

@@ -753,6 +753,8 @@ export interface PartitionJobs {
  * name a group throw GROUP_NOT_FOUND; those that change one throw what {@link Partition.trim} throws.
  */
 export interface PartitionGroups {
+  /** Takes the error of a call that no request awaits, and logs it if it is a bug. */
+  attemptFailed(error: unknown): void;
   /** Consumer groups of Kafka's protocol have committed offsets here. They are not among these groups. */
   readonly hasKafkaGroups: boolean;
   /** @throws GROUP_EXISTS, GROUP_LIMIT, SETTING_INVALID, FEATURE_LEVEL_LOW */

@@ -147,6 +147,10 @@ export class GroupsHandle implements PartitionGroups {
     };
   }
 
+  attemptFailed(error: unknown): void {
+    this.#led.attemptFailed(error);
+  }
+
   get led(): LedGroups {
     return this.#led;
   }

@@ -6,7 +6,7 @@ import { LEVELS } from "../../../src/base/features.ts";
 import { Administration } from "../../../src/cluster/transactions/administration.ts";
 import { reportOldTransactions } from "../../../src/cluster/transactions/descriptions.ts";
 import { PartitionCalls } from "../../../src/cluster/transactions/partition-calls.ts";
-import { leaveToSweep, propose } from "../../../src/cluster/transactions/propose.ts";
+import { propose } from "../../../src/cluster/transactions/propose.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
 import { COMMIT_ID_BYTES } from "../../../src/topics/transactions/decisions.ts";
 import { textOf } from "../../../src/topics/transactions/table.ts";
@@ -144,7 +144,9 @@ test("a bug is not mistaken for an unavailable partition", async (t) => {
     await assert.rejects(work(), BUG);
     failing.restore();
   }
-  assert.throws(() => leaveToSweep(BUG), BUG);
+  failCalls(t, "end", BUG);
+  await cluster.clock.advance(2_000);
+  assert.match(cluster.server("a").lines.join("\n"), /^error Background work failed.*A bug/m);
 });
 
 test("a full disk of a participant does not prevent the deletion of its coordinator", async (t) => {

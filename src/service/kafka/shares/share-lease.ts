@@ -54,6 +54,8 @@ export class ShareLease {
     if (held.length === 0) return;
     const settlements = held.map((records) => ({ ...records, ...effect, delayMs: undefined }));
     // After a failure, the records come back when their lease ends.
-    await this.#groups.settle({ ...this.#holder, sequence: 0, settlements }).catch(() => {});
+    await this.#groups
+      .settle({ ...this.#holder, sequence: 0, settlements })
+      .catch((error) => this.#groups.attemptFailed(error));
   }
 }
