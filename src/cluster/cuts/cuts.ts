@@ -11,8 +11,6 @@
  * | 6 | `archive/cuts/cut-writer.ts` | The states and the cut are written to the archive. |
  * | 7 | `archive/cuts/cut-choice.ts`, `cut-plan.ts` | A restore selects a cut, and the records of each partition. |
  */
-import { concat, MalformedBytesError } from "../../base/bytes.ts";
-import { decodeWith, encodeWith } from "../../base/codec.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import type {
@@ -23,11 +21,12 @@ import type {
   TakenCut,
 } from "../../topics/transactions/cut.ts";
 import type { LocalNode } from "../local-node.ts";
+import { joinTag, splitTag } from "../peers/protocol.ts";
 import { atMost } from "../waiting.ts";
 import { combineMarks } from "./combine-marks.ts";
 import { CutParticipant, HOLD_MS_MAX } from "./cut-participant.ts";
 import {
-  CUT_FORMATS,
+  CUT_PROTOCOL,
   type CutCall,
   type CutHandlers,
   type CutSurvey,
@@ -136,21 +135,8 @@ export class Cuts implements ClusterCuts {
   }
 
   /** See `PeerHost.callCuts`. */
-  serve(bytes: Uint8Array): Uint8Array {
-    const respond = <K extends CutCall>(kind: K) => {
-      const { request, response } = CUT_FORMATS[kind];
-      return encodeWith(response, this.#serveHere(kind, decodeWith(request, bytes.subarray(1))));
-    };
-    const kinds = Object.keys(CUT_FORMATS) as CutCall[];
-    const kind = kinds.find((one) => CUT_FORMATS[one].tag === bytes[0]);
-    try {
-      if (kind !== undefined) return respond(kind);
-    } catch (error) {
-      if (!(error instanceof MalformedBytesError)) throw error;
-    }
-    throw new ProglogError("FIELD_INVALID", "Cannot read the request of another server for a cut", {
-      metadata: { field: "request" },
-    });
+  serve(bytes: Uint8Array): Promise<Uint8Array> {
+    return CUT_PROTOCOL.serve(splitTag(bytes), (kind, request) => this.#serveHere(kind, request));
   }
 
   close(): void {
@@ -182,13 +168,10 @@ export class Cuts implements ClusterCuts {
     request: RequestOf<K>,
   ): Promise<ResponseOf<K> | undefined> {
     const { logger, peers, server } = this.#node;
-    const format = CUT_FORMATS[kind];
     try {
       if (nodeId === server.nodeId) return this.#serveHere(kind, request);
-      const bytes = concat([Uint8Array.of(format.tag), encodeWith(format.request, request)]);
-      return decodeWith(
-        format.response,
-        await peers.callCuts(nodeId, bytes, { timeoutMs: CALL_MS_MAX }),
+      return await CUT_PROTOCOL.call(kind, request, (encoded) =>
+        peers.callCuts(nodeId, joinTag(encoded), { timeoutMs: CALL_MS_MAX }),
       );
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;

@@ -1,16 +1,8 @@
 /* The requests of PeerService.CallCuts: `[tag u8]` and the fields. What a kind of request holds never changes. */
-import {
-  type Codec,
-  type Decoded,
-  FLAG,
-  INTEGER,
-  listOf,
-  optional,
-  struct,
-  TEXT,
-} from "../../base/codec.ts";
+import { type Decoded, FLAG, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
 import { TRANSACTION_KEY } from "../../topics/transactions/commands.ts";
 import { CUT_PIECE } from "../../topics/transactions/cut.ts";
+import { PeerProtocol, type RequestIn, type ResponseIn } from "../peers/protocol.ts";
 
 const NUMBERS = listOf(INTEGER);
 const NOTHING = struct({});
@@ -74,14 +66,8 @@ export const CUT_CALLS = {
 } as const;
 
 export type CutCall = keyof typeof CUT_CALLS;
-export type RequestOf<K extends CutCall> = Decoded<(typeof CUT_CALLS)[K]["request"]>;
-export type ResponseOf<K extends CutCall> = Decoded<(typeof CUT_CALLS)[K]["response"]>;
+export type RequestOf<K extends CutCall> = RequestIn<typeof CUT_CALLS, K>;
+export type ResponseOf<K extends CutCall> = ResponseIn<typeof CUT_CALLS, K>;
 export type CutHandlers = { readonly [K in CutCall]: (request: RequestOf<K>) => ResponseOf<K> };
 
-export const CUT_FORMATS = CUT_CALLS as {
-  readonly [K in CutCall]: {
-    readonly tag: number;
-    readonly request: Codec<RequestOf<K>>;
-    readonly response: Codec<ResponseOf<K>>;
-  };
-};
+export const CUT_PROTOCOL = new PeerProtocol(CUT_CALLS);

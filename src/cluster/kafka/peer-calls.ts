@@ -1,15 +1,15 @@
-import { AbortSource } from "../../base/abortable.ts";
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
+import type { Abortable } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS, needLevel } from "../../base/features.ts";
 import { MIB } from "../../base/units.ts";
+import { withDeadline } from "../../base/wait.ts";
 import type { LocalNode } from "../local-node.ts";
+import { joinTag, splitTag } from "../peers/protocol.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { offeredPartitions } from "./follower-reads.ts";
 import { storeGroupConfigs } from "./group-configs.ts";
 import {
-  formatOf,
-  KAFKA_CALLS,
+  KAFKA_PROTOCOL,
   type KafkaCallKind,
   type PartitionResult,
   type ReplicaOffsets,
@@ -42,42 +42,18 @@ export async function callServer<K extends KafkaCallKind>(
 ): Promise<ResponseOf<K> | ProglogError> {
   try {
     if (nodeId === node.server.nodeId) return await HANDLERS[kind](node, request);
-    const format = formatOf(kind);
-    const writer = new ByteWriter().u8(format.tag);
-    format.request.write(writer, request);
-    const bytes = await node.peers.callKafka(nodeId, writer.finish(), { timeoutMs: CALL_MS_MAX });
-    return format.response.read(new ByteReader(bytes));
+    return await KAFKA_PROTOCOL.call(kind, request, (encoded) =>
+      node.peers.callKafka(nodeId, joinTag(encoded), { timeoutMs: CALL_MS_MAX }),
+    );
   } catch (error) {
     if (error instanceof ProglogError) return error;
-    if (error instanceof MalformedBytesError) return unreadable("response", error);
     throw error;
   }
 }
 
 /** See `PeerHost.callKafka`. */
-export async function serveCall(node: LocalNode, bytes: Uint8Array): Promise<Uint8Array> {
-  const kinds = Object.keys(KAFKA_CALLS) as KafkaCallKind[];
-  const kind = kinds.find((one) => KAFKA_CALLS[one].tag === bytes[0]);
-  if (kind === undefined) throw unreadable("request", new Error("Its kind is unknown"));
-  return await serveKind(node, kind, new ByteReader(bytes.subarray(1)));
-}
-
-async function serveKind<K extends KafkaCallKind>(node: LocalNode, kind: K, reader: ByteReader) {
-  const format = formatOf(kind);
-  let request: RequestOf<K>;
-  try {
-    request = format.request.read(reader);
-  } catch (error) {
-    throw error instanceof MalformedBytesError ? unreadable("request", error) : error;
-  }
-  const writer = new ByteWriter();
-  format.response.write(writer, await HANDLERS[kind](node, request));
-  return writer.finish();
-}
-
-function unreadable(field: string, cause: Error): ProglogError {
-  const message = `Cannot read the ${field} of another server: ${cause.message}`;
-  return new ProglogError("FIELD_INVALID", message, { metadata: { field }, cause });
+export function serveCall(node: LocalNode, bytes: Uint8Array): Promise<Uint8Array> {
+  return KAFKA_PROTOCOL.serve(splitTag(bytes), (kind, request) => HANDLERS[kind](node, request));
 }
 
 type Handlers = {
@@ -199,26 +175,25 @@ function scanReplica(
 async function inLedPartitions<Item extends { readonly partitionId: number }>(
   { clock, replicas }: LocalNode,
   items: readonly Item[],
-  work: (topic: LocalReplica, item: Item, caller: AbortSource) => Promise<PartitionResult>,
+  work: (topic: LocalReplica, item: Item, caller: Abortable) => Promise<PartitionResult>,
 ): Promise<PartitionResult[]> {
-  const caller = new AbortSource();
-  const late = Promise.withResolvers<PartitionResult>();
-  const cancel = clock.schedule(SERVE_MS_MAX, () => {
-    const problem = "a majority of its replicas did not respond in time";
-    late.resolve(resultOf("unavailable", problem));
-    caller.abort(new ProglogError("DEADLINE_EXCEEDED", problem));
-  });
-  const resultFor = async (item: Item): Promise<PartitionResult> => {
+  const problem = "a majority of its replicas did not respond in time";
+  const expired = Promise.withResolvers<PartitionResult>();
+  const resultFor = async (item: Item, caller: Abortable): Promise<PartitionResult> => {
     const topic = replicas.get(item.partitionId);
     if (!topic?.partition.raft.isLeaderReady) return resultOf("unavailable", "it has no leader");
     try {
-      return await Promise.race([late.promise, work(topic, item, caller)]);
+      return await Promise.race([expired.promise, work(topic, item, caller)]);
     } catch (error) {
       if (error instanceof ProglogError) return resultOf("unavailable", error.message);
       throw error;
     }
   };
-  return await Promise.all(items.map(resultFor)).finally(cancel);
+  const late = () => new ProglogError("DEADLINE_EXCEEDED", problem);
+  return await withDeadline(clock, { timeoutMs: SERVE_MS_MAX, late }, (caller) => {
+    caller.whenAborted(() => expired.resolve(resultOf("unavailable", problem)));
+    return Promise.all(items.map((item) => resultFor(item, caller)));
+  });
 }
 
 export function resultOf(status: PartitionResult["status"], problem = ""): PartitionResult {

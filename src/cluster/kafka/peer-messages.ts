@@ -4,7 +4,6 @@
  */
 
 import {
-  type Codec,
   type Decoded,
   FLAG,
   INTEGER,
@@ -14,6 +13,7 @@ import {
   TEXT,
   wordOf,
 } from "../../base/codec.ts";
+import { PeerProtocol, type RequestIn, type ResponseIn } from "../peers/protocol.ts";
 
 const PARTITION_IDS = listOf(INTEGER);
 
@@ -117,15 +117,7 @@ export const KAFKA_CALLS = {
 } as const;
 
 export type KafkaCallKind = keyof typeof KAFKA_CALLS;
-export type RequestOf<K extends KafkaCallKind> = Decoded<(typeof KAFKA_CALLS)[K]["request"]>;
-export type ResponseOf<K extends KafkaCallKind> = Decoded<(typeof KAFKA_CALLS)[K]["response"]>;
+export type RequestOf<K extends KafkaCallKind> = RequestIn<typeof KAFKA_CALLS, K>;
+export type ResponseOf<K extends KafkaCallKind> = ResponseIn<typeof KAFKA_CALLS, K>;
 
-interface CallFormat<K extends KafkaCallKind> {
-  readonly tag: number;
-  readonly request: Codec<RequestOf<K>>;
-  readonly response: Codec<ResponseOf<K>>;
-}
-
-export function formatOf<K extends KafkaCallKind>(kind: K): CallFormat<K> {
-  return KAFKA_CALLS[kind] as CallFormat<K>;
-}
+export const KAFKA_PROTOCOL = new PeerProtocol(KAFKA_CALLS);

@@ -23,6 +23,7 @@ import {
   USED_TOPIC,
 } from "../../topics/transactions/commands.ts";
 import { DECISION } from "../../topics/transactions/decisions.ts";
+import { PeerProtocol, type RequestIn, type ResponseIn } from "../peers/protocol.ts";
 
 /** A transactional producer of Kafka's protocol that wants to use a partition. */
 const CLAIM = struct({
@@ -148,18 +149,10 @@ export const TRANSACTION_CALLS = {
 } as const;
 
 export type CallKind = keyof typeof TRANSACTION_CALLS;
-export type RequestOf<K extends CallKind> = Decoded<(typeof TRANSACTION_CALLS)[K]["request"]>;
-export type ResponseOf<K extends CallKind> = Decoded<(typeof TRANSACTION_CALLS)[K]["response"]>;
+export type RequestOf<K extends CallKind> = RequestIn<typeof TRANSACTION_CALLS, K>;
+export type ResponseOf<K extends CallKind> = ResponseIn<typeof TRANSACTION_CALLS, K>;
 
-interface CallFormat<K extends CallKind> {
-  readonly tag: number;
-  readonly request: Codec<RequestOf<K>>;
-  readonly response: Codec<ResponseOf<K>>;
-}
-
-export function formatOf<K extends CallKind>(kind: K): CallFormat<K> {
-  return TRANSACTION_CALLS[kind] as CallFormat<K>;
-}
+export const TRANSACTION_PROTOCOL = new PeerProtocol(TRANSACTION_CALLS);
 
 export const REQUESTS = listOf(struct({ partitionId: INTEGER, tag: INTEGER, body: VIEW }));
 

@@ -1,30 +1,30 @@
 /* Both ends of the calls in `messages.ts`. */
-import { type Abortable, AbortSource } from "../../base/abortable.ts";
-import {
-  ByteReader,
-  ByteWriter,
-  EMPTY_BYTES,
-  MalformedBytesError,
-  varintSize,
-} from "../../base/bytes.ts";
-import type { Codec, Decoded } from "../../base/codec.ts";
+import type { Abortable } from "../../base/abortable.ts";
+import { EMPTY_BYTES, varintSize } from "../../base/bytes.ts";
+import type { Decoded } from "../../base/codec.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
 import { isReason, REASONS } from "../../base/reasons.ts";
 import { MIB } from "../../base/units.ts";
+import { withDeadline } from "../../base/wait.ts";
 import { countAllocation } from "../../platform/allocations.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { PartitionLeaders } from "../partition-leaders.ts";
+import {
+  decodeMessage,
+  encodeMessage,
+  malformedMessage,
+  type TaggedRequest,
+} from "../peers/protocol.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import {
   type CallKind,
-  formatOf,
   REQUESTS,
   RESPONSES,
   type RequestOf,
   type ResponseOf,
-  TRANSACTION_CALLS,
+  TRANSACTION_PROTOCOL,
 } from "./messages.ts";
 
 /** A server gives up a request after this time, so that one slow partition does not hold up the others of a call. */
@@ -99,8 +99,10 @@ export class PartitionCalls {
   /** See `PeerHost.callTransactions`. */
   async serve(bytes: Uint8Array): Promise<Uint8Array> {
     countAllocation(bytes.length);
-    const responses = decode(REQUESTS, bytes).map((request) => this.#respond(request));
-    return encode(RESPONSES, await Promise.all(responses));
+    const responses = decodeMessage("request", REQUESTS, bytes).map((request) =>
+      this.#respond(request),
+    );
+    return encodeMessage(RESPONSES, await Promise.all(responses));
   }
 
   /** Ends all retries. */
@@ -149,28 +151,21 @@ export class PartitionCalls {
     const nodeId = await this.#leaderOf(partitionId);
     if (nodeId === this.#node.server.nodeId)
       return await this.#serveHere(partitionId, kind, request);
-    const format = formatOf(kind);
     // A call responds when all of its requests are done. If a whole transaction shared it with steps of others, each
     // transaction would wait for later ones.
     const isWhole = kind === "commit" || kind === "commitExtended";
     const key = isWhole ? `${nodeId} ${partitionId}` : nodeId;
-    const response = await this.#enqueue(nodeId, key, {
-      partitionId,
-      tag: format.tag,
-      body: encode(format.request, request, capacityFor(request)),
-    });
-    if (response?.error === undefined) return decode(format.response, response?.body);
-    const { reason, message, metadata: fields } = response.error;
-    const metadata = Object.fromEntries(fields.map(({ name, value }) => [name, value]));
-    throw new ProglogError(isReason(reason) ? reason : "INTERNAL", message, { metadata });
+    const send = ({ tag, body }: TaggedRequest) =>
+      this.#enqueue(nodeId, key, { partitionId, tag, body });
+    return await TRANSACTION_PROTOCOL.call(kind, request, send, capacityFor(request));
   }
 
   /** @param key only requests with the same key share a call */
-  #enqueue(nodeId: string, key: string, request: Request): Promise<Response | undefined> {
+  #enqueue(nodeId: string, key: string, request: Request): Promise<Uint8Array> {
     const batch = this.#batchFor(nodeId, key, request.body.length);
     batch.bytes += request.body.length;
     const index = batch.requests.push(request) - 1;
-    return batch.responses.then((responses) => responses[index]);
+    return batch.responses.then((responses) => bodyOf(responses[index]));
   }
 
   #batchFor(nodeId: string, key: string, bytes: number): Batch {
@@ -188,22 +183,24 @@ export class PartitionCalls {
   }
 
   async #send(nodeId: string, requests: Request[]): Promise<readonly Response[]> {
-    const [bytes, options] = [encode(REQUESTS, requests.splice(0)), { timeoutMs: CALL_MS_MAX }];
+    const [bytes, options] = [
+      encodeMessage(REQUESTS, requests.splice(0)),
+      { timeoutMs: CALL_MS_MAX },
+    ];
     try {
-      return decode(RESPONSES, await this.#node.peers.callTransactions(nodeId, bytes, options));
+      const responses = await this.#node.peers.callTransactions(nodeId, bytes, options);
+      return decodeMessage("response", RESPONSES, responses);
     } catch (error) {
       throw error instanceof ProglogError ? withOutcome(error, "unknown") : error;
     }
   }
 
-  async #respond({ partitionId, tag, body }: Request): Promise<Response> {
+  async #respond(encoded: Request): Promise<Response> {
     try {
-      const kinds = Object.keys(TRANSACTION_CALLS) as CallKind[];
-      const kind = kinds.find((one) => TRANSACTION_CALLS[one].tag === tag);
-      if (kind === undefined) throw unreadable("Its kind is unknown");
-      const format = formatOf(kind);
-      const response = await this.#serveHere(partitionId, kind, decode(format.request, body));
-      return { error: undefined, body: encode(format.response, response) };
+      const body = await TRANSACTION_PROTOCOL.serve(encoded, (kind, request) =>
+        this.#serveHere(encoded.partitionId, kind, request),
+      );
+      return { error: undefined, body };
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       const metadata = Object.entries(error.metadata).map(([name, value]) => ({ name, value }));
@@ -222,13 +219,9 @@ export class PartitionCalls {
     const { clock, hasLevel, replicas } = this.#node;
     const topic = replicas.get(partitionId);
     if (!topic?.partition.raft.isLeaderReady || !hasLevel(LEVELS.transactions)) throw noLeader();
-    const caller = new AbortSource();
-    const cancel = clock.schedule(SERVE_MS_MAX, () => {
-      caller.abort(
-        new ProglogError("NO_QUORUM", "A majority of its replicas did not respond in time"),
-      );
-    });
-    return await this.#handlers[kind](topic, request, caller).finally(cancel);
+    return await withDeadline(clock, { timeoutMs: SERVE_MS_MAX, late: noQuorum }, (caller) =>
+      this.#handlers[kind](topic, request, caller),
+    );
   }
 }
 
@@ -236,6 +229,19 @@ export class PartitionCalls {
 function isUnavailable({ metadata, reason }: ProglogError): boolean {
   if (metadata["outcome"] === "unknown" || reason === "TOPIC_NOT_FOUND") return true;
   return reason === "NOT_LEADER" || REASONS[reason].code === "unavailable";
+}
+
+/** @throws the error that the response carries */
+function bodyOf(response: Response | undefined): Uint8Array {
+  if (response === undefined) throw malformedMessage("response", "A response is missing");
+  if (response.error === undefined) return response.body;
+  const { reason, message, metadata: fields } = response.error;
+  const metadata = Object.fromEntries(fields.map(({ name, value }) => [name, value]));
+  throw new ProglogError(isReason(reason) ? reason : "INTERNAL", message, { metadata });
+}
+
+function noQuorum(): ProglogError {
+  return new ProglogError("NO_QUORUM", "A majority of its replicas did not respond in time");
 }
 
 function noLeader(): ProglogError {
@@ -249,25 +255,4 @@ function capacityFor(request: RequestOf<CallKind>): number {
   for (const { records } of "records" in request ? [request] : parts)
     for (const record of records) bytes += varintSize(record.length) + record.length;
   return Math.ceil(bytes * CAPACITY_SLACK);
-}
-
-function encode<T>(codec: Codec<T>, value: T, capacity?: number): Uint8Array {
-  const writer = new ByteWriter(capacity);
-  codec.write(writer, value);
-  countAllocation(writer.size);
-  return writer.bytes;
-}
-
-function decode<T>(codec: Codec<T>, bytes: Uint8Array | undefined): T {
-  if (bytes === undefined) throw unreadable("A response is missing");
-  try {
-    return codec.read(new ByteReader(bytes));
-  } catch (error) {
-    throw error instanceof MalformedBytesError ? unreadable(error.message) : error;
-  }
-}
-
-function unreadable(why: string): ProglogError {
-  const message = `Cannot read the message of another server: ${why}`;
-  return new ProglogError("FIELD_INVALID", message, { metadata: { field: "request" } });
 }

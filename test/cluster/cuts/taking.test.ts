@@ -142,3 +142,11 @@ test("servers that do not respond are not taken to have no transactions", async 
   t.mock.method(cluster.node("a").work.peers, "callCuts", () => new Promise(() => {}));
   await assert.rejects(take(), { reason: "TRANSACTION_PENDING", message: /does not respond/ });
 });
+
+test("a server whose response is malformed does not take part in a cut", async (t) => {
+  const { cluster, cuts } = await begin(t);
+  t.mock.method(cluster.node("a").work.peers, "callCuts", async () => new Uint8Array());
+  await assert.rejects(cluster.run(cuts.take({ isVisible: (name) => name === "default" })), {
+    reason: "TRANSACTION_PENDING",
+  });
+});

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { CUT_FORMATS } from "../../../src/cluster/cuts/messages.ts";
+import { CUT_CALLS } from "../../../src/cluster/cuts/messages.ts";
 import { KAFKA_CALLS } from "../../../src/cluster/kafka/peer-messages.ts";
 import type { PeerHost } from "../../../src/cluster/peers/peers.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -19,7 +19,7 @@ const CALLS: Readonly<Record<string, PeerCall>> = {
   "readable partitions": (host) => host.callKafka(Uint8Array.of(KAFKA_CALLS.readable.tag)),
   leaders: (host) => host.callKafka(Uint8Array.of(KAFKA_CALLS.leaders.tag)),
   transactions: (host) => host.callTransactions(Uint8Array.of(0)),
-  "survey for a cut": (host) => host.callCuts(Uint8Array.of(CUT_FORMATS.survey.tag)),
+  "survey for a cut": (host) => host.callCuts(Uint8Array.of(CUT_CALLS.survey.tag)),
   flush: (host, topicId) => host.flushArchive({ topicIds: [topicId], timeoutMs: 100 }),
   archived: (host, topicId) => host.confirmArchived({ topicId, firstOffset: 0, endOffset: 1 }),
   pin: (host, partitionId) => host.pinLeader({ partitionId, term: 1 }),

@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
+import type { CallKind } from "../../../src/cluster/transactions/messages.ts";
 import {
   type Handlers,
   PartitionCalls,
 } from "../../../src/cluster/transactions/partition-calls.ts";
 import { watchAllocations } from "../../../src/platform/allocations.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
+import { hex, RELEASED_BYTES, TRANSACTION_SAMPLES } from "../peers/samples.ts";
 
 type Parts = ConstructorParameters<typeof PartitionCalls>;
 
@@ -41,13 +43,16 @@ function begin(handlers: Partial<Handlers>) {
     raft,
     run,
     send,
+    /** The bytes of the first call, and of its response. */
+    exchanged: async () =>
+      [send.mock.calls[0]?.arguments[1], await send.mock.calls[0]?.result].map(hex),
     ask: (number = 1) => calls.call(1, "isLive", { number }),
   };
 }
 
 test("the requests of one turn share a call, and each gets its own result or refusal", async () => {
   const refusal = new ProglogError("KEY_CHANGED", "It changed", { metadata: { topic: "t" } });
-  const { ask, run, send } = begin({
+  const { ask, exchanged, run, send } = begin({
     isLive: async (_, { number }) => (number === 2 ? Promise.reject(refusal) : number === 1),
   });
   const results = [1, 2, 3].map((number) =>
@@ -55,6 +60,30 @@ test("the requests of one turn share a call, and each gets its own result or ref
   );
   assert.deepEqual(await run(Promise.all(results)), [true, ["KEY_CHANGED", { topic: "t" }], false]);
   assert.equal(send.mock.callCount(), 1);
+  assert.deepEqual(await exchanged(), RELEASED_BYTES.batchWithRefusal);
+});
+
+test("every kind of call has the bytes of the released versions", async () => {
+  for (const [kind, [request, response]] of Object.entries(TRANSACTION_SAMPLES)) {
+    const handle = async (_: unknown, received: unknown) => {
+      assert.deepEqual(received, request);
+      return response;
+    };
+    const { calls, exchanged, run } = begin({ [kind]: handle });
+    assert.deepEqual(await run(calls.call(1, kind as CallKind, request)), response);
+    assert.deepEqual(await exchanged(), RELEASED_BYTES.transactions[kind], kind);
+  }
+});
+
+test("a commit with a malformed response is pending, because it may have taken effect", async () => {
+  const { calls, run, send } = begin({});
+  send.mock.mockImplementation(async () => Uint8Array.of(1, 0, 0));
+  const [request] = TRANSACTION_SAMPLES.commit;
+  await assert.rejects(run(calls.call(1, "commit", request)), { reason: "TRANSACTION_PENDING" });
+});
+
+test("a truncated batch of requests is refused", async () => {
+  await assert.rejects(begin({}).leader.serve(Uint8Array.of(1)), { reason: "FIELD_INVALID" });
 });
 
 test("a question is repeated after a lost response, but an append is not", async () => {
@@ -86,7 +115,7 @@ test("unknown requests, and missing or truncated responses, are operating errors
   for (const [response, message] of [
     [await leader.serve(Uint8Array.of(1, 1, 99, 0)), /Its kind is unknown/],
     [Uint8Array.of(0), /A response is missing/],
-    [Uint8Array.of(1), /Cannot read the message of another server/],
+    [Uint8Array.of(1), /Cannot read the response of another server/],
   ] as const) {
     send.mock.mockImplementation(async () => response);
     await assert.rejects(run(ask()), { name: "ProglogError", message });

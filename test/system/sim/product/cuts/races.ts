@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { ProglogError } from "../../../../../src/base/errors.ts";
-import { CUT_FORMATS } from "../../../../../src/cluster/cuts/messages.ts";
+import { CUT_CALLS } from "../../../../../src/cluster/cuts/messages.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../../../src/topics/names.ts";
 import { BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS } from "../cluster.ts";
@@ -111,7 +111,7 @@ async function restoreCut(
   const { cluster } = world;
   let running: Promise<unknown> | undefined;
   cluster.onCutCall = (tag, nodeId) => {
-    if (tag !== CUT_FORMATS.mark.tag || nodeId !== cluster.machines[1]?.nodeId) return undefined;
+    if (tag !== CUT_CALLS.mark.tag || nodeId !== cluster.machines[1]?.nodeId) return undefined;
     running ??= world.sleep(20).then(between);
     return world.sleep(MARK_DELAY_MS);
   };
