@@ -1,7 +1,6 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { KafkaError } from "../base/kafka-errors.ts";
 import type { Decompressed } from "../platform/codecs/decompress.ts";
-import type { GrowthBudget } from "../service/admission/growth-budget.ts";
 import {
   CHECK_KAFKA_APPEND,
   KAFKA_APPEND,
@@ -17,6 +16,7 @@ import {
 import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { KEPT_BYTES_MIN, keepBatch } from "../storage/batches/stored-batch.ts";
 import type { KafkaProducerBatch } from "../topics/topics.ts";
+import { BatchGrowth } from "./batch-growth.ts";
 import type { KafkaCall } from "./call.ts";
 import type { FirstBatches } from "./first-batches.ts";
 import { type Batch, readBatch } from "./records/decode-batch.ts";
@@ -32,7 +32,6 @@ const ADDING_VERSION = 12;
 export interface AppendState {
   readonly decompressor: Decompressor;
   readonly firstBatches: FirstBatches;
-  readonly growth: GrowthBudget;
 }
 
 /** A batch that has its place in the partition's order. */
@@ -98,16 +97,15 @@ export class BatchAppender {
     const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
     const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
     this.#meter(addedBytes);
-    const { growth } = this.#shared;
-    if (!growth.tryTake(call, grownBytes)) {
+    const growth = new BatchGrowth(call, grownBytes);
+    if (!growth.tryTake()) {
       // A refusal would let later batches overtake this one. So it waits, and holds no more than its own size meanwhile.
       converted.release();
       converted = undefined;
-      await growth.takeLater(call, grownBytes);
+      await growth.take();
     }
-    const shrink = () => growth.release(call, grownBytes);
     converted ??= await this.#convert(batch, mayKeep).catch((thrown: unknown) => {
-      shrink();
+      growth.release();
       throw thrown;
     });
     const { hasNullKey, records, release } = converted;
@@ -121,7 +119,7 @@ export class BatchAppender {
     });
     // The proposal of a batch that has failed may still hold its records.
     result.then(release, () => {});
-    return { result: result.finally(shrink) };
+    return { result: result.finally(growth.release) };
   }
 
   #claimOf({ producer }: Batch) {

@@ -51,7 +51,7 @@ import { transactionService } from "../rpc/services/transaction-service.ts";
 import { accessOperations } from "../service/access/administration.ts";
 import { AccessGuard, type PeerTrust } from "../service/access/guard.ts";
 import type { Pressure } from "../service/admission/body-budget.ts";
-import type { BudgetUse } from "../service/admission/budget-use.ts";
+import type { RequestMemory } from "../service/admission/request-memory.ts";
 import type { RequestContext } from "../service/context.ts";
 import { type RequestLimits, toLimits } from "../service/limits.ts";
 import { NodeSource, type ServedNode } from "../service/node-source.ts";
@@ -243,8 +243,8 @@ export class ApiServer {
     answerPage(stream, pathOf(stream), this.#probes, undefined);
   };
 
-  get budgets(): readonly BudgetUse[] {
-    return this.#calls.admission.budgets;
+  get memory(): RequestMemory {
+    return this.#calls.admission.memory;
   }
 
   /** Resolves when no call of a client is under way. */

@@ -2,6 +2,7 @@ import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { openStore } from "../archive/target.ts";
 import { onAbort } from "../base/abortable.ts";
+import { type BudgetUse, usesOf } from "../base/budget-table.ts";
 import { BufferPool } from "../base/buffer-pool.ts";
 import type { Logger, MetricSource, MetricTable } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
@@ -38,12 +39,12 @@ import { QuotaFileSystem } from "../platform/quota-file-system.ts";
 import { SystemClock, SystemRandom } from "../platform/runtime.ts";
 import { QUOTAS } from "../platform/thread-pool.ts";
 import { PeerNetwork } from "../rpc/peer/network.ts";
-import { BUDGET_METRICS, type BudgetUse, budgetMetrics } from "../service/admission/budget-use.ts";
 import { ServingState } from "../service/serving-state.ts";
 import { CALL_METRICS, CallStats } from "../service/stats.ts";
 import { tracingHook } from "../service/tracing.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
 import { ApiServer, isFromServer } from "./api-server.ts";
+import { BUDGET_METRICS, budgetMetrics } from "./budget-metrics.ts";
 import { isGuarded, isLoopback } from "./load-settings.ts";
 import { budgetMemory, type MemoryBudgets, memoryBytesMin } from "./memory-budgets.ts";
 import { loadOptionalParts } from "./optional-parts.ts";
@@ -240,7 +241,7 @@ export class Server {
 
   /** What the memory budgets for requests and responses hold now. */
   get budgets(): readonly BudgetUse[] {
-    return this.#api.budgets;
+    return usesOf(this.#api.memory);
   }
 
   async #open(): Promise<void> {

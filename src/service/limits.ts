@@ -10,7 +10,7 @@ export const REQUEST_LIMITS = {
   streamsMax: 10_000,
   /** Calls open at once, streaming or not, of all connections. */
   callsMax: 20_000,
-  /** Memory of the open calls and their subscriptions; see `admission/call-budget.ts`. */
+  /** Memory of the open calls and their subscriptions; see `admission/call-account.ts`. */
   callBytesMax: 384 * MIB,
   /** Calls of other servers open at once, which are counted separately. */
   peerCallsMax: 1_000,
@@ -24,7 +24,7 @@ export const REQUEST_LIMITS = {
   intakeBytesMax: 64 * MIB,
   /** How long a message waits for that. */
   intakeWaitMs: 30_000,
-  /** Memory for the decoded items of requests, and as much again for waiting reads; see `admission/item-budget.ts`. */
+  /** Memory for the decoded items of requests, and as much again for waiting reads; see `admission/item-hold.ts`. */
   itemBytesMax: 128 * MIB,
   /** The calls of one connection may use this part of what is free, so that something is left for the next. */
   connectionBodyPart: 0.5,
@@ -71,12 +71,8 @@ export function withSlack(bytesMax: number): SizeLimit {
   return { bytesMax: bytesMax + REQUEST_SLACK_BYTES, statedBytesMax: bytesMax };
 }
 
-/**
- * While access control is enforced, anonymous callers may open this part of all calls and streams. They also have
- * memory budgets of their own, each a part of the size of the others'.
- */
+/** While access control is enforced, anonymous callers may open this part of all calls and streams. */
 export const ANONYMOUS_CALLS_PART = 0.75;
-export const ANONYMOUS_BYTES_PART = 0.25;
 
 /**
  * A compressed message of an anonymous caller may grow by this factor, or to the size below: its cost must follow from

@@ -11,6 +11,7 @@ import { AccessState, NO_LIMITS } from "../../src/access/access-state.ts";
 import type { Caller } from "../../src/access/caller.ts";
 import { type Action, actionsOf } from "../../src/access/grants.ts";
 import { type Identity, namedCaller } from "../../src/access/named-callers.ts";
+import { Budget } from "../../src/base/budget.ts";
 import { MIB } from "../../src/base/units.ts";
 import { FollowRequestSchema } from "../../src/gen/proglog/v1/follow_service_pb.ts";
 import { CallerMeters } from "../../src/service/access/caller-meter.ts";
@@ -151,8 +152,12 @@ test("an end user can send the largest request, but cannot reserve room for many
 
 test("an end user holds only a part of the memory for requests and for unread responses", () => {
   const clock = new SimClock();
-  const bodies = new BodyBudgets(REQUEST_LIMITS);
-  const all = new ResponseBudget(REQUEST_LIMITS.answerBytesMax, REQUEST_LIMITS.stuckMs, clock);
+  const bodies = new BodyBudgets(new Budget(REQUEST_LIMITS.bodyBytesMax), 0.5);
+  const all = new ResponseBudget(
+    new Budget(REQUEST_LIMITS.answerBytesMax),
+    REQUEST_LIMITS.stuckMs,
+    clock,
+  );
   const newUser = () => new EndUser(REQUEST_LIMITS, clock, bodies);
   const [ann, bob] = [newUser(), newUser()];
   assert.equal(ann.body.add(12 * MIB), undefined);

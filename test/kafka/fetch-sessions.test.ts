@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { Budget } from "../../src/base/budget.ts";
 import type { FreshnessState } from "../../src/base/freshness.ts";
 import { KafkaCall } from "../../src/kafka/call.ts";
 import { isDenial } from "../../src/kafka/errors.ts";
@@ -9,7 +10,8 @@ import { Source } from "../../src/kafka/fetch/source.ts";
 import { SourceSet } from "../../src/kafka/fetch/source-set.ts";
 import { DELETE_TOPICS } from "../../src/kafka/gen/messages.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
-import { CallAccount, CallBudget } from "../../src/service/admission/call-budget.ts";
+import { CallAccount } from "../../src/service/admission/call-account.ts";
+import { CallPool } from "../../src/service/admission/call-pool.ts";
 import { ItemHold } from "../../src/service/admission/item-hold.ts";
 import { FETCH_PARTITION } from "../../src/service/kafka/fetch.ts";
 import type { PartitionHandle } from "../../src/topics/partition-handle.ts";
@@ -181,18 +183,19 @@ test("fetch sessions", async (t) => {
   });
 
   await t.test("a session gives way to calls, and leaves nothing behind", async (t) => {
-    const budget = new CallBudget(100_000, "");
-    t.mock.method(CallBudget.prototype, "of", () => new CallAccount(budget, "", false));
+    const budget = new Budget(100_000);
+    const holder = { owner: "", isEndUser: false, whose: "" };
+    t.mock.method(CallPool.prototype, "accountOf", () => new CallAccount(budget, holder));
     const { append, session } = await open("memory");
     const heldBytes = budget.bytes;
     await session.fetch({ 2: 0 });
     assert.ok(heldBytes > 0 && budget.bytes > heldBytes);
-    budget.bytes += 25_000;
+    budget.add("another", 25_000);
     await gets(session.fetch(), NOT_FOUND);
     await append(0, "a");
     await gets(session.fetch([0], { sessionEpoch: 0 }), "0:0/1/1=a");
     assert.deepEqual([session.id, budget.bytes], [0, 25_000]);
-    budget.bytes -= 25_000;
+    budget.release("another", 25_000);
     await session.fetch([1, 0]);
     assert.ok(session.id > 0);
     session.client.close();
@@ -222,8 +225,9 @@ test("fetch sessions", async (t) => {
   await t.test("one caller leaves memory for the sessions of others", async (t) => {
     const [greedy, modest] = [await token("greedy"), await token("modest")];
     await createTopic(client, "shared", { numPartitions: 3 });
-    const budget = new CallBudget(200_000, "");
-    t.mock.method(CallBudget.prototype, "of", () => new CallAccount(budget, "", false));
+    const budget = new Budget(200_000);
+    const holder = { owner: "", isEndUser: false, whose: "" };
+    t.mock.method(CallPool.prototype, "accountOf", () => new CallAccount(budget, holder));
     const sessions: WireSession[] = [];
     const opens = async (header: typeof admin) => {
       const session = new WireSession(await connect(header), "shared");
@@ -234,7 +238,7 @@ test("fetch sessions", async (t) => {
     while (await opens(greedy)) assert.ok(sessions.length < 50);
     assert.ok(await opens(modest));
     for (const session of sessions) session.client.close();
-    await eventually("the callers to be forgotten", () => budget.optionalBytes.size === 0);
+    await eventually("the sessions to be released", () => budget.bytes === 0);
   });
 
   await t.test("a revoked grant takes effect on idle partitions", async (t) => {

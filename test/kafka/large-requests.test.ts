@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { Budget } from "../../src/base/budget.ts";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { MIB } from "../../src/base/units.ts";
 import { KafkaCall } from "../../src/kafka/call.ts";
@@ -13,7 +14,6 @@ import {
   METADATA,
   PRODUCE,
 } from "../../src/kafka/gen/messages.ts";
-import { ItemBudget } from "../../src/service/admission/item-budget.ts";
 import { Pacer } from "../../src/service/admission/pacer.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { eventually } from "../support/eventually.ts";
@@ -139,12 +139,12 @@ test("a Fetch of many partitions", async (t) => {
 
   await t.test("becomes a slow poll while there is no memory for its wait", async (t) => {
     const calls = watchCalls(t);
-    const { tryTake } = ItemBudget.prototype;
+    const { tryTake } = Budget.prototype;
     t.mock.method(
-      ItemBudget.prototype,
+      Budget.prototype,
       "tryTake",
-      function (this: ItemBudget, caller: string, bytes: number) {
-        return this !== calls[0]?.budgets.items?.waiting && tryTake.call(this, caller, bytes);
+      function (this: Budget, ...args: Parameters<typeof tryTake>) {
+        return this !== calls[0]?.budgets.items?.waiting && tryTake.apply(this, args);
       },
     );
     const { responses } = await client.call(FETCH, fetchOf(PARTITIONS, 60_000), 12);

@@ -94,7 +94,7 @@ test("a server with little memory", async (t) => {
     await Promise.all(sending).finally(() => {
       PartitionHandle.prototype.produce = append;
     });
-    assert.equal(proposedCount, 2);
+    assert.equal(proposedCount, 1);
   });
 
   await t.test("a few compressed bytes cannot hold a million records", async () => {

@@ -7,6 +7,7 @@ import { type ClientHttp2Session, type ClientHttp2Stream, constants } from "node
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import { Budget } from "../../src/base/budget.ts";
 import { KIB, MIB } from "../../src/base/units.ts";
 import {
   FollowRequestSchema,
@@ -18,7 +19,6 @@ import { encodedOf } from "../../src/rpc/calls/envelope.ts";
 import type { OpenTail } from "../../src/rpc/services/follow-stream.ts";
 import { FollowStream } from "../../src/rpc/services/follow-stream.ts";
 import { DeadlineWatch } from "../../src/service/admission/deadlines.ts";
-import { NestedShare } from "../../src/service/admission/nested-share.ts";
 import { ResponseBudget, type ResponseShare } from "../../src/service/admission/response-budget.ts";
 import type { Entrance } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
@@ -64,7 +64,7 @@ function openUnreadFollow(session: ClientHttp2Session): ClientHttp2Stream {
 
 test("a stream waits while others hold all the bytes, and goes on when one is taken", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(100, 10, clock);
+  const budget = new ResponseBudget(new Budget(100), 10, clock);
   const evicted: string[] = [];
   const open = (name: string) => budget.open(() => evicted.push(name));
   const [a, b, c] = [open("a"), open("b"), open("c")];
@@ -86,7 +86,7 @@ test("a stream waits while others hold all the bytes, and goes on when one is ta
 
 test("who is stuck is ended when others need its bytes, not before, the longest first", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(100, 10, clock);
+  const budget = new ResponseBudget(new Budget(100), 10, clock);
   const evicted: string[] = [];
   const stick = async (name: string) => {
     const share = budget.open(() => {
@@ -116,7 +116,7 @@ test("who is stuck is ended when others need its bytes, not before, the longest 
 });
 
 test("what many streams send at once is counted once, until the last of them has it", () => {
-  const budget = new ResponseBudget(100, 10, new SimClock());
+  const budget = new ResponseBudget(new Budget(100), 10, new SimClock());
   const shares = [1, 2, 3].map(() => budget.open(() => {}));
   const batch = {};
   for (const share of shares) assert.ok(share.tryHold(80, batch));
@@ -135,7 +135,7 @@ test("what many streams send at once is counted once, until the last of them has
 
 test("who has its records in memory does not wait behind those who read, nor lets them starve", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(100, 10, clock);
+  const budget = new ResponseBudget(new Budget(100), 10, clock);
   const [reader, other, tail] = [1, 2, 3].map(() => budget.open(() => {}));
   assert.ok(reader && other && tail);
   assert.ok(reader.tryTake(90));
@@ -154,7 +154,7 @@ test("who has its records in memory does not wait behind those who read, nor let
 
 test("stuck streams that share a message are ended until there is room", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(100, 10, clock);
+  const budget = new ResponseBudget(new Budget(100), 10, clock);
   const evicted: number[] = [];
   const batch = {};
   const shares = [0, 1, 2].map((number) => {
@@ -180,7 +180,7 @@ test("stuck streams that share a message are ended until there is room", async (
 
 test("copies that wait for the client count beside its message, and make it stuck until it has all", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(100, 10, clock);
+  const budget = new ResponseBudget(new Budget(100), 10, clock);
   const evicted: string[] = [];
   const slow = budget.open(() => {
     evicted.push("slow");
@@ -211,7 +211,7 @@ test("copies that wait for the client count beside its message, and make it stuc
 
 test("slow clients leave one half to the others, though none of them is stuck for long", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(100, 10, clock);
+  const budget = new ResponseBudget(new Budget(100), 10, clock);
   const holding = new Set<ResponseShare>();
   const send = async (share: ResponseShare) => {
     holding.delete(share);
@@ -235,7 +235,7 @@ test("slow clients leave one half to the others, though none of them is stuck fo
   });
   await turns(4);
   assert.ok(isAdmitted);
-  assert.equal(holding.size, 2);
+  assert.equal(holding.size, 1, "they get half of what the reader leaves");
   for (let message = 0; message < 3; message += 1) {
     await turns(1);
     assert.ok(reader.tryTake(50), "it need not wait any more");
@@ -246,7 +246,7 @@ test("slow clients leave one half to the others, though none of them is stuck fo
 
 test("a client that has paused is not ended for slow ones that wait for their half", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(100, 10, clock);
+  const budget = new ResponseBudget(new Budget(100), 10, clock);
   const evicted: string[] = [];
   const open = (name: string) => {
     const share = budget.open(() => {
@@ -274,7 +274,7 @@ test("a client that has paused is not ended for slow ones that wait for their ha
 
 test("a client that was slow once may use all again after a while", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(100, 10, clock);
+  const budget = new ResponseBudget(new Budget(100), 10, clock);
   const [once, other] = [budget.open(() => {}), budget.open(() => {})];
   for (const share of [once, other]) {
     share.tryHold(30);
@@ -387,7 +387,7 @@ test("a client that does not read its subscriptions is ended when others need th
 
 test("a client that reads its subscriptions slowly is not stuck", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(300, 1_000, clock);
+  const budget = new ResponseBudget(new Budget(300), 1_000, clock);
   let evictedCount = 0;
   const whole = {
     origin: {},
@@ -504,11 +504,11 @@ test("over HTTP/1.1 the connection of a client that never reads is closed", asyn
 
 test("a subscription that the server's budget refuses holds nothing of its stream's budget", () => {
   const clock = new SimClock();
-  const ofStream = new ResponseBudget(100, 10, clock);
-  const ofServer = new ResponseBudget(100, 10, clock);
+  const ofStream = new ResponseBudget(new Budget(100), 10, clock);
+  const ofServer = new ResponseBudget(new Budget(100), 10, clock);
   const other = ofServer.open(() => {});
   other.hold(100);
-  const share = new NestedShare(ofStream, other.another());
+  const share = ofStream.open(undefined, other.another());
   assert.deepEqual([share.tryTake(50), ofStream.bytes], [false, 0]);
   assert.deepEqual([share.tryHold(50), ofStream.bytes], [false, 0]);
   other.close();

@@ -5,7 +5,6 @@ import type { Reason } from "../../base/reasons.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import type { TurnTaker } from "../../service/access/caller-meter.ts";
-import { GrowthBudget } from "../../service/admission/growth-budget.ts";
 import type { Reservation } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
 import { NullKeysError } from "../../service/kafka/null-keys.ts";
@@ -77,7 +76,6 @@ export function produceApis({ clock }: ServerContext, warn: Warn): Api[] {
   const state = {
     decompressor: new Decompressor(),
     firstBatches: new FirstBatches(clock),
-    growth: new GrowthBudget(),
   };
   return [
     {

@@ -1,6 +1,7 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { onAbort } from "../../base/abortable.ts";
+import { Budget } from "../../base/budget.ts";
 import { ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { REASONS } from "../../base/reasons.ts";
@@ -10,7 +11,6 @@ import type { Subscription } from "../../gen/proglog/v1/follow_service_pb.ts";
 import { FollowResponseSchema } from "../../gen/proglog/v1/follow_service_pb.ts";
 import type { ConsumeStreamRequest } from "../../gen/proglog/v1/log_service_pb.ts";
 import { ConsumeStreamRequestSchema } from "../../gen/proglog/v1/log_service_pb.ts";
-import { NestedShare } from "../../service/admission/nested-share.ts";
 import type { ResponseShare } from "../../service/admission/response-budget.ts";
 import { ResponseBudget } from "../../service/admission/response-budget.ts";
 import type { Entrance } from "../../service/context.ts";
@@ -75,7 +75,7 @@ export class FollowStream implements MessageSource {
     this.call = call;
     this.#onClosed = onClosed;
     const { clock, draining, limits } = call.server;
-    this.#budget = new ResponseBudget(SUBSCRIPTIONS_BYTES_MAX, limits.stuckMs, clock);
+    this.#budget = new ResponseBudget(new Budget(SUBSCRIPTIONS_BYTES_MAX), limits.stuckMs, clock);
     const wake = () => this.#wake();
     this.#leave = [call.whenAborted(wake), onAbort(draining, wake)];
   }
@@ -103,7 +103,7 @@ export class FollowStream implements MessageSource {
     const { id, read = create(ConsumeStreamRequestSchema), token } = wanted;
     // Verifying a token costs time even if it is refused, so the stream's caller pays for it.
     if (token !== "") this.call.meter?.use("calls", 1);
-    const share = new NestedShare(this.#budget, this.call.share?.another());
+    const share = this.#budget.open(undefined, this.call.share?.another());
     const subscription = new OpenSubscription(
       id,
       this,

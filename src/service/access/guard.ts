@@ -19,13 +19,13 @@ import { topicOfName } from "../../base/partitions.ts";
 import type { Reason } from "../../base/reasons.ts";
 import { checkTopicName, PARTITION_NAME_LENGTH } from "../../topics/names.ts";
 import { ownerFor } from "../../topics/producer-owners.ts";
-import { FairTurns } from "../admission/fair-turns.ts";
 import type { Change, Guard, RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import type { Connection, Origin } from "../origin.ts";
 import { type AuditedRequest, AuditLog } from "./audit-log.ts";
 import { AuthenticatedConnections } from "./authenticated-connections.ts";
 import { type CallerMeter, CallerMeters } from "./caller-meter.ts";
+import { FairTurns } from "./fair-turns.ts";
 import { OpenRequests } from "./open-requests.ts";
 import { type RequestAccess, UNDECIDED } from "./request-access.ts";
 import {

@@ -3,25 +3,19 @@ import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import { ACCESS_RULES, isAppend } from "../access/rules.ts";
 import type { Channel, RequestContext, ServerContext } from "../context.ts";
-import {
-  ANONYMOUS_BYTES_PART,
-  ANONYMOUS_CALLS_PART,
-  bodyBytesMin,
-  CALL_BYTES,
-  type RequestLimits,
-} from "../limits.ts";
+import { CALL_BYTES, type RequestLimits } from "../limits.ts";
 import type { Connection } from "../origin.ts";
 import { BodyBudgets } from "./body-budget.ts";
-import { type BudgetUse, useOf } from "./budget-use.ts";
-import { CallBudget } from "./call-budget.ts";
+import { CallPool, itemBudgetsOf, tooMany } from "./call-pool.ts";
 import { ConnectionHold } from "./connection-hold.ts";
 import { type Margin, marginOf } from "./deadlines.ts";
 import { type EndUser, EndUsers } from "./end-users.ts";
 import { LARGE_MESSAGE_BYTES } from "./intake.ts";
-import { ItemBudgets } from "./item-budget.ts";
+import type { ItemBudgets } from "./item-hold.ts";
 import { Pacer } from "./pacer.ts";
-import { chargeQueue, PausingIntake, queueBudgets } from "./pausing-intake.ts";
-import { ResponseBudget, type ResponseShare } from "./response-budget.ts";
+import { chargeQueue, queueBudgets } from "./pausing-intake.ts";
+import { createRequestMemory, type RequestMemory } from "./request-memory.ts";
+import type { ResponseShare, ShareSource } from "./response-budget.ts";
 import { SingleResponses } from "./single-responses.ts";
 import { UnadmittedRequests } from "./unadmitted.ts";
 
@@ -42,6 +36,7 @@ const GET_JOB = "proglog.v1.GroupService/GetJob";
  * the last, and neither keeps an authenticated caller out.
  */
 export class Admission {
+  readonly memory: RequestMemory;
   /** For decoding large requests. The cost is their size. */
   readonly pacer: Pacer;
   /** For decompressing messages and batches. The cost is the size of the result. */
@@ -64,19 +59,24 @@ export class Admission {
   /** @param hook called for every call before its body is read. What it throws refuses the call */
   constructor(server: ServerContext, hook: ((context: RequestContext) => void) | undefined) {
     const { clock, limits, memoryPressure } = server;
-    const anonymous = anonymousLimits(limits);
+    const memory = createRequestMemory(limits);
+    this.memory = memory;
     this.#server = server;
     this.#hook = hook;
     this.pacer = new Pacer(clock, LARGE_MESSAGE_BYTES);
     this.decompression = new Pacer(clock, TURN_DECOMPRESSED_BYTES);
-    this.#singleResponses = new SingleResponses(limits, clock);
-    this.#unadmitted = new UnadmittedRequests(limits.unadmittedMax, anonymous.callBytesMax);
-    this.#queued = queueBudgets(limits, memoryPressure);
-    this.#clients = new CallPool(limits, server, "", this.#queued);
-    this.#anonymous = new CallPool(anonymous, server, " for anonymous callers", undefined);
+    this.#singleResponses = new SingleResponses(memory.single_responses, limits, clock);
+    this.#unadmitted = new UnadmittedRequests(limits.unadmittedMax, memory.unadmitted_calls);
+    this.#queued = queueBudgets(memory.queued_requests, memoryPressure);
+    this.#clients = new CallPool(memory, server, "", this.#queued);
+    this.#anonymous = new CallPool(memory, server, "anonymous_", undefined);
     this.#endUsers = new EndUsers(limits, clock, this.#clients.bodies);
-    this.#endUserItems = new ItemBudgets(limits.itemBytesMax);
-    this.#unadmittedBodies = new BodyBudgets(anonymous, memoryPressure);
+    this.#endUserItems = itemBudgetsOf(memory, "end_user_");
+    this.#unadmittedBodies = new BodyBudgets(
+      memory.unadmitted_requests,
+      limits.connectionBodyPart,
+      memoryPressure,
+    );
   }
 
   /**
@@ -128,19 +128,6 @@ export class Admission {
     this.#addUnadmitted(channel, responseBytes);
   }
 
-  /** What each budget holds now. The limits matrix compares it with the memory that the process retains. */
-  get budgets(): readonly BudgetUse[] {
-    return [
-      ...this.#clients.budgets(""),
-      useOf("single_responses", this.#singleResponses.all),
-      useOf("queued_requests", this.#queued),
-      ...itemUses("end_user_", this.#endUserItems),
-      ...this.#anonymous.budgets("anonymous_"),
-      useOf("unadmitted_calls", this.#unadmitted),
-      useOf("unadmitted_requests", this.#unadmittedBodies),
-    ];
-  }
-
   /** For a front end that reads its connections itself. It must close the hold when the connection ends. */
   holdFor(connection: Connection): ConnectionHold {
     return new ConnectionHold(connection, this.#queued, this.#unadmittedBodies);
@@ -187,7 +174,7 @@ export class Admission {
     this.#clients.checkRoom(isStreaming);
     const { endUser } = context.access;
     const user = endUser === undefined ? undefined : this.#endUsers.enter(context, endUser);
-    const account = pool.calls.of(user ?? context.origin.connection, user !== undefined);
+    const account = pool.accountOf(context, user);
     const isLasting = isStreaming
       ? !isAppend(ACCESS_RULES[context.method])
       : context.method === GET_JOB;
@@ -279,7 +266,7 @@ export class Admission {
   /** Gives a call its share of the memory for responses. */
   #share(
     context: RequestContext,
-    responses: Pick<ResponseBudget, "open">,
+    responses: ShareSource,
     user: EndUser | undefined,
   ): ResponseShare {
     const evict = () => {
@@ -306,97 +293,6 @@ export class Admission {
     await promise;
     leave();
   }
-}
-
-/** The open calls of one kind of caller, and their memory. */
-class CallPool {
-  readonly calls: CallBudget;
-  readonly bodies: BodyBudgets;
-  readonly items: ItemBudgets;
-  readonly responses: ResponseBudget;
-  readonly intake: PausingIntake;
-  /** Forwarded calls wait apart: two servers that forward to each other would otherwise wait for each other. */
-  readonly forwardedIntake: PausingIntake;
-  readonly #limits: RequestLimits;
-  readonly #whose: string;
-  callCount = 0;
-  #streamCount = 0;
-
-  /**
-   * @param whose follows "calls" in errors
-   * @param queued see {@link PausingIntake}
-   */
-  constructor(
-    limits: RequestLimits,
-    { clock, memoryPressure }: ServerContext,
-    whose: string,
-    queued: BodyBudgets | undefined,
-  ) {
-    this.intake = new PausingIntake(limits.intakeBytesMax, clock, queued);
-    this.forwardedIntake = new PausingIntake(limits.intakeBytesMax, clock, queued);
-    this.bodies = new BodyBudgets(limits, memoryPressure);
-    this.items = new ItemBudgets(limits.itemBytesMax);
-    this.responses = new ResponseBudget(limits.answerBytesMax, limits.stuckMs, clock);
-    this.#limits = limits;
-    this.#whose = whose;
-    this.calls = new CallBudget(limits.callBytesMax, whose);
-  }
-
-  budgets(prefix: string): readonly BudgetUse[] {
-    return [
-      useOf(`${prefix}calls`, this.calls),
-      useOf(`${prefix}requests`, this.bodies),
-      useOf(`${prefix}large_requests`, this.intake.reserved),
-      useOf(`${prefix}forwarded_large_requests`, this.forwardedIntake.reserved),
-      ...itemUses(prefix, this.items),
-      useOf(`${prefix}responses`, this.responses),
-    ];
-  }
-
-  /** @throws RATE_LIMITED */
-  checkRoom(isStreaming: boolean): void {
-    const { callsMax, streamsMax } = this.#limits;
-    if (this.callCount >= callsMax) throw tooMany("call", this.#whose, callsMax);
-    if (isStreaming && this.#streamCount >= streamsMax) {
-      throw tooMany("stream", this.#whose, streamsMax);
-    }
-  }
-
-  count(isStreaming: boolean, change: 1 | -1): void {
-    this.callCount += change;
-    if (isStreaming) this.#streamCount += change;
-  }
-}
-
-function itemUses(prefix: string, { forwarded, served, waiting }: ItemBudgets): BudgetUse[] {
-  return [
-    useOf(`${prefix}items`, served),
-    useOf(`${prefix}forwarded_items`, forwarded),
-    useOf(`${prefix}waiting_reads`, waiting),
-  ];
-}
-
-function anonymousLimits(limits: RequestLimits): RequestLimits {
-  const part = (countMax: number) => Math.max(1, Math.floor(ANONYMOUS_CALLS_PART * countMax));
-  const bodyBytesMax = Math.max(ANONYMOUS_BYTES_PART * limits.bodyBytesMax, bodyBytesMin(limits));
-  return {
-    ...limits,
-    callsMax: part(limits.callsMax),
-    streamsMax: part(limits.streamsMax),
-    callBytesMax: ANONYMOUS_BYTES_PART * limits.callBytesMax,
-    bodyBytesMax: Math.min(bodyBytesMax, limits.bodyBytesMax),
-    intakeBytesMax: ANONYMOUS_BYTES_PART * limits.intakeBytesMax,
-    itemBytesMax: ANONYMOUS_BYTES_PART * limits.itemBytesMax,
-    answerBytesMax: ANONYMOUS_BYTES_PART * limits.answerBytesMax,
-  };
-}
-
-function tooMany(what: "call" | "stream", whose: string, max: number): ProglogError {
-  return new ProglogError(
-    "RATE_LIMITED",
-    `Cannot start the call: the server has reached its limit of ${max} open ${what}s${whose}; retry after a delay`,
-    { metadata: { [`${what}CountMax`]: `${max}` } },
-  );
 }
 
 function tooSlow({ stuckMs, answerBytesMax }: RequestLimits): ProglogError {

@@ -1,7 +1,8 @@
 import type { Caller } from "../../access/caller.ts";
+import type { Budget } from "../../base/budget.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
-import { type RequestLimits, SMALL_HOLD_BYTES } from "../limits.ts";
+import { SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Connection } from "../origin.ts";
 
 /** Whether the process is about to run out of memory. */
@@ -28,20 +29,26 @@ const PRESSURE_ADVICE =
 
 /** Bytes of requests that were received and are not processed yet: of all calls, and of each connection. */
 export class BodyBudgets {
-  readonly bytesMax: number;
+  readonly budget: Budget;
   readonly connectionPart: number;
-  /** Bytes of all calls. */
-  bytes = 0;
   /** Bytes of all callers that have at most {@link LIGHT_CALLER_BYTES} each. */
   lightBytes = 0;
   readonly #connections = new WeakMap<Connection, BodyBudget>();
   readonly #callers = new WeakMap<Caller, CallerTotal>();
   readonly #pressure: Pressure | undefined;
 
-  constructor({ bodyBytesMax, connectionBodyPart }: RequestLimits, pressure?: Pressure) {
-    this.bytesMax = bodyBytesMax;
-    this.connectionPart = connectionBodyPart;
+  constructor(budget: Budget, connectionPart: number, pressure?: Pressure) {
+    this.budget = budget;
+    this.connectionPart = connectionPart;
     this.#pressure = pressure;
+  }
+
+  get bytes(): number {
+    return this.budget.bytes;
+  }
+
+  get bytesMax(): number {
+    return this.budget.bytesMax;
   }
 
   /** The part of {@link bytesMax} for which the process has memory now. */
@@ -72,6 +79,8 @@ export class BodyBudgets {
  * others.
  */
 export class BodyBudget {
+  readonly budget: Budget;
+  readonly owner = "clients";
   readonly #all: BodyBudgets;
   readonly #whose: string;
   readonly #bytesMax: number;
@@ -85,6 +94,7 @@ export class BodyBudget {
     bytesMax = all.bytesMax,
     caller?: CallerTotal,
   ) {
+    this.budget = all.budget;
     this.#all = all;
     this.#whose = whose;
     this.#bytesMax = bytesMax;
@@ -137,7 +147,7 @@ export class BodyBudget {
   }
 
   #count(byteCount: number): void {
-    this.#all.bytes += byteCount;
+    this.budget.add(this.owner, byteCount);
     this.#bytes += byteCount;
     const caller = this.#caller;
     if (caller === undefined) return;

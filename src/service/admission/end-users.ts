@@ -1,3 +1,4 @@
+import { Budget } from "../../base/budget.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
@@ -5,9 +6,8 @@ import type { RequestContext, RequestIntake } from "../context.ts";
 import { messageBytesMax, type RequestLimits } from "../limits.ts";
 import { BodyBudget, type BodyBudgets } from "./body-budget.ts";
 import { Reservation } from "./intake.ts";
-import { LayeredShare } from "./layered-share.ts";
 import { refuseBody } from "./pausing-intake.ts";
-import { ResponseBudget, type ResponseShare } from "./response-budget.ts";
+import { ResponseBudget, type ResponseShare, type ShareSource } from "./response-budget.ts";
 
 /** An end user may open this many calls for each stream that it may open, as the server may by default. */
 const CALLS_PER_STREAM = 2;
@@ -66,13 +66,13 @@ export class EndUser {
     // One request of the largest size always fits.
     this.#requestBytesMax = messageBytesMax(limits, true);
     this.body = new BodyBudget(bodies, "of this user", this.#requestBytesMax);
-    this.#responses = new ResponseBudget(responseBytes, limits.stuckMs, clock);
+    this.#responses = new ResponseBudget(new Budget(responseBytes), limits.stuckMs, clock);
     this.#clock = clock;
   }
 
   /** A call's share of this user's memory for responses, and of the memory for all. */
-  shareOf(all: Pick<ResponseBudget, "open">, evict: () => void): ResponseShare {
-    return new LayeredShare(this.#responses, all.open(evict), evict);
+  shareOf(all: ShareSource, evict: () => void): ResponseShare {
+    return this.#responses.open(evict, all.open(evict));
   }
 
   /** Limits the announced size of the user's messages in `all`, so that they cannot fill its queue. */
@@ -86,7 +86,7 @@ export class EndUser {
         const reserved = this.#reservations.reduce((sum, one) => sum + one.bytes, 0);
         if (reserved > 0 && reserved + bytes > this.#requestBytesMax) {
           refuseBody(context, tooManyBytes(reserved + bytes, this.#requestBytesMax));
-          return new Reservation(bytes, context.origin.connection, this.#clock, () => {});
+          return new Reservation(bytes, context.origin.connection, this.#clock);
         }
         const reservation = all.reserve(context, bytes, onGranted);
         this.#reservations.push(reservation);

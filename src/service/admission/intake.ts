@@ -1,3 +1,4 @@
+import type { Budget } from "../../base/budget.ts";
 import type { Clock } from "../../base/environment.ts";
 import { KIB, MIB } from "../../base/units.ts";
 
@@ -27,54 +28,13 @@ interface Sender {
  */
 const PROCESSING_MS_MAX = 5_000;
 
+/** All messages wait in one queue, in the order of their arrival. */
+const OWNER = "messages";
+
 /**
- * Back-pressure for large request messages. A call reserves the announced size of a message before it reads it, and
- * waits in order of arrival while there is no room. Its client is held back meanwhile by flow control.
+ * Room for one large message, from before it is read until it has been processed. A call reserves the announced size of
+ * the message, and its client is held back by flow control until the reservation is granted.
  */
-export class Intake {
-  readonly bytesMax: number;
-  readonly #clock: Clock;
-  readonly #waiting = new Map<Reservation, () => void>();
-  /** Bytes of the reservations that were granted. */
-  bytes = 0;
-
-  constructor(bytesMax: number, clock: Clock) {
-    this.bytesMax = bytesMax;
-    this.#clock = clock;
-  }
-
-  get hasWaiting(): boolean {
-    return this.#waiting.size > 0;
-  }
-
-  /** @param onGranted called later when the reservation has had to wait; not called when it is granted at once */
-  reserve(bytes: number, sender: Sender, onGranted: () => void): Reservation {
-    const reservation = new Reservation(bytes, sender, this.#clock, () =>
-      this.#release(reservation),
-    );
-    if (this.hasWaiting || !this.#tryGrant(reservation)) this.#waiting.set(reservation, onGranted);
-    return reservation;
-  }
-
-  /** A single message may be larger than the limit. */
-  #tryGrant(reservation: Reservation): boolean {
-    if (this.bytes > 0 && this.bytes + reservation.bytes > this.bytesMax) return false;
-    this.bytes += reservation.bytes;
-    reservation.grant();
-    return true;
-  }
-
-  #release(released: Reservation): void {
-    if (!this.#waiting.delete(released)) this.bytes -= released.bytes;
-    for (const [next, onGranted] of this.#waiting) {
-      if (!this.#tryGrant(next)) return;
-      this.#waiting.delete(next);
-      onGranted();
-    }
-  }
-}
-
-/** Room for one message, from before it is read until it has been processed. */
 export class Reservation {
   readonly bytes: number;
   isGranted = false;
@@ -82,17 +42,29 @@ export class Reservation {
   onLost: (() => void) | undefined;
   readonly #sender: Sender;
   readonly #clock: Clock;
-  #onReleased: (() => void) | undefined;
+  #onReleased: (() => void) | undefined = () => {};
   #cancelTimer = () => {};
 
-  constructor(bytes: number, sender: Sender, clock: Clock, onReleased: () => void) {
+  constructor(bytes: number, sender: Sender, clock: Clock) {
     this.bytes = bytes;
     this.#sender = sender;
     this.#clock = clock;
-    this.#onReleased = onReleased;
   }
 
-  /** The intake counts its bytes: it has been granted, and not released. */
+  /** @param onGranted called later if the reservation has had to wait; not called if it is granted at once */
+  claim(budget: Budget, onGranted: () => void): void {
+    if (budget.tryTake(OWNER, this.bytes)) {
+      this.#grant(budget);
+      return;
+    }
+    const grant = () => {
+      this.#grant(budget);
+      onGranted();
+    };
+    this.#onReleased = budget.enqueue(OWNER, { bytes: this.bytes, grant });
+  }
+
+  /** The budget counts its bytes: it has been granted, and not released. */
   get isHeld(): boolean {
     return this.isGranted && this.#onReleased !== undefined;
   }
@@ -101,8 +73,8 @@ export class Reservation {
     return this.#onReleased === undefined;
   }
 
-  /** Called by the intake. */
-  grant(): void {
+  #grant(budget: Budget): void {
+    this.#onReleased = () => budget.release(OWNER, this.bytes);
     this.isGranted = true;
     this.#watchSender(SENDING_MS_MAX);
   }

@@ -1,18 +1,25 @@
-import { writerOf } from "../../access/caller.ts";
-import type { Abortable } from "../../base/abortable.ts";
-import type { Clock } from "../../base/environment.ts";
+import { type Caller, writerOf } from "../../access/caller.ts";
+import type { Budget } from "../../base/budget.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { pause } from "../../base/pause.ts";
-import type { RequestAccess } from "../access/request-access.ts";
 import { SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Origin } from "../origin.ts";
-import type { ItemBudget, ItemBudgets } from "./item-budget.ts";
+import { awaitGrant, type WaitingRequest } from "./budget-wait.ts";
+
+/** A caller gets half of what the others leave, so it cannot keep another one waiting. */
+const CALLER_WEIGHT = 1;
+
+/** The memory of the objects that requests need for the items of their lists, which take far more than the items' bytes. */
+export interface ItemBudgets {
+  readonly served: Budget;
+  readonly forwarded: Budget;
+  /** For reads that wait for records. They can wait for a minute, so they must not hold up the others. */
+  readonly waiting: Budget;
+}
 
 /** The part of a request's context that its hold needs. */
-interface Holder extends Abortable {
-  readonly server: { readonly clock: Clock };
+interface Holder extends WaitingRequest {
   readonly origin: Pick<Origin, "isForwarded" | "forwardedWriter">;
-  readonly access: Pick<RequestAccess, "caller" | "endUser">;
+  readonly access: { readonly caller: Caller | undefined; readonly endUser: string | undefined };
   readonly budgets: { readonly items: ItemBudgets | undefined };
   readonly budgetWaitMs: number;
   readonly isOver: boolean;
@@ -24,7 +31,7 @@ export class ItemHold {
   readonly #context: Holder;
   #bytes = 0;
   /** Undefined while nothing is counted. */
-  #budget: ItemBudget | undefined;
+  #budget: Budget | undefined;
   #caller = "";
   #isWatching = false;
 
@@ -46,7 +53,7 @@ export class ItemHold {
     const budget = origin.isForwarded ? itemBudgets.forwarded : itemBudgets.served;
     this.#bytes = bytes;
     this.#caller = endUser ?? (caller ? writerOf(caller) : (origin.forwardedWriter ?? ""));
-    if (!budget.tryTake(this.#caller, bytes)) return this.#wait(budget);
+    if (!budget.tryTake(this.#caller, bytes, CALLER_WEIGHT)) return this.#wait(budget);
     this.#hold(budget);
     return undefined;
   }
@@ -58,7 +65,7 @@ export class ItemHold {
   beginWaiting(): ProglogError | undefined {
     const budget = this.#context.budgets.items?.waiting;
     if (this.#budget === undefined || budget === undefined) return undefined;
-    if (!budget.tryTake(this.#caller, this.#bytes)) {
+    if (!budget.tryTake(this.#caller, this.#bytes, CALLER_WEIGHT)) {
       return new ProglogError(
         "RATE_LIMITED",
         `Cannot wait for records: the memory budget of ${budget.bytesMax} bytes for waiting reads has no room for this caller. Read fewer partitions at once, or raise --memory-limit`,
@@ -75,42 +82,26 @@ export class ItemHold {
     budget?.release(this.#caller, this.#bytes);
   };
 
-  #hold(budget: ItemBudget): void {
+  #hold(budget: Budget): void {
     this.#budget = budget;
     // A stream reserves for each of its messages.
     if (!this.#isWatching || this.#context.isOver) this.#context.whenOver(this.release);
     this.#isWatching = true;
   }
 
-  async #wait(budget: ItemBudget): Promise<void> {
+  async #wait(budget: Budget): Promise<void> {
     const context = this.#context;
     const waitMs = context.budgetWaitMs;
-    const { promise, reject, resolve } = Promise.withResolvers<void>();
-    const grant = () => {
-      this.#hold(budget);
-      resolve();
-    };
-    const dequeue = budget.enqueue(this.#caller, { bytes: this.#bytes, grant });
-    const fail = (error: unknown) => {
-      dequeue();
-      reject(error);
-    };
-    const cancel = context.server.clock.schedule(waitMs, () => fail(noRoom(budget, waitMs)));
-    const leave = context.whenAborted(() => fail(context.reason));
-    try {
-      await promise;
-    } finally {
-      cancel();
-      leave();
-    }
-    // Otherwise a queue of requests would be served in one turn of the event loop, without a garbage collection.
-    await pause(context.server.clock, 0);
+    const grant = () => this.#hold(budget);
+    const claim = { bytes: this.#bytes, weight: CALLER_WEIGHT, waitMs, grant };
+    const isGranted = await awaitGrant(context, budget, this.#caller, claim);
     // When a connection closes, the end of each request grants the next one.
     if (context.reason !== undefined) throw context.reason;
+    if (!isGranted) throw noRoom(budget, waitMs);
   }
 }
 
-function noRoom({ bytesMax }: ItemBudget, waitedMs: number): ProglogError {
+function noRoom({ bytesMax }: Budget, waitedMs: number): ProglogError {
   return new ProglogError(
     "RATE_LIMITED",
     `Cannot serve the request: the memory budget of ${bytesMax} bytes for the items of requests has had no room for ${waitedMs} ms. Send fewer large requests at once, or raise --memory-limit`,

@@ -1,10 +1,9 @@
-import type { Clock } from "../../base/environment.ts";
+import type { Budget } from "../../base/budget.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { RequestContext, RequestIntake } from "../context.ts";
-import type { RequestLimits } from "../limits.ts";
 import { BodyBudgets, type Pressure } from "./body-budget.ts";
-import { Intake, type Reservation } from "./intake.ts";
+import { Reservation } from "./intake.ts";
 
 /**
  * The waiting calls of one connection may queue this part of the budget, and of what the connection can hold: the
@@ -16,38 +15,31 @@ const CONNECTION_PART = 0.75;
 export const CONNECTION_QUEUE_BYTES_MAX = 64 * MIB;
 
 /** The budget for the bytes that clients send while their calls wait for an intake. */
-export function queueBudgets(limits: RequestLimits, pressure: Pressure | undefined): BodyBudgets {
-  const { bodyBytesMax } = limits;
-  const bytes = CONNECTION_PART * Math.min(bodyBytesMax, CONNECTION_QUEUE_BYTES_MAX);
-  return new BodyBudgets(
-    { ...limits, connectionBodyPart: bytes / (bodyBytesMax - bytes) },
-    pressure,
-  );
+export function queueBudgets(budget: Budget, pressure: Pressure | undefined): BodyBudgets {
+  const bytes = CONNECTION_PART * Math.min(budget.bytesMax, CONNECTION_QUEUE_BYTES_MAX);
+  return new BodyBudgets(budget, bytes / (budget.bytesMax - bytes), pressure);
 }
 
-/** Pauses calls while they wait for an {@link Intake}, and limits what that costs. */
+/** Pauses calls while they wait for a {@link Reservation}, and limits what that costs. */
 export class PausingIntake implements RequestIntake {
-  readonly #intake: Intake;
+  readonly #budget: Budget;
   readonly #queued: BodyBudgets | undefined;
 
   /** @param queued undefined: the queued bytes of these calls are charged already */
-  constructor(bytesMax: number, clock: Clock, queued: BodyBudgets | undefined) {
-    this.#intake = new Intake(bytesMax, clock);
+  constructor(budget: Budget, queued: BodyBudgets | undefined) {
+    this.#budget = budget;
     this.#queued = queued;
   }
 
   get hasWaiting(): boolean {
-    return this.#intake.hasWaiting;
-  }
-
-  get reserved(): Readonly<Pick<Intake, "bytes" | "bytesMax">> {
-    return this.#intake;
+    return this.#budget.hasWaiting;
   }
 
   reserve(context: RequestContext, bytes: number, onGranted: () => void): Reservation {
     const { server, channel, origin } = context;
     let endWait = () => {};
-    const reservation = this.#intake.reserve(bytes, origin.connection, () => {
+    const reservation = new Reservation(bytes, origin.connection, server.clock);
+    reservation.claim(this.#budget, () => {
       endWait();
       channel.widen?.(bytes);
       onGranted();

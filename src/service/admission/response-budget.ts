@@ -1,10 +1,16 @@
+import type { Budget } from "../../base/budget.ts";
 import type { Clock } from "../../base/environment.ts";
 
 /** A stream is slow when its client took longer than this part of `stuckMs` for a message, within the last `stuckMs`. */
 const SLOW_PART = 0.1;
 
-/** Slow streams together may hold this part of the budget. */
-const SLOW_BYTES_PART = 0.5;
+/** All slow streams are one owner in the budget, which gets half of what the other streams leave. */
+const SLOW = { owner: "slow", weight: 1 };
+const PROMPT = { owner: "prompt", weight: Number.POSITIVE_INFINITY };
+
+function kindOf(isSlow: boolean) {
+  return isSlow ? SLOW : PROMPT;
+}
 
 /** Messages that are in memory already may exceed the budget by this factor before they are refused. */
 const OVERDRAFT = 4;
@@ -13,41 +19,44 @@ const OVERDRAFT = 4;
  * The memory of all streams for messages that their clients have not read yet. When it is used up, a stream waits
  * before it reads its next message.
  *
- * Slow clients must not stop the others: streams whose client was slow share one half. The stream that has waited
+ * Slow clients must not stop the others: streams whose client was slow get only a share. The stream that has waited
  * longest for its client is ended after `stuckMs` if others need the memory.
  */
 export class ResponseBudget {
-  readonly bytesMax: number;
+  readonly #budget: Budget;
   readonly #overdraft: number;
   readonly #stuckMs: number;
   readonly #clock: Clock;
   /** Streams whose message waits for the client, the longest wait first. */
   readonly #stuck = new Map<ResponseShare, number>();
-  /** Streams that wait for room. Slow ones wait apart. */
-  readonly #queue: ResponseShare[] = [];
-  readonly #slowQueue: ResponseShare[] = [];
   /** The streams that hold a message which several of them send. It is counted once. */
   readonly #shared = new Map<object, SharedMessage>();
-  /** Bytes held now. */
-  bytes = 0;
-  /** Those of slow streams. */
-  #slowBytes = 0;
-  #cancelTimer = () => {};
+  #cancelTimer: (() => void) | undefined;
 
-  /**
-   * @param bytesMax bytes of messages that were read for streams and not yet by their clients
-   * @param stuckMs when a client has read nothing for so long, its stream may be ended if others need the memory
-   */
-  constructor(bytesMax: number, stuckMs: number, clock: Clock, overdraft = OVERDRAFT) {
+  /** @param stuckMs when a client has read nothing for so long, its stream may be ended if others need the memory */
+  constructor(budget: Budget, stuckMs: number, clock: Clock, overdraft = OVERDRAFT) {
+    this.#budget = budget;
     this.#overdraft = overdraft;
-    this.bytesMax = bytesMax;
     this.#stuckMs = stuckMs;
     this.#clock = clock;
   }
 
-  /** @param evict ends the stream, at once or later; it then gives its share back by `close` */
-  open(evict: () => void): ResponseShare {
-    return new ResponseShare(this, evict);
+  /**
+   * @param evict ends the stream, at once or later; it then gives its share back by `close`. Without it, this budget never
+   *   ends the stream
+   * @param outer a share of a larger budget, in which everything counts too. A caller whose client does not read then waits
+   *   in its own budget, and not among the others
+   */
+  open(evict: (() => void) | undefined, outer?: ResponseShare): ResponseShare {
+    return new ResponseShare(this, evict, outer);
+  }
+
+  get bytes(): number {
+    return this.#budget.bytes;
+  }
+
+  get bytesMax(): number {
+    return this.#budget.bytesMax;
   }
 
   get isOverdrawn(): boolean {
@@ -56,23 +65,21 @@ export class ResponseBudget {
 
   /** The bytes that are free, and for which no stream waits. */
   get spareBytes(): number {
-    const hasWaiting = this.#queue.length > 0 || this.#slowQueue.length > 0;
-    return hasWaiting ? 0 : Math.max(0, this.bytesMax - this.bytes);
+    return this.#budget.hasWaiting ? 0 : Math.max(0, this.#budget.freeBytes);
   }
 
   /** Called by shares only, as are the following methods. */
   add(bytes: number, isSlow: boolean): void {
-    this.bytes += bytes;
-    if (isSlow) this.#slowBytes += bytes;
-    if (bytes < 0) this.#advance();
+    this.#budget.add(kindOf(isSlow).owner, bytes);
+    if (bytes < 0) this.evictStuck();
   }
 
   /** Counts `bytes` when there is room for them now. With `queues`, only when nothing waits. */
   tryAdd(bytes: number, queues: boolean, isSlow: boolean): boolean {
-    const queue = isSlow ? this.#slowQueue : this.#queue;
+    const { owner, weight } = kindOf(isSlow);
     // Slow streams always queue: each gets its turn.
-    if ((queues || isSlow) && queue.length > 0) return false;
-    if (!this.#hasRoom(bytes, isSlow)) return false;
+    if ((queues || isSlow) && this.#budget.isWaiting(owner)) return false;
+    if (!this.#budget.fits(owner, bytes, weight)) return false;
     this.add(bytes, isSlow);
     return true;
   }
@@ -93,19 +100,13 @@ export class ResponseBudget {
     if (known.holders === 0) {
       this.#shared.delete(shared);
       this.add(-known.bytes, known.isSlow);
-    } else this.#advance(); // the stream that was ended made no room: end the next one
+    } else this.evictStuck(); // the stream that was ended made no room: end the next one
   }
 
-  enqueue(share: ResponseShare): void {
-    (share.isSlow ? this.#slowQueue : this.#queue).push(share);
-    this.#advance();
-  }
-
-  dequeue(share: ResponseShare): void {
-    for (const queue of [this.#queue, this.#slowQueue]) {
-      const at = queue.indexOf(share);
-      if (at >= 0) queue.splice(at, 1);
-    }
+  /** See {@link Budget.enqueue}. */
+  enqueue(bytes: number, isSlow: boolean, grant: () => void): () => void {
+    const { owner, weight } = kindOf(isSlow);
+    return this.#budget.enqueue(owner, { bytes, weight, grant });
   }
 
   setStuck(share: ResponseShare, isStuck: boolean): void {
@@ -116,7 +117,7 @@ export class ResponseBudget {
     else if (sinceMs !== undefined && nowMs - sinceMs > SLOW_PART * this.#stuckMs) {
       share.slowUntilMs = nowMs + this.#stuckMs;
     }
-    if (isStuck) this.#advance();
+    if (isStuck) this.evictStuck();
   }
 
   /** Decides whether a stream counts as slow from now on, with the `bytes` that it still holds. */
@@ -125,35 +126,23 @@ export class ResponseBudget {
     if (!isSlow) share.slowUntilMs = 0;
     if (isSlow === share.isSlow) return;
     share.isSlow = isSlow;
-    this.#slowBytes += isSlow ? bytes : -bytes;
+    this.add(bytes, isSlow);
+    this.add(-bytes, !isSlow);
   }
 
-  /** A single message may be larger than the budget. */
-  #hasRoom(bytes: number, isSlow: boolean): boolean {
-    if (this.bytes > 0 && this.bytes + bytes > this.bytesMax) return false;
-    const slowBytesMax = SLOW_BYTES_PART * this.bytesMax;
-    return !isSlow || this.#slowBytes === 0 || this.#slowBytes + bytes <= slowBytesMax;
-  }
-
-  /** Admits the streams for which there is room. If there is none, ends the one that has waited longest. */
-  #advance(): void {
-    if (this.#queue.length === 0 && this.#slowQueue.length === 0) return;
-    this.#cancelTimer();
-    this.#cancelTimer = () => {};
-    // In turns, so that neither kind waits for the other as long as there is room.
-    for (let hasAdmitted = true; hasAdmitted; ) {
-      const isSlowAdmitted = this.#admitNext(this.#slowQueue, true);
-      hasAdmitted = this.#admitNext(this.#queue, false) || isSlowAdmitted;
-    }
-    const [slow] = this.#slowQueue;
-    if (this.#queue.length === 0 && slow === undefined) return;
-    // Slow streams that wait for their half are helped by the end of another slow one only.
-    const isHalf = this.#queue.length === 0 && this.#hasRoom(slow?.wantedBytes ?? 0, false);
+  /** While streams wait for room, ends the one that has waited longest for its client. */
+  evictStuck(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    const budget = this.#budget;
+    if (!budget.hasWaiting) return;
+    // Slow streams that only wait for each other are no reason to end a stream that has paused once.
+    const isAmongSlow = !budget.isWaiting(PROMPT.owner) && budget.bytesOf(SLOW.owner) > 0;
     for (const [share, sinceMs] of this.#stuck) {
-      if (isHalf && !share.isSlow) continue;
+      if (isAmongSlow && !share.isSlow) continue;
       const restMs = sinceMs + this.#stuckMs - this.#clock.monotonicMs();
       if (restMs > 0) {
-        this.#cancelTimer = this.#clock.schedule(restMs, () => this.#advance());
+        this.#cancelTimer = this.#clock.schedule(restMs, () => this.evictStuck());
         return;
       }
       this.#stuck.delete(share);
@@ -163,16 +152,10 @@ export class ResponseBudget {
       else if (share.evict()) return;
     }
   }
+}
 
-  #admitNext(queue: ResponseShare[], isSlow: boolean): boolean {
-    const [next] = queue;
-    if (next === undefined || !this.#hasRoom(next.wantedBytes, isSlow)) return false;
-    queue.shift();
-    this.bytes += next.wantedBytes;
-    if (next.isSlow) this.#slowBytes += next.wantedBytes;
-    next.admit();
-    return true;
-  }
+export interface ShareSource {
+  open(evict: () => void): ResponseShare;
 }
 
 interface SharedMessage {
@@ -191,18 +174,19 @@ export class ResponseShare {
   /** For a message that may take a slow client long: whether it has read a part since the last call. */
   isProgressing: (() => boolean) | undefined;
   readonly #budget: ResponseBudget;
-  readonly #evict: () => void;
+  readonly #evict: (() => void) | undefined;
+  readonly #outer: ResponseShare | undefined;
   #bytes = 0;
   #shared: object | undefined;
-  /** Bytes of the message for which it waits. */
-  wantedBytes = 0;
   #isClosed = false;
   #pendingBytes = 0;
   #isWaiting = false;
   #isStuck = false;
-  #admit: () => void = () => {};
+  /** Ends a wait in {@link take} without any room. */
+  #endWait: (() => void) | undefined;
 
-  constructor(budget: ResponseBudget, evict: () => void) {
+  constructor(budget: ResponseBudget, evict: (() => void) | undefined, outer?: ResponseShare) {
+    this.#outer = outer;
     this.#budget = budget;
     this.#evict = evict;
   }
@@ -214,7 +198,7 @@ export class ResponseShare {
 
   /** The limit of the budget that is overdrawn; undefined if none is. */
   get overdrawnBytesMax(): number | undefined {
-    return this.#budget.isOverdrawn ? this.#budget.bytesMax : undefined;
+    return this.#budget.isOverdrawn ? this.#budget.bytesMax : this.#outer?.overdrawnBytesMax;
   }
 
   get heldBytes(): number {
@@ -223,7 +207,7 @@ export class ResponseShare {
 
   /** See {@link ResponseBudget.spareBytes}. */
   get spareBytes(): number {
-    return this.#budget.spareBytes;
+    return Math.min(this.#budget.spareBytes, this.#outer?.spareBytes ?? Number.POSITIVE_INFINITY);
   }
 
   /**
@@ -239,18 +223,31 @@ export class ResponseShare {
 
   /** Another share for the same stream: for a message that it has beside the others. */
   another(): ResponseShare {
-    return new ResponseShare(this.#budget, this.#evict);
+    return new ResponseShare(this.#budget, this.#evict, this.#outer?.another());
   }
 
   /** Resolves when a message of `bytes` may be read, or the stream is closed. */
   async take(bytes: number): Promise<void> {
     this.giveBack();
     if (this.#isClosed) return;
-    this.wantedBytes = bytes;
-    await new Promise<void>((resolve) => {
-      this.#admit = resolve;
-      this.#budget.enqueue(this);
+    if (this.#budget.tryAdd(bytes, true, this.isSlow)) this.#bytes = bytes;
+    else await this.#waitForRoom(bytes);
+    await this.#outer?.take(bytes);
+  }
+
+  #waitForRoom(bytes: number): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const withdraw = this.#budget.enqueue(bytes, this.isSlow, () => {
+      this.#bytes += bytes;
+      this.#endWait = undefined;
+      resolve();
     });
+    this.#endWait = () => {
+      withdraw();
+      resolve();
+    };
+    this.#budget.evictStuck();
+    return promise;
   }
 
   /** As {@link take}, if that is possible at once. @returns false when it is not */
@@ -259,7 +256,7 @@ export class ResponseShare {
     if (this.#isClosed) return true;
     if (!this.#budget.tryAdd(bytes, true, this.isSlow)) return false;
     this.#bytes = bytes;
-    return true;
+    return this.#keepIf(this.#outer?.tryTake(bytes));
   }
 
   /**
@@ -274,16 +271,22 @@ export class ResponseShare {
     if (shared !== undefined) {
       if (!this.#budget.tryShare(shared, bytes, this.isSlow)) return false;
       this.#shared = shared;
-      return true;
+    } else {
+      if (!this.#budget.tryAdd(bytes, false, this.isSlow)) return false;
+      this.#bytes = bytes;
     }
-    if (!this.#budget.tryAdd(bytes, false, this.isSlow)) return false;
-    this.#bytes = bytes;
-    return true;
+    return this.#keepIf(this.#outer?.tryHold(bytes, shared));
+  }
+
+  #keepIf(fitsOuter = true): boolean {
+    if (!fitsOuter) this.giveBack();
+    return fitsOuter;
   }
 
   /** Sets the actual size of the message that was read. */
   hold(bytes: number): void {
     if (!this.#isClosed) this.#set(bytes);
+    this.#outer?.hold(bytes);
   }
 
   /** So many bytes of copies wait for the client in addition to the held message; 0: none. */
@@ -293,6 +296,7 @@ export class ResponseShare {
     this.#mark(this.#isWaiting || bytes > 0);
     this.#pendingBytes = bytes;
     if (change !== 0) this.#budget.add(change, this.isSlow);
+    this.#outer?.pend(bytes);
   }
 
   /** The message was written, and now waits for its client. */
@@ -300,6 +304,7 @@ export class ResponseShare {
     if (this.#isClosed) return;
     this.#isWaiting = this.#bytes > 0 || this.#shared !== undefined;
     this.#mark(this.#isWaiting || this.#pendingBytes > 0);
+    this.#outer?.wait();
   }
 
   /** The client has read the message, or there is none. */
@@ -310,34 +315,31 @@ export class ResponseShare {
     this.#shared = undefined;
     if (shared !== undefined) this.#budget.unshare(shared);
     this.#set(0);
-    if (this.slowUntilMs > 0) this.#budget.judge(this, this.#pendingBytes);
+    // A claim that waits must stay with its owner.
+    if (this.slowUntilMs > 0 && this.#endWait === undefined)
+      this.#budget.judge(this, this.#bytes + this.#pendingBytes);
+    this.#outer?.giveBack();
   }
 
   /** The call is over. */
   close(): void {
     this.pend(0);
     this.#isClosed = true;
-    this.#budget.dequeue(this);
+    this.#endWait?.();
     this.giveBack();
-    this.#admit();
-  }
-
-  /** Called by the budget when it has counted the wanted bytes. */
-  admit(): void {
-    this.#bytes = this.wantedBytes;
-    this.#admit();
+    this.#outer?.close();
   }
 
   /** @returns false when the stream is closed already */
   evict(): boolean {
     if (this.#isClosed) return false;
-    this.#evict();
+    this.#evict?.();
     return true;
   }
 
   /** A stream waits for its client from the first waiting byte until there is none. */
   #mark(isStuck: boolean): void {
-    if (isStuck === this.#isStuck) return;
+    if (isStuck === this.#isStuck || this.#evict === undefined) return;
     this.#isStuck = isStuck;
     this.#budget.setStuck(this, isStuck);
   }

@@ -5,7 +5,7 @@ import https from "node:https";
 import { type TestContext, test } from "node:test";
 import type { TLSSocket } from "node:tls";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { FairTurns } from "../../../src/service/admission/fair-turns.ts";
+import { FairTurns } from "../../../src/service/access/fair-turns.ts";
 import type { Guard, RequestContext } from "../../../src/service/context.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { makeCertificates } from "../../support/certificates.ts";

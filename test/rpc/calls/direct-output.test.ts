@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { Socket } from "node:net";
 import { test } from "node:test";
+import { Budget } from "../../../src/base/budget.ts";
 import { poisoningPool } from "../../../src/base/buffer-pool.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import type { BodyReader, DrainListener, HttpStream } from "../../../src/http/stream.ts";
@@ -188,7 +189,7 @@ test("a client that takes nothing is waited for; its end ends the wait", async (
 
 test("what waits for a client counts, but for the last message as its handler holds it", async () => {
   const { call, sink, output } = open();
-  const budget = new ResponseBudget(1000, 10, new SimClock());
+  const budget = new ResponseBudget(new Budget(1000), 10, new SimClock());
   call.share = budget.open(() => {});
   const whole = (bytes: number) => ({
     ...message(bytes),

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Budget } from "../../../src/base/budget.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { ConsumeStreamResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { ResponseBudget } from "../../../src/service/admission/response-budget.ts";
@@ -43,7 +44,7 @@ test("a tail that was overtaken by a trim is told, nothing is skipped silently",
 
 test("a tail reads on when its client has taken something, and not before", async () => {
   const clock = new SimClock();
-  const budget = new ResponseBudget(1000, 10, clock);
+  const budget = new ResponseBudget(new Budget(1000), 10, clock);
   const bench = new Bench();
   bench.call.share = budget.open(() => {});
   bench.output.isSlow = true;
@@ -88,7 +89,7 @@ test("records in memory are not read from disk, those before them are", async ()
 });
 
 test("a thousand tails send the same bytes, which count once", async () => {
-  const budget = new ResponseBudget(4000, 10, new SimClock());
+  const budget = new ResponseBudget(new Budget(4000), 10, new SimClock());
   const bench = new Bench();
   const outputs = Array.from({ length: 1000 }, () => new FakeOutput());
   for (const output of outputs) {

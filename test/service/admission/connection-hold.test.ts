@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Budget } from "../../../src/base/budget.ts";
 import { MIB } from "../../../src/base/units.ts";
 import { BodyBudgets } from "../../../src/service/admission/body-budget.ts";
 import { ConnectionHold } from "../../../src/service/admission/connection-hold.ts";
@@ -13,7 +14,10 @@ const LIMITS = { ...REQUEST_LIMITS, bodyBytesMax: 8 * MIB };
 const AUTHENTICATED = { access: { isAnonymous: false } } as RequestContext;
 
 test("the bytes that arrive with a connection's first authenticated request must fit the clients' budget", () => {
-  const [clients, anonymous] = [new BodyBudgets(LIMITS), new BodyBudgets(LIMITS)];
+  const [clients, anonymous] = [
+    new BodyBudgets(new Budget(LIMITS.bodyBytesMax), 0.5),
+    new BodyBudgets(new Budget(LIMITS.bodyBytesMax), 0.5),
+  ];
   const holds = Array.from(
     { length: 5 },
     () => new ConnectionHold({} as Connection, clients, anonymous),
@@ -33,9 +37,13 @@ for (const [state, isHigh, floodMib] of [
 ] as const) {
   test(`${state}, the connection of a light caller stays open beside a flood`, () => {
     const limits = { ...LIMITS, bodyBytesMax: 60 * MIB };
-    const clients = new BodyBudgets(limits, { isHigh });
+    const clients = new BodyBudgets(new Budget(limits.bodyBytesMax), 0.5, { isHigh });
     const connect = (caller: object) => {
-      const hold = new ConnectionHold({} as Connection, clients, new BodyBudgets(limits));
+      const hold = new ConnectionHold(
+        {} as Connection,
+        clients,
+        new BodyBudgets(new Budget(limits.bodyBytesMax), 0.5),
+      );
       hold.noteCall({ access: { isAnonymous: false, caller } } as RequestContext);
       return hold;
     };

@@ -5,8 +5,9 @@ import { once } from "node:events";
 import { request as httpRequest } from "node:http";
 import { type TestContext, test } from "node:test";
 import { Code } from "@connectrpc/connect";
+import { Budget } from "../../../src/base/budget.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
-import { Intake } from "../../../src/service/admission/intake.ts";
+import { Reservation } from "../../../src/service/admission/intake.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import type { RequestLimits } from "../../../src/service/limits.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
@@ -43,6 +44,16 @@ async function start(t: TestContext, more: Partial<RequestLimits> = {}) {
     return await produce(...args);
   };
   return { ...api, calls, clock, held, open: gate.resolve, topic };
+}
+
+function intakeOf(bytesMax: number, clock: SimClock) {
+  const budget = new Budget(bytesMax);
+  const reserve = (bytes: number, sender: { bytesRead: number }, onGranted: () => void) => {
+    const reservation = new Reservation(bytes, sender, clock);
+    reservation.claim(budget, onGranted);
+    return reservation;
+  };
+  return { reserve };
 }
 
 type Started = Awaited<ReturnType<typeof start>>;
@@ -209,7 +220,7 @@ function senderAt(clock: SimClock, bytesPerMs: number) {
 
 test("a sender that makes almost no progress loses its reservation early", async () => {
   const clock = new SimClock();
-  const intake = new Intake(10, clock);
+  const intake = intakeOf(10, clock);
   intake.reserve(10, senderAt(clock, 10), () => {});
   const [steady, last] = [1, 2].map(() => intake.reserve(10, senderAt(clock, KIB), () => {}));
   await clock.advance(250);
@@ -220,7 +231,7 @@ test("a sender that makes almost no progress loses its reservation early", async
 
 test("reservations are granted in order, and a slow sender loses its own", async () => {
   const clock = new SimClock();
-  const intake = new Intake(10, clock);
+  const intake = intakeOf(10, clock);
   const granted: string[] = [];
   const reserve = (name: string, bytes: number) =>
     intake.reserve(bytes, senderAt(clock, KIB), () => granted.push(name));
@@ -242,7 +253,7 @@ test("reservations are granted in order, and a slow sender loses its own", async
 
 test("a call that stalls after its message has arrived loses its reservation", async () => {
   const clock = new SimClock();
-  const intake = new Intake(10, clock);
+  const intake = intakeOf(10, clock);
   const reserve = () => intake.reserve(10, senderAt(clock, KIB), () => {});
   const [stalled, second, third] = [reserve(), reserve(), reserve()];
   await clock.advance(1_000);

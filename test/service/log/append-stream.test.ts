@@ -11,7 +11,7 @@ import type { Call } from "../../../src/rpc/calls/call.ts";
 import { bytesOf } from "../../../src/rpc/calls/envelope.ts";
 import { logService } from "../../../src/rpc/log/log-service.ts";
 import type { Encoded, MessageSource, Messages } from "../../../src/rpc/method.ts";
-import { FairTurns } from "../../../src/service/admission/fair-turns.ts";
+import { FairTurns } from "../../../src/service/access/fair-turns.ts";
 import { REQUEST_LIMITS } from "../../../src/service/limits.ts";
 import { AppendPipeline } from "../../../src/service/log/append-stream.ts";
 import type { NodeSource } from "../../../src/service/node-source.ts";

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Budget } from "../../../src/base/budget.ts";
 import { measureConsumed } from "../../../src/rpc/log/responses.ts";
 import { ResponseBudget } from "../../../src/service/admission/response-budget.ts";
 import { STREAM_RESERVE_BYTES } from "../../../src/service/limits.ts";
@@ -31,7 +32,7 @@ async function open({ bytesMax = 10 * STREAM_RESERVE_BYTES } = {}) {
     },
   });
   const clock = new SimClock();
-  const budget = new ResponseBudget(bytesMax, 10, clock);
+  const budget = new ResponseBudget(new Budget(bytesMax), 10, clock);
   const tail = new ReadCursor(topic, {
     offset: 0,
     limits: LIMITS,

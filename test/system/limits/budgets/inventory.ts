@@ -1,9 +1,9 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { basename } from "node:path";
+import type { BudgetUse } from "../../../../src/base/budget-table.ts";
 import { REASONS } from "../../../../src/base/reasons.ts";
 import { GIB, MIB } from "../../../../src/base/units.ts";
 import { budgetMemory } from "../../../../src/server/memory-budgets.ts";
-import type { BudgetUse } from "../../../../src/service/admission/budget-use.ts";
 
 const SOURCES = new URL("../../../../src/cluster/", import.meta.url);
 

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from "node:timers/promises";
+import type { BudgetUse } from "../../../../src/base/budget-table.ts";
 import { KIB, MIB, printSize } from "../../../../src/base/units.ts";
 import { isPublic } from "../../../../src/service/access/rules.ts";
-import type { BudgetUse } from "../../../../src/service/admission/budget-use.ts";
 import { isAtLeast } from "../../../support/tier.ts";
 import { faultsOfOutcomes, isServed } from "./outcomes.ts";
 import type { Measurement } from "./probe.ts";

@@ -1,10 +1,10 @@
 /** Runs a server with small budgets, and tells the parent process what it retains. `probed-server.ts` starts it. */
 import { setImmediate as nextTurn } from "node:timers/promises";
+import type { BudgetUse } from "../../../../src/base/budget-table.ts";
 import { SILENT_LOGGER } from "../../../../src/base/environment.ts";
 import { MIB } from "../../../../src/base/units.ts";
 import { resolveSettings } from "../../../../src/server/load-settings.ts";
 import { Server } from "../../../../src/server/server.ts";
-import type { BudgetUse } from "../../../../src/service/admission/budget-use.ts";
 import { REQUEST_LIMITS } from "../../../../src/service/limits.ts";
 import { OMISSIONS, type Omission } from "./omissions.ts";
 

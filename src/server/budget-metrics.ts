@@ -1,21 +1,10 @@
-import type { MetricSource, MetricTable } from "../../base/environment.ts";
-
-/** How much of one memory budget is in use. docs/operations/memory.md describes each budget. */
-export interface BudgetUse {
-  /** The value of the label `budget`. */
-  readonly name: string;
-  readonly bytes: number;
-  readonly bytesMax: number;
-}
-
-export function useOf(name: string, { bytes, bytesMax }: Omit<BudgetUse, "name">): BudgetUse {
-  return { name, bytes, bytesMax };
-}
+import type { BudgetUse } from "../base/budget-table.ts";
+import type { MetricSource, MetricTable } from "../base/environment.ts";
 
 export const BUDGET_METRICS = {
   proglog_memory_budget_used_bytes: {
     kind: "gauge",
-    help: "Bytes that requests and responses hold in a memory budget. docs/operations/memory.md describes each budget.",
+    help: "Bytes in use in a memory budget. docs/reference/memory-budgets.md describes each budget.",
     labels: ["budget"],
   },
   proglog_memory_budget_limit_bytes: {

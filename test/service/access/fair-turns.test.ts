@@ -5,7 +5,7 @@ import { NO_LIMITS, newSecret } from "../../../src/access/access-state.ts";
 import type { Caller } from "../../../src/access/caller.ts";
 import { actionsOf, GrantSet } from "../../../src/access/grants.ts";
 import { SystemRandom } from "../../../src/platform/runtime.ts";
-import { FairTurns } from "../../../src/service/admission/fair-turns.ts";
+import { FairTurns } from "../../../src/service/access/fair-turns.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { FakeCluster } from "../../support/fake-cluster.ts";
 import { clientsOf } from "../../support/in-process/api.ts";

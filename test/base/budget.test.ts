@@ -2,15 +2,16 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ItemBudget } from "../../../src/service/admission/item-budget.ts";
+import { Budget } from "../../src/base/budget.ts";
 
 /** A budget of 100 bytes, and the names of the requests that have got memory, in order. */
 function start() {
-  const budget = new ItemBudget(100);
+  const budget = new Budget(100);
   const granted: string[] = [];
   const ask = (caller: string, name: string, bytes: number) => {
     const grant = () => void granted.push(name);
-    if (!budget.tryTake(caller, bytes)) return budget.enqueue(caller, { bytes, grant });
+    if (!budget.tryTake(caller, bytes, 1))
+      return budget.enqueue(caller, { bytes, weight: 1, grant });
     grant();
     return () => {};
   };

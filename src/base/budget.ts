@@ -1,0 +1,126 @@
+/** A request for memory that waits in a budget's queue. */
+export interface Claim {
+  readonly bytes: number;
+  /** See {@link Budget.shareLeft}. */
+  readonly weight?: number;
+  /** Called when the budget has counted the bytes. */
+  grant(): void;
+}
+
+/** Whoever competes for a budget, such as a caller or a topic. */
+export type Owner = string | number;
+
+interface Account {
+  bytes: number;
+}
+
+/** The weight of an owner that may fill a budget. */
+const UNLIMITED = Number.POSITIVE_INFINITY;
+
+/**
+ * An amount of memory that several owners share (ADR 40). `budget-table.ts` declares the budgets of a server.
+ *
+ * - **Shares.** An owner may hold a multiple of what it leaves free, its *weight*. With a weight of 1 it gets half of what
+ *   the others leave, and with 3 three quarters. No number of owners can then take everything from the next one.
+ * - **Queue.** The claims of one owner are granted in order, and owners take turns.
+ */
+export class Budget {
+  readonly bytesMax: number;
+  #bytes = 0;
+  /** The owners that hold memory. */
+  readonly #accounts = new Map<Owner, Account>();
+  /** The owners whose claims wait, in the order of their turns. */
+  readonly #queue = new Map<Owner, Set<Claim>>();
+
+  constructor(bytesMax: number) {
+    this.bytesMax = bytesMax;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** It is negative if the budget is exceeded. */
+  get freeBytes(): number {
+    return this.bytesMax - this.#bytes;
+  }
+
+  get hasWaiting(): boolean {
+    return this.#queue.size > 0;
+  }
+
+  isWaiting(owner: Owner): boolean {
+    return this.#queue.has(owner);
+  }
+
+  bytesOf(owner: Owner): number {
+    return this.#accounts.get(owner)?.bytes ?? 0;
+  }
+
+  /** By how much an owner with this weight may grow. It is negative if the owner has more than its share. */
+  shareLeft(owner: Owner, weight = UNLIMITED): number {
+    return shareLeft(this.bytesOf(owner), this.freeBytes, weight);
+  }
+
+  /** Whether a claim can be granted. An owner's first claim may exceed the budget, so that large ones do not starve. */
+  fits(owner: Owner, bytes: number, weight = UNLIMITED): boolean {
+    if (this.#bytes === 0) return true;
+    return this.#accounts.has(owner) ? bytes <= this.shareLeft(owner, weight) : this.freeBytes > 0;
+  }
+
+  /** Counts the bytes if they fit, and no earlier claim of the owner waits. */
+  tryTake(owner: Owner, bytes: number, weight = UNLIMITED): boolean {
+    if (this.#queue.has(owner) || !this.fits(owner, bytes, weight)) return false;
+    this.add(owner, bytes);
+    return true;
+  }
+
+  /** Queues a claim for which {@link tryTake} has failed. @returns a function that withdraws it, unless it was granted */
+  enqueue(owner: Owner, claim: Claim): () => void {
+    const claims = this.#queue.get(owner) ?? new Set();
+    this.#queue.set(owner, claims.add(claim));
+    return () => {
+      if (!claims.delete(claim)) return;
+      if (claims.size === 0) this.#queue.delete(owner);
+      this.#grantClaims();
+    };
+  }
+
+  /** Counts the bytes whether they fit or not. A negative number releases them. */
+  add(owner: Owner, bytes: number): void {
+    if (bytes === 0) return;
+    let account = this.#accounts.get(owner);
+    if (account === undefined) {
+      account = { bytes: 0 };
+      this.#accounts.set(owner, account);
+    }
+    account.bytes += bytes;
+    this.#bytes += bytes;
+    if (account.bytes === 0) this.#accounts.delete(owner);
+    if (bytes < 0) this.#grantClaims();
+  }
+
+  release(owner: Owner, bytes: number): void {
+    this.add(owner, -bytes);
+  }
+
+  /** An owner that gets memory moves to the end of the queue, where the loop reaches it again. */
+  #grantClaims(): void {
+    if (this.#queue.size === 0) return;
+    for (const [owner, claims] of this.#queue) {
+      const [next] = claims;
+      if (next === undefined || !this.fits(owner, next.bytes, next.weight)) continue;
+      claims.delete(next);
+      this.#queue.delete(owner);
+      if (claims.size > 0) this.#queue.set(owner, claims);
+      this.add(owner, next.bytes);
+      next.grant();
+    }
+  }
+}
+
+/** Solves `ownBytes + x = weight * (freeBytes - x)`. */
+export function shareLeft(ownBytes: number, freeBytes: number, weight: number): number {
+  if (weight === UNLIMITED) return freeBytes;
+  return Math.floor((weight * freeBytes - ownBytes) / (weight + 1));
+}

@@ -1,0 +1,95 @@
+import type { Budget } from "../../base/budget.ts";
+import { ProglogError } from "../../base/errors.ts";
+import type { RequestContext, ServerContext } from "../context.ts";
+import { ANONYMOUS_CALLS_PART } from "../limits.ts";
+import { BodyBudgets } from "./body-budget.ts";
+import { CallAccount } from "./call-account.ts";
+import type { EndUser } from "./end-users.ts";
+import type { ItemBudgets } from "./item-hold.ts";
+import { PausingIntake } from "./pausing-intake.ts";
+import type { RequestMemory } from "./request-memory.ts";
+import { ResponseBudget } from "./response-budget.ts";
+
+/** A kind of caller, as the prefix of the names of its budgets. */
+type Prefix = "" | "anonymous_";
+
+/** The open calls of one kind of caller, and their memory. */
+export class CallPool {
+  readonly bodies: BodyBudgets;
+  readonly items: ItemBudgets;
+  readonly responses: ResponseBudget;
+  readonly intake: PausingIntake;
+  readonly forwardedIntake: PausingIntake;
+  readonly #calls: Budget;
+  readonly #accounts = new WeakMap<object, CallAccount>();
+  readonly #callsMax: number;
+  readonly #streamsMax: number;
+  /** Follows "calls" in errors. */
+  readonly #whose: string;
+  callCount = 0;
+  #streamCount = 0;
+
+  /** @param queued see {@link PausingIntake} */
+  constructor(
+    memory: RequestMemory,
+    { clock, limits, memoryPressure }: ServerContext,
+    prefix: Prefix,
+    queued: BodyBudgets | undefined,
+  ) {
+    this.intake = new PausingIntake(memory[`${prefix}large_requests`], queued);
+    this.forwardedIntake = new PausingIntake(memory[`${prefix}forwarded_large_requests`], queued);
+    this.bodies = new BodyBudgets(
+      memory[`${prefix}requests`],
+      limits.connectionBodyPart,
+      memoryPressure,
+    );
+    this.items = itemBudgetsOf(memory, prefix);
+    this.responses = new ResponseBudget(memory[`${prefix}responses`], limits.stuckMs, clock);
+    this.#calls = memory[`${prefix}calls`];
+    const partOf = (countMax: number) =>
+      prefix === "" ? countMax : Math.max(1, Math.floor(ANONYMOUS_CALLS_PART * countMax));
+    this.#callsMax = partOf(limits.callsMax);
+    this.#streamsMax = partOf(limits.streamsMax);
+    this.#whose = prefix === "" ? "" : " for anonymous callers";
+  }
+
+  /** The account of the call's end user, or else of its connection. */
+  accountOf(context: RequestContext, user: EndUser | undefined): CallAccount {
+    const key = user ?? context.origin.connection;
+    let account = this.#accounts.get(key);
+    if (account === undefined) {
+      const holder = { owner: "clients", isEndUser: user !== undefined, whose: this.#whose };
+      account = new CallAccount(this.#calls, holder);
+      this.#accounts.set(key, account);
+    }
+    return account;
+  }
+
+  /** @throws RATE_LIMITED */
+  checkRoom(isStreaming: boolean): void {
+    if (this.callCount >= this.#callsMax) throw tooMany("call", this.#whose, this.#callsMax);
+    if (isStreaming && this.#streamCount >= this.#streamsMax)
+      throw tooMany("stream", this.#whose, this.#streamsMax);
+  }
+
+  count(isStreaming: boolean, change: 1 | -1): void {
+    this.callCount += change;
+    if (isStreaming) this.#streamCount += change;
+  }
+}
+
+export function itemBudgetsOf(memory: RequestMemory, prefix: Prefix | "end_user_"): ItemBudgets {
+  return {
+    served: memory[`${prefix}items`],
+    forwarded: memory[`${prefix}forwarded_items`],
+    waiting: memory[`${prefix}waiting_reads`],
+  };
+}
+
+export function tooMany(what: "call" | "stream", whose: string, max: number): ProglogError {
+  return new ProglogError(
+    "RATE_LIMITED",
+    `Cannot start the call: the server has reached its limit of ${max} open ${what}s${whose}; retry after a delay`,
+    { metadata: { [`${what}CountMax`]: `${max}` } },
+  );
+}
