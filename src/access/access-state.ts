@@ -13,6 +13,7 @@ import {
   TEXT,
 } from "../base/codec.ts";
 import type { Random } from "../base/environment.ts";
+import { type CommandFormat, type CommandFormats, LEVELS } from "../base/features.ts";
 import { DAY_MS } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
 import { GRANTS, type Grant, joinGrants, withoutGrants } from "./grants.ts";
@@ -124,27 +125,32 @@ const COMMANDS = {
   createToken: [
     1,
     struct({ name: TEXT, grants: GRANTS, limits: LIMITS, hash: HASH, expireTimeUs: INTEGER }),
+    LEVELS.access,
   ],
   /** Gives a token a new secret and keeps its grants. The old secret is accepted until `oldExpireTimeUs`. */
   replaceToken: [
     2,
     struct({ name: TEXT, hash: HASH, expireTimeUs: INTEGER, oldExpireTimeUs: INTEGER }),
+    LEVELS.access,
   ],
-  revokeToken: [3, struct({ name: TEXT })],
+  revokeToken: [3, struct({ name: TEXT }), LEVELS.access],
   /** Adds to what a name may do. */
-  grant: [4, GRANT],
+  grant: [4, GRANT, LEVELS.access],
   /** Without grants: removes all grants of the name, with its limits. */
-  revoke: [5, struct({ name: TEXT, grants: GRANTS })],
-  administrator: [6, ADMINISTRATOR],
-  /** From feature level 9 on. */
-  ticketKey: [7, TICKET_KEY],
-} as const;
+  revoke: [5, struct({ name: TEXT, grants: GRANTS }), LEVELS.access],
+  administrator: [6, ADMINISTRATOR, LEVELS.access],
+  ticketKey: [7, TICKET_KEY, LEVELS.tickets],
+} as const satisfies CommandFormats;
 export type AccessCommand = OfKind<typeof COMMANDS>;
 type CommandOf<K extends keyof typeof COMMANDS> = OfKind<typeof COMMANDS, K>;
 
+export function levelOfAccessCommand({ kind }: AccessCommand): number {
+  return COMMANDS[kind][2];
+}
+
 export const ACCESS_COMMAND: Codec<AccessCommand> = {
   write: (writer, command) => {
-    const [tag, fields]: readonly [number, Codec<object>] = COMMANDS[command.kind];
+    const [tag, fields]: CommandFormat = COMMANDS[command.kind];
     fields.write(writer.u8(tag), command);
   },
   read: (reader) => {

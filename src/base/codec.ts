@@ -120,7 +120,9 @@ export function struct<F extends Fields>(
 }
 
 /** Kinds of objects, by their names: the tag by which each is known, and its fields. */
-type Kinds = Readonly<Record<string, readonly [tag: number, fields: Codec<object>]>>;
+type Kinds = Readonly<
+  Record<string, readonly [tag: number, fields: Codec<object>, ...more: unknown[]]>
+>;
 
 /** An object of one of the kinds, with its kind. */
 export type OfKind<K extends Kinds, N extends keyof K = keyof K> = {

@@ -6,6 +6,7 @@
  * level only to choose an older format, or to refuse a request before it has any effect.
  */
 
+import type { Codec } from "./codec.ts";
 import { ProglogError } from "./errors.ts";
 
 /** The highest level that this version supports. A released level never gets another feature. */
@@ -13,7 +14,10 @@ export const FEATURE_LEVEL = 19;
 
 /** The level of each feature, and its description in `docs/reference/compatibility.md`. */
 export const FEATURES = {
-  initial: [1, "Topics, replication and idempotent producers."],
+  initial: [
+    1,
+    "Topics, replication and idempotent producers. Reading by key also works at this level, on 0.2.0 or later.",
+  ],
   versionGuard: [2, "Servers that do not support the cluster's level are refused."],
   timeResets: [2, "Append times are reset after a wrong clock."],
   largeClusters: [2, "More than 64 servers, and snapshots larger than one message."],
@@ -109,6 +113,11 @@ type Feature = keyof typeof FEATURES;
 export const LEVELS = Object.fromEntries(
   Object.entries(FEATURES).map(([name, [level]]) => [name, level]),
 ) as Readonly<Record<Feature, number>>;
+
+/** The declaration of a replicated command. */
+export type CommandFormat = readonly [tag: number, fields: Codec<object>, level: number];
+
+export type CommandFormats = Readonly<Record<string, CommandFormat>>;
 
 /**
  * Whether `level` is in force. On a server that starts or lags, it may become true late, but never early. Applying an

@@ -3,10 +3,10 @@ import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { LEVELS } from "../base/features.ts";
 import {
-  type CatalogueState,
   decodeCatalogueCommand,
   type ProposedCatalogueCommand,
-} from "../metadata/catalogue-state.ts";
+} from "../metadata/catalogue-commands.ts";
+import type { CatalogueState } from "../metadata/catalogue-state.ts";
 import type { Member } from "../metadata/members.ts";
 import type { RaftEnvelope } from "../raft/state-machine.ts";
 import { expandRuns } from "../storage/peer-frames.ts";

@@ -5,7 +5,7 @@ import { forEachOf } from "../base/for-each.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { topicOfName } from "../base/partitions.ts";
 import { isOriginalTopicName, isServerTopic } from "../base/topic-names.ts";
-import type { ProposedCatalogueCommand } from "../metadata/catalogue-state.ts";
+import type { ProposedCatalogueCommand } from "../metadata/catalogue-commands.ts";
 import {
   type CatalogueEntry,
   FIRST_GROUPS,

@@ -214,10 +214,13 @@ export class TopicTable {
     return writer;
   }
 
-  /** Reads the generations, if there are any, and then `[count varint]` and the entries. */
-  read(reader: ByteReader, hasGenerations: boolean): void {
-    for (let left = hasGenerations ? reader.varint() : 0; left > 0; left -= 1)
+  readGenerations(reader: ByteReader): void {
+    for (let left = reader.varint(); left > 0; left -= 1)
       this.#generations.set(reader.text(), GENERATIONS.read(reader));
+  }
+
+  /** Reads `[count varint]` and the entries. Their generations must have been read. */
+  read(reader: ByteReader): void {
     for (let left = reader.varint(); left > 0; left -= 1) {
       const entry = TOPIC_ENTRY.read(reader);
       const generations = this.#generations.get(topicOfName(entry.name));

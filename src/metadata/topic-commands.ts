@@ -1,6 +1,7 @@
 /* The commands of the catalogue that create, grow and delete topics. */
 
 import { INTEGER, listOf, type OfKind, struct, TEXT } from "../base/codec.ts";
+import { type CommandFormats, LEVELS } from "../base/features.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import {
   PARTITION_COUNT_MAX,
@@ -16,7 +17,7 @@ import { TOPIC_SETTING_TABLE } from "../topics/settings.ts";
 import { type CatalogueEntry, FIRST_GROUPS, type TopicTable } from "./catalogue-topics.ts";
 import { newPartition, type PartitionPlacement, PLACES, type WantedPlace } from "./members.ts";
 
-/** See `COMMANDS` in `catalogue-state.ts`, whose tags these share. */
+/** See `COMMANDS` in `catalogue-commands.ts`, whose tags these share. */
 export const TOPIC_COMMANDS = {
   create: [
     5,
@@ -27,10 +28,11 @@ export const TOPIC_COMMANDS = {
       settings: TOPIC_SETTING_TABLE,
       places: PLACES,
     }),
+    LEVELS.initial,
   ],
   /** Deletes a topic with all of its partitions. `topicId` 0: whichever has the name. */
-  delete: [6, struct({ name: TEXT, topicId: INTEGER })],
-  /** Creates a partitioned topic, with the places of each of its partitions. Of level 9. */
+  delete: [6, struct({ name: TEXT, topicId: INTEGER }), LEVELS.initial],
+  /** Creates a partitioned topic, with the places of each of its partitions. */
   createPartitioned: [
     14,
     struct({
@@ -41,8 +43,9 @@ export const TOPIC_COMMANDS = {
       /** See {@link CatalogueEntry}. Empty unless a restore creates the topic. */
       restoreSource: TEXT,
     }),
+    LEVELS.partitions,
   ],
-  /** Adds partitions to the topic, if it still has this ID. They begin with these settings and groups. Of level 14. */
+  /** Adds partitions to the topic, if it still has this ID. They begin with these settings and groups. */
   grow: [
     18,
     struct({
@@ -53,8 +56,9 @@ export const TOPIC_COMMANDS = {
       groups: FIRST_GROUPS,
       partitions: listOf(PLACES),
     }),
+    LEVELS.growth,
   ],
-} as const;
+} as const satisfies CommandFormats;
 
 type CommandOf<K extends keyof typeof TOPIC_COMMANDS> = OfKind<typeof TOPIC_COMMANDS, K>;
 type Places = readonly WantedPlace[];

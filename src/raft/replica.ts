@@ -301,6 +301,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       const refusal = isRefusing ? draining() : this.refusal(makesRoom);
       if (refusal !== undefined) return Promise.reject(refusal);
     }
+    const tooNew = this.#machine.levelRefusal(command);
+    // A new leader may find a higher level in the entries that it has yet to apply, so the caller should retry.
+    if (tooNew !== undefined)
+      return Promise.reject(this.isLeaderReady ? tooNew : this.#notLeader());
     const noRoom = makesRoom ? undefined : this.#space?.refusal(this.#space.promisedBytes);
     if (noRoom !== undefined) return Promise.reject(noRoom);
     return this.#proposals.add(command, options, this.#node.tick);

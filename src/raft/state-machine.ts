@@ -1,6 +1,7 @@
 import type { Abortable } from "../base/abortable.ts";
 import type { Allocate } from "../base/buffer-pool.ts";
 import type { Span } from "../base/environment.ts";
+import type { ProglogError } from "../base/errors.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { LogExtent } from "../storage/log-types.ts";
 import type { ConfState, CoreMessage } from "./core.ts";
@@ -94,6 +95,8 @@ export interface StateMachine<O, C> {
   keepsNoView?(payload: Uint8Array): boolean;
   /** Whether a received entry may be needed to free disk space: see {@link ProposeOptions.makesRoom}. It may be malformed. */
   makesRoom?(payload: Uint8Array): boolean;
+  /** Returns FEATURE_LEVEL_LOW if another replica might not understand the command. It is asked for every proposal. */
+  levelRefusal(command: C): ProglogError | undefined;
   /** True for a command that may share an entry with others. */
   canShare(command: C): boolean;
   /**

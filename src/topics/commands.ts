@@ -21,6 +21,7 @@ import {
   struct,
   TEXT,
 } from "../base/codec.ts";
+import { type CommandFormat, type CommandFormats, LEVELS } from "../base/features.ts";
 import { decodeBlock, type RecordBlock } from "../storage/record-block.ts";
 import {
   type AppendBatch,
@@ -36,13 +37,22 @@ import {
   NO_RECORDS,
 } from "./batches.ts";
 import { ERASURE_RANGE } from "./delays/erasure.ts";
-import { type GroupCommand, readGroupCommand, writeGroupCommand } from "./groups/commands.ts";
+import {
+  type GroupCommand,
+  levelOfGroupCommand,
+  readGroupCommand,
+  writeGroupCommand,
+} from "./groups/commands.ts";
 import { JOB_EFFECTS } from "./jobs/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
 import { SCHEDULE_REGISTRATION } from "./schedules/table.ts";
-import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
-import { TRANSACTION_COMMAND, type TransactionCommand } from "./transactions/commands.ts";
+import { levelOfSettings, type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
+import {
+  levelOfTransactionCommand,
+  TRANSACTION_COMMAND,
+  type TransactionCommand,
+} from "./transactions/commands.ts";
 
 /**
  * What a topic's Raft entries hold. Each begins
@@ -103,6 +113,17 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
   [KIND_TRANSACTIONAL_APPENDS]: CONDITIONS_ALL,
 };
 
+const LEVELS_OF_APPENDS = {
+  [KIND_APPENDS]: LEVELS.initial,
+  [KIND_CONDITIONAL_APPENDS]: LEVELS.keys,
+  [KIND_MARKED_APPENDS]: LEVELS.recordOptions,
+  [KIND_KAFKA_APPENDS]: LEVELS.kafka,
+  [KIND_STORED_APPENDS]: LEVELS.compression,
+  [KIND_TRANSACTIONAL_APPENDS]: LEVELS.transactions,
+};
+
+type AppendKind = keyof typeof LEVELS_OF_APPENDS;
+
 const SETTING_NAMES: Codec<readonly StoredSettingName[]> = {
   write: (writer, names) => TOPIC_SETTING_TABLE.writeNames(writer, names),
   read: (reader) => TOPIC_SETTING_TABLE.readNames(reader),
@@ -152,67 +173,77 @@ const END_RESTORE_EXACT: Codec<
   read: (reader) => ({ startOffset: reader.varint(), ...END_RESTORE_ABOVE.read(reader) }),
 };
 
-/** Commands that have an entry of their own: the tag of each, and its fields. */
+/** Commands that have an entry of their own. */
 const SINGLE_COMMANDS = {
-  open: [2, struct({ producerId: TEXT })],
-  trim: [3, struct({ beforeOffset: INTEGER })],
-  settings: [4, struct({ changes: TOPIC_SETTING_TABLE, cleared: SETTING_NAMES })],
-  /** Append times go on from the leader's clock, also when the last one is later. Of feature level 2. */
-  clock: [6, struct({})],
-  /** Raises the topic's `CompactionPoint`, or some of it. Of feature level 4. */
-  compact: [9, struct({ endOffset: INTEGER, cleanOffset: INTEGER, marksBefore: INTEGER })],
+  open: [2, struct({ producerId: TEXT }), LEVELS.initial],
+  trim: [3, struct({ beforeOffset: INTEGER }), LEVELS.initial],
+  settings: [4, struct({ changes: TOPIC_SETTING_TABLE, cleared: SETTING_NAMES }), LEVELS.initial],
+  /** Append times go on from the leader's clock, also when the last one is later. */
+  clock: [6, struct({}), LEVELS.timeResets],
+  /** Raises the topic's `CompactionPoint`, or some of it. */
+  compact: [
+    9,
+    struct({ endOffset: INTEGER, cleanOffset: INTEGER, marksBefore: INTEGER }),
+    LEVELS.keys,
+  ],
   /**
    * Appends a block of records (see `storage/record-block.ts`) with their offsets and append times. `source` names the
-   * archived topic, as in the next two. Of feature level 5.
+   * archived topic, as in the next two.
    */
-  restore: [10, struct({ source: TEXT, block: REST })],
-  /** Ends the restore: the topic takes over the rest of an archived state, and can be used. Of feature level 5. */
-  "end-restore": [11, END_RESTORE],
+  restore: [10, struct({ source: TEXT, block: REST }), LEVELS.restore],
+  /** Ends the restore: the topic takes over the rest of an archived state, and can be used. */
+  "end-restore": [11, END_RESTORE, LEVELS.restore],
   /**
    * Brings a part of an archived state that is too large for one request. `stateId` names the state, so that two are not
-   * mixed; `totalBytes` is that of all pieces, and `position` how much is before this one. Of feature level 6.
+   * mixed; `totalBytes` is that of all pieces, and `position` how much is before this one.
    */
   "restore-state": [
     12,
     struct({ source: TEXT, stateId: TEXT, totalBytes: INTEGER, position: INTEGER, piece: REST }),
+    LEVELS.statePieces,
   ],
-  /** As `open`, with an epoch above `idBase`: see `id-base.ts`. Of feature level 8. */
-  "open-above": [13, struct({ producerId: TEXT, idBase: INTEGER })],
-  /** As `end-restore`; epochs and delivery ids continue above `idBase`. Of feature level 8. */
-  "end-restore-above": [14, END_RESTORE_ABOVE],
+  /** As `open`, with an epoch above `idBase`: see `id-base.ts`. */
+  "open-above": [13, struct({ producerId: TEXT, idBase: INTEGER }), LEVELS.idBase],
+  /** As `end-restore`; epochs and delivery ids continue above `idBase`. */
+  "end-restore-above": [14, END_RESTORE_ABOVE, LEVELS.idBase],
   /**
    * Appends the copies of delayed records that are due (`delays/copies.ts`). `lost` has the offsets of those that are no
-   * longer in the log. The command is ignored if a copy was appended at or after `seenOffset`. Of feature level 9.
+   * longer in the log. The command is ignored if a copy was appended at or after `seenOffset`.
    */
-  release: [16, struct({ seenOffset: INTEGER, lost: listOf(INTEGER), copies: listOf(BYTES) })],
-  /** Commits or deletes the offset of a consumer group of Kafka's protocol. Of feature level 10. */
-  "kafka-offset": [18, KAFKA_OFFSET_CHANGE],
-  /** Forgets the producers of Kafka's protocol that appended their last batch before that time. Of feature level 11. */
-  "forget-kafka-producers": [19, struct({ beforeUs: INTEGER })],
+  release: [
+    16,
+    struct({ seenOffset: INTEGER, lost: listOf(INTEGER), copies: listOf(BYTES) }),
+    LEVELS.recordOptions,
+  ],
+  /** Commits or deletes the offset of a consumer group of Kafka's protocol. */
+  "kafka-offset": [18, KAFKA_OFFSET_CHANGE, LEVELS.kafka],
+  /** Forgets the producers of Kafka's protocol that appended their last batch before that time. */
+  "forget-kafka-producers": [19, struct({ beforeUs: INTEGER }), LEVELS.kafkaIdleProducers],
   /**
    * As `end-restore-above`. The topic is trimmed to `startOffset`, and gaps in its records do not raise its compaction
-   * point. Of feature level 12.
+   * point.
    */
-  "end-restore-exact": [20, END_RESTORE_EXACT],
-  /** Lowers the times of record IDs that are ahead of the leader's clock. Of feature level 12. */
-  "reset-id-times": [25, struct({})],
-  /** Sets the topic's `ArchivedPoint`. Of feature level 12. */
-  archived: [22, struct({ generation: INTEGER, endOffset: INTEGER })],
-  /** Erases copies of delayed records (`delays/erasure.ts`). Of feature level 12. */
-  "erase-copies": [26, ERASURE_RANGE],
-  /** Stores the definition of a schedule, or its next times. Of feature level 18, like the next. */
-  "register-schedule": [40, SCHEDULE_REGISTRATION],
-  "delete-schedule": [41, struct({ name: TEXT })],
-  /** Replaces the sizes that retention uses. Of feature level 16. */
-  sizes: [29, struct({ sizes: RECORD_SIZES })],
-  /** As `restore`. Consecutive offsets without a record share one frame. Of feature level 16. */
-  "restore-sparse": [30, struct({ source: TEXT, block: REST })],
-  /** As `release`, for a cancellation or a new time. The effects apply unless copies are ignored. Of feature level 18. */
+  "end-restore-exact": [20, END_RESTORE_EXACT, LEVELS.exactRestore],
+  /** Lowers the times of record IDs that are ahead of the leader's clock. */
+  "reset-id-times": [25, struct({}), LEVELS.doubtedClock],
+  /** Sets the topic's `ArchivedPoint`. */
+  archived: [22, struct({ generation: INTEGER, endOffset: INTEGER }), LEVELS.archiveState],
+  /** Erases copies of delayed records (`delays/erasure.ts`). */
+  "erase-copies": [26, ERASURE_RANGE, LEVELS.erasure],
+  /** Stores the definition of a schedule, or its next times. */
+  "register-schedule": [40, SCHEDULE_REGISTRATION, LEVELS.queues],
+  "delete-schedule": [41, struct({ name: TEXT }), LEVELS.queues],
+  /** Replaces the sizes that retention uses. */
+  sizes: [29, struct({ sizes: RECORD_SIZES }), LEVELS.retention],
+  /** As `restore`. Consecutive offsets without a record share one frame. */
+  "restore-sparse": [30, struct({ source: TEXT, block: REST }), LEVELS.sparseCopy],
+  /** As `release`, for a cancellation or a new time. The effects apply unless copies are ignored. */
   "change-delayed": [
     31,
     struct({ seenOffset: INTEGER, copies: listOf(BYTES), effects: JOB_EFFECTS }),
+    LEVELS.queues,
   ],
-} as const;
+} as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;
 
@@ -224,7 +255,7 @@ interface RestoreCommand {
   readonly usesRuns?: true;
 }
 
-/** A change of the topic's consumer groups. It needs feature level 4. */
+/** A change of the topic's consumer groups. */
 interface GroupsCommand {
   readonly kind: "group";
   readonly command: GroupCommand;
@@ -285,7 +316,7 @@ export function encodeEntry(
   const before = doubtOf(clockUs, otherTimesUs);
   const [first] = commands;
   if (first !== undefined && !isSharing(first)) {
-    const [tag, fields]: readonly [number, Codec<object>] = SINGLE_COMMANDS[first.kind];
+    const [tag, fields]: CommandFormat = SINGLE_COMMANDS[first.kind];
     const writer = head(tag, clockUs, new ByteWriter().raw(before));
     fields.write(writer, first);
     return writer.finish();
@@ -410,15 +441,34 @@ function encodeAppends(
 /** The oldest kind that can hold the batches. */
 function kindOfAppends(batches: readonly ProposedAppend[]): number {
   let kind = KIND_APPENDS;
-  for (const { fencingScope, unchanged, marks, kafkaProducer, stored, transaction } of batches) {
-    if (transaction !== undefined) return KIND_TRANSACTIONAL_APPENDS;
-    if (stored !== undefined) kind = KIND_STORED_APPENDS;
-    else if (kafkaProducer !== undefined) kind = Math.max(kind, KIND_KAFKA_APPENDS);
-    else if (marks !== undefined) kind = Math.max(kind, KIND_MARKED_APPENDS);
-    else if (fencingScope !== undefined || unchanged !== undefined)
-      kind = Math.max(kind, KIND_CONDITIONAL_APPENDS);
-  }
+  for (const batch of batches) kind = Math.max(kind, kindOfAppend(batch));
   return kind;
+}
+
+function kindOfAppend(batch: ProposedAppend): AppendKind {
+  if (batch.transaction !== undefined) return KIND_TRANSACTIONAL_APPENDS;
+  if (batch.stored !== undefined) return KIND_STORED_APPENDS;
+  if (batch.kafkaProducer !== undefined) return KIND_KAFKA_APPENDS;
+  if (batch.marks !== undefined) return KIND_MARKED_APPENDS;
+  const usesKeys = batch.fencingScope !== undefined || batch.unchanged !== undefined;
+  return usesKeys ? KIND_CONDITIONAL_APPENDS : KIND_APPENDS;
+}
+
+/** The feature level from which every replica understands the command. */
+export function levelOfCommand(command: ProposedCommand): number {
+  switch (command.kind) {
+    case "append":
+      if (command.transaction?.usesReserve) return LEVELS.budgets;
+      return LEVELS_OF_APPENDS[kindOfAppend(command)];
+    case "group":
+      return levelOfGroupCommand(command.command);
+    case "transaction":
+      return levelOfTransactionCommand(command.command);
+    case "settings":
+      return levelOfSettings(command.changes, command.cleared);
+    default:
+      return SINGLE_COMMANDS[command.kind][2];
+  }
 }
 
 /** True for entries whose outcome may depend on the keys of earlier records: see `UnchangedKeys`. */

@@ -482,27 +482,27 @@ export class PartitionHandle implements Partition {
     return { firstOffset };
   }
 
-  /** Sets the append time back to the leader's clock, if it is ahead. Needs feature level 2. */
+  /** Sets the append time back to the leader's clock, if it is ahead. */
   async resetTime(): Promise<void> {
     await this.#propose({ kind: "clock" }, "clock");
   }
 
-  /** As {@link resetTime}, for the times of record IDs alone. Needs feature level 12. */
+  /** As {@link resetTime}, for the times of record IDs alone. */
   async resetIdTimes(): Promise<void> {
     await this.#propose({ kind: "reset-id-times" }, "clock");
   }
 
-  /** Raises the point up to which all replicas compact their files. Needs feature level 4. */
+  /** Raises the point up to which all replicas compact their files. */
   async compact(point: Omit<CommandOf<"compact">, "kind" | "clockUs">): Promise<void> {
     await this.#propose({ kind: "compact", ...point }, "compacted");
   }
 
-  /** Replaces the sizes that retention uses. Needs feature level 16. */
+  /** Replaces the sizes that retention uses. */
   async recordSizes(sizes: CommandOf<"sizes">["sizes"], { caller }: Waiting = {}): Promise<void> {
     await this.#propose({ kind: "sizes", sizes }, "sizes", { caller });
   }
 
-  /** Makes all replicas erase copies of delayed records. Needs feature level 12. */
+  /** Makes all replicas erase copies of delayed records. */
   async eraseCopies(range: ErasureRange): Promise<void> {
     await this.#propose({ kind: "erase-copies", ...range }, "compacted");
   }

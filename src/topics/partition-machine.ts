@@ -1,6 +1,7 @@
 import type { Allocate, BufferPool } from "../base/buffer-pool.ts";
 import { isMalformed, spansOf } from "../base/bytes.ts";
 import { assert, elementAt, hasReason, ProglogError } from "../base/errors.ts";
+import type { HasLevel } from "../base/features.ts";
 import { MIB, toOffset } from "../base/units.ts";
 import type {
   Captured,
@@ -36,6 +37,7 @@ import { COMPARED_OFFSETS_MAX, compareHistories, type History } from "./history.
 import { segmentMsOf } from "./kafka-configs.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
 import { KeyIndex } from "./keys/key-index.ts";
+import { refusalOfCommand } from "./levels.ts";
 import { decodeTopicData } from "./partition-data.ts";
 import { type CommandOutcome, PartitionState } from "./partition-state.ts";
 import { PartitionReader, type StoredPartition } from "./reader.ts";
@@ -71,6 +73,7 @@ interface ReplicaOptions extends StoredPartition {
   readonly backlogMemory?: BacklogMemory;
   /** The pool for the frames of applied entries. */
   readonly buffers: BufferPool;
+  readonly hasLevel: HasLevel;
   /** What the time may be if the wall clock is wrong, for something that expires after `lifetimeMs`. */
   readonly otherTimesUs?: (lifetimeMs: number) => readonly number[];
   /** The gap that an unfinished copy has left in the log. */
@@ -208,6 +211,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
 
   makesRoom(payload: Uint8Array): boolean {
     return makesRoom(payload);
+  }
+
+  levelRefusal(command: ProposedCommand): ProglogError | undefined {
+    return refusalOfCommand(this.#options.hasLevel, this.state, command);
   }
 
   canShare(command: ProposedCommand): boolean {

@@ -26,6 +26,8 @@ import {
   type PartitionExtent,
   raiseStartOffset,
   removableEndOf,
+  type UsedSection,
+  usedSectionsOf,
 } from "./partition-data.ts";
 import { clientIdOf } from "./producer-owners.ts";
 import { type AppendedBatch, ProducerTable } from "./producers.ts";
@@ -299,9 +301,8 @@ export class PartitionState {
     return this.#data.kafkaOffsets;
   }
 
-  /** True if it has a section that only feature level 10 knows. */
-  get usesKafka(): boolean {
-    return !this.#data.kafkaProducers.isEmpty || !this.#data.kafkaOffsets.isUnused;
+  usedSections(): UsedSection[] {
+    return usedSectionsOf(this.#data);
   }
 
   /** True if it has taken part in a transaction, or coordinated one. One that it has refused does not count. */

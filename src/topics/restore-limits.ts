@@ -1,5 +1,4 @@
 import { MalformedBytesError } from "../base/bytes.ts";
-import { OLD_ATTEMPTS_MAX } from "../base/retries.ts";
 import {
   BLOCK_OFFSETS_MAX,
   EMPTY_BLOCK_OFFSETS_MAX,
@@ -7,19 +6,14 @@ import {
 } from "../storage/record-block.ts";
 import { KEPT_COPIES_MAX } from "./delays/erasure.ts";
 import { checkPackedLetters } from "./groups/dead-letters/restore-check.ts";
-import { IN_FLIGHT, type OpenRecord, WAITING } from "./groups/open-record.ts";
+import { IN_FLIGHT, type OpenRecord } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
-import type { Group, GroupTable } from "./groups/table.ts";
+import type { Group } from "./groups/table.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "./kafka-offsets.ts";
 import type { PartitionState } from "./partition-state.ts";
 import { SCHEDULE_LIMITS } from "./schedules/limits.ts";
 import type { StoredSchedule } from "./schedules/table.ts";
-import {
-  GROUP_SETTING_TABLE,
-  OLD_ASIDE_MAX,
-  QUEUE_SETTING_NAMES,
-  TOPIC_SETTING_TABLE,
-} from "./settings.ts";
+import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "./settings.ts";
 
 /*
  * Whoever manages a topic can send any block and any state to be restored. The leader checks them before it proposes
@@ -81,20 +75,6 @@ function checkSchedule(schedule: StoredSchedule): void {
   checkRange("number of next times", nextTimesUs.length, SCHEDULE_LIMITS.nextTimes);
   checkRange("number of occurrences", occurrences.length, SCHEDULE_LIMITS.occurrences);
   checkRange("number of replaced definitions", replaced.length, SCHEDULE_LIMITS.replaced);
-}
-
-/** Whether the consumer group has a setting or a reason that requires feature level 14. */
-export function needsJobsLevel({ state }: Group): boolean {
-  if (state.settings.attemptsMax > OLD_ATTEMPTS_MAX) return true;
-  return state.openRecords().some(({ status, reason }) => status === WAITING && reason !== "");
-}
-
-/** Whether the consumer groups have a format or a setting that requires feature level 18. */
-export function needsQueuesLevel(groups: GroupTable): boolean {
-  const hasSetting = ({ settings }: Group) =>
-    QUEUE_SETTING_NAMES.some((name) => name in settings) ||
-    (settings.asideMax ?? 0) > OLD_ASIDE_MAX.max;
-  return groups.counters.hasQueueRules === true || [...groups.all()].some(hasSetting);
 }
 
 function checkGroup({ settings, state }: Group, lastDeliveryId: number): void {

@@ -196,6 +196,17 @@ export function levelOfSetting(name: StoredSettingName): number {
   return rule.level ?? LEVELS.initial;
 }
 
+/** The feature level of a command that sets and clears these settings. */
+export function levelOfSettings(
+  settings: TopicSettings,
+  cleared: readonly StoredSettingName[] = [],
+): number {
+  const given = (Object.keys(settings) as StoredSettingName[]).filter(
+    (name) => settings[name] !== undefined,
+  );
+  return Math.max(LEVELS.initial, ...[...given, ...cleared].map(levelOfSetting));
+}
+
 /** Records with the same key in order; all records in order; no order. */
 export const ORDER_PER_KEY = 0;
 export const ORDER_TOTAL = 1;

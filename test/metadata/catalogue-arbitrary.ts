@@ -1,4 +1,4 @@
-import type { CatalogueCommand } from "../../src/metadata/catalogue-state.ts";
+import type { CatalogueCommand } from "../../src/metadata/catalogue-commands.ts";
 import type { ServerInfo, WantedPlace } from "../../src/metadata/members.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
 import { accessCommands } from "../access/access-arbitrary.ts";

@@ -1,4 +1,4 @@
-import type { CatalogueCommand } from "../../src/metadata/catalogue-state.ts";
+import type { CatalogueCommand } from "../../src/metadata/catalogue-commands.ts";
 import type { WantedPlace } from "../../src/metadata/members.ts";
 import { serverOf } from "./catalogue-arbitrary.ts";
 

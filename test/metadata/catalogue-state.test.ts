@@ -5,10 +5,10 @@ import { test } from "node:test";
 import { MalformedBytesError } from "../../src/base/bytes.ts";
 import {
   type CatalogueCommand,
-  CatalogueState,
   decodeCatalogueCommand,
   encodeCatalogueCommand,
-} from "../../src/metadata/catalogue-state.ts";
+} from "../../src/metadata/catalogue-commands.ts";
+import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../../src/metadata/catalogue-topics.ts";
 import { lostChange } from "../../src/metadata/lost-changes.ts";
 import type { WantedPlace } from "../../src/metadata/members.ts";

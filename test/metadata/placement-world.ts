@@ -1,9 +1,7 @@
 import assert from "node:assert/strict";
 import { FEATURE_LEVEL } from "../../src/base/features.ts";
-import {
-  CatalogueState,
-  type ProposedCatalogueCommand,
-} from "../../src/metadata/catalogue-state.ts";
+import type { ProposedCatalogueCommand } from "../../src/metadata/catalogue-commands.ts";
+import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { ClusterLayout } from "../../src/metadata/layout.ts";
 import {
   type PlaceProposal,

@@ -46,6 +46,8 @@ export class Recorder implements StateMachine<string, string>, SnapshotStore {
     return true;
   }
 
+  levelRefusal(): undefined {}
+
   canShare(command: string): boolean {
     return command !== command.toUpperCase();
   }

@@ -5,10 +5,10 @@ import { test } from "node:test";
 import { MalformedBytesError, UnfitValueError } from "../../src/base/bytes.ts";
 import {
   type CatalogueCommand,
-  CatalogueState,
   decodeCatalogueCommand,
   encodeCatalogueCommand,
-} from "../../src/metadata/catalogue-state.ts";
+} from "../../src/metadata/catalogue-commands.ts";
+import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { decodeEntry, encodeEntry, type ProposedCommand } from "../../src/topics/commands.ts";
 import { PartitionState } from "../../src/topics/partition-state.ts";
 import fc from "../support/fast-check.ts";

@@ -8,7 +8,7 @@ import {
   type CatalogueCommand,
   decodeCatalogueCommand,
   encodeCatalogueCommand,
-} from "../../src/metadata/catalogue-state.ts";
+} from "../../src/metadata/catalogue-commands.ts";
 import { decodeEntry, encodeEntry, type ProposedCommand } from "../../src/topics/commands.ts";
 import type { TopicSettingName, TopicSettings } from "../../src/topics/settings.ts";
 import { commandsOf } from "../metadata/catalogue-arbitrary.ts";

@@ -1,5 +1,5 @@
 import { EMPTY_BYTES, spansOf } from "../../src/base/bytes.ts";
-import type { CatalogueCommand } from "../../src/metadata/catalogue-state.ts";
+import type { CatalogueCommand } from "../../src/metadata/catalogue-commands.ts";
 import { encodeBlock } from "../../src/storage/record-block.ts";
 import type { ProposedCommand } from "../../src/topics/commands.ts";
 import { copyOf, newTimeOf } from "../../src/topics/delays/copies.ts";

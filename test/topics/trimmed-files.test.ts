@@ -34,6 +34,7 @@ async function openReplica(settings: TopicSettings): Promise<PartitionMachine> {
   const clock = new SimClock();
   const options = checkedOptions(new SimFileSystem(makeRandom(1)), { clock });
   return new PartitionMachine({
+    hasLevel: () => true,
     name: "t",
     log: await Log.openAt(options, { segments: [] }),
     clock,

@@ -32,9 +32,8 @@ import {
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
-import { hasCancellation, hasDelayed, hasNewTime } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
-import { needLevelOfSettings } from "../../topics/levels.ts";
+import { needLevelOfBlock, needLevelOfState } from "../../topics/levels.ts";
 import { PartitionState } from "../../topics/partition-state.ts";
 import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
 import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/record-sizes.ts";
@@ -44,13 +43,7 @@ import {
   STATE_BYTES_MAX,
   wholeState,
 } from "../../topics/restore.ts";
-import {
-  checkRestoredBlock,
-  checkRestoredState,
-  needsJobsLevel,
-  needsQueuesLevel,
-} from "../../topics/restore-limits.ts";
-import { storedIdsOf } from "../../topics/server-headers.ts";
+import { checkRestoredBlock, checkRestoredState } from "../../topics/restore-limits.ts";
 import {
   type StoredSettingName,
   TOPIC_SETTING_TABLE,
@@ -175,7 +168,7 @@ export class ClusterBackups implements TopicBackups {
     const archived = readState(state);
     const { settings } = archived;
     checkTopicSource(topic, settings, source);
-    this.#needLevelOf(archived);
+    needLevelOfState(this.#node.hasLevel, archived);
     const topicsBefore = Math.min(topicsMade + TOPICS_LOST_MAX, SKIPPED_TO_MAX);
     if (this.#node.catalogue.state.topicsMade < topicsBefore) {
       await this.#node.catalogue.propose({ kind: "skip", topicsBefore }, { topic, caller });
@@ -199,24 +192,11 @@ export class ClusterBackups implements TopicBackups {
     waiting: Waiting,
   ): Promise<RestoreProgress> {
     const decoded = reading("block", () => decodeBlock(block));
-    if (decoded.isCompressed)
-      needLevel(this.#node.hasLevel, LEVELS.compression, "restore a compressed block");
+    needLevelOfBlock(this.#node.hasLevel, decoded);
     const usesRuns = this.#node.hasLevel(LEVELS.sparseCopy);
     reading("block", () => checkRestoredBlock(decoded, usesRuns));
     const partition = partitionOf(this.#node.replicas.find(topic, topicId).entry);
     if (partition !== undefined) checkRecordsBelong(partition, decoded);
-    if (!this.#node.hasLevel(LEVELS.recordOptions) && hasDelayed(decoded)) {
-      needLevel(this.#node.hasLevel, LEVELS.recordOptions, "restore delayed records");
-    }
-    if (!this.#node.hasLevel(LEVELS.recordOptions) && !storedIdsOf(decoded).next().done) {
-      needLevel(this.#node.hasLevel, LEVELS.recordOptions, "restore records with IDs");
-    }
-    if (!this.#node.hasLevel(LEVELS.jobs) && hasCancellation(decoded)) {
-      needLevel(this.#node.hasLevel, LEVELS.jobs, "restore canceled records");
-    }
-    if (!this.#node.hasLevel(LEVELS.queues) && hasNewTime(decoded)) {
-      needLevel(this.#node.hasLevel, LEVELS.queues, "restore rescheduled jobs");
-    }
     const command = { kind: usesRuns ? "restore-sparse" : "restore", source, block } as const;
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     return { nextOffset, isDone };
@@ -272,7 +252,7 @@ export class ClusterBackups implements TopicBackups {
     if (point?.isDone !== true) {
       const archived = readState(isInPieces ? wholeState(point) : end.state);
       checkSameLayout(open.entry, archived.settings);
-      this.#needLevelOf(archived);
+      needLevelOfState(this.#node.hasLevel, archived);
     }
     const topicsBefore = this.#node.catalogue.state.topicsBefore(open.entry.id);
     const stateIndex = isInPieces ? point.partialState?.index : undefined;
@@ -298,43 +278,6 @@ export class ClusterBackups implements TopicBackups {
     }
     const countedBytes = totalBytesOf(open.partition.machine.state.sizes);
     return { nextOffset, isDone, ...(hasSizes && { countedBytes }) };
-  }
-
-  /** @throws FEATURE_LEVEL_LOW */
-  #needLevelOf(archived: PartitionState): void {
-    needLevelOfSettings(this.#node.hasLevel, "restore the setting", archived.settings);
-    if (archived.deduplicationAt(0) !== undefined) {
-      needLevel(this.#node.hasLevel, LEVELS.recordOptions, "restore records with IDs");
-    }
-    if (!archived.delays.isUnused) {
-      needLevel(this.#node.hasLevel, LEVELS.recordOptions, "restore delayed records");
-    }
-    if (archived.delays.hasNewTimes) {
-      needLevel(this.#node.hasLevel, LEVELS.queues, "restore rescheduled jobs");
-    }
-    if (archived.erasure.id > 0) {
-      needLevel(this.#node.hasLevel, LEVELS.erasure, "restore a topic with erased delayed records");
-    }
-    if (archived.schedules.isUsed) {
-      needLevel(this.#node.hasLevel, LEVELS.queues, "restore a topic with schedules");
-    }
-    if (archived.usesKafka) {
-      needLevel(
-        this.#node.hasLevel,
-        LEVELS.kafka,
-        "restore a topic that Kafka's clients have used",
-      );
-    }
-    const { groups } = archived;
-    if ([...groups.all()].some(needsJobsLevel)) {
-      needLevel(this.#node.hasLevel, LEVELS.jobs, "restore the retries of a job queue");
-    }
-    if (needsQueuesLevel(groups)) {
-      needLevel(this.#node.hasLevel, LEVELS.queues, "restore the state of this job queue");
-    }
-    if (groups.limits.isOversubscribed) {
-      needLevel(this.#node.hasLevel, LEVELS.manyGroups, "restore so many consumer groups");
-    }
   }
 
   async #propose(

@@ -2,17 +2,20 @@ import type { Abortable } from "../../base/abortable.ts";
 import { rethrowBug } from "../../base/bugs.ts";
 import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import { assertShared, ProglogError } from "../../base/errors.ts";
-import { FEATURE_LEVEL, LEVELS } from "../../base/features.ts";
+import { FEATURE_LEVEL, LEVELS, levelRefusal } from "../../base/features.ts";
 import { DAY_MS } from "../../base/units.ts";
+import {
+  type CatalogueCommand,
+  decodeCatalogueCommand,
+  encodeCatalogueCommand,
+  levelOfCatalogueCommand,
+  type ProposedCatalogueCommand,
+} from "../../metadata/catalogue-commands.ts";
 import {
   CATALOGUE_PARTITION_ID,
   CATALOGUE_REPLICA_ID,
-  type CatalogueCommand,
   type CatalogueOutcome,
   CatalogueState,
-  decodeCatalogueCommand,
-  encodeCatalogueCommand,
-  type ProposedCatalogueCommand,
 } from "../../metadata/catalogue-state.ts";
 import { differentAccess, lostChange } from "../../metadata/lost-changes.ts";
 import { ENTRY_COMMAND } from "../../raft/entries.ts";
@@ -280,6 +283,14 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
         return encodeCatalogueCommand({ ...command, kind: "accessInDoubt", earliestUs, clockUs });
     }
     return encodeCatalogueCommand({ ...command, clockUs });
+  }
+
+  levelRefusal(command: ProposedCatalogueCommand): ProglogError | undefined {
+    const what =
+      command.kind === "access"
+        ? "change access control"
+        : `replicate the command "${command.kind}"`;
+    return levelRefusal(this.state.featureLevel, levelOfCatalogueCommand(command), what);
   }
 
   canShare(): boolean {

@@ -295,6 +295,7 @@ async function openFound(
     onCheckpointDue,
     onCutOff,
     buffers: context.buffers,
+    hasLevel: context.hasLevel,
     otherTimesUs: (lifetimeMs) =>
       context.hasLevel(LEVELS.doubtedClock) ? context.clockWatch.otherTimesUs(lifetimeMs) : [],
     defaults: settings.topicDefaults,

@@ -12,6 +12,7 @@ import {
   writeU32,
   writeVarint,
 } from "../../base/bytes.ts";
+import { LEVELS } from "../../base/features.ts";
 import { JOB_CHANGE, type JobChange } from "../jobs/commands.ts";
 import { GROUP_SETTING_TABLE, type GroupSettingName, type GroupSettings } from "../settings.ts";
 import type { PackedBytes } from "./dead-letters/packed-letters.ts";
@@ -46,7 +47,7 @@ export const OUTCOME_RELEASED = 2;
 export const OUTCOME_FAILED = 3;
 export const OUTCOME_SET_ASIDE = 4;
 export const OUTCOME_RENEWED = 5;
-/** Not in the API: the leader logs a release with a long delay like this. See `GroupState.openCount`. Of feature level 9. */
+/** Not in the API: the leader logs a release with a long delay like this. See `GroupState.openCount`. */
 export const OUTCOME_POSTPONED = 6;
 
 /** A member's report of the outcome of some records of one delivery. The manual calls it an acknowledgement. */
@@ -88,7 +89,7 @@ export interface Recipient {
   readonly picks: readonly LanePick[];
   /** Further picks, in compact form. */
   readonly singles?: SinglePicks;
-  /** The expiry of this lease is an ordinary failed attempt, as in Kafka, and makes no suspects. Of feature level 18. */
+  /** The expiry of this lease is an ordinary failed attempt, as in Kafka, and makes no suspects. */
   readonly countsExpiry?: boolean;
 }
 
@@ -123,20 +124,20 @@ export interface CreateGroupCommand {
   readonly group: string;
   /** The number of topics that the cluster created before this one. */
   readonly topicsBefore: number;
-  /** Delivery ids continue above it: see `id-base.ts`. Of feature level 8. */
+  /** Delivery ids continue above it: see `id-base.ts`. */
   readonly idBase?: number | undefined;
   /** The initial position. */
   readonly offset: number;
   readonly settings: GroupSettings;
-  /** See `SharedLimits`. Of feature level 9. */
+  /** See `SharedLimits`. */
   readonly mayOversubscribe?: boolean;
 }
 
 /** A change of a topic's groups. */
 export type GroupCommand = GroupChange & {
-  /** Failures are stored with their details (`failures.ts`). Any command can end a lease. Of feature level 14. */
+  /** Failures are stored with their details (`failures.ts`). Any command can end a lease. */
   readonly storesFailures?: boolean | undefined;
-  /** See `GroupCounters.hasQueueRules`. It requires `storesFailures`. Of feature level 18. */
+  /** See `GroupCounters.hasQueueRules`. It requires `storesFailures`. */
   readonly hasQueueRules?: boolean | undefined;
   /** The number of the topic's partitions. It is logged only with `hasQueueRules`. */
   readonly partitionCount?: number | undefined;
@@ -152,20 +153,20 @@ type GroupChange =
       readonly mayOversubscribe?: boolean;
     }
   | { readonly kind: "delete-group"; readonly group: string }
-  /** See `GroupState.leaveBehind`. Of feature level 7. */
+  /** See `GroupState.leaveBehind`. */
   | { readonly kind: "leave-behind"; readonly group: string }
-  /** See `dead-letters/planner.ts`. Of feature level 18. */
+  /** See `dead-letters/planner.ts`. */
   | ({ readonly kind: "pack-dead-letters"; readonly group: string } & PackedBytes)
   | { readonly kind: "unpack-dead-letters"; readonly group: string; readonly count: number }
   /** Only advances the groups' clock. */
   | { readonly kind: "tick" }
   | SettleCommand
   | DeliverCommand
-  /** See `jobs/changes.ts`. Of feature level 18. */
+  /** See `jobs/changes.ts`. */
   | ({ readonly kind: "change-job"; readonly group: string } & JobChange)
   | { readonly kind: "move-group"; readonly group: string; readonly offset: number }
   | {
-      /** The last two also apply to records that await a retry. They are of feature level 14. */
+      /** The last two also apply to records that await a retry. */
       readonly kind: "retry-aside" | "skip-aside" | "retry-failed" | "skip-failed";
       readonly group: string;
       readonly offsets: readonly number[];
@@ -189,6 +190,54 @@ const KINDS = [
   "pack-dead-letters",
   "unpack-dead-letters",
 ] as const satisfies readonly GroupCommand["kind"][];
+
+const LEVELS_OF_KINDS: Readonly<Record<GroupCommand["kind"], number>> = {
+  tick: LEVELS.keys,
+  "create-group": LEVELS.keys,
+  "update-group": LEVELS.keys,
+  "delete-group": LEVELS.keys,
+  settle: LEVELS.keys,
+  deliver: LEVELS.keys,
+  "move-group": LEVELS.keys,
+  "retry-aside": LEVELS.keys,
+  "skip-aside": LEVELS.keys,
+  "leave-behind": LEVELS.leaveBehind,
+  "retry-failed": LEVELS.jobs,
+  "skip-failed": LEVELS.jobs,
+  "pack-dead-letters": LEVELS.queues,
+  "unpack-dead-letters": LEVELS.queues,
+  "change-job": LEVELS.queues,
+};
+
+export function levelOfGroupCommand(command: GroupCommand): number {
+  return Math.max(
+    LEVELS_OF_KINDS[command.kind],
+    levelOfFields(command),
+    command.storesFailures ? LEVELS.jobs : 0,
+    command.hasQueueRules ? LEVELS.queues : 0,
+  );
+}
+
+/** The level of the fields that are newer than the command's kind, or 0 if it uses none. */
+function levelOfFields(change: GroupChange): number {
+  switch (change.kind) {
+    case "create-group":
+      if (change.mayOversubscribe) return LEVELS.manyGroups;
+      return change.idBase === undefined ? 0 : LEVELS.idBase;
+    case "update-group":
+      return change.mayOversubscribe ? LEVELS.manyGroups : 0;
+    case "settle":
+      return change.settlements.some(({ outcome }) => outcome === OUTCOME_POSTPONED)
+        ? LEVELS.recordOptions
+        : 0;
+    case "deliver":
+      return change.recipients.some(({ countsExpiry }) => countsExpiry) ? LEVELS.queues : 0;
+    case "change-job":
+      return change.isMemoryFull ? LEVELS.budgets : 0;
+    default:
+      return 0;
+  }
+}
 
 /**
  * Writes a command:

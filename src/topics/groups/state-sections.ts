@@ -4,6 +4,7 @@
  *     [count] per section, by rising tag  [tag][length][bytes]
  */
 import { type ByteReader, type ByteWriter, concat, NewerFormatError } from "../../base/bytes.ts";
+import { LEVELS } from "../../base/features.ts";
 import { writeParts } from "../../base/parts-writer.ts";
 
 /** The index is the section's tag. Tags are never changed or reused. */
@@ -11,6 +12,13 @@ const NAMES = ["suspects", "deadLetters", "countedLeases", "jobs"] as const;
 
 /** A section with nothing to store is undefined. */
 export type Sections = { [Name in (typeof NAMES)[number]]?: Section | undefined };
+
+const SECTION_LEVELS: Readonly<Record<keyof Sections, number>> = {
+  suspects: LEVELS.queues,
+  deadLetters: LEVELS.queues,
+  countedLeases: LEVELS.queues,
+  jobs: LEVELS.queues,
+};
 
 /** A large section is saved in parts, which are not copied. */
 type Section = Uint8Array | readonly Uint8Array[];
@@ -21,6 +29,13 @@ export function bytesOf(section: Section): Uint8Array {
 
 export function countSections(sections: Sections = {}): number {
   return NAMES.filter((name) => sections[name] !== undefined).length;
+}
+
+/** Returns 0 if there is no section. */
+export function levelOfSections(sections: Sections = {}): number {
+  return Math.max(
+    ...NAMES.map((name) => (sections[name] === undefined ? 0 : SECTION_LEVELS[name])),
+  );
 }
 
 export function writeSections(writer: ByteWriter, sections: Sections = {}): void {

@@ -1,4 +1,4 @@
-/* The replicated commands of transactions (ADR 75). They need feature level 15, and share entries with appends. */
+/* The replicated commands of transactions (ADR 75). They share entries with appends. */
 import { NewerFormatError } from "../../base/bytes.ts";
 import {
   type Codec,
@@ -12,6 +12,7 @@ import {
   struct,
   TEXT,
 } from "../../base/codec.ts";
+import { type CommandFormat, type CommandFormats, LEVELS } from "../../base/features.ts";
 
 /** The ID of the partition that coordinates a transaction, and a number that this partition never uses again. */
 export const TRANSACTION_KEY = struct({ coordinatorId: INTEGER, number: INTEGER });
@@ -39,7 +40,7 @@ const OPENING = struct({
 export interface Enlistment {
   readonly key: TransactionKey;
   readonly opening: Decoded<typeof OPENING> | undefined;
-  /** The transaction has begun, so the limits for new ones do not apply (ADR 95). It needs feature level 19. */
+  /** The transaction has begun, so the limits for new ones do not apply (ADR 95). */
   readonly usesReserve?: boolean;
 }
 
@@ -91,15 +92,19 @@ export type TransactionSettlement = Decoded<typeof SETTLEMENT>;
 
 const COMMANDS = {
   // The commands of a participant.
-  end: [1, struct({ key: TRANSACTION_KEY, isCommitted: FLAG })],
-  "stage-offset": [2, struct({ enlistment: ENLISTMENT, pending: PENDING_OFFSET })],
+  end: [1, struct({ key: TRANSACTION_KEY, isCommitted: FLAG }), LEVELS.transactions],
+  "stage-offset": [
+    2,
+    struct({ enlistment: ENLISTMENT, pending: PENDING_OFFSET }),
+    LEVELS.transactions,
+  ],
   /** See `eraser.ts`. */
-  "erase-aborted": [3, struct({ endOffset: INTEGER })],
-  "forget-aborted": [4, struct({ endOffset: INTEGER })],
-  /** See `effects.ts`. It needs feature level 19. */
-  hold: [50, struct({ enlistment: ENLISTMENT, settlement: SETTLEMENT })],
-  /** See `KafkaProducerTable.pack`. It needs feature level 19. */
-  "pack-producers": [40, struct({ countMax: INTEGER })],
+  "erase-aborted": [3, struct({ endOffset: INTEGER }), LEVELS.transactions],
+  "forget-aborted": [4, struct({ endOffset: INTEGER }), LEVELS.transactions],
+  /** See `effects.ts`. */
+  hold: [50, struct({ enlistment: ENLISTMENT, settlement: SETTLEMENT }), LEVELS.stagedEffects],
+  /** See `KafkaProducerTable.pack`. */
+  "pack-producers": [40, struct({ countMax: INTEGER }), LEVELS.packedProducers],
 
   // The commands of a coordinator.
   /**
@@ -116,15 +121,20 @@ const COMMANDS = {
       partitionIds: NUMBERS,
       settlement: optional(SETTLEMENT),
     }),
+    LEVELS.transactions,
   ],
   /** All participants have applied a decision. */
-  complete: [11, struct({ number: INTEGER })],
+  complete: [11, struct({ number: INTEGER }), LEVELS.transactions],
   /** Changes nothing. When it has been applied, no earlier proposal can take effect any more. */
-  barrier: [12, struct({})],
+  barrier: [12, struct({}), LEVELS.transactions],
   /** Forgets the IDs of native transactions, or the transactional IDs, that were last used before that time. */
-  "expire-ids": [13, struct({ beforeUs: INTEGER })],
-  /** See `DecisionTable.keep`. It needs feature level 16. */
-  "keep-id": [14, struct({ id: TEXT, number: optional(INTEGER), replacesOldestId: FLAG })],
+  "expire-ids": [13, struct({ beforeUs: INTEGER }), LEVELS.transactions],
+  /** See `DecisionTable.keep`. */
+  "keep-id": [
+    14,
+    struct({ id: TEXT, number: optional(INTEGER), replacesOldestId: FLAG }),
+    LEVELS.keptCommitIds,
+  ],
 
   // The commands of the coordinator of Kafka's transactions. `revision` is that of the state by which the caller was
   // authorized, `spareProducerId` is used if a new producer ID is needed, and `bytesMax` limits the memory of all IDs.
@@ -140,6 +150,7 @@ const COMMANDS = {
       spareProducerId: INTEGER,
       bytesMax: INTEGER,
     }),
+    LEVELS.transactions,
   ],
   "add-partitions": [
     21,
@@ -151,6 +162,7 @@ const COMMANDS = {
       topics: listOf(USED_TOPIC),
       bytesMax: INTEGER,
     }),
+    LEVELS.transactions,
   ],
   /** `number` is that of the transaction that was open when the request arrived, or 0. */
   decide: [
@@ -163,21 +175,35 @@ const COMMANDS = {
       revision: INTEGER,
       spareProducerId: INTEGER,
     }),
+    LEVELS.transactions,
   ],
   /** Aborts a transaction after its timeout or for an operator, and fences its producer. */
-  "force-abort": [23, struct({ name: TEXT, number: INTEGER, spareProducerId: INTEGER })],
-  "delete-id": [24, struct({ name: TEXT })],
-} as const;
+  "force-abort": [
+    23,
+    struct({ name: TEXT, number: INTEGER, spareProducerId: INTEGER }),
+    LEVELS.transactions,
+  ],
+  "delete-id": [24, struct({ name: TEXT }), LEVELS.transactions],
+} as const satisfies CommandFormats;
 
 export type TransactionCommand<Kind extends keyof typeof COMMANDS = keyof typeof COMMANDS> = OfKind<
   typeof COMMANDS,
   Kind
 > & {
-  /** Transactional IDs are evicted by the rules of ADR 77. It needs feature level 16. */
+  /** Transactional IDs are evicted by the rules of ADR 77. */
   readonly keepsFences?: boolean;
-  /** Transactional IDs are counted and evicted by the rules of ADR 95. It needs feature level 19. */
+  /** Transactional IDs are counted and evicted by the rules of ADR 95. */
   readonly packsIds?: boolean;
 };
+
+export function levelOfTransactionCommand(command: TransactionCommand): number {
+  return Math.max(
+    COMMANDS[command.kind][2],
+    command.keepsFences ? LEVELS.keptFences : 0,
+    command.packsIds ? LEVELS.packedProducers : 0,
+    "enlistment" in command && command.enlistment.usesReserve ? LEVELS.budgets : 0,
+  );
+}
 
 /** They are added to the tag of a command with `keepsFences` and with `packsIds`. */
 const KEEPS_FENCES = 128;
@@ -186,7 +212,7 @@ const PACKS_IDS = 64;
 /** `[tag u8]` and the fields that {@link COMMANDS} lists. */
 export const TRANSACTION_COMMAND: Codec<TransactionCommand> = {
   write(writer, command) {
-    const [tag, fields]: readonly [number, Codec<object>] = COMMANDS[command.kind];
+    const [tag, fields]: CommandFormat = COMMANDS[command.kind];
     const flags = (command.keepsFences ? KEEPS_FENCES : 0) | (command.packsIds ? PACKS_IDS : 0);
     fields.write(writer.u8(tag | flags), command);
   },

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { NO_LIMITS } from "../../../src/access/access-state.ts";
 import { DAY_MS, HOUR_MS } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
-import { encodeCatalogueCommand } from "../../../src/metadata/catalogue-state.ts";
+import { encodeCatalogueCommand } from "../../../src/metadata/catalogue-commands.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { startNode, texts } from "../../support/simulated/node.ts";
 import { stop } from "../refusals.ts";

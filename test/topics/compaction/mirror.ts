@@ -150,6 +150,7 @@ export class Mirror {
     this.appliedIndex = checkpoint?.appliedIndex ?? 1;
     this.#log = log;
     this.#replica = new PartitionMachine({
+      hasLevel: () => true,
       name: "t",
       log,
       clock,

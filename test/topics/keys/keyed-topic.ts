@@ -72,6 +72,7 @@ export class KeyedTopic implements RecordSource {
     this.#fs = fs;
     this.#clock = clock ?? new StoppedClock();
     this.replica = new PartitionMachine({
+      hasLevel: () => true,
       name: "t",
       log,
       clock: this.#clock,

@@ -1,0 +1,29 @@
+import { LEVELS } from "../../base/features.ts";
+import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
+import { OLD_ASIDE_MAX, QUEUE_SETTING_NAMES } from "../settings.ts";
+import { WAITING } from "./open-record.ts";
+import { levelOfSections } from "./state-sections.ts";
+import type { Group, GroupTable } from "./table.ts";
+
+/** The feature level that the state and the settings of a partition's consumer groups need. */
+export function levelOfGroups(groups: GroupTable): number {
+  return Math.max(
+    groups.counters.hasQueueRules ? LEVELS.queues : LEVELS.keys,
+    groups.limits.isOversubscribed ? LEVELS.manyGroups : 0,
+    [...groups.all()].reduce((level, group) => Math.max(level, levelOfGroup(group)), 0),
+  );
+}
+
+function levelOfGroup({ settings, state }: Group): number {
+  const hasQueueSetting =
+    QUEUE_SETTING_NAMES.some((name) => name in settings) ||
+    (settings.asideMax ?? 0) > OLD_ASIDE_MAX.max;
+  const hasFailure = state
+    .openRecords()
+    .some(({ status, reason }) => status === WAITING && reason !== "");
+  return Math.max(
+    hasFailure || state.settings.attemptsMax > OLD_ATTEMPTS_MAX ? LEVELS.jobs : 0,
+    hasQueueSetting ? LEVELS.queues : 0,
+    state.hasQueueRules ? levelOfSections(state.save().sections) : 0,
+  );
+}
