@@ -43,15 +43,17 @@ function subscribe(event: NonNullable<WaitEvent>, listener: () => void): () => v
 /**
  * Waits for the first of the events, or for `timeoutMs`. If the first is a promise, this settles as that does. Otherwise
  * it resolves with undefined: the work behind a promise then continues, and its outcome is ignored.
+ *
+ * A pending promise retains every wait for it, so a loop should wait for an event with listeners instead.
  */
-export function waitFor<T = undefined>(
+export function waitFor<T = void>(
   clock: Clock,
   timeoutMs: number,
   ...events: readonly (WaitEvent | Promise<T>)[]
 ): Promise<T | undefined> {
   const { promise, resolve, reject } = deferred<T | undefined>();
   const others = events.map((event) =>
-    event instanceof Promise ? void event.then(resolve, reject) : event,
+    event && "then" in event ? void event.then(resolve, reject) : event,
   );
   const cancel = onDeadline(clock, timeoutMs, others, () => resolve(undefined));
   promise.then(cancel, cancel);

@@ -15,7 +15,7 @@
 
 import { onAbort } from "../base/abortable.ts";
 import type { Clock } from "../base/environment.ts";
-import { pauseUnlessAborted } from "../base/pause.ts";
+import { waitFor } from "../base/wait.ts";
 import type { CallFailure } from "./servers.ts";
 
 /** How long a call waits before its address is checked. Tails and long polls are usually quiet. */
@@ -147,7 +147,7 @@ export class AddressHealth {
     const record = this.#recordOf(url);
     const { checkCount } = record;
     while (this.#ageMs(record.checkEndMs) < 0 && !signal.aborted) {
-      await pauseUnlessAborted(this.#clock, POLL_MS, signal);
+      await waitFor(this.#clock, POLL_MS, signal);
       if (record.checkCount !== checkCount) return record.fault;
     }
     if (signal.aborted) return undefined;
@@ -199,7 +199,7 @@ export class AddressHealth {
 
   /** @returns false if there is no answer in time */
   async #within(ms: number, signal: AbortSignal, answer: Promise<boolean>): Promise<boolean> {
-    const wait = (delayMs: number) => pauseUnlessAborted(this.#clock, delayMs, signal);
+    const wait = (delayMs: number) => waitFor(this.#clock, delayMs, signal);
     // After a blocked event loop, timers fire before the responses that have arrived meanwhile are read.
     const late = wait(ms - POLL_MS).then(() => wait(POLL_MS));
     return (await Promise.race([answer, late])) === true;

@@ -14,7 +14,7 @@
 
 import { onAbort } from "../base/abortable.ts";
 import type { Clock } from "../base/environment.ts";
-import { pauseUnlessAborted } from "../base/pause.ts";
+import { waitFor } from "../base/wait.ts";
 import type { CallFailure } from "./servers.ts";
 
 /** How long a survey waits for the first response, and then for the others. A majority ends it at once. */
@@ -103,7 +103,7 @@ export class ClusterChoice {
   async #awaitSurvey(signal: AbortSignal): Promise<void> {
     const count = this.#surveyCount;
     while (this.#clock.monotonicMs() < this.#surveyEndMs && !signal.aborted) {
-      await pauseUnlessAborted(this.#clock, POLL_MS, signal);
+      await waitFor(this.#clock, POLL_MS, signal);
       if (this.#surveyCount !== count) return;
     }
     if (signal.aborted) return;
@@ -151,7 +151,7 @@ export class ClusterChoice {
 
   /** After a blocked event loop, timers fire before the responses that have arrived meanwhile are read. */
   async #wait(ms: number, signal: AbortSignal): Promise<void> {
-    for (const part of [0.8, 0.2]) await pauseUnlessAborted(this.#clock, part * ms, signal);
+    for (const part of [0.8, 0.2]) await waitFor(this.#clock, part * ms, signal);
   }
 
   #choose(): void {

@@ -17,6 +17,7 @@
 import { Backoff, type JitterSource } from "../base/backoff.ts";
 import type { Clock } from "../base/environment.ts";
 import { parsePartitionName } from "../base/partitions.ts";
+import { waitFor } from "../base/wait.ts";
 import type { CallFailure } from "./servers.ts";
 
 /** A program that makes fewer forwarded calls to a server gains nothing from another connection. */
@@ -262,15 +263,13 @@ export class Leaders {
     const { clock, identify } = this.#options;
     const probe = new AbortController();
     this.#probes.add(probe);
-    const cancel = clock.schedule(PROBE_MS, () => probe.abort());
-    const found = await new Promise<string | undefined>((resolve) => {
-      probe.signal.addEventListener("abort", () => resolve(undefined));
+    const answered = new Promise<string | undefined>((resolve) => {
       const asked = urls.map(async (url) => {
         if ((await identify(url, probe.signal)) === id) resolve(url);
       });
       void Promise.allSettled(asked).then(() => resolve(undefined));
     });
-    cancel();
+    const found = await waitFor(clock, PROBE_MS, answered, probe.signal);
     probe.abort();
     this.#probes.delete(probe);
     if (this.#probes.size === 0) this.#cancelLinger?.();

@@ -6,10 +6,10 @@
  *    its Receive may wait for records or for a leader.
  * 2. `take` enforces the limit when the work begins. The member releases the records for which it finds no room.
  */
-import { onAbort } from "../base/abortable.ts";
 import { deferred } from "../base/deferred.ts";
 import type { Clock } from "../base/environment.ts";
 import { Serial } from "../base/serial.ts";
+import { waitFor } from "../base/wait.ts";
 
 const RESERVED_MS = 500;
 
@@ -108,11 +108,7 @@ export class RateLimit {
     const [[taken], [reserved]] = [this.#taken, this.#reserved.values()];
     const endMs = Math.min(taken?.endMs ?? Infinity, reserved?.endMs ?? Infinity);
     this.#changed = deferred();
-    const wake = () => this.#changed.resolve();
-    const cancel = this.#clock.schedule(Math.max(1, endMs - this.#clock.monotonicMs()), wake);
-    const stopListening = onAbort(signal, wake);
-    await this.#changed.promise;
-    cancel();
-    stopListening();
+    const leftMs = Math.max(1, endMs - this.#clock.monotonicMs());
+    await waitFor(this.#clock, leftMs, this.#changed.promise, signal);
   }
 }

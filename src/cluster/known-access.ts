@@ -1,6 +1,7 @@
 import type { ClusterAccess } from "../access/access-control.ts";
 import type { AccessState } from "../access/access-state.ts";
 import type { Clock } from "../base/environment.ts";
+import { waitFor } from "../base/wait.ts";
 import type { CatalogueState } from "../metadata/catalogue-state.ts";
 
 /** How long after its start a confirmation is valid. Open calls end within 0.5 s more, so a revocation takes under 10 s. */
@@ -102,16 +103,14 @@ export class KnownAccess implements ClusterAccess {
   }
 
   /** @returns false if the read has failed or is late. A late one still renews the lease. */
-  #confirm(): Promise<boolean> {
+  async #confirm(): Promise<boolean> {
     const startMs = this.#clock.monotonicMs();
-    const { promise, resolve } = Promise.withResolvers<boolean>();
-    const cancel = this.#clock.schedule(WAIT_MS_MAX, () => resolve(false));
     const confirmed = () => {
       this.#confirmedMs = Math.max(this.#confirmedMs ?? startMs, startMs);
       this.#hasArrived = true;
-      resolve(true);
+      return true;
     };
-    this.#catalogue.confirm().then(confirmed, () => resolve(false));
-    return promise.finally(cancel);
+    const read = this.#catalogue.confirm().then(confirmed, () => false);
+    return (await waitFor(this.#clock, WAIT_MS_MAX, read)) ?? false;
   }
 }

@@ -5,6 +5,7 @@ import { LEVELS } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { countTopics } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
+import { withDeadline } from "../base/wait.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../metadata/catalogue-topics.ts";
 import { ClusterLayout, type KnownServers } from "../metadata/layout.ts";
@@ -246,9 +247,12 @@ export class NodeView implements ClusterView {
       .catch((error) => {
         throw isRefusedInvitation(error) ? error : unreachable(address, "does not respond", error);
       });
-    const late = unreachable(address, "was asked to join but has not joined yet");
+    const late = () => unreachable(address, "was asked to join but has not joined yet");
     const find = () => this.#node.catalogue.state.member(nodeId);
-    return this.#memberInfo(await changes.until(find, clock, JOIN_MS_MAX, late, caller));
+    const member = await withDeadline(clock, { timeoutMs: JOIN_MS_MAX, late, caller }, (waiting) =>
+      changes.until(find, waiting),
+    );
+    return this.#memberInfo(member);
   }
 
   async updateServer(

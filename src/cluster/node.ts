@@ -21,6 +21,7 @@ import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
 import { LEVELS } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { parsePartitionName } from "../base/partitions.ts";
+import { waitFor } from "../base/wait.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../metadata/catalogue-state.ts";
 import { CONTRADICTED, LogContradictedError } from "../raft/errors.ts";
 import { ProposalBudget } from "../raft/proposal-budget.ts";
@@ -71,7 +72,7 @@ import { Survey } from "./status/survey.ts";
 import { TaskRunner } from "./task-runner.ts";
 import { type NodeTasks, nodeTasks } from "./tasks.ts";
 import { TopicRegistry } from "./topic-registry.ts";
-import { atMost, ChangeNotifier, callerOf, orDiskFull } from "./waiting.ts";
+import { ChangeNotifier, callerOf, orDiskFull } from "./waiting.ts";
 
 const NEEDS_DAMAGED =
   "a record that is needed to replay a conditional append from the journal is corrupt";
@@ -426,7 +427,7 @@ export class Node implements NodeListener {
     const transfers = led.map(({ raft, partitionId }) =>
       raft.transferLeadership().catch(this.work.errors.tolerate(partitionId)),
     );
-    await atMost(this.work.clock, TRANSFER_MS, Promise.all(transfers));
+    await waitFor(this.work.clock, TRANSFER_MS, Promise.all(transfers));
   }
 
   /**

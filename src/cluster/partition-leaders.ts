@@ -1,10 +1,10 @@
 import { ProglogError } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
+import { waitFor } from "../base/wait.ts";
 import type { CatalogueEntry } from "../metadata/catalogue-topics.ts";
 import { callServer } from "./kafka/peer-calls.ts";
 import type { ResponseOf } from "./kafka/peer-messages.ts";
 import type { LocalNode } from "./local-node.ts";
-import { atMost } from "./waiting.ts";
 
 /** How long a server's response is used without asking it again. */
 const FRESH_MS = 200;
@@ -106,7 +106,7 @@ export class PartitionLeaders {
         server.freshUntilMs = clock.monotonicMs() + FRESH_MS;
       });
     server.revision = revision;
-    server.asking = atMost(clock, WAIT_MS_MAX, call);
+    server.asking = waitFor(clock, WAIT_MS_MAX, call);
     return server.asking;
   }
 }

@@ -5,6 +5,7 @@ import { forEachOf } from "../base/for-each.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { topicOfName } from "../base/partitions.ts";
 import { isOriginalTopicName, isServerTopic } from "../base/topic-names.ts";
+import { withDeadline } from "../base/wait.ts";
 import type { ProposedCatalogueCommand } from "../metadata/catalogue-commands.ts";
 import {
   type CatalogueEntry,
@@ -281,7 +282,8 @@ export class TopicRegistry implements Topics {
     };
     const isLed = () => entries.every(hasLeader) || undefined;
     const late = new ProglogError("DEADLINE_EXCEEDED", "The topic has no leader yet");
-    await changes.until(isLed, clock, LED_MS_MAX, late).catch((error) => {
+    const deadline = { timeoutMs: LED_MS_MAX, late: () => late };
+    await withDeadline(clock, deadline, (caller) => changes.until(isLed, caller)).catch((error) => {
       if (error !== late) throw error;
     });
   }

@@ -1,20 +1,8 @@
-import { type Abortable, AbortSource, onAbort } from "../base/abortable.ts";
+import { type Abortable, onAbort } from "../base/abortable.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { isFatal, ProglogError } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
-
-/** Settles as `work` does, or resolves after `durationMs`: then `work` goes on by itself. */
-export async function atMost(
-  clock: Clock,
-  durationMs: number,
-  work: Promise<unknown>,
-): Promise<void> {
-  let cancel = () => {};
-  const late = new Promise<void>((resolve) => {
-    cancel = clock.schedule(durationMs, resolve);
-  });
-  await Promise.race([work, late]).finally(() => cancel());
-}
+import { waitFor } from "../base/wait.ts";
 
 /** A caller that gives up when `signal` is aborted, since the node stops. */
 export function callerOf(signal: AbortSignal): Abortable {
@@ -39,20 +27,12 @@ export async function orDiskFull(
   isDiskFull: () => boolean,
   clock: Clock,
 ): Promise<void> {
-  work.catch(() => {});
-  let cancel = () => {};
-  const full = new Promise<void>((resolve) => {
-    const look = () => {
-      if (isDiskFull()) resolve();
-      else cancel = clock.schedule(LOOK_MS, look);
-    };
-    cancel = clock.schedule(LOOK_MS, look);
-  });
-  try {
-    await Promise.race([work, full]);
-  } finally {
-    cancel();
-  }
+  const settled = new AbortController();
+  const end = () => settled.abort();
+  work.then(end, end);
+  do await waitFor(clock, LOOK_MS, settled.signal);
+  while (!settled.signal.aborted && !isDiskFull());
+  if (settled.signal.aborted) await work;
 }
 
 /**
@@ -93,28 +73,14 @@ export class ChangeNotifier {
   }
 
   /**
-   * Resolves with what `find` gives, which is asked now and at each change, unless that is undefined.
-   * @throws `late` after `durationMs`, or the caller's reason when it gives up
+   * Calls `find` now and at each change, and resolves with its first result that is not undefined.
+   * @throws the caller's reason when it gives up
    */
-  async until<T>(
-    find: () => T | undefined,
-    clock: Clock,
-    durationMs: number,
-    late: ProglogError,
-    caller?: Abortable,
-  ): Promise<T> {
-    const waiting = new AbortSource();
-    const cancel = clock.schedule(durationMs, () => waiting.abort(late));
-    const unwatch = caller?.whenAborted(() => waiting.abort(caller.reason ?? late));
-    try {
-      for (;;) {
-        const found = find();
-        if (found !== undefined) return found;
-        await this.changed(waiting);
-      }
-    } finally {
-      cancel();
-      unwatch?.();
+  async until<T>(find: () => T | undefined, caller: Abortable): Promise<T> {
+    for (;;) {
+      const found = find();
+      if (found !== undefined) return found;
+      await this.changed(caller);
     }
   }
 
@@ -139,3 +105,5 @@ export class ChangeNotifier {
     });
   }
 }
+
+export { waitFor as atMost };

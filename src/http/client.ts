@@ -6,6 +6,7 @@ import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
 import { type HostPort, parseHostPort } from "../base/text.ts";
 import { KIB, MIB } from "../base/units.ts";
+import { onDeadline } from "../base/wait.ts";
 import { lookup } from "../platform/lookup.ts";
 import { CHECKS_PER_PING, ClientConnection, type ClientStream } from "./http2/client-connection.ts";
 import { ConnectionError, NO_ERROR } from "./http2/frames.ts";
@@ -307,10 +308,9 @@ async function whenOpen(
   listen: (settle: (failure?: unknown) => void) => void,
 ): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  const cancel = clock.schedule(timeoutMs, () =>
-    reject(withCode("ETIMEDOUT", `No response within ${timeoutMs} ms`)),
+  const cancel = onDeadline(clock, timeoutMs, [caller], () =>
+    reject(caller.reason ?? withCode("ETIMEDOUT", `No response within ${timeoutMs} ms`)),
   );
-  const leave = caller.whenAborted(() => reject(caller.reason));
   listen((failure) => (failure === undefined ? resolve() : reject(failure)));
   try {
     await promise;
@@ -319,7 +319,6 @@ async function whenOpen(
     throw cause;
   } finally {
     cancel();
-    leave();
   }
 }
 

@@ -7,8 +7,8 @@ import {
   type Server as TlsServer,
 } from "node:tls";
 import type { Clock } from "../base/environment.ts";
-import { pause } from "../base/pause.ts";
 import type { HostPort } from "../base/text.ts";
+import { waitFor } from "../base/wait.ts";
 import { limitReceiveBuffers } from "../platform/libc.ts";
 import { IS_BUN, IS_DENO } from "../platform/runtime.ts";
 import { resetSocket } from "../platform/socket-reset.ts";
@@ -224,22 +224,19 @@ export class Port {
    */
   async close(graceMs: number): Promise<void> {
     const { clock } = this.#options;
-    const force = Promise.withResolvers<void>();
-    const cancelForce = clock.schedule(graceMs, force.resolve);
+    const endMs = clock.monotonicMs() + graceMs;
+    const closesInTime = () =>
+      waitFor(clock, Math.max(0, endMs - clock.monotonicMs()), this.#closed());
     // While calls are in progress, /readyz and health must still answer that the server drains.
     this.#leaveConnections();
-    await Promise.race([this.#closed(), force.promise]);
+    let isInTime = await closesInTime();
     for (const { server, http1 } of this.#listeners) {
       server.close();
       http1.closeRelay();
     }
     this.#leaveConnections();
-    const destroyed = force.promise.then(() => this.#destroy());
-    while (this.#sockets.size > 0) {
-      const isForced = await Promise.race([this.#closed(), destroyed]);
-      if (isForced === true) break;
-    }
-    cancelForce();
+    while (isInTime && this.#sockets.size > 0) isInTime = await closesInTime();
+    if (!isInTime) await this.#destroy();
     this.#stopScan();
   }
 
@@ -255,16 +252,16 @@ export class Port {
   }
 
   /** Resolves when all connections that are open now are closed. */
-  async #closed(): Promise<void> {
+  async #closed(): Promise<true> {
     await Promise.all(this.#sockets.values());
+    return true;
   }
 
-  /** Closes all connections by force. @returns true */
-  async #destroy(): Promise<true> {
+  /** Closes all connections by force. */
+  async #destroy(): Promise<void> {
     this.#http2.destroy();
     for (const socket of this.#sockets.keys()) socket.destroy();
-    await pause(this.#options.clock, FORCED_CLOSE_MS);
-    return true;
+    await waitFor(this.#options.clock, FORCED_CLOSE_MS, this.#closed());
   }
 
   #acceptPlain(listener: Listener, socket: Socket): void {

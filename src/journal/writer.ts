@@ -1,6 +1,7 @@
 import { Backoff, NO_JITTER } from "../base/backoff.ts";
 import { Histogram } from "../base/environment.ts";
 import { assertShared, isNoSpace, type ProglogError, platformCode } from "../base/errors.ts";
+import { waitFor } from "../base/wait.ts";
 import { diskFailed, diskFull } from "../storage/errors.ts";
 import { appendFailed, FileSet } from "./file-set.ts";
 import {
@@ -372,13 +373,10 @@ export class JournalWriter {
 
   #waitForRetry(delayMs: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const cancel = this.#options.clock.schedule(delayMs, resolve);
     this.#wake = () => {
-      if (!this.#isClosing && this.failure === undefined) return;
-      cancel();
-      resolve();
+      if (this.#isClosing || this.failure !== undefined) resolve();
     };
-    return promise;
+    return waitFor(this.#options.clock, delayMs, promise);
   }
 
   /**

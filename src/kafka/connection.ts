@@ -2,7 +2,7 @@ import { AbortSource } from "../base/abortable.ts";
 import { isMalformed } from "../base/bytes.ts";
 import type { Random } from "../base/environment.ts";
 import { assert, ProglogError } from "../base/errors.ts";
-import { pauseUnlessAborted } from "../base/pause.ts";
+import { waitFor } from "../base/wait.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import type { CallerMeter } from "../service/access/caller-meter.ts";
 import { KAFKA_SESSION_METHODS } from "../service/access/rules.ts";
@@ -130,10 +130,9 @@ export class KafkaConnection implements Session {
     this.shares?.abandon(server);
     this.#hold.close();
     this.#cancelTimer();
-    if (this.#closingDelayMs > 0)
-      await pauseUnlessAborted(server.clock, this.#closingDelayMs, this.#closed);
+    if (this.#closingDelayMs > 0) await waitFor(server.clock, this.#closingDelayMs, this.#closed);
     this.#endOutput();
-    await pauseUnlessAborted(server.clock, LINGER_MS, this.#closed);
+    await waitFor(server.clock, LINGER_MS, this.#closed);
     this.socket.destroy();
   }
 
@@ -249,7 +248,7 @@ export class KafkaConnection implements Session {
       if (refusal.reason !== "RATE_LIMITED" || !call.waitsForLimits) throw refusal;
       this.logDelay(refusal);
       const delayMs = Number(refusal.metadata["retryDelayMs"] ?? READMISSION_MS);
-      await pauseUnlessAborted(clock, delayMs, this.ending);
+      await waitFor(clock, delayMs, this.ending);
     }
   }
 
@@ -296,7 +295,7 @@ export class KafkaConnection implements Session {
     if (frame === undefined) this.#endResponses();
     else {
       if (call.responseDelayMs > 0 && call.hold(sizeOf(frame)) === undefined)
-        await pauseUnlessAborted(this.#host.server.clock, call.responseDelayMs, this.ending);
+        await waitFor(this.#host.server.clock, call.responseDelayMs, this.ending);
       if (this.#closed.reason === undefined) isSent = await this.#send(call, frame);
     }
     if (!isSent) call.onUnsent?.();

@@ -2,6 +2,7 @@ import type { CompressionAlgorithm } from "@opentelemetry/otlp-exporter-base";
 import type { PushMetricExporter, ResourceMetrics } from "@opentelemetry/sdk-metrics";
 import type { Logger, MetricSource, SpanAttributes } from "../base/environment.ts";
 import { messageOf } from "../base/errors.ts";
+import { waitFor } from "../base/wait.ts";
 import { whenNamesResolve } from "../platform/lookup.ts";
 import { SystemClock } from "../platform/runtime.ts";
 import { type RecordedSpan, recordingTracer, type Sampling, spanQueue } from "./tracing.ts";
@@ -67,10 +68,8 @@ export async function openOtlpSender(options: OtlpOptions) {
     },
     /** Exports what is left, within a time limit. */
     async stop(): Promise<void> {
-      const late = Promise.withResolvers<void>();
-      const timer = setTimeout(late.resolve, FLUSH_MS_MAX);
-      await Promise.race([Promise.allSettled([traces?.stop(), stopMetrics?.()]), late.promise]);
-      clearTimeout(timer);
+      const flushed = Promise.allSettled([traces?.stop(), stopMetrics?.()]);
+      await waitFor(new SystemClock(), FLUSH_MS_MAX, flushed);
     },
   };
 }

@@ -2,6 +2,8 @@ import { write } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { platformCode } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
+import { waitFor } from "../base/wait.ts";
+import { SystemClock } from "../platform/runtime.ts";
 import { QUOTAS } from "../platform/thread-pool.ts";
 
 /** The bytes that may wait for the output. Further lines are dropped. */
@@ -53,10 +55,7 @@ export class LogOutput {
 
   /** Resolves when all lines have been written, or after `waitMsMax`. */
   async flush(waitMsMax = FLUSH_MS_MAX): Promise<void> {
-    const late = Promise.withResolvers<void>();
-    const timer = setTimeout(late.resolve, waitMsMax);
-    await Promise.race([this.#writing, late.promise]);
-    clearTimeout(timer);
+    if (this.#writing !== undefined) await waitFor(new SystemClock(), waitMsMax, this.#writing);
   }
 
   async #writeLines(): Promise<void> {

@@ -1,4 +1,6 @@
 import type { Clock, Span, SpanAttributes, SpanKind, Tracer } from "../base/environment.ts";
+import { waitFor } from "../base/wait.ts";
+import { SystemClock } from "../platform/runtime.ts";
 
 /** As in W3C Trace Context. Later versions may append fields; ids are not all zeros. */
 const TRACEPARENT =
@@ -169,13 +171,8 @@ export function spanQueue(
     timer = undefined;
     isSending = true;
     const batch = spans.splice(0, batchMax);
-    await new Promise<void>((resolve) => {
-      const late = setTimeout(resolve, sendMsMax);
-      send(batch, () => {
-        clearTimeout(late);
-        resolve();
-      });
-    });
+    const sent = new Promise<void>((resolve) => send(batch, () => resolve()));
+    await waitFor(new SystemClock(), sendMsMax, sent);
     isSending = false;
     if (spans.length >= batchMax) void sendNext();
     else if (spans.length > 0) schedule();

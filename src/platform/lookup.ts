@@ -1,5 +1,7 @@
 import { promises as dns } from "node:dns";
 import { isIP } from "node:net";
+import { waitFor } from "../base/wait.ts";
+import { SystemClock } from "./runtime.ts";
 import { QUOTAS } from "./thread-pool.ts";
 
 /** How long a client of the runtime waits for a name server. */
@@ -39,16 +41,14 @@ export async function whenNamesResolve({ hostname }: URL): Promise<void> {
   const host = hostname.replace(/^\[|\]$/g, "");
   const hasProxy = Object.keys(process.env).some((name) => /^(https?|all)_proxy$/i.test(name));
   if (hasProxy || isIP(host) !== 0) return;
-  const { promise: late, reject } = Promise.withResolvers<never>();
-  const timer = setTimeout(() => {
-    const message = `The DNS lookup of "${hostname}" timed out after ${PATIENCE_MS} ms`;
-    reject(Object.assign(new Error(message), { code: "EAI_AGAIN" }));
-  }, PATIENCE_MS);
-  try {
-    await Promise.race([lookup(hostname), late]);
-  } catch (cause) {
-    if (Reflect.get(Object(cause), "code") === "EAI_AGAIN") throw cause;
-  } finally {
-    clearTimeout(timer);
-  }
+  const answered = lookup(hostname).then(
+    () => true,
+    (cause) => {
+      if (Reflect.get(Object(cause), "code") === "EAI_AGAIN") throw cause;
+      return true;
+    },
+  );
+  if (await waitFor(new SystemClock(), PATIENCE_MS, answered)) return;
+  const message = `The DNS lookup of "${hostname}" timed out after ${PATIENCE_MS} ms`;
+  throw Object.assign(new Error(message), { code: "EAI_AGAIN" });
 }

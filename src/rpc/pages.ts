@@ -2,6 +2,7 @@ import { cors } from "@connectrpc/connect";
 import { encodeText } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
+import { pause } from "../base/pause.ts";
 import { type ErrorCode, REASONS } from "../base/reasons.ts";
 import type { BrowserHosts } from "../frontend/browser-hosts.ts";
 import { HttpOrigin } from "../frontend/http-origin.ts";
@@ -203,7 +204,7 @@ function pageOf(stream: HttpStream, path: string, context: PageContext): Page | 
 export function sharedPage(print: () => Promise<string>, clock: Clock): () => Promise<Uint8Array> {
   let next: Promise<Uint8Array> | undefined;
   return () => {
-    next ??= new Promise<void>((resolve) => clock.schedule(0, resolve)).then(async () => {
+    next ??= pause(clock, 0).then(async () => {
       next = undefined;
       return encodeText(await print());
     });

@@ -8,6 +8,7 @@ import type { Logger, MetricSource, MetricTable } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
 import { type HostPort, printHostPort } from "../base/text.ts";
 import { KIB, MIB, printSize } from "../base/units.ts";
+import { waitFor } from "../base/wait.ts";
 import { Node } from "../cluster/node.ts";
 import {
   type ArchiveOptions,
@@ -22,7 +23,6 @@ import {
   TopicMetrics,
 } from "../cluster/status/metrics.ts";
 import { OWNER_METRICS, ownerMetrics } from "../cluster/status/transaction-metrics.ts";
-import { atMost } from "../cluster/waiting.ts";
 import type { AllowedHosts } from "../frontend/browser-hosts.ts";
 import { HTTP_LIMITS } from "../http/limits.ts";
 import { openPort, type Port, type PortOptions } from "../http/port.ts";
@@ -427,7 +427,7 @@ export class Server {
     const acknowledged = node?.stopShareDeliveries();
     if (acknowledged !== undefined) await acknowledged;
     const early = node?.work.archiver.isArchived === false ? node.handOver() : undefined;
-    if (early !== undefined) await atMost(this.#clock, EARLY_HAND_OVER_MS, early);
+    if (early !== undefined) await waitFor(this.#clock, EARLY_HAND_OVER_MS, early);
     this.#state.drain();
     this.#cancelWaiting();
     await (early ?? node?.handOver());

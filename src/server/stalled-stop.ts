@@ -1,5 +1,6 @@
 import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
+import { waitFor } from "../base/wait.ts";
 
 /** Checks are counted instead of time, so that a pause of the process does not look like a stalled disk. */
 const CHECK_MS = 1_000;
@@ -16,19 +17,16 @@ export async function unlessDiskStalls(
   clock: Clock,
   inFlight: () => readonly (number | undefined)[],
 ): Promise<void> {
-  const stalled = Promise.withResolvers<never>();
+  const hasStopped = stopped.then(() => true);
   let writes: readonly { readonly id: number | undefined; readonly checks: number }[] = [];
-  let cancel = () => {};
-  const check = () => {
+  do {
     writes = inFlight().map((id, queue) => {
       const before = writes[queue];
       return { id, checks: id !== undefined && id === before?.id ? before.checks + 1 : 0 };
     });
-    cancel = clock.schedule(CHECK_MS, check);
-    if (writes.every(({ checks }) => checks < STALLED_CHECKS)) return;
-    const message = "The disk has stalled. The next start will recover from the journal";
-    stalled.reject(new ProglogError("DISK_FAILED", message));
-  };
-  check();
-  await Promise.race([stopped, stalled.promise]).finally(() => cancel());
+    if (writes.some(({ checks }) => checks >= STALLED_CHECKS)) {
+      const message = "The disk has stalled. The next start will recover from the journal";
+      throw new ProglogError("DISK_FAILED", message);
+    }
+  } while (!(await waitFor(clock, CHECK_MS, hasStopped)));
 }

@@ -1,6 +1,7 @@
 import type { Abortable } from "../base/abortable.ts";
 import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
+import { waitFor } from "../base/wait.ts";
 import type { ClusterView } from "../cluster/cluster-view.ts";
 import type { Partition, Topics } from "../topics/topics.ts";
 
@@ -66,12 +67,7 @@ export class NodeSource {
   /** Waits for the node. @throws STARTING when it does not open in time; the caller's reason when it gives up before */
   async get(caller: Abortable): Promise<Topics> {
     if (this.ready !== undefined) return this.ready;
-    const wait = Promise.withResolvers<void>();
-    const cancel = this.#clock.schedule(this.#waitMs, wait.resolve);
-    const leave = caller.whenAborted(wait.resolve);
-    await Promise.race([this.#opened, wait.promise]);
-    cancel();
-    leave();
+    await waitFor(this.#clock, this.#waitMs, this.#opened, caller);
     if (caller.reason !== undefined) throw caller.reason;
     return this.present;
   }

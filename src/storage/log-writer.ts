@@ -1,6 +1,7 @@
 import { Backoff, NO_JITTER } from "../base/backoff.ts";
 import { isFatal, isNoSpace, ProglogError } from "../base/errors.ts";
 import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
+import { waitFor } from "../base/wait.ts";
 import { diskFailed, diskFull } from "./errors.ts";
 import type { LogOptions } from "./log-types.ts";
 import { type PendingBatch, PendingQueue } from "./pending-queue.ts";
@@ -326,14 +327,9 @@ export class LogWriter {
 
   #pause(delayMs: number): Promise<void> {
     if (this.#isClosing) return Promise.resolve();
-    return new Promise((resolve) => {
-      const wake = () => {
-        cancel();
-        this.#sleepers.delete(wake);
-        resolve();
-      };
-      const cancel = this.#options.clock.schedule(delayMs, wake);
+    return waitFor(this.#options.clock, delayMs, (wake) => {
       this.#sleepers.add(wake);
+      return () => this.#sleepers.delete(wake);
     });
   }
 }

@@ -6,7 +6,7 @@
 import { bytesEqual } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
 import { hasReason } from "../base/errors.ts";
-import { pauseUnlessAborted } from "../base/pause.ts";
+import { waitFor } from "../base/wait.ts";
 import type { RequestContext } from "../service/context.ts";
 import type { Messages } from "./requests.ts";
 import type { Known, ProducerPlace, StreamPlace, StreamState } from "./state.ts";
@@ -63,7 +63,7 @@ export class CopiedProducers {
       const isLowest = () => [...checked].every(({ seq }) => seq >= producer.seq);
       while (state && producer.seq > 0 && !isClosed(state) && mayStartAnywhere(state, producer)) {
         if (this.#clock.monotonicMs() >= endMs && isLowest()) break;
-        await pauseUnlessAborted(this.#clock, LOOK_MS, call);
+        await waitFor(this.#clock, LOOK_MS, call);
         if (call.reason !== undefined) throw call.reason;
         ({ state } = await look());
       }

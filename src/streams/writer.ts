@@ -1,8 +1,8 @@
 import { encodeText } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
-import { pauseUnlessAborted } from "../base/pause.ts";
 import { MIB } from "../base/units.ts";
+import { waitFor } from "../base/wait.ts";
 import type { RequestContext, ServerContext } from "../service/context.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits } from "../service/limits.ts";
 import { heldByTransaction } from "../service/log/stable-offset.ts";
@@ -254,7 +254,7 @@ export class StreamWriter {
           throw thrown;
         // Clients answer a gap by sending the request again, for ever if the earlier ones were acknowledged.
         if (this.#clock.monotonicMs() >= endMs) throw forgotten(producer);
-        await pauseUnlessAborted(this.#clock, OVERTAKEN_LOOK_MS, call);
+        await waitFor(this.#clock, OVERTAKEN_LOOK_MS, call);
       }
     }
   }

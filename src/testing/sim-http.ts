@@ -1,3 +1,4 @@
+import { pause } from "../base/pause.ts";
 import type { HttpCall, HttpCalls } from "../http/client.ts";
 import type { ResponseReader } from "../http/http2/client-connection.ts";
 import {
@@ -33,7 +34,7 @@ export class SimHttp implements HttpCalls {
     const { network } = this.#port;
     const target = network.at(address);
     if (!(target instanceof SimPort) || target.onStream === undefined) {
-      await new Promise<void>((resolve) => network.clock.schedule(1, resolve));
+      await pause(network.clock, 1);
       throw connectionError("ECONNREFUSED");
     }
     return new SimExchange(this, this.#port, target, fields);

@@ -1,6 +1,7 @@
 import { isBug } from "../base/bugs.ts";
 import { type Clock, type Logger, type Random, SILENT_LOGGER } from "../base/environment.ts";
 import { hasReason } from "../base/errors.ts";
+import { waitFor } from "../base/wait.ts";
 import type { ClusterView } from "../cluster/cluster-view.ts";
 import type { ClusterOptions, NodeSettings } from "../cluster/node-options.ts";
 import type { NodeNetwork } from "../cluster/peers/peers.ts";
@@ -241,14 +242,14 @@ export class Machine {
     }
     this.#trace("stops");
     life.isClosing = true;
-    const cancel = life.clock.schedule(CLOSE_MS_MAX, () => {
-      if (!this.isDiskFaulty) this.#report(`does not stop within ${CLOSE_MS_MAX} ms`);
-      if (this.life === life) this.kill();
-    });
-    await Promise.race([life.server.close(), life.over]).catch((error) => {
+    const closed = Promise.race([life.server.close(), life.over]).catch((error) => {
       if (!life.isOver && !this.isDiskFaulty) this.#report(`does not stop cleanly: ${error}`);
     });
-    cancel();
+    const hasClosed = closed.then(() => true);
+    if (!(await waitFor(life.clock, CLOSE_MS_MAX, hasClosed))) {
+      if (!this.isDiskFaulty) this.#report(`does not stop within ${CLOSE_MS_MAX} ms`);
+      if (this.life === life) this.kill();
+    }
     if (this.life === life) this.#end();
   }
 

@@ -9,6 +9,7 @@
 import { connect } from "proglog";
 import { ByteWriter } from "../base/bytes.ts";
 import { warnUnknown } from "../base/option-names.ts";
+import { pause } from "../base/pause.ts";
 import { ERROR_INFO_REASON_TAG } from "../gen/fields.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
@@ -314,7 +315,7 @@ class SimulatedCluster implements Simulation {
   }
 
   #wait(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#clock.schedule(ms, resolve));
+    return pause(this.#clock, ms);
   }
 }
 

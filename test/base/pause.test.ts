@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
-import { AbortSource } from "../../src/base/abortable.ts";
 import { ProglogError } from "../../src/base/errors.ts";
-import { pause, pauseUnlessAborted } from "../../src/base/pause.ts";
+import { pause } from "../../src/base/pause.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 
 const REASON = new ProglogError("CANCELED", "The caller has gone");
@@ -22,17 +21,9 @@ test("a pause takes its time, and leaves no listener behind", async () => {
 
 test("an abort ends a pause, also one that begins after it", async () => {
   const clock = new SimClock();
-  const [controller, source] = [new AbortController(), new AbortSource()];
-  const begin = () =>
-    Promise.allSettled([
-      pause(clock, 10, controller.signal),
-      pauseUnlessAborted(clock, 10, controller.signal),
-      pauseUnlessAborted(clock, 10, source),
-    ]);
-  const before = begin();
+  const controller = new AbortController();
+  const before = pause(clock, 10, controller.signal);
   controller.abort(REASON);
-  source.abort(REASON);
-  const resolved = { status: "fulfilled", value: undefined };
-  const wanted = [{ status: "rejected", reason: REASON }, resolved, resolved];
-  assert.deepEqual([await before, await begin()], [wanted, wanted]);
+  await assert.rejects(before, REASON);
+  await assert.rejects(pause(clock, 10, controller.signal), REASON);
 });

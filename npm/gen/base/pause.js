@@ -1,13 +1,11 @@
 // Generated from src/base/pause.ts by "npm run generate". Do not edit.
 import { onAbort } from "./abortable.js";
-/** Resolves after `delayMs`. @throws the signal's reason, as soon as it is aborted */
+/**
+ * Resolves after `delayMs`. Every other wait uses `wait.ts`, which the client's first bundle has no room for.
+ * @throws the signal's reason, as soon as it is aborted
+ */
 export async function pause(clock, delayMs, signal) {
-    await pauseUnlessAborted(clock, delayMs, signal);
-    signal?.throwIfAborted();
-}
-/** Resolves after `delayMs`, or as soon as `caller` is aborted. */
-export function pauseUnlessAborted(clock, delayMs, caller) {
-    return new Promise((resolve) => {
+    await new Promise((resolve) => {
         let leave = () => { };
         const end = () => {
             cancel();
@@ -15,8 +13,9 @@ export function pauseUnlessAborted(clock, delayMs, caller) {
             resolve();
         };
         const cancel = clock.schedule(delayMs, end);
-        if (caller === undefined)
-            return;
-        leave = "whenAborted" in caller ? caller.whenAborted(end) : onAbort(caller, end);
+        if (signal)
+            leave = onAbort(signal, end);
     });
+    signal?.throwIfAborted();
 }
+export { waitFor as pauseUnlessAborted } from "./wait.js";

@@ -14,7 +14,7 @@
  * to one call, because the requests of a Cloudflare Worker can share nothing else.
  */
 import { onAbort } from "../base/abortable.js";
-import { pauseUnlessAborted } from "../base/pause.js";
+import { waitFor } from "../base/wait.js";
 /** How long a call waits before its address is checked. Tails and long polls are usually quiet. */
 const QUIET_MS = 1_000;
 const IDLE_QUIET_MS = 2_000;
@@ -129,7 +129,7 @@ export class AddressHealth {
         const record = this.#recordOf(url);
         const { checkCount } = record;
         while (this.#ageMs(record.checkEndMs) < 0 && !signal.aborted) {
-            await pauseUnlessAborted(this.#clock, POLL_MS, signal);
+            await waitFor(this.#clock, POLL_MS, signal);
             if (record.checkCount !== checkCount)
                 return record.fault;
         }
@@ -182,7 +182,7 @@ export class AddressHealth {
     }
     /** @returns false if there is no answer in time */
     async #within(ms, signal, answer) {
-        const wait = (delayMs) => pauseUnlessAborted(this.#clock, delayMs, signal);
+        const wait = (delayMs) => waitFor(this.#clock, delayMs, signal);
         // After a blocked event loop, timers fire before the responses that have arrived meanwhile are read.
         const late = wait(ms - POLL_MS).then(() => wait(POLL_MS));
         return (await Promise.race([answer, late])) === true;

@@ -13,7 +13,7 @@
  * the reason given in `address-health.ts`.
  */
 import { onAbort } from "../base/abortable.js";
-import { pauseUnlessAborted } from "../base/pause.js";
+import { waitFor } from "../base/wait.js";
 /** How long a survey waits for the first response, and then for the others. A majority ends it at once. */
 const FIRST_RESPONSE_MS = 2_000;
 const GRACE_MS = 500;
@@ -86,7 +86,7 @@ export class ClusterChoice {
     async #awaitSurvey(signal) {
         const count = this.#surveyCount;
         while (this.#clock.monotonicMs() < this.#surveyEndMs && !signal.aborted) {
-            await pauseUnlessAborted(this.#clock, POLL_MS, signal);
+            await waitFor(this.#clock, POLL_MS, signal);
             if (this.#surveyCount !== count)
                 return;
         }
@@ -142,7 +142,7 @@ export class ClusterChoice {
     /** After a blocked event loop, timers fire before the responses that have arrived meanwhile are read. */
     async #wait(ms, signal) {
         for (const part of [0.8, 0.2])
-            await pauseUnlessAborted(this.#clock, part * ms, signal);
+            await waitFor(this.#clock, part * ms, signal);
     }
     #choose() {
         const previous = this.id;

@@ -17,6 +17,7 @@
  */
 import { Backoff } from "../base/backoff.js";
 import { parsePartitionName } from "../base/partitions.js";
+import { waitFor } from "../base/wait.js";
 /** A program that makes fewer forwarded calls to a server gains nothing from another connection. */
 const HINTS_MIN = 4;
 const PROBE_MS = 2_000;
@@ -209,16 +210,14 @@ export class Leaders {
         const { clock, identify } = this.#options;
         const probe = new AbortController();
         this.#probes.add(probe);
-        const cancel = clock.schedule(PROBE_MS, () => probe.abort());
-        const found = await new Promise((resolve) => {
-            probe.signal.addEventListener("abort", () => resolve(undefined));
+        const answered = new Promise((resolve) => {
             const asked = urls.map(async (url) => {
                 if ((await identify(url, probe.signal)) === id)
                     resolve(url);
             });
             void Promise.allSettled(asked).then(() => resolve(undefined));
         });
-        cancel();
+        const found = await waitFor(clock, PROBE_MS, answered, probe.signal);
         probe.abort();
         this.#probes.delete(probe);
         if (this.#probes.size === 0)

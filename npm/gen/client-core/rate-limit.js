@@ -7,9 +7,9 @@
  *    its Receive may wait for records or for a leader.
  * 2. `take` enforces the limit when the work begins. The member releases the records for which it finds no room.
  */
-import { onAbort } from "../base/abortable.js";
 import { deferred } from "../base/deferred.js";
 import { Serial } from "../base/serial.js";
+import { waitFor } from "../base/wait.js";
 const RESERVED_MS = 500;
 export class RateLimit {
     #clock;
@@ -99,11 +99,7 @@ export class RateLimit {
         const [[taken], [reserved]] = [this.#taken, this.#reserved.values()];
         const endMs = Math.min(taken?.endMs ?? Infinity, reserved?.endMs ?? Infinity);
         this.#changed = deferred();
-        const wake = () => this.#changed.resolve();
-        const cancel = this.#clock.schedule(Math.max(1, endMs - this.#clock.monotonicMs()), wake);
-        const stopListening = onAbort(signal, wake);
-        await this.#changed.promise;
-        cancel();
-        stopListening();
+        const leftMs = Math.max(1, endMs - this.#clock.monotonicMs());
+        await waitFor(this.#clock, leftMs, this.#changed.promise, signal);
     }
 }

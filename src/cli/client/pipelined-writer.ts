@@ -4,7 +4,7 @@ import { type Empty, EmptySchema } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createContextValues } from "@connectrpc/connect";
 import type { JitterSource } from "../../base/backoff.ts";
 import type { Clock } from "../../base/environment.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
+import { waitFor } from "../../base/wait.ts";
 import { BatchQueue, isRefusal } from "../../client-core/append/batch-queue.ts";
 import type { ProducerEpoch } from "../../client-core/append/producer-state.ts";
 import type { Leader } from "../../client-core/leaders.ts";
@@ -213,7 +213,7 @@ export class PipelinedWriter {
       if (retry.reopens) this.#outdated = thrown;
       else if (!this.#isLost) this.#options.onLost?.(failure);
       this.#isLost ||= !retry.reopens;
-      await pauseUnlessAborted(clock, retry.delayMs, signal);
+      await waitFor(clock, retry.delayMs, signal);
       if (signal.aborted) return this.#fail(thrown);
     }
     // Nothing was lost: the next send opens another stream.

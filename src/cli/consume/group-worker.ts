@@ -7,9 +7,10 @@ import {
   partitionName,
   topicOfName,
 } from "../../base/partitions.ts";
-import { pause, pauseUnlessAborted } from "../../base/pause.ts";
+import { pause } from "../../base/pause.ts";
 import { retryDelayMs } from "../../base/retries.ts";
 import { printDuration } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type Delivery, type GroupMember, groupMember } from "../../client-core/group-member.ts";
 import { runPartitions } from "../../client-core/group-scheduler.ts";
@@ -138,7 +139,7 @@ class GroupWorker {
       for (let count = this.#count; !ended.signal.aborted; ) {
         if (count === this.#count || this.#isPaused) await check();
         count = this.#count;
-        await pauseUnlessAborted(this.#clock, PAUSE_CHECK_MS, ended.signal);
+        await waitFor(this.#clock, PAUSE_CHECK_MS, ended.signal);
       }
     };
     if (this.#what.isFollowing) void watch();

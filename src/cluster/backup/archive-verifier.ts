@@ -8,9 +8,9 @@ import {
 } from "../../archive/read-back.ts";
 import { describeDamage } from "../../archive/verify.ts";
 import { forEachOf } from "../../base/for-each.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
 import { printFirst } from "../../base/text.ts";
 import { HOUR_MS, KIB, MIB } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { ArchiveReport, ArchiveStatus } from "../cluster-view.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 import type { ClusterList } from "./cluster-list.ts";
@@ -212,7 +212,7 @@ export class ArchiveVerifier {
       retentionMs: options.retentionMs,
       async onRead(bytes: number) {
         const pauseMs = (1_000 * Math.max(bytes, READ_BYTES_MIN)) / VERIFIED_BYTES_PER_SECOND;
-        await pauseUnlessAborted(node.clock, pauseMs, signal);
+        await waitFor(node.clock, pauseMs, signal);
         signal.throwIfAborted();
       },
     };

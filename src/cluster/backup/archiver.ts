@@ -15,12 +15,12 @@
  */
 
 import { isServerTopic } from "../../base/topic-names.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { ArchiveReport, ArchiveStatus } from "../cluster-view.ts";
 import type { Cuts } from "../cuts/cuts.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { atMost } from "../waiting.ts";
 import { ArchiveCleanup } from "./archive-cleanup.ts";
 import { ArchiveMembership } from "./archive-membership.ts";
 import { ArchiveSession } from "./archive-session.ts";
@@ -257,7 +257,7 @@ export class Archiver {
     const isIdentified = await this.#membership.check();
     const { isListWriter } = this.#membership;
     if (isListWriter && isIdentified)
-      await atMost(
+      await waitFor(
         this.#node.clock,
         CUT_SHARE * this.#session.options.intervalMs,
         this.#cuts.save(),

@@ -1,8 +1,8 @@
 import { printNames } from "../../base/text.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { FlushRequest } from "../peers/peers.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { atMost } from "../waiting.ts";
 import type { ArchiveMembership } from "./archive-membership.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 import { type ArchivedOffsets, acknowledgedFrom } from "./archived-offsets.ts";
@@ -63,7 +63,7 @@ export class LastUploads {
     await this.#saveCut();
     const nodeIds = catalogue.state.members().map(({ nodeId }) => nodeId);
     await Promise.all([
-      atMost(clock, FLUSH_MS_MAX, announcing),
+      waitFor(clock, FLUSH_MS_MAX, announcing),
       this.#flushOn(nodeIds, { topicIds: [], timeoutMs: FLUSH_MS_MAX }),
     ]);
   }
@@ -123,7 +123,7 @@ export class LastUploads {
   async #saveCut(): Promise<void> {
     const { session, membership, cuts } = this.#parts;
     if (session.isConfigured && membership.hasClusterArchive)
-      await atMost(session.node.clock, CUT_MS_MAX, cuts.flush());
+      await waitFor(session.node.clock, CUT_MS_MAX, cuts.flush());
   }
 
   async #upload(
@@ -148,7 +148,7 @@ export class LastUploads {
       const sorted = topics.toSorted((left, right) => isUrgent(right) - isUrgent(left));
       await Promise.all([...sorted.map(save), withList && list.flush()]);
     };
-    await atMost(clock, Math.min(timeoutMs, FLUSH_MS_MAX), upload());
+    await waitFor(clock, Math.min(timeoutMs, FLUSH_MS_MAX), upload());
     return membership.isOutsider ? [] : [...saved];
   }
 

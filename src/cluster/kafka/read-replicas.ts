@@ -1,7 +1,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { LocalNode } from "../local-node.ts";
-import { atMost } from "../waiting.ts";
 import { brokerIdOf } from "./broker-id.ts";
 import { isBrokerUp } from "./broker-state.ts";
 import { servesConsumers } from "./follower-reads.ts";
@@ -75,7 +75,7 @@ export class ZoneReplicas implements ReadReplicas {
     const offer: Offer = {
       partitionIds: new Set(),
       freshUntilMs: Number.POSITIVE_INFINITY,
-      asked: atMost(clock, WAIT_MS_MAX, call),
+      asked: waitFor(clock, WAIT_MS_MAX, call),
     };
     this.#offers.set(nodeId, offer);
     return offer;

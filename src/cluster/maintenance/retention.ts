@@ -17,9 +17,9 @@
 
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/append-times.ts";
 import { type CompactionHost, nextEnd } from "../../topics/compactor.ts";
@@ -357,7 +357,7 @@ export class Retention {
       const pauseMs = this.#owedMs;
       this.#owedMs = 0;
       const { clock } = this.#node;
-      await this.#pauses.run(() => pauseUnlessAborted(clock, pauseMs, this.#stopping));
+      await this.#pauses.run(() => waitFor(clock, pauseMs, this.#stopping));
     }
     this.#refuseBusy(topic);
   }

@@ -14,6 +14,7 @@ import { Histogram } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { MIB } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { LocalNode } from "../local-node.ts";
 import { orDiskFull } from "../waiting.ts";
 import type { PartitionCheckpointer } from "./open-partition.ts";
@@ -63,7 +64,7 @@ export class Checkpoints {
   /** The backlog has saved the replicas that kept the last round from freeing files. */
   #isUnblocked = false;
   readonly #running = new Map<"round" | "backlog", Promise<void>>();
-  readonly #pauses = new Set<() => void>();
+  readonly #closing = new AbortController();
   #cancelRetry: (() => void) | undefined;
   #isStarted = false;
   #isClosed = false;
@@ -104,7 +105,7 @@ export class Checkpoints {
   /** Begins nothing new; resolves when what is under way has ended. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const end of this.#pauses) end();
+    this.#closing.abort();
     this.#cancelRetry?.();
     await Promise.all(this.#running.values());
   }
@@ -315,15 +316,7 @@ export class Checkpoints {
 
   #pause(workMs: number): Promise<void> {
     if (workMs <= 0 || this.#isClosed) return Promise.resolve();
-    return new Promise((resolve) => {
-      const end = () => {
-        cancel();
-        this.#pauses.delete(end);
-        resolve();
-      };
-      const cancel = this.#node.clock.schedule(Math.min(workMs, PAUSE_MS_MAX), end);
-      this.#pauses.add(end);
-    });
+    return waitFor(this.#node.clock, Math.min(workMs, PAUSE_MS_MAX), this.#closing.signal);
   }
 }
 

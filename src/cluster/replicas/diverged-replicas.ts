@@ -23,7 +23,7 @@
  *   since. Raft then takes different entries for the same ones. The loss is noticed after the next append.
  */
 import { hasReason, isFatal, ProglogError } from "../../base/errors.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
+import { waitFor } from "../../base/wait.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { Contradictor, LogContradictedError } from "../../raft/errors.ts";
 import { writeJson } from "../../storage/atomic-file.ts";
@@ -242,7 +242,7 @@ export class DivergedReplicas {
         this.#context.errors.reportBug(error, "attempt");
         const fields = { topic: topic.name, why: `${error}` };
         this.#context.logger.debug("Failed to compare a diverged replica with its leader", fields);
-        await pauseUnlessAborted(this.#context.clock, COMPARISON_PAUSE_MS, this.#abort.signal);
+        await waitFor(this.#context.clock, COMPARISON_PAUSE_MS, this.#abort.signal);
         this.#abort.signal.throwIfAborted();
       }
     }

@@ -1,8 +1,8 @@
 import { Backoff, NO_JITTER } from "../../base/backoff.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, messageOf, ProglogError } from "../../base/errors.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
+import { waitFor } from "../../base/wait.ts";
 import { CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { readJson, writeJson } from "../../storage/atomic-file.ts";
@@ -238,7 +238,7 @@ export async function awaitFounder(
       `the ${server.founders.length} servers that bootstrap the cluster${missing}`,
     );
     log.report({ seeds: server.founders.join(","), silent: silent.join(","), why });
-    await pauseUnlessAborted(clock, ROUND_MS, signal);
+    await waitFor(clock, ROUND_MS, signal);
   }
 }
 
@@ -358,7 +358,7 @@ export async function joinCluster(
     }
     signal.throwIfAborted();
     log.report({ why: problems.join("; ") || why });
-    await pauseUnlessAborted(clock, backoff.nextDelayMs(), signal);
+    await waitFor(clock, backoff.nextDelayMs(), signal);
   }
 }
 
@@ -396,7 +396,7 @@ export async function confirmMembership(
     for (const one of asked) one.then(look, () => {});
     const answers = await Promise.race([Promise.all(asked), member.promise]);
     if (answers.includes("member") || !answers.includes("unsure")) return;
-    await pauseUnlessAborted(clock, PAUSE_MS_MIN, signal);
+    await waitFor(clock, PAUSE_MS_MIN, signal);
   }
 }
 

@@ -1,9 +1,9 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { Decision } from "../../topics/transactions/decisions.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { atMost } from "../waiting.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
 
 /** A partition that has no leader or does not respond in this time does not prevent the deletion of its topic. */
@@ -35,7 +35,7 @@ export async function completeBeforeDeletion(
       if (!(error instanceof ProglogError)) throw error;
     }
   };
-  await atMost(clock, ASK_MS_MAX, Promise.all(Array.from(ownIds, collect)));
+  await waitFor(clock, ASK_MS_MAX, Promise.all(Array.from(ownIds, collect)));
 
   const refuseUnavailable = (error: unknown) => {
     if (hasReason(error, "TOPIC_NOT_FOUND") || hasReason(error, "DISK_FULL")) return;

@@ -1,6 +1,6 @@
-import { onAbort } from "../../base/abortable.ts";
 import { elementAt, hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
+import { onDeadline } from "../../base/wait.ts";
 import { FETCH_PARTITION, type Fetched } from "../../service/kafka/fetch.ts";
 import { CONSUME_WAIT_MS_MAX } from "../../service/limits.ts";
 import { resolvePartition } from "../addressing.ts";
@@ -100,21 +100,21 @@ class Fetch {
       wakeup.wake();
     };
     const { clock, draining } = call.server;
-    const cancels = [
-      clock.schedule(Math.max(0, dueMs - clock.monotonicMs()), end),
-      call.whenAborted(end),
-      onAbort(draining, end),
-    ];
-    while (!isComplete()) {
-      const checkMs = this.#byteCount > 0 ? HOLD_CHECK_MS : ACCESS_CHECK_MS;
-      const cancel = clock.schedule(checkMs, wakeup.wake);
-      await wakeup.wait();
-      cancel();
-      if (this.#isDue) break;
-      this.#sources.expireChecks(this.#request, call);
-      await this.#readActive();
+    const leftMs = Math.max(0, dueMs - clock.monotonicMs());
+    const cancelDeadline = onDeadline(clock, leftMs, [call, draining], end);
+    try {
+      while (!isComplete()) {
+        const checkMs = this.#byteCount > 0 ? HOLD_CHECK_MS : ACCESS_CHECK_MS;
+        const cancel = clock.schedule(checkMs, wakeup.wake);
+        await wakeup.wait();
+        cancel();
+        if (this.#isDue) break;
+        this.#sources.expireChecks(this.#request, call);
+        await this.#readActive();
+      }
+    } finally {
+      cancelDeadline();
     }
-    for (const cancel of cancels) cancel();
   }
 
   async #readActive(): Promise<void> {

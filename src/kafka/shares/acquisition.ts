@@ -1,7 +1,7 @@
-import { onAbort } from "../../base/abortable.ts";
 import type { ProglogError } from "../../base/errors.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import { pause } from "../../base/pause.ts";
+import { onDeadline } from "../../base/wait.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import { DeliveryReservation } from "../../service/admission/delivery-reservation.ts";
 import {
@@ -144,7 +144,7 @@ export class Acquisition {
       this.#isDue = true;
       wakeup.wake();
     };
-    const cancels = [clock.schedule(waitMs, end), call.whenAborted(end), onAbort(draining, end)];
+    const cancelDeadline = onDeadline(clock, waitMs, [call, draining], end);
     try {
       while (!this.#isDue) {
         for (const [partition, state] of this.#states) {
@@ -166,7 +166,7 @@ export class Acquisition {
       }
     } finally {
       this.#passTurns();
-      for (const cancel of cancels) cancel();
+      cancelDeadline();
     }
   }
 

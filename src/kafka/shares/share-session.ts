@@ -1,5 +1,5 @@
-import { onAbort } from "../../base/abortable.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { ServerContext } from "../../service/context.ts";
 import { invalid } from "../../service/kafka/groups/errors.ts";
 import { checkShareMemberId } from "../../service/kafka/groups/share-group.ts";
@@ -101,11 +101,9 @@ export class ShareSession {
   abandon({ clock, draining }: Pick<ServerContext, "clock" | "draining">): void {
     const leases = [...this.partitions()].flatMap(({ lease }) => lease ?? []);
     if (leases.length === 0 || draining.aborted) return;
-    const cancel = clock.schedule(RECONNECT_MS, () => {
-      unsubscribe();
-      for (const lease of leases) void lease.abandon();
+    void waitFor(clock, RECONNECT_MS, draining).then(() => {
+      if (!draining.aborted) for (const lease of leases) void lease.abandon();
     });
-    const unsubscribe = onAbort(draining, cancel);
   }
 
   /** Lets all other partitions go first. */

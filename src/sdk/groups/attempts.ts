@@ -2,8 +2,8 @@
 import { onAbort } from "../../base/abortable.ts";
 import type { Backoff } from "../../base/backoff.ts";
 import { deferred } from "../../base/deferred.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import { OUTCOME } from "../../client-core/group-member.ts";
 import { invalid, toMs } from "../input.ts";
 import type { TopicCall } from "../session.ts";
@@ -160,7 +160,7 @@ export class Attempts {
     const delayMs = this.#conflicts.nextDelayMs();
     if (this.#pausedCount + 1 >= this.settings.concurrency) return { ...RELEASED, delayMs };
     this.#pausedCount += 1;
-    await pauseUnlessAborted(this.call.log.calls.clock, delayMs, this.call.signal);
+    await waitFor(this.call.log.calls.clock, delayMs, this.call.signal);
     this.#pausedCount -= 1;
     return RELEASED;
   }

@@ -2,7 +2,7 @@
 import { onAbort } from "../../base/abortable.ts";
 import { Backoff, type JitterSource } from "../../base/backoff.ts";
 import { ByteWriter, concat } from "../../base/bytes.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
+import { waitFor } from "../../base/wait.ts";
 import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.ts";
 import { encodeDuration } from "../../client-core/wire.ts";
 import { COMMIT_REQUEST_RETRY_AGE_TAG } from "../../gen/fields.ts";
@@ -61,7 +61,7 @@ export async function commit(
       const delayMs = backoff.nextDelayMs();
       if (!(isRetryable || mayLearnOutcome) || ageMs() + delayMs >= timeoutMs)
         throw withOutcome(reported, unknownMs !== undefined);
-      await pauseUnlessAborted(clock, delayMs, signal);
+      await waitFor(clock, delayMs, signal);
     }
   }
   throw withOutcome(canceled(signal, false), unknownMs !== undefined);

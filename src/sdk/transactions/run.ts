@@ -1,4 +1,4 @@
-import { pauseUnlessAborted } from "../../base/pause.ts";
+import { waitFor } from "../../base/wait.ts";
 import { checkKnown, invalid } from "../input.ts";
 import { ConflictTimeout } from "../keys/conflict-timeout.ts";
 import { canceled, type LogError } from "../log-error.ts";
@@ -18,7 +18,7 @@ export async function run(
   checkKnown(options, { signal: 1 });
   const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
   const backoff = conflictBackoff(log.calls.random);
-  const backOff = () => pauseUnlessAborted(log.calls.clock, backoff.nextDelayMs(), signal);
+  const backOff = () => waitFor(log.calls.clock, backoff.nextDelayMs(), signal);
   const timeout = new ConflictTimeout(log.calls.clock, log.timeoutMs);
   for (; !signal.aborted; await backOff()) {
     const staging = new Staging(log, signal);

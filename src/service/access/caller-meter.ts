@@ -3,8 +3,9 @@ import { type Caller, writerOf } from "../../access/caller.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
-import { pause, pauseUnlessAborted } from "../../base/pause.ts";
+import { pause } from "../../base/pause.ts";
 import { KIB } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 
 /** A caller may use so many seconds' worth at once after a pause. */
 const BURST_SECONDS = 1;
@@ -167,7 +168,7 @@ export class CallerMeter {
   /** Resolves when a stream may continue, or its call is over; undefined: at once. */
   whenFree(context: Abortable): Promise<void> | undefined {
     const { waitMs } = this;
-    return waitMs === 0 ? undefined : pauseUnlessAborted(this.#clock, waitMs, context);
+    return waitMs === 0 ? undefined : waitFor(this.#clock, waitMs, context);
   }
 
   /**
@@ -186,7 +187,7 @@ export class CallerMeter {
       const isTooLong = this.#clock.monotonicMs() + waitMs > dueMs;
       if (isTooLong || (waitMs > 0 && waiter.reason !== undefined))
         throw this.#exceeded("append the batch", waitMs);
-      if (waitMs > 0) await pauseUnlessAborted(this.#clock, waitMs, waiter);
+      if (waitMs > 0) await waitFor(this.#clock, waitMs, waiter);
       else await pause(this.#clock, TURN_CHECK_MS);
     }
     this.#isTurnTaken = true;

@@ -1,7 +1,7 @@
 import { type Caller, deniedSight, mayKnow, writerOf } from "../../access/caller.ts";
-import { AbortSource } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { isTopicName } from "../../base/topic-names.ts";
+import { withDeadline } from "../../base/wait.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { KafkaBroker, KafkaPartition } from "../../cluster/kafka/kafka-cluster.ts";
 import type { TopicRequester } from "../../cluster/kafka/missing-topics.ts";
@@ -115,16 +115,15 @@ function ownerOf(caller: Caller | undefined): string {
 
 /** A topic that another server has just created must not be reported as missing. @returns false if that is unknown */
 async function confirmCatalogue(view: ClusterView, context: RequestContext): Promise<boolean> {
-  const caller = new AbortSource();
-  const cancel = context.server.clock.schedule(CONFIRM_MS_MAX, () => caller.abort(notConfirmed()));
+  const deadline = { timeoutMs: CONFIRM_MS_MAX, late: notConfirmed };
   try {
-    await view.confirmCatalogue({ caller });
+    await withDeadline(context.server.clock, deadline, (caller) =>
+      view.confirmCatalogue({ caller }),
+    );
     return true;
   } catch (thrown) {
     if (thrown instanceof ProglogError) return false;
     throw thrown;
-  } finally {
-    cancel();
   }
 }
 

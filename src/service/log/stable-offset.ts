@@ -8,6 +8,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 
@@ -179,12 +180,7 @@ async function waitForStable(
   context: RequestContext,
 ): Promise<void> {
   if (end <= topic.status().nextOffset) return;
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const cancels = [
-    topic.whenAppended(end - 1, { wake: resolve, fail: () => resolve() }),
-    context.server.clock.schedule(waitMs, resolve),
-    context.whenAborted(resolve),
-  ];
-  await promise;
-  for (const cancel of cancels) cancel();
+  await waitFor(context.server.clock, waitMs, context, (wake) =>
+    topic.whenAppended(end - 1, { wake, fail: wake }),
+  );
 }

@@ -1,6 +1,7 @@
 import type { Abortable } from "../../base/abortable.ts";
 import type { ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { LeaderPlace } from "../../cluster/cluster-view.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
@@ -68,10 +69,10 @@ export async function watchLocalPartitions(
   };
   const report = look();
   if (waitMs === 0 || report.ready.length + report.unavailable.length > 0) return report;
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const cancels = partitions.map((one) => groupsOf(nameOf(query, one)).whenReady(group, resolve));
-  cancels.push(server.clock.schedule(waitMs, resolve), caller.whenAborted(resolve));
-  await promise;
-  for (const cancel of cancels) cancel();
+  const events = partitions.map((partition) => {
+    const groups = groupsOf(nameOf(query, partition));
+    return (wake: () => void) => groups.whenReady(group, wake);
+  });
+  await waitFor(server.clock, waitMs, ...events, caller);
   return look();
 }

@@ -1,5 +1,6 @@
 import { type Abortable, AbortSource, onAbort } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { onDeadline } from "../../base/wait.ts";
 import type { LeaderPlace } from "../../cluster/cluster-view.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
@@ -233,8 +234,12 @@ export class PartitionSearch {
     const context = this.#context;
     const attempt = new AbortSource();
     const end = () => attempt.abort(new ProglogError("NO_QUORUM", "The server did not respond"));
-    const cancels = [caller.whenAborted(end)];
-    cancels.push(context.server.clock.schedule(query.waitMs + ANSWER_MS, end));
+    const cancelDeadline = onDeadline(
+      context.server.clock,
+      query.waitMs + ANSWER_MS,
+      [caller],
+      end,
+    );
     try {
       if (leader !== undefined) return await this.#askServer(leader, query, attempt);
       return await watchLocalPartitions(this.#node, query, context, attempt);
@@ -246,7 +251,7 @@ export class PartitionSearch {
       });
       return { ready: [], unavailable };
     } finally {
-      for (const cancel of cancels) cancel();
+      cancelDeadline();
     }
   }
 

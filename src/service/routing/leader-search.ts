@@ -1,6 +1,7 @@
-import { AbortSource, onAbort } from "../../base/abortable.ts";
+import { AbortSource } from "../../base/abortable.ts";
 import { Backoff, NO_JITTER } from "../../base/backoff.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { waitFor } from "../../base/wait.ts";
 import type {
   ClusterView,
   LeaderPlace,
@@ -228,30 +229,17 @@ export class LeaderSearch {
     if (freshness.isStale) throw staleServer(topic, this.#waitedMs, cause);
     const startMs = clock.monotonicMs();
     const caller = new AbortSource();
-    const end = () =>
-      caller.abort(new ProglogError("CANCELED", "The search for a leader was canceled"));
-    const cancels = [
-      clock.schedule(Math.min(restMs, timeMs), end),
-      this.#context.whenAborted(end),
-      onAbort(draining, end),
-      freshness.subscribe(end),
-    ];
-    let isDone = false;
     let failure: unknown;
-    event({ caller }).then(
-      () => {
-        isDone = caller.reason === undefined;
-        end();
-      },
+    const outcome = event({ caller }).then(
+      () => true,
       (thrown: unknown) => {
         failure = thrown;
-        if (caller.reason === undefined) cancels.push(clock.schedule(FAILED_MS, end));
+        return waitFor(clock, FAILED_MS, caller);
       },
     );
-    await new Promise<void>((resolve) => {
-      caller.whenAborted(resolve);
-    });
-    for (const cancel of cancels) cancel();
+    const ends = [this.#context, draining, (wake: () => void) => freshness.subscribe(wake)];
+    const isDone = (await waitFor(clock, Math.min(restMs, timeMs), outcome, ...ends)) === true;
+    caller.abort(new ProglogError("CANCELED", "The search for a leader was canceled"));
     this.#waitedMs += clock.monotonicMs() - startMs;
     const reason = this.#context.reason ?? (draining.aborted ? draining.reason : undefined);
     // When there is no server to call, NO_QUORUM is the reason, and not the deadline.

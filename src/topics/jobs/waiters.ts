@@ -1,5 +1,6 @@
 import { type Abortable, onAbort } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
+import { waitFor } from "../../base/wait.ts";
 
 /** A check is followed by a pause of this many times its duration, within these bounds. */
 const PAUSE_FACTOR = 20;
@@ -38,9 +39,7 @@ export class JobWaiters {
     const waiter = { isOver, wake: () => resolve() };
     this.#waiters.add(waiter);
     this.#unwatch ??= onAbort(draining, () => this.wakeAll());
-    const stops = [this.#clock.schedule(waitMs, waiter.wake), caller.whenAborted(waiter.wake)];
-    await promise;
-    for (const stop of stops) stop();
+    await waitFor(this.#clock, waitMs, promise, caller);
     this.#waiters.delete(waiter);
     if (this.#waiters.size > 0) return;
     this.#unwatch?.();

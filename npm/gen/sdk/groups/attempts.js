@@ -2,8 +2,8 @@
 /** Calls the handler of a worker: it validates the records, applies middleware and time limits, and commits. */
 import { onAbort } from "../../base/abortable.js";
 import { deferred } from "../../base/deferred.js";
-import { pauseUnlessAborted } from "../../base/pause.js";
 import { DAY_MS, printDuration } from "../../base/units.js";
+import { waitFor } from "../../base/wait.js";
 import { OUTCOME } from "../../client-core/group-member.js";
 import { invalid, toMs } from "../input.js";
 import { conflictBackoff, isConflict } from "../transactions/commit.js";
@@ -129,7 +129,7 @@ export class Attempts {
         if (this.#pausedCount + 1 >= this.settings.concurrency)
             return { ...RELEASED, delayMs };
         this.#pausedCount += 1;
-        await pauseUnlessAborted(this.call.log.calls.clock, delayMs, this.call.signal);
+        await waitFor(this.call.log.calls.clock, delayMs, this.call.signal);
         this.#pausedCount -= 1;
         return RELEASED;
     }

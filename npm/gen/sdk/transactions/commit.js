@@ -3,7 +3,7 @@
 import { onAbort } from "../../base/abortable.js";
 import { Backoff } from "../../base/backoff.js";
 import { ByteWriter, concat } from "../../base/bytes.js";
-import { pauseUnlessAborted } from "../../base/pause.js";
+import { waitFor } from "../../base/wait.js";
 import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.js";
 import { encodeDuration } from "../../client-core/wire.js";
 import { canceled, LogError, toReport, withMore } from "../log-error.js";
@@ -47,7 +47,7 @@ export async function commit({ calls, timeoutMs }, request, signal) {
             const delayMs = backoff.nextDelayMs();
             if (!(isRetryable || mayLearnOutcome) || ageMs() + delayMs >= timeoutMs)
                 throw withOutcome(reported, unknownMs !== undefined);
-            await pauseUnlessAborted(clock, delayMs, signal);
+            await waitFor(clock, delayMs, signal);
         }
     }
     throw withOutcome(canceled(signal, false), unknownMs !== undefined);

@@ -1,5 +1,5 @@
 // Generated from src/sdk/transactions/run.ts by "npm run generate". Do not edit.
-import { pauseUnlessAborted } from "../../base/pause.js";
+import { waitFor } from "../../base/wait.js";
 import { checkKnown, invalid } from "../input.js";
 import { ConflictTimeout } from "../keys/conflict-timeout.js";
 import { canceled } from "../log-error.js";
@@ -12,7 +12,7 @@ export async function run(log, ...[work, options = {}]) {
     checkKnown(options, { signal: 1 });
     const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
     const backoff = conflictBackoff(log.calls.random);
-    const backOff = () => pauseUnlessAborted(log.calls.clock, backoff.nextDelayMs(), signal);
+    const backOff = () => waitFor(log.calls.clock, backoff.nextDelayMs(), signal);
     const timeout = new ConflictTimeout(log.calls.clock, log.timeoutMs);
     for (; !signal.aborted; await backOff()) {
         const staging = new Staging(log, signal);
