@@ -19,6 +19,7 @@ interface ReconfiguredReplica {
   readonly role: "follower" | "candidate" | "leader";
   readonly leaderReplicaId: number | undefined;
   readonly isLeaderReady: boolean;
+  readonly isDiskFull: boolean;
   readonly successor: number | undefined;
   stepDown(): void;
 }
@@ -42,7 +43,6 @@ interface ReconfigurationOptions {
   >;
   readonly writer: Pick<RaftLogWriter<unknown>, "isIdle">;
   readonly applier: Pick<Applier<unknown, unknown>, "index" | "coreIndex">;
-  readonly machine: { readonly isDiskFull: boolean };
   readonly owner: ReconfigurationOwner;
 }
 
@@ -55,7 +55,6 @@ export class Reconfiguration {
   readonly #log: ReconfigurationOptions["log"];
   readonly #writer: ReconfigurationOptions["writer"];
   readonly #applier: ReconfigurationOptions["applier"];
-  readonly #machine: ReconfigurationOptions["machine"];
   readonly #owner: ReconfigurationOwner;
 
   /** Calls of {@link transferLeadership} that wait. */
@@ -70,7 +69,6 @@ export class Reconfiguration {
     this.#log = options.log;
     this.#writer = options.writer;
     this.#applier = options.applier;
-    this.#machine = options.machine;
     this.#owner = options.owner;
   }
 
@@ -183,7 +181,7 @@ export class Reconfiguration {
   /** Transfers the leadership, or steps down, when this node's disk is full or hangs. */
   evict(): void {
     const isHung = this.#node.isDiskStalled;
-    if (!isHung && !this.#node.options.journal.isDiskFull && !this.#machine.isDiskFull) return;
+    if (!isHung && !this.#replica.isDiskFull) return;
     const { tick, limits, options } = this.#node;
     const next = this.#eviction.next(tick, isHung, limits.electionTicks);
     if (next === "step-down") this.#replica.stepDown();

@@ -266,7 +266,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#reconfiguration = new Reconfiguration({
       ...parts,
       slot: this.#slot,
-      machine: this,
       owner: {
         step: (input) => this.#step(input),
         processReady,
