@@ -124,21 +124,21 @@ export const NODE_BUDGETS = {
     whenFull: "The oldest are dropped, and the list of dead letters says so.",
   },
   job_changes: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     part: 1 / 2,
     holds:
       "Canceled and rescheduled jobs that their queue has not reached, except delayed ones: 160 bytes each",
     whenFull: "A change of another waiting job fails with `JOB_CHANGES_FULL`.",
   },
   schedules: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     part: 1 / 2,
     holds: "Stored schedules",
     whenFull:
       "A new schedule fails with `SCHEDULE_LIMIT`, and the libraries run it without storing it.",
   },
   transactions: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     part: 1 / 2,
     holds:
       "Open transactions: 1.5 KiB and twice the ID and owner in each partition. Ranges of open or aborted records: 3 to 6 bytes each",
@@ -146,7 +146,7 @@ export const NODE_BUDGETS = {
       "A new transaction fails with `TRANSACTION_LIMIT`, which Kafka's producers retry until their timeout.",
   },
   commit_ids: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     part: 1 / 4,
     holds:
       "IDs of committed native transactions: 208 bytes each. That of a retried transaction counts twice, and stays for ten minutes",
@@ -160,7 +160,7 @@ export const NODE_BUDGETS = {
     whenFull: "A member that joins or grows gets `GROUP_MAX_SIZE_REACHED`.",
   },
   kafka_offsets: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     holds:
       "Committed and pending offsets: 320 bytes and twice the group ID and metadata. A transaction without records in the partition adds 1.5 KiB",
     whenFull:
@@ -173,20 +173,20 @@ export const NODE_BUDGETS = {
     whenFull: "Commits that change nothing are written too.",
   },
   kafka_producers: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     holds: "Idempotent producers: about 1 KiB in each partition that they have written to",
     whenFull:
       "A producer's first batch in a partition gets `REQUEST_TIMED_OUT`, which clients retry. From an eighth of the budget on, producers are forgotten after 15 idle minutes.",
   },
   kafka_finished_producers: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     part: 1 / 2,
     holds: "Producers of finished transactions: 48 bytes in each partition",
     whenFull:
       "The oldest are evicted, as they are beyond 8,192 in a partition. If they were used in the last five minutes, new producers with version 1 of the protocol get one retriable error there.",
   },
   kafka_transactions: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     part: 1 / 2,
     holds:
       "Open transactions in Kafka's coordinator: about 1 KiB each, 100 bytes for a topic and 16 for a partition",
@@ -194,8 +194,9 @@ export const NODE_BUDGETS = {
       "The caller cannot begin more, and its clients retry. Open transactions can still grow.",
   },
   // Replicas enforce this size as twice that of `kafka_transactions`, which commands carry (`id-limits.ts`).
+  // They must agree on the maximum, so a change of it needs a feature level.
   kafka_transactional_ids: {
-    of: "kafkaStateBytesMax",
+    of: "clientStateBytesMax",
     bytesMax: 80 * MIB,
     holds:
       "Transactional IDs: 100 bytes, 1.3 times the length of the name, owner and topics, and 30 bytes with access control",

@@ -100,8 +100,8 @@ export interface NodeSettings {
   readonly keyBytesMax: number;
   /** Memory for the members of Kafka's groups, while this node coordinates them. */
   readonly kafkaGroupBytesMax: number;
-  /** Memory for the offsets of Kafka's groups in all replicas, and as much again for Kafka's producers. */
-  readonly kafkaStateBytesMax: number;
+  /** The size from which most budgets for the state of clients follow: see `NODE_BUDGETS`. */
+  readonly clientStateBytesMax: number;
   /** Memory for the packed dead letters in all replicas. Their reasons may take a quarter as much again. */
   readonly deadLetterBytesMax: number;
   /** Memory for the keys of all topics that are being compacted. Keys that do not fit are spilled to disk. */
@@ -131,7 +131,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   readAheadBytesMax: 64 * MIB,
   keyBytesMax: 64 * MIB,
   kafkaGroupBytesMax: 128 * MIB,
-  kafkaStateBytesMax: 128 * MIB,
+  clientStateBytesMax: 128 * MIB,
   deadLetterBytesMax: 256 * MIB,
   compactionKeyBytesMax: 64 * MIB,
   waitingBytesMax: 64 * MIB,

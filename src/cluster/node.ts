@@ -15,6 +15,7 @@
  * again from the journal. A topic that is corrupt, or in which an assertion fails, is set aside while the others are served.
  */
 
+import type { BudgetUse } from "../base/budget-table.ts";
 import { poisoningPool } from "../base/buffer-pool.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
@@ -288,7 +289,7 @@ export class Node implements NodeListener {
       clock,
       logger,
       hasLevel,
-      bytesMax: settings.kafkaStateBytesMax,
+      settings,
       replicas: () => replicas.list(),
     });
     const replicas: Reconciler = new Reconciler(context, catalogue, stateMemory);
@@ -400,6 +401,12 @@ export class Node implements NodeListener {
     if (featureLevel < LEVELS.access || (known !== undefined && bytesEqual(known, hash))) return;
     const change = { kind: "administrator", nodeId, hash } as const;
     await this.work.catalogue.submit({ kind: "access", change });
+  }
+
+  /** What the budgets of `NODE_BUDGETS` hold now. */
+  get budgets(): BudgetUse[] {
+    const { inFlightBytes: bytes, limits } = this.work.raft.options.proposalBudget;
+    return [{ name: "proposals", bytes, bytesMax: limits.bytesMax }, ...this.work.stateMemory.uses];
   }
 
   /** True while a write waits for disk space. */

@@ -85,7 +85,7 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
       readAheadBytesMax: scaled(node.readAheadBytesMax),
       keyBytesMax: scaled(node.keyBytesMax),
       kafkaGroupBytesMax: ofState(node.kafkaGroupBytesMax),
-      kafkaStateBytesMax: ofState(node.kafkaStateBytesMax),
+      clientStateBytesMax: ofState(node.clientStateBytesMax),
       deadLetterBytesMax: ofState(node.deadLetterBytesMax),
       compactionKeyBytesMax: ofOne(node.compactionKeyBytesMax),
     },

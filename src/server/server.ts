@@ -170,7 +170,7 @@ export class Server {
     const common = [
       buildMetrics(),
       this.#stats,
-      budgetMetrics(() => this.budgets),
+      budgetMetrics(() => [...this.budgets, ...(node()?.budgets ?? [])]),
       nodeMetrics(node),
       tlsMetrics(() => this.#access.tls),
       portMetrics(() => this.#port),

@@ -16,7 +16,7 @@ import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { commit } from "./support/offsets.ts";
 
-const settings = { kafkaStateBytesMax: 64 * KIB, retentionIntervalMs: 60_000 };
+const settings = { clientStateBytesMax: 64 * KIB, retentionIntervalMs: 60_000 };
 
 test("a topic's offsets cannot take the memory of other topics, and existing groups continue", async () => {
   const { clock, node } = await startNode({ settings });
@@ -82,7 +82,7 @@ test("new producers wait while memory is used up, until idle ones are forgotten"
   await node.topics.create("busy", {});
   await node.topics.create("other", {});
   const append = appenderOf(node);
-  const countMax = Math.floor(settings.kafkaStateBytesMax / 2 / KAFKA_PRODUCER_BYTES);
+  const countMax = Math.floor(settings.clientStateBytesMax / 2 / KAFKA_PRODUCER_BYTES);
   for (let at = 0; at < countMax; at += 1) await append(`p${at}`);
   await assert.rejects(
     append("new"),
@@ -132,7 +132,7 @@ test("finished transactional producers stay within their budget, and lock out no
   const { clock, node } = await startNode({ settings });
   await node.topics.create("busy", {});
   const append = appenderOf(node, "a");
-  const countMax = Math.floor(settings.kafkaStateBytesMax / 2 / FINISHED_PRODUCER_BYTES);
+  const countMax = Math.floor(settings.clientStateBytesMax / 2 / FINISHED_PRODUCER_BYTES);
   await Promise.all(Array.from({ length: 1_000 }, (_, at) => append(at + TRANSACTIONAL_SUFFIX)));
   await append("a");
   await clock.advance(3 * SWEEP_MS);

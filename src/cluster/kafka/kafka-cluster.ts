@@ -5,6 +5,7 @@ import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.t
 import type { FileSystem } from "../../platform/file-system.ts";
 import type { PartitionState } from "../../topics/partition-state.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
+import type { CoordinatorMemory } from "../memory/coordinator-memory.ts";
 import type { SendingProducer } from "../memory/producer-arrivals.ts";
 import type { CommittedOffset, CommittedOffsets } from "./committed-offsets.ts";
 import type { MissingTopics } from "./missing-topics.ts";
@@ -103,8 +104,6 @@ export interface KafkaCluster {
     readonly topicDefaults: EffectiveSettings;
     readonly topicCountMax: number;
   };
-  /** The coordinator's memory for the members of all groups. */
-  readonly groupBytesMax: number;
   /** The feature level lets topics store Kafka's configs. */
   readonly storesConfigs: boolean;
   /** The feature level allows the topic setting `compression`. */
@@ -121,6 +120,8 @@ export interface KafkaCluster {
   ): Pick<PartitionState, "kafkaProducers" | "transactions" | "transactionalIds"> | undefined;
   /** Begins to coordinate groups in the catalogue's current term. @throws NOT_LEADER */
   beginCoordinating(): CoordinatorTerm;
+  /** Creates the budgets for that term. */
+  coordinatorMemory(term: CoordinatorTerm): CoordinatorMemory;
   /** A group as this server's catalogue has it. */
   storedGroup(group: string): GroupParts | undefined;
   /** The share groups that have configs. */

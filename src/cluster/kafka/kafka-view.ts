@@ -8,6 +8,7 @@ import type { Member } from "../../metadata/members.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../local-node.ts";
+import type { CoordinatorMemory } from "../memory/coordinator-memory.ts";
 import type { SendingProducer } from "../memory/producer-arrivals.ts";
 import { PartitionLeaders } from "../partition-leaders.ts";
 import { brokerIdOf, toBrokerId } from "./broker-id.ts";
@@ -170,8 +171,8 @@ export class KafkaView implements KafkaCluster {
     return this.#node.settings;
   }
 
-  get groupBytesMax(): number {
-    return this.#node.settings.kafkaGroupBytesMax;
+  coordinatorMemory({ ended }: CoordinatorTerm): CoordinatorMemory {
+    return this.#node.stateMemory.beginCoordinating(ended);
   }
 
   admitProducer<T>(

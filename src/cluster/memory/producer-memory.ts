@@ -13,9 +13,7 @@ import { type BudgetOptions, type CountedReplica, StateBudget, topicOf } from ".
 export const PRODUCER_IDLE_MS = 15 * 60_000;
 /** Memory is short when producers use more than this part of their budget. */
 const SHORT_PART = 1 / 8;
-/** Packed producers have a budget of their own, of this part of that size. */
-const PACKED_PART = 1 / 2;
-/** Those of one partition. The first batch of a transaction scans them. */
+/** The packed producers of one partition. The first batch of a transaction scans them. */
 const PACKED_MAX = 8_192;
 /** Unless memory is short, a partition packs its finished producers only when it has this many. */
 const PACK_COUNT_MIN = 32;
@@ -30,8 +28,9 @@ interface Options extends BudgetOptions {
  * transactional ones: the budget for open transactions limits those, and they are packed when their transactions have ended.
  */
 export class ProducerMemory {
+  readonly budget: StateBudget;
+  readonly packedBudget: StateBudget;
   readonly #options: Options;
-  readonly #budget: StateBudget;
   readonly #inTopics: ProducerArrivals;
   readonly #inPartitions: ProducerArrivals;
   /** The batches that were admitted, and have no result yet. */
@@ -43,7 +42,13 @@ export class ProducerMemory {
     this.#options = options;
     this.#inTopics = new ProducerArrivals(options.clock);
     this.#inPartitions = new ProducerArrivals(options.clock);
-    this.#budget = new StateBudget(options, ({ partition }) => {
+    this.packedBudget = new StateBudget(
+      "kafka_finished_producers",
+      options,
+      ({ partition }) =>
+        partition.machine.state.kafkaProducers.packedCount * FINISHED_PRODUCER_BYTES,
+    );
+    this.budget = new StateBudget("kafka_producers", options, ({ partition }) => {
       const { unpackedCount, packableCount } = partition.machine.state.kafkaProducers;
       return (unpackedCount - (this.#mayPack ? packableCount : 0)) * KAFKA_PRODUCER_BYTES;
     });
@@ -73,9 +78,10 @@ export class ProducerMemory {
 
   /** If room is short, makes the partitions that this node leads forget their idle producers. The clock must be right. */
   forgetIdle(replicas: readonly CountedReplica[], errors: ErrorPolicy): void {
-    const { bytesMax, clock, hasLevel } = this.#options;
+    const { clock, hasLevel } = this.#options;
+    const { bytesMax } = this.budget;
     if (replicas.length === 0 || !hasLevel(LEVELS.kafkaIdleProducers)) return;
-    const isShort = this.#budget.bytes + this.#totals(replicas).packedBytes > SHORT_PART * bytesMax;
+    const isShort = this.budget.bytes + this.#totals(replicas).packedBytes > SHORT_PART * bytesMax;
     const beforeUs = Math.max(0, clock.wallUs() - PRODUCER_IDLE_MS * 1_000);
     for (const { partition } of replicas) {
       const { kafkaProducers, transactions } = partition.machine.state;
@@ -93,10 +99,10 @@ export class ProducerMemory {
   /** Makes the partitions that this node leads pack their finished producers. Call it about once a second. */
   packFinished(replicas: readonly CountedReplica[], errors: ErrorPolicy): void {
     if (!this.#mayPack) return;
-    const { bytesMax } = this.#options;
+    const { bytesMax } = this.budget;
     const { packableBytes, packedBytes, packingCount } = this.#totals(replicas);
     const countMin = packableBytes > SHORT_PART * bytesMax ? 1 : PACK_COUNT_MIN;
-    const packedBytesMax = PACKED_PART * bytesMax;
+    const packedBytesMax = this.packedBudget.bytesMax;
     const share = Math.floor(packedBytesMax / FINISHED_PRODUCER_BYTES / packingCount);
     const countMax = packedBytes > packedBytesMax ? Math.min(PACKED_MAX, share) : PACKED_MAX;
     const command = { kind: "pack-producers", countMax } as const;
@@ -125,7 +131,8 @@ export class ProducerMemory {
 
   /** @returns why the producer is not admitted */
   #reserve(replica: CountedReplica, producer: SendingProducer, pendingCount: number) {
-    const { bytesMax, clock, hasLevel } = this.#options;
+    const { clock, hasLevel } = this.#options;
+    const { bytesMax } = this.budget;
     const { kafkaProducers, restore, transactions } = replica.partition.machine.state;
     const id =
       restore === undefined
@@ -138,15 +145,15 @@ export class ProducerMemory {
     const slots = isExempt ? 0 : this.#inPartitions.reserveOf(partitionId, producer, PRODUCERS_MAX);
     if (!kafkaProducers.hasRoomFor(id, pendingCount + slots, clock.wallUs(), transactions)) {
       const why = `too many idempotent producers have used the partition recently, which remembers ${PRODUCERS_MAX}; reuse producers`;
-      return this.#budget.report(replica, why);
+      return this.budget.report(replica, why);
     }
     if (isExempt) return undefined;
     const others = this.#inTopics.reserveOf(topicId, producer, bytesMax / 2 / KAFKA_PRODUCER_BYTES);
     if (
-      !this.#budget.hasRoom(replica, (others + 1) * KAFKA_PRODUCER_BYTES) ||
-      !this.#budget.take(replica, KAFKA_PRODUCER_BYTES)
+      !this.budget.hasRoom(replica, (others + 1) * KAFKA_PRODUCER_BYTES) ||
+      !this.budget.take(replica, KAFKA_PRODUCER_BYTES)
     )
-      return this.#budget.refuse(replica, "Kafka's idempotent producers", "reuse producers");
+      return this.budget.refuse(replica, "Kafka's idempotent producers", "reuse producers");
     this.#inPartitions.add(partitionId, producer);
     this.#inTopics.add(topicId, producer);
     return undefined;

@@ -1,6 +1,9 @@
+import { Budget } from "../../base/budget.ts";
+import { NODE_BUDGETS, type NodeBudgetName, sizeOf } from "../../base/budget-table.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { printSize } from "../../base/units.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
+import type { NodeSettings } from "../node-options.ts";
 import type { LocalEntry, PartitionCheckpointer } from "../replicas/open-partition.ts";
 
 /** The replicas are counted again after this time. Until then, what was admitted is added to the last count. */
@@ -18,26 +21,37 @@ export interface CountedReplica {
 export interface BudgetOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly bytesMax: number;
+  readonly settings: NodeSettings;
   replicas(): readonly CountedReplica[];
 }
 
-/** One kind of state in all replicas of a node. A topic may use as much as it leaves free, so none can take it all. */
+/**
+ * The {@link Budget} for one kind of state in all replicas of a node, whose owners are the topics. Commands change that
+ * state without telling anybody, so it is counted again when it is needed.
+ */
 export class StateBudget {
+  readonly bytesMax: number;
   readonly #options: BudgetOptions;
   readonly #bytesOf: (replica: CountedReplica) => number;
-  readonly #byTopic = new Map<number, number>();
-  #bytes = 0;
+  /** The counted bytes, by partition ID. */
+  readonly #counted = new Map<number, number>();
+  #budget: Budget;
   #countedMs = Number.NEGATIVE_INFINITY;
   #loggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: BudgetOptions, bytesOf: (replica: CountedReplica) => number) {
+  constructor(
+    name: NodeBudgetName,
+    options: BudgetOptions,
+    bytesOf: (replica: CountedReplica) => number,
+  ) {
+    this.bytesMax = sizeOf(NODE_BUDGETS[name], options.settings);
+    this.#budget = new Budget(this.bytesMax);
     this.#options = options;
     this.#bytesOf = bytesOf;
   }
 
   get bytes(): number {
-    return this.#count(COUNT_MS);
+    return this.#count(COUNT_MS).bytes;
   }
 
   /**
@@ -54,10 +68,16 @@ export class StateBudget {
 
   /** Whether {@link take} would succeed. */
   hasRoom(replica: CountedReplica, bytes: number, weight = 1, countMs = COUNT_MS): boolean {
-    const fits = (usedBytes: number) =>
-      (this.#byTopic.get(topicOf(replica).id) ?? 0) + bytes <=
-      weight * (this.#options.bytesMax - usedBytes - bytes);
-    return fits(this.bytes) || fits(this.#count(countMs));
+    const fits = (ageMsMax: number) =>
+      bytes <= this.#count(ageMsMax).shareLeft(topicOf(replica).id, weight);
+    return fits(COUNT_MS) || fits(countMs);
+  }
+
+  /** By how much the replica may grow from its present size. It is negative if its topic has more than its share. */
+  shareLeft(replica: CountedReplica, weight: number): number {
+    const budget = this.#count(COUNT_MS);
+    this.#add(replica, this.#bytesOf(replica) - (this.#counted.get(replica.entry.id) ?? 0));
+    return budget.shareLeft(topicOf(replica).id, weight);
   }
 
   /** Logs that {@link take} has failed. @returns why */
@@ -66,8 +86,7 @@ export class StateBudget {
   }
 
   describeLimit(what: string, remedy: string): string {
-    const { bytesMax } = this.#options;
-    return `the topic has used its share of the ${printSize(bytesMax)} of memory for ${what}; ${remedy}, or raise --memory-limit`;
+    return `the topic has used its share of the ${printSize(this.bytesMax)} of memory for ${what}; ${remedy}, or raise --memory-limit`;
   }
 
   /** Logs a refusal. @returns `why` */
@@ -81,21 +100,21 @@ export class StateBudget {
     return why;
   }
 
-  #count(ageMsMax: number): number {
+  #count(ageMsMax: number): Budget {
     const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#countedMs < ageMsMax) return this.#bytes;
+    if (nowMs - this.#countedMs < ageMsMax) return this.#budget;
     this.#countedMs = nowMs;
-    this.#byTopic.clear();
-    this.#bytes = 0;
+    this.#counted.clear();
+    this.#budget = new Budget(this.bytesMax);
     for (const replica of this.#options.replicas()) this.#add(replica, this.#bytesOf(replica));
-    return this.#bytes;
+    return this.#budget;
   }
 
   #add(replica: CountedReplica, bytes: number): void {
     if (bytes === 0) return;
-    const { id } = topicOf(replica);
-    this.#byTopic.set(id, (this.#byTopic.get(id) ?? 0) + bytes);
-    this.#bytes += bytes;
+    const { id } = replica.entry;
+    this.#counted.set(id, (this.#counted.get(id) ?? 0) + bytes);
+    this.#budget.add(topicOf(replica).id, bytes);
   }
 }
 

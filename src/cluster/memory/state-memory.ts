@@ -1,10 +1,15 @@
+import type { Abortable } from "../../base/abortable.ts";
+import { type BudgetUse, type NodeBudgetName, usesOf } from "../../base/budget-table.ts";
 import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
 import { refusalError, refuse } from "../../topics/errors.ts";
+import type { PackedBytes } from "../../topics/groups/dead-letters/packed-letters.ts";
+import { packedBytesOf } from "../../topics/groups/dead-letters/planner.ts";
 import { DEFERRED_BYTES } from "../../topics/jobs/ledger.ts";
+import type { PartitionState } from "../../topics/partition-state.ts";
 import { COMMIT_ID_BYTES, COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
 import { ABORTED_RANGES_KEPT } from "../../topics/transactions/eraser.ts";
 import { RANGE_BYTES } from "../../topics/transactions/table.ts";
-import { TransactionAdmission } from "../transactions/admission.ts";
+import { type CoordinatorMemory, createCoordinatorMemory } from "./coordinator-memory.ts";
 import { ProducerMemory } from "./producer-memory.ts";
 import {
   type BudgetOptions,
@@ -12,29 +17,26 @@ import {
   FRESH_COUNT_MS,
   StateBudget,
 } from "./state-budget.ts";
+import { TransactionAdmission } from "./transaction-admission.ts";
 
 /** For the longer metadata of a group that has an offset, a topic may use this multiple of what it leaves free. */
 const KNOWN_GROUP_WEIGHT = 3;
 /** When half of their budget is used, the IDs of commits expire after this time, which makes room for other topics. */
 const SHORT_COMMIT_ID_LIFETIME_MS = 60_000;
 
-/** The budgets of open and aborted transactions, of Kafka's transactional IDs, and of the IDs of native transactions. */
-const TRANSACTIONS_PART = 1 / 2;
-const TRANSACTIONAL_IDS_PART = 1 / 2;
-const COMMIT_IDS_PART = 1 / 4;
-const SCHEDULES_PART = 1 / 2;
-const JOB_CHANGES_PART = 1 / 2;
-/** Aborted records are erased early when their ranges use more than this part. */
-const ABORTED_PART = TRANSACTIONS_PART / 4;
+/** For dead letters, a topic may use seven eighths of what the others leave. */
+const DEAD_LETTERS_WEIGHT = 7;
+/** Aborted records are erased early when their ranges use more than this part of the budget for transactions. */
+const ABORTED_PART = 1 / 4;
 
 interface Options extends BudgetOptions {
   readonly hasLevel: HasLevel;
-  /** For offsets, and as much again for producers. Transactions have the parts of it that are named above. */
-  readonly bytesMax: number;
 }
 
+type StateBudgetName = Exclude<NodeBudgetName, "proposals" | keyof CoordinatorMemory>;
+
 /**
- * Bounds the memory of the committed offsets, producers, transactions and schedules that clients leave in partitions. That
+ * Bounds the memory of the offsets, producers, transactions, jobs and dead letters that clients leave in partitions. That
  * state is replicated, so a replica cannot refuse or drop any of it. The leader of a partition decides before it proposes,
  * by what all replicas on its own node hold.
  */
@@ -42,52 +44,80 @@ export class StateMemory {
   readonly transactions: TransactionAdmission;
   readonly producers: ProducerMemory;
   readonly #options: Options;
-  readonly #offsets: StateBudget;
-  readonly #commitIds: StateBudget;
-  readonly #schedules: StateBudget;
-  readonly #jobChanges: StateBudget;
+  readonly #budgets: Readonly<Record<StateBudgetName, StateBudget>>;
+  #coordinator: CoordinatorMemory;
 
   constructor(options: Options) {
+    const budget = (name: StateBudgetName, bytesOf: (state: PartitionState) => number) =>
+      new StateBudget(name, options, ({ partition }) => bytesOf(partition.machine.state));
+    const offsets = budget(
+      "kafka_offsets",
+      (state) => state.kafkaOffsets.memoryBytes + state.transactions.offsetMemoryBytes,
+    );
     this.#options = options;
-    this.#offsets = new StateBudget(options, ({ partition }) => {
-      const { kafkaOffsets, transactions } = partition.machine.state;
-      return kafkaOffsets.memoryBytes + transactions.offsetMemoryBytes;
-    });
+    this.#coordinator = createCoordinatorMemory(options.settings);
     this.producers = new ProducerMemory(options);
-    this.transactions = new TransactionAdmission(
-      { ...options, bytesMax: options.bytesMax * TRANSACTIONS_PART },
-      this.#offsets,
-    );
-    this.#commitIds = new StateBudget(
-      { ...options, bytesMax: options.bytesMax * COMMIT_IDS_PART },
-      ({ partition }) => partition.machine.state.decisions.memoryBytes,
-    );
-    this.#schedules = new StateBudget(
-      { ...options, bytesMax: options.bytesMax * SCHEDULES_PART },
-      ({ partition }) => partition.machine.state.schedules.memoryBytes,
-    );
-    this.#jobChanges = new StateBudget(
-      { ...options, bytesMax: options.bytesMax * JOB_CHANGES_PART },
-      ({ partition }) => partition.machine.state.groups.deferredCount * DEFERRED_BYTES,
-    );
+    this.transactions = new TransactionAdmission(options, offsets);
+    this.#budgets = {
+      dead_letters: budget("dead_letters", ({ groups }) => packedBytesOf(groups).rowBytes),
+      dead_letter_reasons: budget(
+        "dead_letter_reasons",
+        ({ groups }) => packedBytesOf(groups).failureBytes,
+      ),
+      job_changes: budget("job_changes", ({ groups }) => groups.deferredCount * DEFERRED_BYTES),
+      schedules: budget("schedules", ({ schedules }) => schedules.memoryBytes),
+      transactions: this.transactions.budget,
+      commit_ids: budget("commit_ids", ({ decisions }) => decisions.memoryBytes),
+      kafka_offsets: offsets,
+      kafka_producers: this.producers.budget,
+      kafka_finished_producers: this.producers.packedBudget,
+      kafka_transactions: budget("kafka_transactions", (state) => state.transactionalIds.openBytes),
+      kafka_transactional_ids: budget(
+        "kafka_transactional_ids",
+        ({ transactionalIds: ids }) => ids.memoryBytes - ids.openBytes,
+      ),
+    };
+  }
+
+  get uses(): BudgetUse[] {
+    return usesOf({ ...this.#budgets, ...this.#coordinator });
+  }
+
+  /** Returns empty budgets for a term of the coordinator of Kafka's groups. They count until it has `ended`. */
+  beginCoordinating(ended: Abortable): CoordinatorMemory {
+    const { settings } = this.#options;
+    const memory = createCoordinatorMemory(settings);
+    this.#coordinator = memory;
+    ended.whenAborted(() => {
+      if (this.#coordinator === memory) this.#coordinator = createCoordinatorMemory(settings);
+    });
+    return memory;
+  }
+
+  /** By how much the packed dead letters of the replica may grow. See {@link StateBudget.shareLeft}. */
+  deadLetterRoom(replica: CountedReplica): PackedBytes {
+    return {
+      rowBytes: this.#budgets.dead_letters.shareLeft(replica, DEAD_LETTERS_WEIGHT),
+      failureBytes: this.#budgets.dead_letter_reasons.shareLeft(replica, DEAD_LETTERS_WEIGHT),
+    };
   }
 
   /** Whether the partition may keep one more change of a job until its consumer group reaches that job. */
   admitJobChange(replica: CountedReplica): boolean {
     if (!this.#options.hasLevel(LEVELS.budgets)) return true;
-    return this.#jobChanges.take(replica, DEFERRED_BYTES, 1, FRESH_COUNT_MS);
+    return this.#budgets.job_changes.take(replica, DEFERRED_BYTES, 1, FRESH_COUNT_MS);
   }
 
   /** @throws FEATURE_LEVEL_LOW, SCHEDULE_LIMIT */
   admitSchedule(replica: CountedReplica, bytes: number): void {
     needLevel(this.#options.hasLevel, LEVELS.queues, "store a schedule");
-    if (this.#schedules.take(replica, bytes)) return;
-    const why = this.#schedules.describeLimit("schedules", "delete retired ones");
+    if (this.#budgets.schedules.take(replica, bytes)) return;
+    const why = this.#budgets.schedules.describeLimit("schedules", "delete retired ones");
     throw refusalError(refuse("SCHEDULE_LIMIT", { why }), replica.entry.name);
   }
 
   get transactionalIdBytesMax(): number {
-    return Math.floor(this.#options.bytesMax * TRANSACTIONAL_IDS_PART);
+    return this.#budgets.kafka_transactions.bytesMax;
   }
 
   /** The aborted ranges that a partition may keep now. If memory is short, those that have any get equal shares. */
@@ -95,18 +125,18 @@ export class StateMemory {
     const counts = replicas
       .map(({ partition }) => partition.machine.state.transactions.aborted.rangeCount)
       .filter((count) => count > 0);
-    const totalMax = (this.#options.bytesMax * ABORTED_PART) / RANGE_BYTES;
+    const totalMax = (this.#budgets.transactions.bytesMax * ABORTED_PART) / RANGE_BYTES;
     if (counts.reduce((sum, count) => sum + count, 0) <= totalMax) return ABORTED_RANGES_KEPT;
     return Math.min(ABORTED_RANGES_KEPT, totalMax / counts.length);
   }
 
   /** Whether the partition may remember one more ID of a native transaction. */
   admitCommitId(replica: CountedReplica): boolean {
-    return this.#commitIds.take(replica, COMMIT_ID_BYTES);
+    return this.#budgets.commit_ids.take(replica, COMMIT_ID_BYTES);
   }
 
   get commitIdLifetimeMs(): number {
-    const isShort = 2 * this.#commitIds.bytes > this.#options.bytesMax * COMMIT_IDS_PART;
+    const isShort = 2 * this.#budgets.commit_ids.bytes > this.#budgets.commit_ids.bytesMax;
     return isShort ? SHORT_COMMIT_ID_LIFETIME_MS : COMMIT_ID_LIFETIME_MS;
   }
 
@@ -114,8 +144,12 @@ export class StateMemory {
   admitOffset(replica: CountedReplica, group: string, metadata: string): string | undefined {
     const { kafkaOffsets } = replica.partition.machine.state;
     const weight = kafkaOffsets.get(group) === undefined ? 1 : KNOWN_GROUP_WEIGHT;
-    if (this.#offsets.take(replica, kafkaOffsets.growthBy(group, metadata), weight))
+    if (this.#budgets.kafka_offsets.take(replica, kafkaOffsets.growthBy(group, metadata), weight))
       return undefined;
-    return this.#offsets.refuse(replica, "the offsets of Kafka's groups", "delete unused groups");
+    return this.#budgets.kafka_offsets.refuse(
+      replica,
+      "the offsets of Kafka's groups",
+      "delete unused groups",
+    );
   }
 }

@@ -6,12 +6,11 @@ import { placeOn } from "../../metadata/members.ts";
 import type { LogContradictedError } from "../../raft/errors.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
+import type { PackedBytes } from "../../topics/groups/dead-letters/packed-letters.ts";
 import { checkKnownTopicName, TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { PartitionHandle } from "../../topics/partition-handle.ts";
 import { checkNotGrown, partitionOf, partitionRequired } from "../../topics/partitioning.ts";
 import type { NodeContext } from "../context.ts";
-import { DeadLetterBudget } from "../memory/dead-letter-budget.ts";
-import type { StateMemory } from "../memory/state-memory.ts";
 import { orDiskFull } from "../waiting.ts";
 import type { CatalogueCheckpointer, CatalogueClient } from "./catalogue-replica.ts";
 import { DivergedReplicas } from "./diverged-replicas.ts";
@@ -54,6 +53,13 @@ export interface LocalReplica {
   readonly handle: PartitionHandle;
 }
 
+/** Decides whether the state of a replica may grow. `StateMemory` implements it. */
+interface ReplicaMemory {
+  deadLetterRoom(replica: Omit<LocalReplica, "handle">): PackedBytes;
+  admitSchedule(replica: Omit<LocalReplica, "handle">, bytes: number): void;
+  admitJobChange(replica: Omit<LocalReplica, "handle">): boolean;
+}
+
 function delayHostOf(
   { directory, errors, logger }: NodeContext,
   { id, name: topic }: LocalEntry,
@@ -80,8 +86,7 @@ export class Reconciler {
   readonly diverged: DivergedReplicas;
   readonly #context: NodeContext;
   readonly #catalogue: CatalogueClient;
-  readonly #deadLetters: DeadLetterBudget;
-  readonly #memory: StateMemory;
+  readonly #memory: ReplicaMemory;
   readonly #open = new Map<number, LocalReplica>();
   readonly #damaged = new Map<number, DamagedReplica>();
   /** Topics whose replica could not be created or deleted yet because of the disk. */
@@ -97,13 +102,11 @@ export class Reconciler {
   readonly #elections = new Map<number, () => void>();
   #isClosing = false;
 
-  constructor(context: NodeContext, catalogue: CatalogueClient, memory: StateMemory) {
+  constructor(context: NodeContext, catalogue: CatalogueClient, memory: ReplicaMemory) {
     this.#memory = memory;
     this.#context = context;
     this.#catalogue = catalogue;
     this.diverged = new DivergedReplicas(context);
-    const { settings, clock } = context;
-    this.#deadLetters = new DeadLetterBudget(settings.deadLetterBytesMax, clock, () => this.list());
   }
 
   /** Undefined while the topic's replica is being made. */
@@ -553,7 +556,7 @@ export class Reconciler {
       onGroupBug,
       otherPartitions: () =>
         this.#otherPartitions(entry.id).map(({ partition }) => partition.machine.state.groups),
-      deadLetterMemory: { free: () => this.#deadLetters.freeFor({ entry, partition }) },
+      deadLetterMemory: { free: () => this.#memory.deadLetterRoom({ entry, partition }) },
       delayHost: delayHostOf(this.#context, entry),
       admitSchedule: (bytes) => this.#memory.admitSchedule({ entry, partition }, bytes),
       admitJobChange: () => this.#memory.admitJobChange({ entry, partition }),

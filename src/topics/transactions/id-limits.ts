@@ -1,5 +1,5 @@
 /* Which transactional IDs are admitted, and which are evicted for them (ADR 95). A change needs a feature level. */
-import { MIB } from "../../base/units.ts";
+import { NODE_BUDGETS } from "../../base/budget-table.ts";
 import type { Refusal } from "../errors.ts";
 import { exceeded } from "./errors.ts";
 import { applicationSlotOf, type IdStore, type TransactionalId } from "./id-store.ts";
@@ -9,7 +9,7 @@ import { type IdUsage, objectBytesOf, packedBytesOf } from "./id-usage.ts";
 export const EVICTION_IDLE_MS = 15 * 60_000;
 
 /** The coordinator's state must fit into a snapshot. */
-const PACKED_BYTES_MAX = 80 * MIB;
+const PACKED_BYTES_MAX = NODE_BUDGETS.kafka_transactional_ids.bytesMax;
 /** An application and a caller may use these multiples of the free memory: for a new ID, and to begin a transaction. */
 const NEW_WEIGHTS = { application: 1, owner: 1.5 };
 const BEGIN_WEIGHTS = { application: 2, owner: 3 };

@@ -38,6 +38,11 @@ export class TransactionalIdTable {
     return this.#open;
   }
 
+  /** The part of {@link memoryBytes} that open transactions take. */
+  get openBytes(): number {
+    return this.#usage.total.openBytes;
+  }
+
   get memoryBytes(): number {
     return this.#usage.total.packedBytes + this.#usage.total.openBytes;
   }

@@ -21,7 +21,7 @@ import { toBody, toText } from "../../topics/compaction/mirror.ts";
 const ROUND_MS = 1_000;
 const SETTINGS = { retentionIntervalMs: ROUND_MS };
 /** Memory is short above one aborted range. */
-const SHORT = { settings: { ...SETTINGS, kafkaStateBytesMax: 8 * RANGE_BYTES } };
+const SHORT = { settings: { ...SETTINGS, clientStateBytesMax: 8 * RANGE_BYTES } };
 
 /** `a=1` is a value, and `a` a tombstone. */
 function bodies(...records: string[]): Uint8Array[] {

@@ -3,7 +3,7 @@ import { type TestContext, test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
 import { KafkaError } from "../../../src/base/kafka-errors.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
-import { DEADLOCK_MS, ReserveQueues } from "../../../src/cluster/transactions/reserve-queues.ts";
+import { DEADLOCK_MS, ReserveQueues } from "../../../src/cluster/memory/reserve-queues.ts";
 import { exceeded } from "../../../src/topics/transactions/errors.ts";
 import {
   OPEN_TRANSACTIONS_MAX,
@@ -23,7 +23,7 @@ const RETRY_MS = 1_000;
 async function begin(t: TestContext, producerCount: number, bytesMax = 32 * KIB) {
   const cluster = new Several();
   t.after(() => cluster.closeAll());
-  const node = await cluster.start("a", { settings: { kafkaStateBytesMax: 2 * bytesMax } });
+  const node = await cluster.start("a", { settings: { clientStateBytesMax: 2 * bytesMax } });
   await cluster.run(node.topics.create("t", { partitions: 4 }));
   await cluster.create("other");
   const producers: Producer[] = [];

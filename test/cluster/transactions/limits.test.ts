@@ -15,7 +15,7 @@ const LIMIT = { reason: "TRANSACTION_LIMIT" };
 async function begin(t: TestContext) {
   const cluster = new Several();
   t.after(() => cluster.closeAll());
-  const node = await cluster.start("a", { settings: { kafkaStateBytesMax: 64 * KIB } });
+  const node = await cluster.start("a", { settings: { clientStateBytesMax: 64 * KIB } });
   for (const topic of ["t", "other"]) await cluster.create(topic);
   const start = (name: string, timeoutMs?: number) =>
     cluster.run(startProducer(node, name, name, timeoutMs));

@@ -10,6 +10,7 @@ import type {
   FoundOffset,
 } from "../../../src/cluster/kafka/committed-offsets.ts";
 import type { KafkaTopic } from "../../../src/cluster/kafka/kafka-cluster.ts";
+import { createCoordinatorMemory } from "../../../src/cluster/memory/coordinator-memory.ts";
 import { type KafkaGroupChange, KafkaGroups } from "../../../src/metadata/kafka-groups.ts";
 import type { JoinRequest } from "../../../src/service/kafka/groups/classic-group.ts";
 import { Coordinator } from "../../../src/service/kafka/groups/coordinator.ts";
@@ -165,7 +166,7 @@ export class FakeCluster {
     this.coordinator = new Coordinator({
       term: { ...term, groups: () => this.stored.all, confirm: async () => {} },
       offsets: this.offsets,
-      memoryBytesMax: this.#memoryBytesMax,
+      memory: createCoordinatorMemory({ kafkaGroupBytesMax: this.#memoryBytesMax }),
       clock: this.clock,
       logger: {
         ...SILENT_LOGGER,

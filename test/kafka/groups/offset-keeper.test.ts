@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Budget } from "../../../src/base/budget.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { ClockWatch } from "../../../src/cluster/clock-watch.ts";
 import { OffsetKeeper } from "../../../src/service/kafka/groups/offset-keeper.ts";
@@ -24,12 +25,20 @@ test("an unchanged commit is skipped, but only after it was acknowledged", async
   assert.equal(offsets.stored.get("g")?.offset, 1);
 });
 
+test("a full cache lets unchanged commits of further groups be written", async () => {
+  const clock = new SimClock();
+  const offsets = new FakeOffsets(clock);
+  const keeper = new OffsetKeeper(offsets, 1, clock, new Budget(1));
+  for (const group of ["g", "g", "h", "h"]) await keeper.change(group, commitOf(1));
+  assert.equal(offsets.changeCount, 3);
+});
+
 test("offsets expire after a week without use, whatever fail-overs there are", async () => {
   const clock = new SimClock();
   const offsets = new FakeOffsets(clock);
   /** Each period has its own coordinator. */
   const pass = async (days: number, active = "") => {
-    const keeper = new OffsetKeeper(offsets, 1, clock, 100_000);
+    const keeper = new OffsetKeeper(offsets, 1, clock, new Budget(100_000));
     for (let quarter = 0; quarter < 4 * days; quarter += 1) {
       await keeper.expire((group) => group === active);
       await clock.advance(DAY_MS / 4);
@@ -68,7 +77,7 @@ test("a clock that has jumped ahead does not expire the offsets of a group that 
     appendTimesUs: () => [],
   });
   offsets.earliestNowUs = (lifetimeMs) => watch.earliestUs(lifetimeMs);
-  const keeper = new OffsetKeeper(offsets, 1, clock, 100_000);
+  const keeper = new OffsetKeeper(offsets, 1, clock, new Budget(100_000));
   await keeper.change("g", commitOf(1));
   const pass = async (days: number) => {
     await clock.advance(days * DAY_MS);
@@ -83,7 +92,7 @@ test("a clock that has jumped ahead does not expire the offsets of a group that 
 test("neither renewal nor expiry changes an offset that a transaction holds or has just committed", async () => {
   const clock = new SimClock();
   const offsets = new FakeOffsets(clock);
-  const keeper = new OffsetKeeper(offsets, 1, clock, 100_000);
+  const keeper = new OffsetKeeper(offsets, 1, clock, new Budget(100_000));
   const pass = async (hasMembers: boolean) => {
     await clock.advance(9 * DAY_MS);
     await keeper.expire(() => hasMembers);

@@ -7,11 +7,11 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { eventually } from "../../support/eventually.ts";
-import { TESTED_ELSEWHERE, UNTESTED_INSTANCES } from "./budgets/elsewhere.ts";
-import { listBudgets } from "./budgets/inventory.ts";
+import { TESTED_ELSEWHERE } from "./budgets/elsewhere.ts";
+import { BUDGET_NAMES, listBudgets } from "./budgets/inventory.ts";
 import { KAFKA_ROWS } from "./budgets/kafka-rows.ts";
 import { REQUEST_ROWS } from "./budgets/request-rows.ts";
-import { startStage, type Trial } from "./budgets/row.ts";
+import { type Stage, startStage, type Trial } from "./budgets/row.ts";
 import { STATE_ROWS } from "./budgets/state-rows.ts";
 
 // The limits matrix checks that the budgets count all memory. This file checks what clients see when a budget is full.
@@ -19,14 +19,21 @@ import { STATE_ROWS } from "./budgets/state-rows.ts";
 const ROWS = [...KAFKA_ROWS, ...STATE_ROWS, ...REQUEST_ROWS];
 const ADDED_MAX = 2_000;
 
-test("every budget of the server has a row", async (t) => {
-  const { server } = await startStage(t, {});
+/** The gauges of the bytes in use, by the names of their budgets. */
+async function readGauges({ admin, url }: Stage): Promise<Map<string, number>> {
+  const text = await (await fetch(`${url}/metrics`, { headers: admin })).text();
+  const lines = text.matchAll(/^proglog_memory_budget_used_bytes\{budget="(\w+)"\} (\S+)$/gm);
+  return new Map(Array.from(lines, ([, name = "", bytes]) => [name, Number(bytes)]));
+}
+
+test("every budget of the server has a gauge and a row", async (t) => {
+  const gauges = await readGauges(await startStage(t, {}));
+  assert.deepEqual([...gauges.keys()].toSorted(), BUDGET_NAMES.toSorted());
   const covered = [
     ...ROWS.flatMap(({ covers }) => covers),
     ...TESTED_ELSEWHERE.flatMap(([covers]) => covers),
-    ...UNTESTED_INSTANCES,
   ];
-  assert.deepEqual(covered.toSorted(), listBudgets(server.budgets).toSorted());
+  assert.deepEqual(covered.toSorted(), listBudgets().toSorted());
   for (const [, file, title] of TESTED_ELSEWHERE) {
     const source = readFileSync(new URL(`../../${file}.test.ts`, import.meta.url), "utf8");
     assert.ok(source.includes(title), `${file} has no test "${title}"`);
@@ -50,6 +57,8 @@ for (const row of ROWS) {
     const trial = await row.begin(stage);
     const count = await fill(trial.add, row.limit);
     assert.ok(count > 0, "nothing was admitted");
+    const gauges = await readGauges(stage);
+    for (const name of row.covers) assert.notEqual(gauges.get(name), 0, `the gauge of ${name}`);
     if (trial.addExternally !== undefined) {
       // A new connection gets a part of what is left. With a budget of its own, it would get as much as the first.
       const more = await fill(trial.addExternally, row.limit);

@@ -8,7 +8,7 @@ const FULL = { reason: "JOB_CHANGES_FULL", message: /--memory-limit allows only 
 
 test("without memory, only the changes of jobs that need more of it are refused", async () => {
   const queue = new Queue(
-    await startNode({ settings: { kafkaStateBytesMax: 12 * DEFERRED_BYTES } }),
+    await startNode({ settings: { clientStateBytesMax: 12 * DEFERRED_BYTES } }),
   );
   await queue.life.node.topics.create("t", {});
   await queue.topic.groups.create("g", 0, {});

@@ -4,6 +4,7 @@ import { hasReason, ProglogError } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import type { CommittedOffsets } from "../../../cluster/kafka/committed-offsets.ts";
 import type { CoordinatorTerm, KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
+import type { CoordinatorMemory } from "../../../cluster/memory/coordinator-memory.ts";
 import { CONFIGS_PREFIX, type GroupParts } from "../../../metadata/kafka-groups.ts";
 import {
   ClassicGroup,
@@ -58,8 +59,7 @@ export interface CoordinatorOptions {
   readonly offsets: CommittedOffsets;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** For the members of all groups. The keeper of offsets may use a quarter as much again. */
-  readonly memoryBytesMax: number;
+  readonly memory: CoordinatorMemory;
   findTopic(name: string): KafkaTopic | undefined;
   topicNames(): readonly string[];
 }
@@ -93,9 +93,9 @@ export class Coordinator {
   constructor(options: CoordinatorOptions) {
     const { clock, offsets, term } = options;
     this.#options = options;
-    this.keeper = new OffsetKeeper(offsets, term.term, clock, options.memoryBytesMax / 4);
+    this.keeper = new OffsetKeeper(offsets, term.term, clock, options.memory.kafka_offset_cache);
     this.#patterns = new TopicPatterns(options.topicNames);
-    this.#room = new Room(options.memoryBytesMax);
+    this.#room = new Room(options.memory.kafka_members);
     for (const [id, parts] of term.groups()) {
       if (id.startsWith(CONFIGS_PREFIX)) continue;
       const header = parts.get(HEADER_KEY);

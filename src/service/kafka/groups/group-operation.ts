@@ -59,7 +59,7 @@ function createCoordinator({ kafka }: ClusterView, { clock, draining, logger }: 
     clock,
     logger,
     offsets: kafka.offsets,
-    memoryBytesMax: kafka.groupBytesMax,
+    memory: kafka.coordinatorMemory(term),
     findTopic: (name) => kafka.topic(name),
     topicNames: () => kafka.topicNames(() => true),
   });

@@ -1,3 +1,4 @@
+import type { Budget } from "../../../base/budget.ts";
 import type { Clock } from "../../../base/environment.ts";
 import type {
   CommitStamp,
@@ -17,6 +18,7 @@ const IDLE_MS_MIN = DAY_MS;
 
 /** The memory of a remembered offset beside its characters, each of which may take two bytes. */
 const REMEMBERED_BYTES = 256;
+const OWNER = "coordinator";
 const REMEMBERED_METADATA_MAX = 64;
 
 /** The last change of an offset that this coordinator has sent. */
@@ -35,16 +37,15 @@ export class OffsetKeeper {
   readonly #inFlight = new Map<string, Set<Promise<unknown>>>();
   /** Lets a commit that changes nothing be skipped, so that it does not wake an idle partition. */
   readonly #sent = new Map<string, Sent>();
-  readonly #sentBytesMax: number;
-  #sentBytes = 0;
+  readonly #memory: Budget;
   /** Since when each group with offsets is known to have had no members and no commits. {@link expire} creates it. */
   #idleSinceMs: Map<string, number> | undefined;
   /** The group whose offsets {@link expire} is reading. A change of that group resets it. */
   #rewriting: string | undefined;
 
-  /** @param sentBytesMax the memory for remembering offsets */
-  constructor(offsets: CommittedOffsets, term: number, clock: Clock, sentBytesMax: number) {
-    this.#sentBytesMax = sentBytesMax;
+  /** @param memory for remembering offsets */
+  constructor(offsets: CommittedOffsets, term: number, clock: Clock, memory: Budget) {
+    this.#memory = memory;
     this.#offsets = offsets;
     this.#term = term;
     this.#clock = clock;
@@ -67,7 +68,7 @@ export class OffsetKeeper {
   }
 
   #forgetKey(key: string): void {
-    if (this.#sent.delete(key)) this.#sentBytes -= rememberedBytesOf(key);
+    if (this.#sent.delete(key)) this.#memory.release(OWNER, rememberedBytesOf(key));
   }
 
   /**
@@ -139,7 +140,7 @@ export class OffsetKeeper {
    */
   async expire(hasMembers: (group: string) => boolean): Promise<void> {
     this.#sent.clear();
-    this.#sentBytes = 0;
+    this.#memory.release(OWNER, this.#memory.bytes);
     const groups = await this.#offsets.groups();
     const before = this.#idleSinceMs;
     const nowMs = this.#clock.monotonicMs();
@@ -179,8 +180,7 @@ export class OffsetKeeper {
     this.#forgetKey(key);
     if (committed === undefined || committed.metadata.length > REMEMBERED_METADATA_MAX)
       return undefined;
-    if (this.#sentBytes + rememberedBytesOf(key) > this.#sentBytesMax) return undefined;
-    this.#sentBytes += rememberedBytesOf(key);
+    if (!this.#memory.tryTake(OWNER, rememberedBytesOf(key))) return undefined;
     const sent = { ...committed, isAcknowledged: false };
     this.#sent.set(key, sent);
     return sent;

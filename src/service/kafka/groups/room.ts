@@ -1,4 +1,4 @@
-import { assert } from "../../../base/errors.ts";
+import { Budget } from "../../../base/budget.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import { MIB, printSize } from "../../../base/units.ts";
 
@@ -67,38 +67,13 @@ export function sizeOfPartitions(count: number): Size {
   return { storedBytes: count * PARTITION_BYTES, memoryBytes: count * MEMORY.partition };
 }
 
-/** A number of bytes of which a caller may use at most as much as it leaves free, so that none can take it all. */
-class SharedBytes {
-  readonly bytesMax: number;
-  bytes = 0;
-  readonly #byOwner = new Map<string, number>();
-
-  constructor(bytesMax: number) {
-    this.bytesMax = bytesMax;
-  }
-
-  /** @param weight the caller may use this multiple of what it leaves free */
-  hasRoom(owner: string, bytes: number, weight: number): boolean {
-    if (bytes <= 0) return true;
-    return (this.#byOwner.get(owner) ?? 0) + bytes <= weight * (this.bytesMax - this.bytes - bytes);
-  }
-
-  add(owner: string, bytes: number): void {
-    const total = (this.#byOwner.get(owner) ?? 0) + bytes;
-    assert(total >= 0, "A caller has released more room for groups than it had");
-    if (total === 0) this.#byOwner.delete(owner);
-    else this.#byOwner.set(owner, total);
-    this.bytes += bytes;
-  }
-}
-
 /** What all groups take, in the catalogue and in memory. */
 export class Room {
-  readonly #stored = new SharedBytes(ALL_GROUPS_BYTES_MAX);
-  readonly #memory: SharedBytes;
+  readonly #stored = new Budget(ALL_GROUPS_BYTES_MAX);
+  readonly #memory: Budget;
 
-  constructor(memoryBytesMax: number) {
-    this.#memory = new SharedBytes(memoryBytesMax);
+  constructor(memory: Budget) {
+    this.#memory = memory;
   }
 
   get memoryBytes(): number {
@@ -108,11 +83,11 @@ export class Room {
   /** @throws GROUP_MAX_SIZE_REACHED */
   check(owner: string, growth: Size, weight: number): void {
     const share = "The caller has used its share of the";
-    if (!this.#memory.hasRoom(owner, growth.memoryBytes, weight)) {
+    if (growth.memoryBytes > Math.max(0, this.#memory.shareLeft(owner, weight))) {
       const budget = `${printSize(this.#memory.bytesMax)} of memory for Kafka's groups`;
       throw full(`${share} ${budget}; stop unused consumers, or raise --memory-limit`);
     }
-    if (!this.#stored.hasRoom(owner, growth.storedBytes, weight)) {
+    if (growth.storedBytes > Math.max(0, this.#stored.shareLeft(owner, weight))) {
       const limit = `${printSize(ALL_GROUPS_BYTES_MAX)} for the subscriptions and assignments of all groups`;
       throw full(`${share} ${limit}; stop unused consumers`);
     }

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { AbortSource } from "../../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../../src/base/environment.ts";
 import { LEVELS } from "../../../../src/base/features.ts";
+import { createCoordinatorMemory } from "../../../../src/cluster/memory/coordinator-memory.ts";
 import type { RequestContext } from "../../../../src/service/context.ts";
 import {
   BEGIN_SHARE_CHANGE,
@@ -25,7 +26,7 @@ function start(featureLevel = LEVELS.shareGroups) {
   };
   const kafka = {
     offsets: new FakeOffsets(clock),
-    groupBytesMax: 2 ** 28,
+    coordinatorMemory: () => createCoordinatorMemory({ kafkaGroupBytesMax: 2 ** 28 }),
     beginCoordinating: () => term,
     groupConfigs: () => new Map(),
     topic: (name: string) => ({ name, id: name.charCodeAt(0), partitionCount: 1 }),

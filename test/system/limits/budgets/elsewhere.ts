@@ -10,6 +10,22 @@ export const TESTED_ELSEWHERE: readonly (readonly [
     "service/admission/intake",
     "refused by the name of the budget",
   ],
+  [
+    [
+      "forwarded_large_requests",
+      "anonymous_large_requests",
+      "anonymous_forwarded_large_requests",
+      "anonymous_items",
+      "anonymous_forwarded_items",
+      "anonymous_waiting_reads",
+      "end_user_items",
+      "end_user_forwarded_items",
+      "end_user_waiting_reads",
+      "unadmitted_requests",
+    ],
+    "service/admission/instances",
+    "only its own kind of caller",
+  ],
   [["queued_requests"], "kafka/large-requests", "requests that wait behind another one"],
   [
     ["itemBytesMax", "items", "forwarded_items"],
@@ -21,7 +37,11 @@ export const TESTED_ELSEWHERE: readonly (readonly [
   [["single_responses"], "service/ordinary-load", "a large read leaves room"],
   [["anonymous_responses"], "service/anonymous-budgets", "do not delay the others"],
   [["pipelineBytesMax"], "service/log/append-stream", "what does not fit waits"],
-  [["inFlightBytesMax", "topicInFlightBytesMax"], "cluster/memory", "many writers on slow files"],
+  [
+    ["inFlightBytesMax", "topicInFlightBytesMax", "proposals"],
+    "cluster/memory",
+    "many writers on slow files",
+  ],
   [["waitingBytesMax"], "kafka/memory", "do not overflow the queue of proposals"],
   [["writeBufferBytesMax"], "storage/log-delay", "does not fit into the buffer"],
   [["streamWindowBytes", "receiveBufferBytes"], "system/limits/matrix", "stays within the budgets"],
@@ -35,7 +55,11 @@ export const TESTED_ELSEWHERE: readonly (readonly [
   [["readAheadBytesMax"], "topics/groups/read-ahead", "caches share their budget"],
   [["keyBytesMax"], "topics/keys/key-files", "key files are made for readers"],
   [["compactionKeyBytesMax"], "topics/compaction/spilling", "memory and room to spill"],
+  [["kafka_offset_cache"], "kafka/groups/offset-keeper", "a full cache"],
+  [["kafka_finished_producers"], "kafka/state-memory", "stay within their budget"],
+  [["dead_letter_reasons"], "topics/groups/packed-letters", "oldest reasons are dropped first"],
   // Counts and sizes.
+  [["kafka_transactions"], "topics/transactions/packed-ids", "open transactions at their limit"],
   [["DELAYED_RECORDS_FULL"], "topics/delays/schedule", "at its limit of waiting records"],
   [["GROUP_LIMIT"], "topics/groups/many-groups", "takes 1,000 consumer groups"],
   [["GROUP_MEMBERS_FULL"], "topics/groups/races", "more than 1,000 members"],
@@ -50,18 +74,4 @@ export const TESTED_ELSEWHERE: readonly (readonly [
   [["DISK_FULL"], "system/e2e/executable", "a full disk refuses writes"],
   [[], "cluster/transactions/recovery", "reserve for ending transactions"],
   [[], "cluster/replicas/throttle", "a light one never waits"],
-];
-
-/** Further instances of a tested budget, for other kinds of callers. No test fills them. This list may only shrink. */
-export const UNTESTED_INSTANCES: readonly string[] = [
-  "forwarded_large_requests",
-  "anonymous_large_requests",
-  "anonymous_forwarded_large_requests",
-  "anonymous_items",
-  "anonymous_forwarded_items",
-  "anonymous_waiting_reads",
-  "end_user_items",
-  "end_user_forwarded_items",
-  "end_user_waiting_reads",
-  "unadmitted_requests",
 ];

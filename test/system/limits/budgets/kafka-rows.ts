@@ -9,7 +9,7 @@ import { gets } from "../../../kafka/transactions/scene.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { Row, Stage } from "./row.ts";
 
-const node = { kafkaStateBytesMax: 128 * KIB };
+const node = { clientStateBytesMax: 128 * KIB };
 
 /** Returns the server's log if the request was refused, which must be with the code `expected`. */
 function logged({ lines }: Stage, code: string, expected: KafkaCodeName): string | undefined {
@@ -27,7 +27,7 @@ async function transact(stage: Stage, use: (producer: WireProducer) => Promise<s
 export const KAFKA_ROWS: readonly Row[] = [
   {
     name: "open transactions",
-    covers: ["kafkaStateBytesMax", "admission.ts records", "TRANSACTION_LIMIT"],
+    covers: ["clientStateBytesMax", "transactions", "TRANSACTION_LIMIT"],
     node,
     limit: /64 ?KiB of memory for open and aborted transactions.*--memory-limit/,
     async begin(stage) {
@@ -51,7 +51,7 @@ export const KAFKA_ROWS: readonly Row[] = [
   {
     name: "ranges of transactions",
     covers: [],
-    node: { kafkaStateBytesMax: 24 * KIB },
+    node: { clientStateBytesMax: 24 * KIB },
     limit: /memory for open and aborted transactions.*--memory-limit/,
     async begin(stage) {
       const long = [await startProducer(stage.client, "a"), await startProducer(stage.client, "b")];
@@ -80,7 +80,7 @@ export const KAFKA_ROWS: readonly Row[] = [
   },
   {
     name: "transactional IDs",
-    covers: [],
+    covers: ["kafka_transactional_ids"],
     node,
     limit: /limit of \d+ bytes of transactional IDs/,
     async begin(stage) {
@@ -108,7 +108,7 @@ export const KAFKA_ROWS: readonly Row[] = [
   },
   {
     name: "idempotent producers",
-    covers: ["producer-memory.ts budget"],
+    covers: ["kafka_producers"],
     node,
     limit: /idempotent producers.*--memory-limit/,
     async begin(stage) {
@@ -137,8 +137,8 @@ export const KAFKA_ROWS: readonly Row[] = [
   },
   {
     name: "committed and pending offsets",
-    covers: ["state-memory.ts offsets"],
-    node: { kafkaStateBytesMax: 32 * KIB },
+    covers: ["kafka_offsets"],
+    node: { clientStateBytesMax: 32 * KIB },
     limit: /memory for the offsets of Kafka's groups.*--memory-limit/,
     async begin(stage) {
       const save = async (groupId: string, topic = "t", offset = 0, metadata = "") =>
@@ -161,7 +161,7 @@ export const KAFKA_ROWS: readonly Row[] = [
   },
   {
     name: "members of Kafka's groups",
-    covers: ["kafkaGroupBytesMax"],
+    covers: ["kafkaGroupBytesMax", "kafka_members"],
     node: { kafkaGroupBytesMax: 64 * KIB },
     limit: /64 ?KiB of memory for Kafka's groups.*--memory-limit/,
     async begin(stage) {

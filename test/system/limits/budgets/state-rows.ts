@@ -14,7 +14,7 @@ import { TransactionService } from "../../../../src/gen/proglog/v1/transaction_s
 import { startProducer } from "../../../kafka/support/transactions.ts";
 import { type Row, refusalOf, type Stage } from "./row.ts";
 
-const node = { kafkaStateBytesMax: 32 * KIB };
+const node = { clientStateBytesMax: 32 * KIB };
 
 /** A consumer group with one running job. Every job has its own key. */
 async function startQueue({ rpc }: Stage, topic: string, maxAsideRecords?: number) {
@@ -67,7 +67,7 @@ function deadLetters(maxAsideRecords?: number): Row["begin"] {
 export const STATE_ROWS: readonly Row[] = [
   {
     name: "pending changes of jobs",
-    covers: ["state-memory.ts jobChanges", "JOB_CHANGES_FULL"],
+    covers: ["job_changes", "JOB_CHANGES_FULL"],
     node,
     limit: /--memory-limit allows only \d+ canceled or postponed jobs/,
     async begin(stage) {
@@ -81,7 +81,7 @@ export const STATE_ROWS: readonly Row[] = [
   },
   {
     name: "memory for dead letters that block keys",
-    covers: ["deadLetterBytesMax"],
+    covers: ["deadLetterBytesMax", "dead_letters"],
     node: { deadLetterBytesMax: 64 * KIB },
     limit: /limit of dead letters.*--memory-limit/,
     begin: deadLetters(),
@@ -94,7 +94,7 @@ export const STATE_ROWS: readonly Row[] = [
   },
   {
     name: "schedules",
-    covers: ["state-memory.ts schedules", "SCHEDULE_LIMIT"],
+    covers: ["schedules", "SCHEDULE_LIMIT"],
     node,
     limit: /memory for schedules.*--memory-limit/,
     async begin({ rpc }) {
@@ -113,7 +113,7 @@ export const STATE_ROWS: readonly Row[] = [
   },
   {
     name: "IDs of retried commits",
-    covers: ["state-memory.ts commitIds"],
+    covers: ["commit_ids"],
     node,
     limit: /limit of \d+ .*retried/,
     async begin({ read, rpc }) {

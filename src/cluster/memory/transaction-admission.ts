@@ -19,14 +19,14 @@ import type {
   TransactionKey,
 } from "../../topics/transactions/commands.ts";
 import { bytesOfOffsets, bytesOfOpen, RANGE_BYTES } from "../../topics/transactions/table.ts";
+import { ReserveQueues } from "./reserve-queues.ts";
 import {
   type BudgetOptions,
   type CountedReplica,
   FRESH_COUNT_MS,
   StateBudget,
   topicOf,
-} from "../memory/state-budget.ts";
-import { ReserveQueues } from "./reserve-queues.ts";
+} from "./state-budget.ts";
 
 const NEW_PART = 1 / 2;
 const BEGUN_PART = 3 / 4;
@@ -46,6 +46,7 @@ interface Growth {
 }
 
 export class TransactionAdmission {
+  readonly budget: StateBudget;
   readonly #options: Options;
   readonly #budgets: Readonly<Record<Growth["budget"], StateBudget>>;
   readonly #queues: ReserveQueues;
@@ -59,12 +60,12 @@ export class TransactionAdmission {
   /** @param offsets pending offsets count with the committed ones, so that consumers cannot use the memory of producers */
   constructor(options: Options, offsets: StateBudget) {
     this.#options = options;
-    const records = new StateBudget(options, (replica) => {
+    this.budget = new StateBudget("transactions", options, (replica) => {
       let bytes = tableOf(replica).memoryBytes;
       for (const more of this.#opening.get(replica.partition)?.values() ?? []) bytes += more;
       return bytes;
     });
-    this.#budgets = { [RECORDS]: records, [OFFSETS]: offsets };
+    this.#budgets = { [RECORDS]: this.budget, [OFFSETS]: offsets };
     this.#queues = new ReserveQueues(options.clock, (number) => this.#isOpen(number));
   }
 
