@@ -89,7 +89,7 @@ This page lists the limits that can affect how you design an application or a de
 [setting](settings.md) or a field, you can change the limit with it. All other limits are fixed.
 
 See also the [supported platforms](../start/install.md#supported-platforms), the
-[memory budgets](../operations/memory.md#budgets), and the per-client rate limits in
+[memory budgets](memory-budgets.md), and the per-client rate limits in
 [Security](../operations/security.md).
 
 ## Cluster
@@ -167,7 +167,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Stored [schedules](schedules.md) of a partition | ${SCHEDULE_LIMITS.count} |
 | Pending records (in flight or waiting for redelivery) | ${adjustable(GROUP.openMax)} (\`max_open_records\`) |
 | Further records that wait for a delay of a second or more | Ten times \`max_open_records\`. In each partition, at most ${SHARED_POSTPONED_MAX} divided by the numbers of partitions and groups, or ${POSTPONED_MAX} if that is more. |
-| Dead letters | As many as [fit into memory](../operations/memory.md#dead-letters), unless \`max_aside_records\` is set |
+| Dead letters | As many as [fit into memory](memory-budgets.md#dead-letters), unless \`max_aside_records\` is set |
 | Blocked keys | ${adjustable(GROUP.keysBehindMax)} (\`max_keys_behind\`) |
 | Records in a \`Receive\` response | ${calls.RECEIVE_RECORDS_DEFAULT} by default, at most ${calls.RECEIVE_RECORDS_MAX} |
 | Offsets that one request can acknowledge, retry or skip | ${calls.SETTLED_OFFSETS_MAX} |
@@ -195,10 +195,10 @@ continue. \`proglog group get\` shows the limits in effect.
 | Records of a native transaction | Together, they have the limits of one batch. |
 | Keys in the conditions of a native transaction | ${calls.UNCHANGED_KEYS_MAX} |
 | Native transactions whose retries a partition recognizes | The last ${COMMIT_IDS_MAX} that it has coordinated, for ${time(COMMIT_ID_LIFETIME_MS)} |
-| Transactional IDs in a cluster | As many as fit into [their memory](../operations/memory.md#state-of-transactions), each of up to ${ids.TRANSACTIONAL_ID_LENGTH_MAX} characters. An ID expires after ${time(ids.TRANSACTIONAL_ID_LIFETIME_MS)} without use. |
+| Transactional IDs in a cluster | As many as fit into [their memory](memory-budgets.md#state-of-clients), each of up to ${ids.TRANSACTIONAL_ID_LENGTH_MAX} characters. An ID expires after ${time(ids.TRANSACTIONAL_ID_LIFETIME_MS)} without use. |
 | Timeout of a Kafka transaction | At most ${time(ids.TRANSACTION_TIMEOUT_MS_MAX)} |
 | Items in a list of open transactions | ${adjustable(LISTED_TRANSACTIONS)} |
-| Memory of transactions | See [Memory](../operations/memory.md#state-of-transactions). It can lower the numbers above. |
+| Memory of transactions | See [Memory](memory-budgets.md#state-of-clients). It can lower the numbers above. |
 
 ## Kafka's requests
 
@@ -217,7 +217,7 @@ continue. \`proglog group get\` shows the limits in effect.
 | Members of a Kafka group | ${room.GROUP_MEMBERS_MAX} |
 | Subscriptions and assignments of a Kafka group | ${size(room.GROUP_BYTES_MAX)}. Each member counts ${bytes(room.MEMBER_BYTES)} more than its data. With KIP-848, each subscribed partition counts ${bytes(room.PARTITION_BYTES)}. |
 | The same for all Kafka groups | ${size(room.ALL_GROUPS_BYTES_MAX)}. For new members, a caller may use as much as it leaves free, so at most ${size(room.ALL_GROUPS_BYTES_MAX / 2)}. |
-| Memory of Kafka's groups, offsets and producers | See [Memory](../operations/memory.md#state-of-kafkas-clients). |
+| Memory of Kafka's groups, offsets and producers | See [Memory](memory-budgets.md#state-of-clients). |
 | Session timeout of a Kafka member | ${range(SESSION_TIMEOUT_MS, time)} in a classic group; always ${time(CONSUMER_SESSION_MS)} with KIP-848 |
 | Protocols of a member of a classic Kafka group | ${PROTOCOLS_MAX} |
 | ID of a Kafka group, member or instance | ${bytes(NAME_BYTES_MAX)} |

@@ -9,6 +9,7 @@ import { cliPage } from "./cli.ts";
 import { dashboard } from "./dashboard.ts";
 import { errorsPage } from "./errors.ts";
 import { limitsPage } from "./limits.ts";
+import { memoryBudgetsPage } from "./memory-budgets.ts";
 import { metricsPage } from "./metrics.ts";
 import { staleQuotes } from "./quoted-limits.ts";
 import { settingsPage } from "./settings.ts";
@@ -18,6 +19,7 @@ const FILES: Readonly<Record<string, string>> = {
   "docs/reference/cli.md": cliPage(),
   "docs/reference/errors.md": errorsPage(),
   "docs/reference/limits.md": limitsPage(),
+  "docs/reference/memory-budgets.md": memoryBudgetsPage(),
   "docs/reference/metrics.md": metricsPage(),
   "docs/reference/settings.md": settingsPage(),
   "deploy/grafana/proglog.json": dashboard(),

@@ -10,6 +10,11 @@ export interface BudgetRow<Size extends string = string> {
   /** The part of that size. The default is all of it. */
   readonly part?: number;
   readonly bytesMax?: number;
+  /**
+   * The part of a request budget that is its reserve. It borrows the rest from `shared`. A budget without this field is
+   * outside the ceiling of the requests.
+   */
+  readonly reserve?: number;
   readonly holds: string;
   readonly whenFull: string;
 }
@@ -26,12 +31,15 @@ export const ANONYMOUS_BYTES_PART = 1 / 4;
 
 const CALLS = {
   of: "callBytesMax",
+  reserve: 1 / 4,
   holds: "Open calls, subscriptions and fetch sessions",
   whenFull: "New calls are refused, tails first.",
 } as const;
 
 const BODIES = {
   of: "bodyBytesMax",
+  // One caller's share of it holds a request of the largest size.
+  reserve: 1 / 3,
   holds: "Requests that have been received and are not processed yet",
   whenFull: "Requests are refused. Kafka's producers wait.",
 } as const;
@@ -44,6 +52,7 @@ const LARGE = {
 
 const ITEMS = {
   of: "itemBytesMax",
+  reserve: 1 / 16,
   holds: "Decoded items of large requests",
   whenFull: "Large requests wait.",
 } as const;
@@ -56,12 +65,13 @@ const WAITING_READS = {
 
 const RESPONSES = {
   of: "answerBytesMax",
+  reserve: 1,
   holds: "Unread messages of streams, and unread responses to Kafka's clients and end users",
   whenFull: "Reads wait, and clients that read nothing are disconnected.",
 } as const;
 
 const ANONYMOUS = { part: ANONYMOUS_BYTES_PART } as const;
-const ANONYMOUS_BODIES = { ...BODIES, of: "anonymousBodyBytesMax" } as const;
+const ANONYMOUS_BODIES = { ...BODIES, of: "anonymousBodyBytesMax", reserve: 1 / 8 } as const;
 
 /**
  * Each stage of a request has its own budget, so a request never waits for itself. Forwarded requests have their own where
@@ -69,10 +79,17 @@ const ANONYMOUS_BODIES = { ...BODIES, of: "anonymousBodyBytesMax" } as const;
  * or become an end user, so these must not make other callers wait.
  */
 export const REQUEST_BUDGETS = {
+  // Its size is the ceiling less all reserves.
+  shared: {
+    of: "ceilingBytes",
+    holds: "What the other budgets borrow beyond their reserves",
+    whenFull: "They count as full for callers that have used their share of a reserve.",
+  },
   calls: CALLS,
   requests: BODIES,
   queued_requests: {
     ...BODIES,
+    reserve: 1 / 4,
     holds: "Bytes that arrive for requests that wait",
     whenFull: "Requests are refused. Kafka's connections are closed.",
   },
@@ -97,6 +114,7 @@ export const REQUEST_BUDGETS = {
   unadmitted_calls: {
     of: "callBytesMax",
     ...ANONYMOUS,
+    reserve: 1,
     holds: "Unread pages, refused calls, and calls whose credentials are being verified",
     whenFull: "The oldest are reset.",
   },

@@ -12,7 +12,18 @@ export type Owner = string | number;
 
 interface Account {
   bytes: number;
+  /** The part of them that is in the reserve. The rest is borrowed. */
+  reservedBytes: number;
 }
+
+interface Backing {
+  readonly parent: Budget;
+  /** The memory that the budget has for itself. */
+  readonly reserveBytes: number;
+}
+
+/** An owner gets two thirds of what the others leave of a reserve. */
+const RESERVE_WEIGHT = 2;
 
 /** The weight of an owner that may fill a budget. */
 const UNLIMITED = Number.POSITIVE_INFINITY;
@@ -23,17 +34,36 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
  * - **Shares.** An owner may hold a multiple of what it leaves free, its *weight*. With a weight of 1 it gets half of what
  *   the others leave, and with 3 three quarters. No number of owners can then take everything from the next one.
  * - **Queue.** The claims of one owner are granted in order, and owners take turns.
+ * - **Reserve.** A budget with a parent has only its reserve for itself. What exceeds an owner's share of the reserve is
+ *   borrowed from the parent. So when the parent is used up, the owners that hold little still find room.
  */
 export class Budget {
-  readonly bytesMax: number;
+  #bytesMax: number;
   #bytes = 0;
+  readonly #parent: Budget | undefined;
+  readonly #children: Budget[] = [];
+  readonly reserveBytes: number;
+  #reservedBytes = 0;
   /** The owners that hold memory. */
   readonly #accounts = new Map<Owner, Account>();
   /** The owners whose claims wait, in the order of their turns. */
   readonly #queue = new Map<Owner, Set<Claim>>();
 
-  constructor(bytesMax: number) {
-    this.bytesMax = bytesMax;
+  constructor(bytesMax: number, backing?: Backing) {
+    this.#bytesMax = bytesMax;
+    this.#parent = backing?.parent;
+    this.reserveBytes = backing?.reserveBytes ?? bytesMax;
+    if (backing !== undefined) backing.parent.#children.push(this);
+  }
+
+  get bytesMax(): number {
+    return this.#bytesMax;
+  }
+
+  /** What is already held stays, also beyond the new size. */
+  resize(bytesMax: number): void {
+    this.#bytesMax = bytesMax;
+    this.#grantClaims();
   }
 
   get bytes(): number {
@@ -62,9 +92,16 @@ export class Budget {
     return shareLeft(this.bytesOf(owner), this.freeBytes, weight);
   }
 
+  /** How much more the reserve and the parent can give to the owner. */
+  availableTo(owner: Owner): number {
+    if (this.#parent === undefined) return UNLIMITED;
+    return this.#reserveLeft(this.#accounts.get(owner)) + Math.max(0, this.#parent.freeBytes);
+  }
+
   /** Whether a claim can be granted. An owner's first claim may exceed the budget, so that large ones do not starve. */
   fits(owner: Owner, bytes: number, weight = UNLIMITED): boolean {
     if (this.#bytes === 0) return true;
+    if (bytes > this.availableTo(owner)) return false;
     return this.#accounts.has(owner) ? bytes <= this.shareLeft(owner, weight) : this.freeBytes > 0;
   }
 
@@ -91,12 +128,13 @@ export class Budget {
     if (bytes === 0) return;
     let account = this.#accounts.get(owner);
     if (account === undefined) {
-      account = { bytes: 0 };
+      account = { bytes: 0, reservedBytes: 0 };
       this.#accounts.set(owner, account);
     }
     account.bytes += bytes;
     this.#bytes += bytes;
     if (account.bytes === 0) this.#accounts.delete(owner);
+    this.#parent?.add("children", bytes - this.#useReserve(account, bytes));
     if (bytes < 0) this.#grantClaims();
   }
 
@@ -104,8 +142,25 @@ export class Budget {
     this.add(owner, -bytes);
   }
 
+  #reserveLeft(account: Account | undefined): number {
+    const freeBytes = this.reserveBytes - this.#reservedBytes;
+    return Math.max(0, shareLeft(account?.reservedBytes ?? 0, freeBytes, RESERVE_WEIGHT));
+  }
+
+  /** An account takes from the reserve first, and returns what it has borrowed first. @returns the reserve's part of the change */
+  #useReserve(account: Account, changedBytes: number): number {
+    const bytes =
+      changedBytes > 0
+        ? Math.min(changedBytes, this.#reserveLeft(account))
+        : Math.min(0, account.bytes - account.reservedBytes);
+    account.reservedBytes += bytes;
+    this.#reservedBytes += bytes;
+    return bytes;
+  }
+
   /** An owner that gets memory moves to the end of the queue, where the loop reaches it again. */
   #grantClaims(): void {
+    for (const child of this.#children) child.#grantClaims();
     if (this.#queue.size === 0) return;
     for (const [owner, claims] of this.#queue) {
       const [next] = claims;

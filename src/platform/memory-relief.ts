@@ -1,7 +1,7 @@
 import type { Clock } from "../base/environment.ts";
 import { MIB } from "../base/units.ts";
 import { watchAllocations } from "./allocations.ts";
-import type { MemoryPressure } from "./memory-pressure.ts";
+import type { MemoryCeiling } from "./memory-ceiling.ts";
 import { BUN } from "./runtime.ts";
 
 /** Interval of the checks. */
@@ -41,14 +41,14 @@ interface MemorySource {
  * there.
  *
  * @param limitBytes that the process must stay below
- * @param pressure is updated with every check
+ * @param ceiling is updated with every check
  * @returns a function that stops the checks
  */
 export function relieveMemory(
   clock: Clock,
   source: MemorySource = runtimeMemory(),
   limitBytes = Number.POSITIVE_INFINITY,
-  pressure?: MemoryPressure,
+  ceiling?: MemoryCeiling,
 ): () => void {
   const { collect } = source;
   if (collect === undefined) return () => {};
@@ -68,7 +68,7 @@ export function relieveMemory(
       askedBytes = source.rssBytes();
       if (waits) waitedBytes = askedBytes;
     }
-    pressure?.update(waits);
+    ceiling?.update(waits);
   };
   let cancel = () => {};
   const repeat = (delayMs: number) => {

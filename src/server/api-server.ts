@@ -50,7 +50,6 @@ import { type ServerSelf, topicService } from "../rpc/services/topic-service.ts"
 import { transactionService } from "../rpc/services/transaction-service.ts";
 import { accessOperations } from "../service/access/administration.ts";
 import { AccessGuard, type PeerTrust } from "../service/access/guard.ts";
-import type { Pressure } from "../service/admission/body-budget.ts";
 import type { RequestMemory } from "../service/admission/request-memory.ts";
 import type { RequestContext } from "../service/context.ts";
 import { type RequestLimits, toLimits } from "../service/limits.ts";
@@ -81,8 +80,6 @@ export interface ApiServerOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits?: Partial<RequestLimits>;
-  /** While it is high, the budgets for requests shrink. Absent: they never do. */
-  readonly memoryPressure?: Pressure;
   /** Origins whose web pages may call; `*` for all. Default none. */
   readonly corsOrigins?: readonly string[];
   /** Host names that browsers may use while access is open, beside localhost and IP addresses. Absent: all. */

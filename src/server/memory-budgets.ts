@@ -33,7 +33,7 @@ export function memoryBytesMin(settings: Pick<Settings, "archive" | "request-byt
   return settings.archive === "" ? bytes : bytes + ARCHIVE_PARTS * PART_BYTES;
 }
 
-/** Divides a memory limit among the budgets of a server. docs/operations/memory.md has the table. */
+/** Derives from a memory limit the sizes of the caches, and those that the rows of `base/budget-table.ts` refer to. */
 export function budgetMemory(limitBytes: number, requestBytesMax: number) {
   const part = Math.min(1, Math.max(limitBytes, SMALLEST_BYTES) / FULL_BYTES);
   const scaled = (bytes: number) => Math.floor(part * bytes);
@@ -61,10 +61,10 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
             receiveBufferBytes: windowBytes,
           },
     rpc: {
+      // The second term matters only in a container that is smaller than `memoryBytesMin`.
+      ceilingBytes: Math.max(ofState(REQUEST_LIMITS.ceilingBytes), 3 * bodyBytesMax),
       // This one has no upper end, because a large server may be set to serve very many streams.
-      callBytesMax: Math.floor(
-        (Math.max(limitBytes, SMALLEST_BYTES) / FULL_BYTES) * REQUEST_LIMITS.callBytesMax,
-      ),
+      callBytesMax: ofState(REQUEST_LIMITS.callBytesMax),
       bodyBytesMax,
       intakeBytesMax: scaled(REQUEST_LIMITS.intakeBytesMax),
       // The request with the most items takes about half of the smallest size.

@@ -30,8 +30,8 @@ import type { StreamHandler } from "../http/stream.ts";
 import { type OtlpSender, openOtlpSender, prometheusPage } from "../observability/exporters.ts";
 import { PROCESS_METRICS, ProcessMetrics } from "../observability/process-metrics.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
+import { MemoryCeiling } from "../platform/memory-ceiling.ts";
 import { availableMemoryBytes } from "../platform/memory-limit.ts";
-import { MemoryPressure } from "../platform/memory-pressure.ts";
 import { relieveMemory } from "../platform/memory-relief.ts";
 import { ListenError } from "../platform/platform-errors.ts";
 import { isAlive, isUnderTestRunner, openFilesMax, processIdentity } from "../platform/process.ts";
@@ -79,7 +79,6 @@ export class Server {
   readonly #files: ReturnType<typeof budgetFiles>;
   readonly #fs: QuotaFileSystem;
   readonly #memory: MemoryBudgets;
-  readonly #memoryPressure: MemoryPressure;
   readonly #buffers: BufferPool;
   readonly #logger: Logger;
   readonly #onFailure: (error: unknown) => void;
@@ -147,7 +146,6 @@ export class Server {
     const connectionsMax = settings["connections-max"];
     this.#files = budgetFiles(openFilesMax(), toNodeSettings(settings), connectionsMax);
     this.#memory = budgetMemory(memoryLimitOf(settings, logger), settings["request-bytes-max"]);
-    this.#memoryPressure = new MemoryPressure(availableMemoryBytes(), this.#clock, logger);
     this.#buffers = new BufferPool(this.#memory.poolBytesMax, isUnderTestRunner());
     const node = () => this.#node;
     this.#state.fault = () => {
@@ -194,7 +192,6 @@ export class Server {
           }
         : undefined,
       buffers: this.#buffers,
-      memoryPressure: this.#memoryPressure,
       state: this.#state,
       version: versionInfo().version,
       self: () =>
@@ -263,7 +260,7 @@ export class Server {
       this.#clock,
       undefined,
       this.#memory.limitBytes,
-      this.#memoryPressure,
+      new MemoryCeiling(this.#api.memory.shared, availableMemoryBytes(), this.#clock, this.#logger),
     );
     this.#endTrimming = this.#buffers.trimWhenIdle(this.#clock);
     this.#process.start();

@@ -10,7 +10,7 @@ import type { FairTurns } from "./access/fair-turns.ts";
 import { UNDECIDED } from "./access/request-access.ts";
 import type { Resource } from "./access/rules.ts";
 import type { TopicUse } from "./access/topic-use.ts";
-import type { BodyBudget, Pressure } from "./admission/body-budget.ts";
+import type { BodyAccount } from "./admission/body-account.ts";
 import type { CallAccount } from "./admission/call-account.ts";
 import type { Deadlined, DeadlineWatch } from "./admission/deadlines.ts";
 import type { Reservation } from "./admission/intake.ts";
@@ -71,7 +71,6 @@ export interface ServerContext {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits: RequestLimits;
-  readonly memoryPressure?: Pressure | undefined;
   readonly errors: Failures;
   readonly deadlines: DeadlineWatch;
   /** Aborted when the server drains. The reason is the ProglogError that ends streams. */
@@ -109,7 +108,7 @@ export interface RequestBudgets {
   /** The request is a stream of responses or a wait for a job, which may not use all of that account's budget. */
   readonly isLasting: boolean;
   /** Counts the bytes of the body. */
-  readonly body: BodyBudget | undefined;
+  readonly body: BodyAccount | undefined;
   /** Reserves room for large messages. Without it, they are read at once. */
   readonly intake: RequestIntake | undefined;
   /** Counts the decoded items of an `ItemHold`. */

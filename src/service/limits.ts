@@ -10,6 +10,8 @@ export const REQUEST_LIMITS = {
   streamsMax: 10_000,
   /** Calls open at once, streaming or not, of all connections. */
   callsMax: 20_000,
+  /** Memory of all budgets for requests and responses together; see `REQUEST_BUDGETS`. */
+  ceilingBytes: 1_536 * MIB,
   /** Memory of the open calls and their subscriptions; see `admission/call-account.ts`. */
   callBytesMax: 384 * MIB,
   /** Calls of other servers open at once, which are counted separately. */

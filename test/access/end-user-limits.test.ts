@@ -15,7 +15,7 @@ import { Budget } from "../../src/base/budget.ts";
 import { MIB } from "../../src/base/units.ts";
 import { FollowRequestSchema } from "../../src/gen/proglog/v1/follow_service_pb.ts";
 import { CallerMeters } from "../../src/service/access/caller-meter.ts";
-import { BodyBudgets } from "../../src/service/admission/body-budget.ts";
+import { BodyAccounts } from "../../src/service/admission/body-account.ts";
 import { EndUser } from "../../src/service/admission/end-users.ts";
 import { ResponseBudget } from "../../src/service/admission/response-budget.ts";
 import { REQUEST_LIMITS } from "../../src/service/limits.ts";
@@ -152,7 +152,7 @@ test("an end user can send the largest request, but cannot reserve room for many
 
 test("an end user holds only a part of the memory for requests and for unread responses", () => {
   const clock = new SimClock();
-  const bodies = new BodyBudgets(new Budget(REQUEST_LIMITS.bodyBytesMax), 0.5);
+  const bodies = new BodyAccounts(new Budget(REQUEST_LIMITS.bodyBytesMax), 0.5);
   const all = new ResponseBudget(
     new Budget(REQUEST_LIMITS.answerBytesMax),
     REQUEST_LIMITS.stuckMs,

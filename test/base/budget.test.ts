@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Budget } from "../../src/base/budget.ts";
+import { makeRandom } from "../support/prng.ts";
 
 /** A budget of 100 bytes, and the names of the requests that have got memory, in order. */
 function start() {
@@ -56,4 +57,37 @@ test("a request that stops waiting lets the next one begin", () => {
   leave();
   assert.deepEqual(granted, ["held", "next"]);
   assert.equal(budget.bytes, 20);
+});
+
+test("a claim that waits for the parent is granted when a sibling returns memory, or the parent grows", () => {
+  const parent = new Budget(50);
+  const child = () => new Budget(100, { parent, reserveBytes: 30 });
+  const [first, second] = [child(), child()];
+  first.add("a", 70);
+  second.add("a", 20);
+  assert.deepEqual([parent.bytes, second.tryTake("a", 10)], [50, false]);
+  for (const bytes of [10, 5]) second.enqueue("a", { bytes, grant() {} });
+  first.release("a", 10);
+  assert.equal(second.bytes, 30);
+  parent.resize(55);
+  assert.equal(second.bytes, 35);
+});
+
+test("children never hold more than their reserves and their parent, and grant every claim in the end", () => {
+  const random = makeRandom(1);
+  const below = (count: number) => Math.floor(random() * count);
+  const parent = new Budget(100);
+  const children = [1, 2, 3].map(() => new Budget(120, { parent, reserveBytes: 30 }));
+  const releases: (() => void)[] = [];
+  for (let step = 0; step < 5_000; step += 1) {
+    const [child = assert.fail(), owner, bytes] = [children[below(3)], below(5), 1 + below(20)];
+    const grant = () => releases.push(() => child.release(owner, bytes));
+    if (below(2) === 0) releases.splice(below(releases.length), 1)[0]?.();
+    else if (child.tryTake(owner, bytes, 1)) grant();
+    else child.enqueue(owner, { bytes, weight: 1, grant });
+    assert.ok(children.reduce((sum, one) => sum + one.bytes, 0) <= 100 + 3 * 30);
+  }
+  for (const release of releases) release();
+  for (const { bytes, hasWaiting } of [parent, ...children])
+    assert.deepEqual([bytes, hasWaiting], [0, false]);
 });

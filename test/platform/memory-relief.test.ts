@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Budget } from "../../src/base/budget.ts";
 import { spansOf } from "../../src/base/bytes.ts";
 import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { MIB, toOffset } from "../../src/base/units.ts";
-import { MemoryPressure } from "../../src/platform/memory-pressure.ts";
+import { MemoryCeiling } from "../../src/platform/memory-ceiling.ts";
 import { relieveMemory } from "../../src/platform/memory-relief.ts";
 import { runOfBatches } from "../../src/storage/batches/batch-reads.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
@@ -123,21 +124,28 @@ test("garbage of reads that leave no time for timers is collected before it reac
   assert.equal(memory.waited, 2);
 });
 
-test("pressure is high only while memory that is in use leaves too little of the system's limit", async (t) => {
+test("requests share only what a collection leaves of the container", async (t) => {
   const clock = new SimClock();
   const { memory, source } = fakeProcess();
   const warnings: unknown[] = [];
   const logger = { ...SILENT_LOGGER, warn: (_: string, fields: unknown) => warnings.push(fields) };
-  const pressure = new MemoryPressure(256 * MIB, clock, logger, source.rssBytes);
-  t.after(relieveMemory(clock, source, 256 * MIB, pressure));
-  const isHighWith = async (residentMib: number, neededMib: number) => {
+  const shared = new Budget(64 * MIB);
+  const ceiling = new MemoryCeiling(shared, 256 * MIB, clock, logger, source.rssBytes);
+  t.after(relieveMemory(clock, source, 256 * MIB, ceiling));
+  const sharedMibWith = async (residentMib: number, neededMib: number) => {
     [memory.rss, memory.needed] = [residentMib * MIB, neededMib * MIB];
     await clock.advance(1_000);
-    return pressure.isHigh;
+    return shared.bytesMax / MIB;
   };
-  assert.equal(await isHighWith(240, 207), false, "garbage does not count");
-  assert.equal(await isHighWith(210, 207), false, "nor does it before its collection");
-  assert.equal(await isHighWith(240, 210), true);
-  assert.equal(await isHighWith(100, 100), false, "the runtime has collected by itself");
+  assert.equal(await sharedMibWith(240, 200), 8, "garbage does not count");
+  assert.equal(await sharedMibWith(203, 200), 8, "nor does it before its collection");
+  assert.equal(await sharedMibWith(240, 210), 0);
+  shared.add("requests", 30 * MIB);
+  assert.equal(
+    await sharedMibWith(240, 210),
+    28,
+    "what requests hold is a part of the measurement",
+  );
+  assert.equal(await sharedMibWith(100, 100), 64, "the runtime has collected by itself");
   assert.deepEqual(warnings, [{ used: "210MiB", memory: "256MiB" }]);
 });

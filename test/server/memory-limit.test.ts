@@ -7,7 +7,8 @@ import { DEFAULT_NODE_SETTINGS } from "../../src/cluster/node-options.ts";
 import { availableMemoryBytes } from "../../src/platform/memory-limit.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { budgetMemory } from "../../src/server/memory-budgets.ts";
-import { REQUEST_LIMITS } from "../../src/service/limits.ts";
+import { createRequestMemory } from "../../src/service/admission/request-memory.ts";
+import { messageBytesMax, REQUEST_LIMITS, toLimits } from "../../src/service/limits.ts";
 
 const REQUEST_BYTES = 8 * MIB;
 
@@ -27,11 +28,11 @@ test("every budget grows with the limit, from its smallest size to its default",
     return { ...node, ...peer, ...rpc };
   };
   const [smallest, full] = [sizesAt(256 * MIB), sizesAt(2 * GIB)];
-  // Only the budgets for open calls, dead letters and the state of Kafka's clients grow further.
+  // Only the ceiling and the budgets for open calls and state grow further.
   for (const [name, bytes] of Object.entries(sizesAt(64 * GIB)))
     assert.equal(
       bytes / full[name as keyof typeof full],
-      /^kafka.*(Group|State)|^(call|deadLetter)BytesMax$/.test(name) ? 32 : 1,
+      /^(kafkaGroup|clientState|call|deadLetter|ceiling)Bytes/.test(name) ? 32 : 1,
       name,
     );
   assert.deepEqual(sizesAt(64 * MIB), smallest);
@@ -42,6 +43,21 @@ test("every budget grows with the limit, from its smallest size to its default",
   }
   assert.deepEqual(budgetMemory(2 * GIB, REQUEST_BYTES).http, {});
 });
+
+for (const limitMib of [256, 384, 1_024, 2_048, 65_536]) {
+  test(`with ${limitMib} MiB, the reserves and the shared memory add up to three quarters`, () => {
+    const limits = toLimits(budgetMemory(limitMib * MIB, REQUEST_BYTES).rpc);
+    const { shared, ...budgets } = createRequestMemory(limits);
+    let bytes = shared.bytesMax;
+    for (const [name, budget] of Object.entries(budgets)) {
+      if (!name.endsWith("large_requests")) bytes += budget.reserveBytes;
+      assert.ok(budget.availableTo("caller") >= budget.bytesMax, `${name} can be filled`);
+    }
+    assert.equal(bytes, 0.75 * limitMib * MIB);
+    shared.resize(0);
+    assert.ok(budgets.requests.availableTo("caller") >= messageBytesMax(limits, true));
+  });
+}
 
 test("the default is the lowest limit of the process's control groups, or the memory of the machine", () => {
   const limitOf = (files: Record<string, string>) =>

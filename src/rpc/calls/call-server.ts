@@ -55,7 +55,6 @@ export class CallServer {
       hosts,
       limits,
       logger,
-      memoryPressure,
       serverId,
       clusterId,
     } = shared;
@@ -72,7 +71,6 @@ export class CallServer {
       hosts,
       limits,
       logger,
-      memoryPressure,
       serverId,
       clusterId,
     };

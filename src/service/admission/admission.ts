@@ -5,7 +5,7 @@ import { ACCESS_RULES, isAppend } from "../access/rules.ts";
 import type { Channel, RequestContext, ServerContext } from "../context.ts";
 import { CALL_BYTES, type RequestLimits } from "../limits.ts";
 import type { Connection } from "../origin.ts";
-import { BodyBudgets } from "./body-budget.ts";
+import { BodyAccounts } from "./body-account.ts";
 import { CallPool, itemBudgetsOf, tooMany } from "./call-pool.ts";
 import { ConnectionHold } from "./connection-hold.ts";
 import { type Margin, marginOf } from "./deadlines.ts";
@@ -13,7 +13,7 @@ import { type EndUser, EndUsers } from "./end-users.ts";
 import { LARGE_MESSAGE_BYTES } from "./intake.ts";
 import type { ItemBudgets } from "./item-hold.ts";
 import { Pacer } from "./pacer.ts";
-import { chargeQueue, queueBudgets } from "./pausing-intake.ts";
+import { chargeQueue, queueAccounts } from "./pausing-intake.ts";
 import { createRequestMemory, type RequestMemory } from "./request-memory.ts";
 import type { ResponseShare, ShareSource } from "./response-budget.ts";
 import { SingleResponses } from "./single-responses.ts";
@@ -52,13 +52,13 @@ export class Admission {
   #peerCallCount = 0;
   readonly #singleResponses: SingleResponses;
   readonly #unadmitted: UnadmittedRequests;
-  readonly #unadmittedBodies: BodyBudgets;
-  readonly #queued: BodyBudgets;
+  readonly #unadmittedBodies: BodyAccounts;
+  readonly #queued: BodyAccounts;
   #idle: PromiseWithResolvers<void> | undefined;
 
   /** @param hook called for every call before its body is read. What it throws refuses the call */
   constructor(server: ServerContext, hook: ((context: RequestContext) => void) | undefined) {
-    const { clock, limits, memoryPressure } = server;
+    const { clock, limits } = server;
     const memory = createRequestMemory(limits);
     this.memory = memory;
     this.#server = server;
@@ -67,15 +67,14 @@ export class Admission {
     this.decompression = new Pacer(clock, TURN_DECOMPRESSED_BYTES);
     this.#singleResponses = new SingleResponses(memory.single_responses, limits, clock);
     this.#unadmitted = new UnadmittedRequests(limits.unadmittedMax, memory.unadmitted_calls);
-    this.#queued = queueBudgets(memory.queued_requests, memoryPressure);
+    this.#queued = queueAccounts(memory.queued_requests);
     this.#clients = new CallPool(memory, server, "", this.#queued);
     this.#anonymous = new CallPool(memory, server, "anonymous_", undefined);
     this.#endUsers = new EndUsers(limits, clock, this.#clients.bodies);
     this.#endUserItems = itemBudgetsOf(memory, "end_user_");
-    this.#unadmittedBodies = new BodyBudgets(
+    this.#unadmittedBodies = new BodyAccounts(
       memory.unadmitted_requests,
       limits.connectionBodyPart,
-      memoryPressure,
     );
   }
 
@@ -189,7 +188,7 @@ export class Admission {
     context.budgets = {
       account,
       isLasting,
-      body: user?.body ?? pool.bodies.of(context.origin.connection, context.access.caller),
+      body: user?.body ?? pool.bodies.of(context.origin.connection, context.access),
       intake: user?.intakeOf(intake) ?? intake,
       items: user === undefined ? pool.items : this.#endUserItems,
       openShare: hasShare ? undefined : this.#openSingleShare,

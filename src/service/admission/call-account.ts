@@ -1,6 +1,7 @@
 import { type Budget, shareLeft } from "../../base/budget.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
+import { SHARED_FULL_ADVICE } from "./request-memory.ts";
 
 /** Any call may fill this part of the budget. */
 const COMMON_PART = 0.75;
@@ -55,6 +56,9 @@ export class CallAccount {
     const part = COMMON_PART + (isLasting ? 0 : BRIEF_PART) + (isLittle ? LITTLE_PART : 0);
     const bytesMax = part * all.bytesMax;
     if (all.bytes + byteCount > bytesMax) return full(whose, bytesMax);
+    // Calls that end soon borrow without asking, or a caller's tails could keep its own appends out for days.
+    if (isLasting && byteCount > all.availableTo(owner))
+      return full(whose, all.bytes, SHARED_FULL_ADVICE);
     this.#bytes = bytes;
     all.add(owner, byteCount);
     return undefined;
@@ -70,6 +74,7 @@ export class CallAccount {
     const part = this.#holder.isEndUser ? OPTIONAL_PART / 2 : OPTIONAL_PART;
     const freeBytes = part * budget.bytesMax - budget.bytes;
     if (byteCount > shareLeft(budget.bytesOf(owner), freeBytes, 1)) return undefined;
+    if (byteCount > budget.availableTo(owner)) return undefined;
     budget.add(owner, byteCount);
     return () => budget.release(owner, byteCount);
   }
@@ -80,11 +85,15 @@ export class CallAccount {
   }
 }
 
-function full(whose: string, bytes: number): ProglogError {
+function full(
+  whose: string,
+  bytes: number,
+  advice = "keep fewer calls open, or raise --memory-limit",
+): ProglogError {
   const callBytesMax = Math.floor(bytes);
   return new ProglogError(
     "RATE_LIMITED",
-    `Cannot accept the request: the open calls${whose} have reached their memory limit of ${callBytesMax} bytes. Keep fewer calls open, or raise --memory-limit`,
+    `Cannot accept the request: the open calls${whose} have reached their memory limit of ${callBytesMax} bytes; ${advice}`,
     { metadata: { callBytesMax } },
   );
 }

@@ -2,12 +2,12 @@ import type { Budget } from "../../base/budget.ts";
 import { ProglogError } from "../../base/errors.ts";
 import type { RequestContext, ServerContext } from "../context.ts";
 import { ANONYMOUS_CALLS_PART } from "../limits.ts";
-import { BodyBudgets } from "./body-budget.ts";
+import { BodyAccounts } from "./body-account.ts";
 import { CallAccount } from "./call-account.ts";
 import type { EndUser } from "./end-users.ts";
 import type { ItemBudgets } from "./item-hold.ts";
 import { PausingIntake } from "./pausing-intake.ts";
-import type { RequestMemory } from "./request-memory.ts";
+import { ownerOf, type RequestMemory } from "./request-memory.ts";
 import { ResponseBudget } from "./response-budget.ts";
 
 /** A kind of caller, as the prefix of the names of its budgets. */
@@ -15,7 +15,7 @@ type Prefix = "" | "anonymous_";
 
 /** The open calls of one kind of caller, and their memory. */
 export class CallPool {
-  readonly bodies: BodyBudgets;
+  readonly bodies: BodyAccounts;
   readonly items: ItemBudgets;
   readonly responses: ResponseBudget;
   readonly intake: PausingIntake;
@@ -32,17 +32,13 @@ export class CallPool {
   /** @param queued see {@link PausingIntake} */
   constructor(
     memory: RequestMemory,
-    { clock, limits, memoryPressure }: ServerContext,
+    { clock, limits }: ServerContext,
     prefix: Prefix,
-    queued: BodyBudgets | undefined,
+    queued: BodyAccounts | undefined,
   ) {
     this.intake = new PausingIntake(memory[`${prefix}large_requests`], queued);
     this.forwardedIntake = new PausingIntake(memory[`${prefix}forwarded_large_requests`], queued);
-    this.bodies = new BodyBudgets(
-      memory[`${prefix}requests`],
-      limits.connectionBodyPart,
-      memoryPressure,
-    );
+    this.bodies = new BodyAccounts(memory[`${prefix}requests`], limits.connectionBodyPart);
     this.items = itemBudgetsOf(memory, prefix);
     this.responses = new ResponseBudget(memory[`${prefix}responses`], limits.stuckMs, clock);
     this.#calls = memory[`${prefix}calls`];
@@ -58,7 +54,11 @@ export class CallPool {
     const key = user ?? context.origin.connection;
     let account = this.#accounts.get(key);
     if (account === undefined) {
-      const holder = { owner: "clients", isEndUser: user !== undefined, whose: this.#whose };
+      const holder = {
+        owner: ownerOf(context.access),
+        isEndUser: user !== undefined,
+        whose: this.#whose,
+      };
       account = new CallAccount(this.#calls, holder);
       this.#accounts.set(key, account);
     }

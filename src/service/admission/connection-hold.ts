@@ -2,24 +2,21 @@ import type { ProglogError } from "../../base/errors.ts";
 import type { RequestContext } from "../context.ts";
 import { SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Connection } from "../origin.ts";
-import type { BodyBudget, BodyBudgets } from "./body-budget.ts";
+import type { BodyAccount, BodyAccounts } from "./body-account.ts";
 
-/**
- * Thousands of connections can each hold this memory beside the body of a request, and both budgets together would exceed
- * the memory limit. So they may fill only this part of theirs.
- */
-const BUDGET_PART = 0.5;
+/** The connections of a caller get half of what the others leave, so that its flood does not close theirs. */
+const CALLER_WEIGHT = 1;
 
 /** The memory of a connection that belongs to none of its calls, such as bytes that have arrived for later requests. */
 export class ConnectionHold {
   readonly #connection: Connection;
-  readonly #clients: BodyBudgets;
-  readonly #ofAnonymous: BodyBudget;
-  #budget: BodyBudget;
+  readonly #clients: BodyAccounts;
+  readonly #ofAnonymous: BodyAccount;
+  #budget: BodyAccount;
   #bytes = 0;
   #isClosed = false;
 
-  constructor(connection: Connection, clients: BodyBudgets, anonymous: BodyBudgets) {
+  constructor(connection: Connection, clients: BodyAccounts, anonymous: BodyAccounts) {
     this.#connection = connection;
     this.#clients = clients;
     this.#ofAnonymous = anonymous.of(connection);
@@ -34,7 +31,7 @@ export class ConnectionHold {
     if (refusal !== undefined) return undefined;
     const budget = access.isAnonymous
       ? this.#ofAnonymous
-      : this.#clients.of(this.#connection, access.caller);
+      : this.#clients.of(this.#connection, access);
     if (budget === this.#budget) return undefined;
     const bytes = this.#bytes;
     this.set(0);
@@ -48,7 +45,7 @@ export class ConnectionHold {
     const addedBytes = bytes - this.#bytes;
     this.#bytes = bytes;
     if (addedBytes <= 0) return void this.#budget.release(-addedBytes);
-    const error = this.#budget.add(addedBytes, BUDGET_PART);
+    const error = this.#budget.add(addedBytes, CALLER_WEIGHT);
     return bytes > SMALL_HOLD_BYTES ? error : undefined;
   }
 

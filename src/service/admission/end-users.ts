@@ -4,9 +4,10 @@ import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { RequestContext, RequestIntake } from "../context.ts";
 import { messageBytesMax, type RequestLimits } from "../limits.ts";
-import { BodyBudget, type BodyBudgets } from "./body-budget.ts";
+import { BodyAccount, type BodyAccounts } from "./body-account.ts";
 import { Reservation } from "./intake.ts";
 import { refuseBody } from "./pausing-intake.ts";
+import { END_USERS } from "./request-memory.ts";
 import { ResponseBudget, type ResponseShare, type ShareSource } from "./response-budget.ts";
 
 /** An end user may open this many calls for each stream that it may open, as the server may by default. */
@@ -21,10 +22,10 @@ export class EndUsers {
   readonly #users = new Map<string, EndUser>();
   readonly #limits: RequestLimits;
   readonly #clock: Clock;
-  readonly #bodies: BodyBudgets;
+  readonly #bodies: BodyAccounts;
 
   /** @param bodies the budget for the requests of all clients */
-  constructor(limits: RequestLimits, clock: Clock, bodies: BodyBudgets) {
+  constructor(limits: RequestLimits, clock: Clock, bodies: BodyAccounts) {
     this.#limits = limits;
     this.#clock = clock;
     this.#bodies = bodies;
@@ -55,17 +56,17 @@ export class EndUsers {
 
 export class EndUser {
   callCount = 0;
-  readonly body: BodyBudget;
+  readonly body: BodyAccount;
   readonly #responses: ResponseBudget;
   readonly #requestBytesMax: number;
   readonly #clock: Clock;
   #reservations: Reservation[] = [];
 
-  constructor(limits: RequestLimits, clock: Clock, bodies: BodyBudgets) {
+  constructor(limits: RequestLimits, clock: Clock, bodies: BodyAccounts) {
     const responseBytes = Math.max(RESPONSE_BYTES_MIN, RESPONSE_BYTES_PART * limits.answerBytesMax);
     // One request of the largest size always fits.
     this.#requestBytesMax = messageBytesMax(limits, true);
-    this.body = new BodyBudget(bodies, "of this user", this.#requestBytesMax);
+    this.body = new BodyAccount(bodies, END_USERS, "of this user", this.#requestBytesMax);
     this.#responses = new ResponseBudget(new Budget(responseBytes), limits.stuckMs, clock);
     this.#clock = clock;
   }

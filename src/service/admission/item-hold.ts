@@ -1,9 +1,10 @@
-import { type Caller, writerOf } from "../../access/caller.ts";
+import { writerOf } from "../../access/caller.ts";
 import type { Budget } from "../../base/budget.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Origin } from "../origin.ts";
 import { awaitGrant, type WaitingRequest } from "./budget-wait.ts";
+import type { CallerOfRequest } from "./request-memory.ts";
 
 /** A caller gets half of what the others leave, so it cannot keep another one waiting. */
 const CALLER_WEIGHT = 1;
@@ -19,7 +20,7 @@ export interface ItemBudgets {
 /** The part of a request's context that its hold needs. */
 interface Holder extends WaitingRequest {
   readonly origin: Pick<Origin, "isForwarded" | "forwardedWriter">;
-  readonly access: { readonly caller: Caller | undefined; readonly endUser: string | undefined };
+  readonly access: CallerOfRequest;
   readonly budgets: { readonly items: ItemBudgets | undefined };
   readonly budgetWaitMs: number;
   readonly isOver: boolean;

@@ -2,7 +2,7 @@ import type { Budget } from "../../base/budget.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { RequestContext, RequestIntake } from "../context.ts";
-import { BodyBudgets, type Pressure } from "./body-budget.ts";
+import { BodyAccounts } from "./body-account.ts";
 import { Reservation } from "./intake.ts";
 
 /**
@@ -15,18 +15,18 @@ const CONNECTION_PART = 0.75;
 export const CONNECTION_QUEUE_BYTES_MAX = 64 * MIB;
 
 /** The budget for the bytes that clients send while their calls wait for an intake. */
-export function queueBudgets(budget: Budget, pressure: Pressure | undefined): BodyBudgets {
+export function queueAccounts(budget: Budget): BodyAccounts {
   const bytes = CONNECTION_PART * Math.min(budget.bytesMax, CONNECTION_QUEUE_BYTES_MAX);
-  return new BodyBudgets(budget, bytes / (budget.bytesMax - bytes), pressure);
+  return new BodyAccounts(budget, bytes / (budget.bytesMax - bytes));
 }
 
 /** Pauses calls while they wait for a {@link Reservation}, and limits what that costs. */
 export class PausingIntake implements RequestIntake {
   readonly #budget: Budget;
-  readonly #queued: BodyBudgets | undefined;
+  readonly #queued: BodyAccounts | undefined;
 
   /** @param queued undefined: the queued bytes of these calls are charged already */
-  constructor(budget: Budget, queued: BodyBudgets | undefined) {
+  constructor(budget: Budget, queued: BodyAccounts | undefined) {
     this.#budget = budget;
     this.#queued = queued;
   }
@@ -87,9 +87,9 @@ export function refuseBody(context: RequestContext, error: ProglogError): void {
  * budget is exceeded.
  * @returns a function that ends the charge
  */
-export function chargeQueue(context: RequestContext, budgets: BodyBudgets): () => void {
+export function chargeQueue(context: RequestContext, budgets: BodyAccounts): () => void {
   const { origin, channel } = context;
-  const budget = budgets.of(origin.connection);
+  const budget = budgets.of(origin.connection, context.access);
   let chargedBytes = 0;
   const charge = (queuedBytes: number) => {
     const addedBytes = queuedBytes - chargedBytes;

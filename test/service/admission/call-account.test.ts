@@ -23,6 +23,16 @@ test("a connection that fills the budget for open calls leaves room for others",
   assert.equal(budget.bytes, 100 * KIB);
 });
 
+test("without shared memory, a caller's further tails are refused, but not its appends", () => {
+  const account = accountIn(
+    new Budget(12 * MIB, { parent: new Budget(0), reserveBytes: 3 * MIB }),
+    false,
+  );
+  assert.equal(account.add(2 * MIB, true), undefined);
+  assert.match(`${account.add(KIB, true)?.message}`, /short of memory/);
+  assert.equal(account.add(KIB, false), undefined);
+});
+
 test("one end user holds at most a quarter of the budget for open calls", () => {
   const budget = new Budget(4 * MIB);
   const user = accountIn(budget, true);

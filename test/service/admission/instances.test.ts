@@ -53,14 +53,19 @@ const INSTANCES: readonly (readonly [RequestBudgetName, Kind, Take])[] = [
 function start() {
   const clock = new SimClock();
   const { signal: draining } = new AbortController();
-  const server = { clock, draining, deadlines: new DeadlineWatch(clock), limits: REQUEST_LIMITS };
-  const admission = new Admission(server as ServerContext, undefined);
+  const server = {
+    clock,
+    draining,
+    deadlines: new DeadlineWatch(clock),
+    limits: REQUEST_LIMITS,
+  } as unknown as ServerContext;
+  const admission = new Admission(server, undefined);
   const open: RequestContext[] = [];
   const enter = (kind: Kind) => {
     const entrance = { ...kind, stats: { activeCount: 0, ended() {} } } as unknown as Entrance;
     const origin = { ...kind, connection: {}, deadlineMs() {} } as unknown as Origin;
     const channel = { whenClosed() {}, read() {}, pause() {}, resume() {}, reset() {} };
-    const context = new RequestContext(entrance, origin, channel, server as ServerContext);
+    const context = new RequestContext(entrance, origin, channel, server);
     context.access = { ...UNDECIDED, ...kind };
     admission.enter(context);
     open.push(context);

@@ -59,6 +59,7 @@ export const TESTED_ELSEWHERE: readonly (readonly [
   [["kafka_finished_producers"], "kafka/state-memory", "stay within their budget"],
   [["dead_letter_reasons"], "topics/groups/packed-letters", "oldest reasons are dropped first"],
   // Counts and sizes.
+  [["ceilingBytes", "shared"], "service/admission/body-account", "when the shared memory shrinks"],
   [["kafka_transactions"], "topics/transactions/packed-ids", "open transactions at their limit"],
   [["DELAYED_RECORDS_FULL"], "topics/delays/schedule", "at its limit of waiting records"],
   [["GROUP_LIMIT"], "topics/groups/many-groups", "takes 1,000 consumer groups"],

@@ -216,9 +216,11 @@ export class Accounting {
   }
 }
 
-/** A reservation for a large request is no memory yet. The budget for requests counts the bytes that arrive. */
+/** A reservation for a large request is no memory yet. The budget for requests counts the bytes that arrive, and also what it borrows. */
 function countedIn({ budgets }: Measurement): number {
-  const holding = budgets.filter(({ name }) => !name.endsWith("large_requests"));
+  const holding = budgets.filter(
+    ({ name }) => !name.endsWith("large_requests") && name !== "shared",
+  );
   return holding.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 

@@ -1,16 +1,21 @@
 import { readFileSync } from "node:fs";
+import type { Budget } from "../base/budget.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { KIB, MIB, printSize } from "../base/units.ts";
 
-/** Pressure is high when less than this is left: room for the garbage between two collections, and for new connections. */
-const RESERVE_BYTES_MIN = 48 * MIB;
-const RESERVE_PART = 0.1;
+/** This much stays free for the garbage between two collections, for new connections, and for the reserves of the budgets. */
+const MARGIN_BYTES_MIN = 48 * MIB;
+const MARGIN_PART = 0.1;
 
 const WARNING_INTERVAL_MS = 60_000;
 
-/** Tells whether the process is close to the size at which the operating system kills it (ADR 40). */
-export class MemoryPressure {
-  isHigh = false;
+/**
+ * Shrinks the memory that requests share to what the process can still get before the operating system kills it.
+ * Partitions, connections and copies are in no budget, so only a measurement can tell how much that is (ADR 40).
+ */
+export class MemoryCeiling {
+  readonly #shared: Budget;
+  readonly #sharedBytesMax: number;
   readonly #availableBytes: number;
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -21,21 +26,32 @@ export class MemoryPressure {
    * @param availableBytes the limit that the operating system enforces
    * @param usedBytes returns undefined if the size cannot be read
    */
-  constructor(availableBytes: number, clock: Clock, logger: Logger, usedBytes = anonymousBytes) {
+  constructor(
+    shared: Budget,
+    availableBytes: number,
+    clock: Clock,
+    logger: Logger,
+    usedBytes = anonymousBytes,
+  ) {
+    this.#shared = shared;
+    this.#sharedBytesMax = shared.bytesMax;
     this.#availableBytes = availableBytes;
     this.#clock = clock;
     this.#logger = logger;
     this.#usedBytes = usedBytes;
   }
 
-  /** @param isCollected garbage has just been collected. Only then can the pressure become high */
+  /** @param isCollected garbage has just been collected. Only then can the budget shrink */
   update(isCollected: boolean): void {
-    if (!isCollected && !this.isHigh) return;
+    const shared = this.#shared;
+    if (!isCollected && shared.bytesMax === this.#sharedBytesMax) return;
     const bytes = this.#usedBytes();
     if (bytes === undefined) return;
-    const reserveBytes = Math.max(RESERVE_BYTES_MIN, RESERVE_PART * this.#availableBytes);
-    this.isHigh = bytes + reserveBytes > this.#availableBytes;
-    if (this.isHigh) this.#warn(bytes);
+    const marginBytes = Math.max(MARGIN_BYTES_MIN, MARGIN_PART * this.#availableBytes);
+    const leftBytes = Math.floor(this.#availableBytes - marginBytes - bytes);
+    const bytesMin = isCollected ? 0 : shared.bytesMax;
+    shared.resize(Math.min(this.#sharedBytesMax, Math.max(bytesMin, shared.bytes + leftBytes)));
+    if (isCollected && leftBytes < 0) this.#warn(bytes);
   }
 
   #warn(usedBytes: number): void {
