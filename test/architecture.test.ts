@@ -166,7 +166,7 @@ const FRONT_END_MAY_USE = new Set([
     "topics/kafka-configs.ts",
     "topics/settings.ts",
     "topics/record.ts",
-    "topics/keys/hash.ts",
+    "topics/key-hash.ts",
   ],
   ...[
     "topics/groups/commands.ts",
@@ -199,7 +199,7 @@ test("a front end reaches topics and the cluster only through the service", asyn
       }
       // Without these types, no object that reads or changes a topic can be passed to a front end.
       const handle =
-        /\b(?:NodeSource|ServedNode|Topics?|TopicGroups|TopicBackups|RecordSource|KeyedRecords|ClusterView)\b/.exec(
+        /\b(?:NodeSource|ServedNode|Topics?|PartitionGroups|TopicBackups|RecordSource|KeyedRecords|ClusterView)\b/.exec(
           names,
         );
       if (handle !== null && !target.startsWith("gen/"))
@@ -241,6 +241,35 @@ for (const root of ["src", "bench", "scripts"]) {
     assertAcyclic(await importGraph(root));
   });
 }
+
+/** The sibling directories that import each other, and why. This list may only shrink. */
+const MUTUAL_IMPORTS = {
+  "sdk/admin <-> sdk/jobs":
+    "Jobs are controlled through administrative calls, and schedules report the IDs of their jobs.",
+  "topics/delays <-> topics/groups":
+    "Groups read the copies of due records, and a copy is erased only when the groups allow it.",
+  "topics/delays <-> topics/jobs":
+    "A job can be a delayed record, and one entry changes both its due time and its outcome.",
+  "topics/groups <-> topics/jobs":
+    "A job is a record of a consumer group, and the group's state contains the ledger of its jobs.",
+};
+
+test("only the listed sibling directories of src/ import each other", async () => {
+  const directoriesOf = (path: string) => path.split("/").slice(1, -1);
+  const edges = new Set<string>();
+  const mutual = new Set<string>();
+  for (const [path, imports] of await importGraph("src")) {
+    const from = directoriesOf(path);
+    for (const to of imports.map(directoriesOf)) {
+      const depth = from.findIndex((name, at) => name !== to[at]);
+      if (depth < 0 || depth >= to.length) continue;
+      const pair = [from, to].map((names) => names.slice(0, depth + 1).join("/"));
+      edges.add(pair.join());
+      if (edges.has(pair.toReversed().join())) mutual.add(pair.toSorted().join(" <-> "));
+    }
+  }
+  assert.deepEqual([...mutual].sort(), Object.keys(MUTUAL_IMPORTS).sort());
+});
 
 test("the directories of bench/ import each other without a cycle", async () => {
   const graph = new Map<string, string[]>();

@@ -1,7 +1,7 @@
 import { FreshnessState } from "../base/freshness.ts";
-import { Fitness } from "./fitness/vitals.ts";
 import type { KnownAccess } from "./known-access.ts";
 import type { LocalNode } from "./local-node.ts";
+import { Fitness } from "./peers/vitals.ts";
 
 const CHECK_MS = 250;
 

@@ -19,7 +19,7 @@ import { type ClientTls, type HttpCalls, HttpClient } from "../http/client.ts";
 import type { HttpConnection, HttpStream } from "../http/stream.ts";
 import type { KafkaServer } from "../kafka/kafka-server.ts";
 import type { AcceptedSocket } from "../kafka/socket.ts";
-import { CallServer } from "../rpc/calls/call-server.ts";
+import { CallServer } from "../rpc/call-server.ts";
 import { ErrorMap } from "../rpc/calls/error-map.ts";
 import { answerUnknownMethod, ORIGIN } from "../rpc/connect/connect-server.ts";
 import { ForwardingClient } from "../rpc/forward/forwarding-client.ts";

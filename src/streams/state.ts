@@ -1,7 +1,7 @@
 import { encodeText } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import { STREAM_STATE_PREFIX } from "../base/partitions.ts";
-import { hashOfKey, toNumber } from "../topics/keys/hash.ts";
+import { hashOfKey, toNumber } from "../topics/key-hash.ts";
 import type { RecordFields } from "../topics/record.ts";
 
 /**

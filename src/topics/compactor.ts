@@ -13,7 +13,7 @@ import { SpilledKeys } from "./compaction/spilled-keys.ts";
 import { type FoundCopy, findCopy } from "./delays/copies.ts";
 import { OrphanFinder } from "./delays/erasure.ts";
 import { dirtyRatioOf, hasKafkaSchedule, segmentMsOf } from "./kafka-configs.ts";
-import { findKey, type RecordKey } from "./keys/hash.ts";
+import { findKey, type RecordKey } from "./key-hash.ts";
 import type { PartitionState } from "./partition-state.ts";
 import type { PartitionReader, StoredPartition } from "./reader.ts";
 import { estimateBytes } from "./record-sizes.ts";

@@ -14,7 +14,7 @@ import type { RecordSpans } from "../base/bytes.ts";
 import { assert, hasReason } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import type { PartitionCommand } from "./commands.ts";
-import type { KeyHash } from "./keys/hash.ts";
+import type { KeyHash } from "./key-hash.ts";
 import type { Evictable, KeyMemory } from "./keys/memory.ts";
 import { RecentKeys } from "./keys/recent-keys.ts";
 import type { LatestKeys, PartitionState } from "./partition-state.ts";

@@ -2,7 +2,7 @@
 
 import type { RecordSpans } from "../base/bytes.ts";
 import type { ProglogError } from "../base/errors.ts";
-import { HASHED_RECORDS, hashRecordKeys, KEYLESS, type KeyHash, toNumber } from "./keys/hash.ts";
+import { HASHED_RECORDS, hashRecordKeys, KEYLESS, type KeyHash, toNumber } from "./key-hash.ts";
 import type { WaitingReader } from "./topics.ts";
 
 export const NOTHING_TO_END = () => {};

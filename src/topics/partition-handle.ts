@@ -24,7 +24,7 @@ import { GroupsHandle } from "./groups/groups.ts";
 import type { GroupBugListener, OtherPartitions } from "./groups/led-groups.ts";
 import { idBaseOf } from "./id-base.ts";
 import { JobsHandle } from "./jobs/jobs.ts";
-import { hashOfKey, toNumber } from "./keys/hash.ts";
+import { hashOfKey, toNumber } from "./key-hash.ts";
 import { PartitionKeyedRecords } from "./keys/keyed-records.ts";
 import { checkProducerId } from "./names.ts";
 import type { PartitionMachine } from "./partition-machine.ts";

@@ -12,7 +12,7 @@ import type { JobEffects, RecentRequests } from "./jobs/commands.ts";
 import { hasKafkaSchedule } from "./kafka-configs.ts";
 import type { KafkaOffsetTable } from "./kafka-offsets.ts";
 import { KafkaProducerTable, refusalOfPlainBatch } from "./kafka-producers.ts";
-import type { KeyHash } from "./keys/hash.ts";
+import type { KeyHash } from "./key-hash.ts";
 import { forEachAppended } from "./marks.ts";
 import {
   type ArchivedPoint,

@@ -4,7 +4,7 @@ import type { RecordSpans } from "../base/bytes.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
 import type { Generations } from "../base/generations.ts";
 import { parsePartitionName, partitionOfKey } from "../base/partitions.ts";
-import { findKey, type RecordKey } from "./keys/hash.ts";
+import { findKey, type RecordKey } from "./key-hash.ts";
 import { PARTITIONED_BY_CLIENT, type TopicSettings } from "./settings.ts";
 
 /** A topic with several partitions. */

@@ -12,7 +12,7 @@ import { assert } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { sha256 } from "../platform/sha256.ts";
 import { earliestTimeUs, type IdClock } from "./id-clock.ts";
-import { findKey, type RecordKey } from "./keys/hash.ts";
+import { findKey, type RecordKey } from "./key-hash.ts";
 import { type BatchMarks, ID_HASH_BYTES } from "./marks.ts";
 import type { DeduplicationStatus, DuplicateRecord } from "./topics.ts";
 

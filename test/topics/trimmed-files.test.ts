@@ -10,7 +10,7 @@ import { Log } from "../../src/storage/log.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import type { ProposedCommand } from "../../src/topics/commands.ts";
-import { hashOfKey, toNumber } from "../../src/topics/keys/hash.ts";
+import { hashOfKey, toNumber } from "../../src/topics/key-hash.ts";
 import { KeyFiles } from "../../src/topics/keys/key-files.ts";
 import { KeyMemory } from "../../src/topics/keys/memory.ts";
 import { PartitionMachine } from "../../src/topics/partition-machine.ts";

@@ -16,8 +16,8 @@ import type { Journal } from "../../journal/journal.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import type { NodeSpace } from "../../raft/space-guard.ts";
 import type { ErrorPolicy } from "../error-policy.ts";
+import type { Vitals } from "../peers/vitals.ts";
 import type { Reserve } from "../startup/reserve.ts";
-import type { Vitals } from "./vitals.ts";
 
 /** The headroom is at most this part of a small disk. */
 const HEADROOM_PART_MAX = 1 / 8;

@@ -1,5 +1,5 @@
 import type { FlushSample } from "../../journal/flush-meter.ts";
-import { CHECK_MS, Fitness, type Vitals } from "./vitals.ts";
+import { CHECK_MS, Fitness, type Vitals } from "../peers/vitals.ts";
 
 /** A disk is slow if it takes at least so long, and so many times as long as the median of its peers. */
 const SLOW_MS_MIN = 100;

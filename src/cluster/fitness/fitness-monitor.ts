@@ -4,10 +4,10 @@ import type { CatalogueState } from "../../metadata/catalogue-state.ts";
 import type { NodeFitness } from "../../raft/raft-node.ts";
 import type { SlowDisk } from "../cluster-view.ts";
 import type { NodeNetwork } from "../peers/peers.ts";
+import { CHECK_MS, Fitness, type Vitals } from "../peers/vitals.ts";
 import type { DiskSpace } from "./disk-space.ts";
 import { DiskWatch } from "./disk-watch.ts";
 import { LinkWatch } from "./link-watch.ts";
-import { CHECK_MS, Fitness, type Vitals } from "./vitals.ts";
 
 /** Vitals are current for so many checks, which is the time of three pings. */
 const CURRENT_CHECKS = 1_500 / CHECK_MS;

@@ -1,4 +1,4 @@
-import { CHECK_MS, type Vitals } from "./vitals.ts";
+import { CHECK_MS, type Vitals } from "../peers/vitals.ts";
 
 /** Servers do not notice the loss of a peer at the same moment. */
 const BROKEN_CHECKS = 1_500 / CHECK_MS;

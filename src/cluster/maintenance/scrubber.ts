@@ -5,7 +5,7 @@ import { MIB } from "../../base/units.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import { endOfFrames } from "../../storage/peer-frames.ts";
 import type { NodeContext } from "../context.ts";
-import type { OffsetRange } from "./repair-sources.ts";
+import type { OffsetRange } from "../replicas/repair-sources.ts";
 
 /** Of all topics together. */
 const BYTES_PER_SECOND_MAX = 8 * MIB;

@@ -3,7 +3,7 @@ import { ProglogError } from "../../base/errors.ts";
 import type { Member, ServerInfo } from "../../metadata/members.ts";
 import type { RaftReceiver, RaftTransport } from "../../raft/state-machine.ts";
 import type { History, Rates, ServerReport } from "../cluster-view.ts";
-import type { Vitals } from "../fitness/vitals.ts";
+import type { Vitals } from "./vitals.ts";
 
 /** What a node that wants to be a member says of itself. */
 export interface JoinRequest extends ServerInfo {

@@ -13,7 +13,7 @@ import {
   type OffsetRange,
   type RepairedPartition,
   RepairSources,
-} from "../maintenance/repair-sources.ts";
+} from "./repair-sources.ts";
 
 /** Frames that are held at once to be written over damaged ones; what is wider is left to the operator. */
 const RANGE_BYTES_MAX = 64 * MIB;

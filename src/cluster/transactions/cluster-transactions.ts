@@ -1,12 +1,12 @@
 /* Transactions as the service sees them (ADR 75). `transactions.ts` implements this. It authorizes nothing. */
 
 import type { Abortable } from "../../base/abortable.ts";
+import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import type { RecordOptions, UnchangedKeys } from "../../topics/topics.ts";
 import type {
   Enlistment,
   ProducerEpoch,
   TransactionCommand,
-  TransactionSettlement,
 } from "../../topics/transactions/commands.ts";
 import type { ClusterCuts } from "../../topics/transactions/cut.ts";
 import type { CoordinatorState } from "../../topics/transactions/kafka-rules.ts";

@@ -14,10 +14,10 @@ import {
   TEXT,
   wordOf,
 } from "../../base/codec.ts";
+import { TRANSACTION_SETTLEMENT } from "../../topics/groups/commands.ts";
 import type { RecordOptions } from "../../topics/topics.ts";
 import {
   PENDING_OFFSET,
-  SETTLEMENT,
   TRANSACTION_KEY,
   TRANSACTIONAL_PRODUCER,
   USED_TOPIC,
@@ -94,7 +94,11 @@ export const TRANSACTION_CALLS = {
   /** Keeps delivered records in flight until the transaction ends. Of feature level 19. */
   hold: {
     tag: 50,
-    request: struct({ key: TRANSACTION_KEY, writer: optional(TEXT), settlement: SETTLEMENT }),
+    request: struct({
+      key: TRANSACTION_KEY,
+      writer: optional(TEXT),
+      settlement: TRANSACTION_SETTLEMENT,
+    }),
     response: NOTHING,
   },
   /** Checks conditions, linearizably. */
@@ -133,7 +137,7 @@ export const TRANSACTION_CALLS = {
     request: struct({
       ...ATTEMPT,
       parts: optional(listOf(struct({ ...PART, options: optional(OPTIONS) }))),
-      input: optional(struct({ partitionId: INTEGER, settlement: SETTLEMENT })),
+      input: optional(struct({ partitionId: INTEGER, settlement: TRANSACTION_SETTLEMENT })),
     }),
     response: COMMITTED,
   },

@@ -1,5 +1,5 @@
 /* The coordinator's view of what a native transaction does in one partition. */
-import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
+import { findKey, type RecordKey } from "../../topics/key-hash.ts";
 import type { UnchangedKeys } from "../../topics/topics.ts";
 import type { TransactionPart } from "./cluster-transactions.ts";
 

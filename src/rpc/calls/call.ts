@@ -11,9 +11,9 @@ import { errorForClient } from "../../service/client-addresses.ts";
 import type { Entrance } from "../../service/context.ts";
 import { RequestContext } from "../../service/context.ts";
 import { CALL_BYTES } from "../../service/limits.ts";
-import { ForwardedError } from "../forward/forwarded-error.ts";
 import type { RequestSize } from "../request-size.ts";
 import { decodeDetail, type ErrorMap } from "./error-map.ts";
+import { ForwardedError } from "./forwarded-error.ts";
 import { PROTOCOL_FIELDS, toHeaders } from "./protocol.ts";
 
 /** An RPC method as an entrance. */

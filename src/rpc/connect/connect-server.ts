@@ -25,6 +25,7 @@ import { fieldError, tooLargeError } from "../../service/request-errors.ts";
 import { CALL_KEY, type Call, compressedError } from "../calls/call.ts";
 import { COMPRESSED_FLAG, ENVELOPE_HEADER_BYTES } from "../calls/envelope.ts";
 import type { ErrorMap } from "../calls/error-map.ts";
+import { ForwardedError } from "../calls/forwarded-error.ts";
 import {
   hasEnvelopes,
   isJson,
@@ -38,7 +39,6 @@ import {
   toHeaders,
 } from "../calls/protocol.ts";
 import { unreadableError } from "../fields.ts";
-import { ForwardedError } from "../forward/forwarded-error.ts";
 import type { Route } from "../method.ts";
 import { BodySource, decodeWebText, encodeWebText, joined } from "./connect-body.ts";
 import type { ConnectHandlers } from "./connect-handlers.ts";

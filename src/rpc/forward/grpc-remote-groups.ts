@@ -2,7 +2,7 @@ import { GroupService } from "../../gen/proglog/v1/group_service_pb.ts";
 import type { GroupRequest } from "../../service/groups.ts";
 import type { RemoteGroups } from "../../service/remote-groups.ts";
 import { AttemptError } from "../../service/routing/errors.ts";
-import { GROUP_FIELDS } from "../services/setting-fields.ts";
+import { GROUP_FIELDS } from "../messages/setting-fields.ts";
 import { callMethod, toTimeUs } from "./call-method.ts";
 import type { ForwardingClient } from "./forwarding-client.ts";
 import { toStartField } from "./grpc-remote-log.ts";

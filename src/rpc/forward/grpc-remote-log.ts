@@ -38,7 +38,7 @@ import type { TopicBounds } from "../../service/topics.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
 import { bytesOf } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";
-import { toOptionsMessage } from "../log/record-options.ts";
+import { toOptionsMessage } from "../messages/record-options.ts";
 import { GROUP_DEPTH_MAX, WireReader } from "../protobuf.ts";
 import type { ForwardingClient } from "./forwarding-client.ts";
 

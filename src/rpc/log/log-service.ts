@@ -54,6 +54,7 @@ import {
 } from "../fields.ts";
 import { encodeAppend } from "../forward/grpc-remote-log.ts";
 import { limitForJson, messages, withLeaderHint } from "../message-method.ts";
+import { MARKED_RECORD_BYTES, withIds } from "../messages/record-options.ts";
 import type {
   BidiStreamingMethod,
   Encoded,
@@ -66,7 +67,6 @@ import type {
 } from "../method.ts";
 import { ONE, recordsAt } from "../record-count.ts";
 import { ProduceScanner, toAppendRequest } from "./produce-request.ts";
-import { MARKED_RECORD_BYTES, withIds } from "./record-options.ts";
 import type { ResponseExtras } from "./responses.ts";
 import {
   bufferBytesFor,

@@ -25,13 +25,13 @@ import type { AppendRequest } from "../../service/log/append.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { checkRequest } from "../check-request.ts";
 import { unknownFieldError } from "../fields.ts";
-import { GROUP_DEPTH_MAX, WireReader } from "../protobuf.ts";
 import {
   findOptionsFault,
   type ScannedOptions,
   scanOptions,
   toRecordOptions,
-} from "./record-options.ts";
+} from "../messages/record-options.ts";
+import { GROUP_DEPTH_MAX, WireReader } from "../protobuf.ts";
 
 /** Longest remembered field with a topic's name: longer names are refused. */
 const TOPIC_FIELD_BYTES_MAX = 130;

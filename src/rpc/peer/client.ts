@@ -6,8 +6,8 @@ import type { ResponseEnding, ResponseReader } from "../../http/http2/client-con
 import { withSlack } from "../../service/limits.ts";
 import { AttemptError } from "../../service/routing/errors.ts";
 import { EnvelopeReader, encodedOf, piecesOf } from "../calls/envelope.ts";
+import { ForwardedError } from "../calls/forwarded-error.ts";
 import { toHeaders } from "../calls/protocol.ts";
-import { ForwardedError } from "../forward/forwarded-error.ts";
 import { describeConnectionFailure } from "./connection-failures.ts";
 
 /* gRPC between servers: forwarded calls, calls between nodes, copies, and Raft's streams. */

@@ -15,8 +15,8 @@ import type {
   SlowDisk,
   TopicSet,
 } from "../../cluster/cluster-view.ts";
-import type { Vitals } from "../../cluster/fitness/vitals.ts";
 import type { CopyPiece, CopyRequest, JoinAnswer, JoinRequest } from "../../cluster/peers/peers.ts";
+import type { Vitals } from "../../cluster/peers/vitals.ts";
 import {
   PEER_CONTROL_REQUEST_CLOCK_UNIX_US_TAG,
   PEER_CONTROL_REQUEST_HELLO_TAG,
@@ -42,15 +42,15 @@ import { TRACES_PER_MESSAGE_MAX } from "../../raft/entry-traces.ts";
 import type { PayloadSource } from "../../raft/payloads.ts";
 import type { RaftEnvelope } from "../../raft/state-machine.ts";
 import { ENVELOPE_HEADER_BYTES, writeHeader } from "../calls/envelope.ts";
-import type { Encoded } from "../method.ts";
-import { decodeRequest, malformed, WireReader, writeVarintField } from "../protobuf.ts";
-import { toCutMessage, toCutReport } from "../services/cut-messages.ts";
+import { toCutMessage, toCutReport } from "../messages/cut-messages.ts";
 import {
   fromDiskMessage,
   fromLoadMessage,
   toDiskMessage,
   toLoadMessage,
-} from "../services/load-messages.ts";
+} from "../messages/load-messages.ts";
+import type { Encoded } from "../method.ts";
+import { decodeRequest, malformed, WireReader, writeVarintField } from "../protobuf.ts";
 import { UNKNOWN_DEPTH_MAX } from "./identity.ts";
 
 /** Payloads of this size are sent without a copy; smaller ones are copied, so that fewer pieces are written. */

@@ -14,8 +14,8 @@ import type {
   PeerCalls,
 } from "../../cluster/peers/peers.ts";
 import { type Hello, PeerService } from "../../gen/proglog/internal/v1/peer_service_pb.ts";
+import { fromLoadSamples } from "../messages/load-messages.ts";
 import { decodeRequest } from "../protobuf.ts";
-import { fromLoadSamples } from "../services/load-messages.ts";
 import { openGrpc, toCallError } from "./client.ts";
 import { helloOf } from "./identity.ts";
 import {

@@ -9,8 +9,8 @@ import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
-import type { Vitals } from "../../cluster/fitness/vitals.ts";
 import type { PeerHost } from "../../cluster/peers/peers.ts";
+import type { Vitals } from "../../cluster/peers/vitals.ts";
 import {
   ControlResponseSchema,
   CopyRangeRequestSchema,
@@ -24,6 +24,7 @@ import type { Call } from "../calls/call.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import { readRequest } from "../check-request.ts";
 import { generatedBy } from "../message-method.ts";
+import { toLoadSamples } from "../messages/load-messages.ts";
 import type {
   DuplexMethod,
   DuplexOutput,
@@ -34,7 +35,6 @@ import type {
   ServedUnary,
 } from "../method.ts";
 import { malformed } from "../protobuf.ts";
-import { toLoadSamples } from "../services/load-messages.ts";
 import {
   DOUBT_PART,
   greeted,

@@ -26,9 +26,9 @@ import {
 import { fieldError } from "../../service/request-errors.ts";
 import { pageOf, readPage } from "../fields.ts";
 import { messages, toLeaderHint } from "../message-method.ts";
+import { toCutMessage } from "../messages/cut-messages.ts";
+import { toDiskMessage, toLoadHistoryMessage, toLoadMessage } from "../messages/load-messages.ts";
 import type { Method } from "../method.ts";
-import { toCutMessage } from "./cut-messages.ts";
-import { toDiskMessage, toLoadHistoryMessage, toLoadMessage } from "./load-messages.ts";
 
 /** Separates the topic and the server in the key of a page. Neither name contains it. */
 const BETWEEN = "\n";

@@ -17,7 +17,7 @@ import {
   type ScannedOptions,
   scanOptions,
   toRecordOptions,
-} from "../log/record-options.ts";
+} from "../messages/record-options.ts";
 import { GROUP_DEPTH_MAX, malformed, WireReader } from "../protobuf.ts";
 import { tooManyValues } from "../value-count.ts";
 

@@ -37,12 +37,13 @@ import {
 } from "../fields.ts";
 import type { ForwardingClient } from "../forward/forwarding-client.ts";
 import { limitForJson, messages } from "../message-method.ts";
+import { toLagHistoryMessage } from "../messages/load-messages.ts";
+import { GROUP_FIELDS } from "../messages/setting-fields.ts";
 import type { Method, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
 import { spanning } from "../spanning.ts";
 import { JOB_METHODS, toJobCountsMessage } from "./jobs.ts";
 import { kafkaGroupMethods } from "./kafka-groups.ts";
-import { toLagHistoryMessage } from "./load-messages.ts";
 import {
   createInPartitions,
   deleteInPartitions,
@@ -55,7 +56,6 @@ import {
 import { findReadyPartitions } from "./ready-partitions.ts";
 import { encodeReceiveResponse, takeSettlements } from "./receive-messages.ts";
 import { SCHEDULE_METHODS } from "./schedules.ts";
-import { GROUP_FIELDS } from "./setting-fields.ts";
 import { WAITING_RECORD_METHODS } from "./waiting-records.ts";
 
 /** `proglog.v1.GroupService`, by the local names of its methods. */

@@ -10,8 +10,8 @@ import { toStart, toTopicRequest } from "../fields.ts";
 import type { ForwardingClient } from "../forward/forwarding-client.ts";
 import { grpcRemoteKafkaGroups } from "../forward/grpc-remote-kafka-groups.ts";
 import { messages } from "../message-method.ts";
+import { toLagHistoryMessage } from "../messages/load-messages.ts";
 import type { Method } from "../method.ts";
-import { toLagHistoryMessage } from "./load-messages.ts";
 
 /** The methods of GroupService for the consumer groups of Kafka's clients. */
 export function kafkaGroupMethods(forwarding: ForwardingClient): Readonly<Record<string, Method>> {

@@ -24,11 +24,11 @@ import {
   toTopicRequest,
 } from "../fields.ts";
 import { messages, toLeaderHint } from "../message-method.ts";
+import { readKafkaConfigs, toKafkaConfigsField } from "../messages/kafka-configs-field.ts";
+import { TOPIC_FIELDS } from "../messages/setting-fields.ts";
 import type { Method } from "../method.ts";
 import { spanning } from "../spanning.ts";
-import { readKafkaConfigs, toKafkaConfigsField } from "./kafka-configs-field.ts";
 import { getPartitionedTopic, updatePartitionedTopic } from "./partitioned-topics.ts";
-import { TOPIC_FIELDS } from "./setting-fields.ts";
 
 export interface ServerSelf {
   readonly serverId: string;

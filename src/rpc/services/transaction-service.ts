@@ -14,8 +14,8 @@ import {
   type CommitResult,
 } from "../../service/transactions/commit.ts";
 import { toDuration } from "../fields.ts";
-import { MARKED_RECORD_BYTES } from "../log/record-options.ts";
 import { encodeMessage, messages } from "../message-method.ts";
+import { MARKED_RECORD_BYTES } from "../messages/record-options.ts";
 import type { Method, UnaryMethod } from "../method.ts";
 import { decodeCommit } from "./commit-request.ts";
 

@@ -1,5 +1,5 @@
 import type { RecordSpans } from "../../base/bytes.ts";
-import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
+import { findKey, type RecordKey } from "../../topics/key-hash.ts";
 import { idOfRecord } from "../../topics/names.ts";
 import {
   offsetNeedsPartition,

@@ -3,7 +3,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason, withOutcome } from "../../base/errors.ts";
 import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
 import { cannotLookBack, refusalError, refuse } from "../../topics/errors.ts";
-import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
+import { findKey, type RecordKey } from "../../topics/key-hash.ts";
 import { isTombstone } from "../../topics/record.ts";
 import type {
   Acknowledgement,

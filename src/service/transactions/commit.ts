@@ -5,7 +5,7 @@ import { parsePartitionName, partitionOfId, topicOfName } from "../../base/parti
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { TransactionPart } from "../../cluster/transactions/cluster-transactions.ts";
 import { sha256 } from "../../platform/sha256.ts";
-import type { TransactionSettlement } from "../../topics/transactions/commands.ts";
+import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import type { TopicClaim } from "../access/rules.ts";
 import { TO_SETTLE } from "../groups.ts";
 import { needTransactions } from "../kafka/transactions/coordination.ts";

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import { viewOf } from "../../base/bytes.ts";
-import type { RecordKey } from "../keys/hash.ts";
+import type { RecordKey } from "../key-hash.ts";
 
 /**
  * What compaction keeps of a record, in memory and in its spill file. No entry outlives the process.

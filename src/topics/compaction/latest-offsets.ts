@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import type { RecordKey } from "../keys/hash.ts";
+import type { RecordKey } from "../key-hash.ts";
 import { Entries, entryBytesOf, seededHash, type VisitKey } from "./entries.ts";
 
 const SLOTS_MIN = 16;

@@ -4,7 +4,7 @@ import { crc32 } from "../../platform/crc32.ts";
 import type { File, FileSystem } from "../../platform/file-system.ts";
 import { namingPlatformErrors } from "../../storage/errors.ts";
 import { parentOf } from "../../storage/layout.ts";
-import type { RecordKey } from "../keys/hash.ts";
+import type { RecordKey } from "../key-hash.ts";
 import { Entries, entryBytesOf, type VisitKey } from "./entries.ts";
 
 /** Where keys are spilled that do not fit into memory. */

@@ -2,7 +2,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB } from "../../base/units.ts";
-import type { RecordKey } from "../keys/hash.ts";
+import type { RecordKey } from "../key-hash.ts";
 import { seededHash, type VisitKey } from "./entries.ts";
 import { ABSENT, LatestOffsets } from "./latest-offsets.ts";
 import { Partitions, type SpillFile } from "./spill-file.ts";

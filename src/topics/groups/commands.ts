@@ -12,6 +12,7 @@ import {
   writeU32,
   writeVarint,
 } from "../../base/bytes.ts";
+import { type Decoded, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
 import { LEVELS } from "../../base/features.ts";
 import { JOB_CHANGE, type JobChange } from "../jobs/commands.ts";
 import { GROUP_SETTING_TABLE, type GroupSettingName, type GroupSettings } from "../settings.ts";
@@ -59,6 +60,16 @@ export interface Settlement {
   readonly delayMs: number | undefined;
   readonly reason: string;
 }
+
+/** See `TransactionSettlement` in transaction_service.proto. */
+export const TRANSACTION_SETTLEMENT = struct({
+  group: TEXT,
+  deliveries: listOf(
+    struct({ deliveryId: INTEGER, offsets: listOf(INTEGER), earlierOffsets: listOf(INTEGER) }),
+  ),
+});
+
+export type TransactionSettlement = Decoded<typeof TRANSACTION_SETTLEMENT>;
 
 /** The part of a delivery that concerns one lane. */
 export interface LanePick {

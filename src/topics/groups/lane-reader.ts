@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { HASHED_RECORDS, hashRecordKeys, KEYLESS } from "../keys/hash.ts";
+import { HASHED_RECORDS, hashRecordKeys, KEYLESS } from "../key-hash.ts";
 import { ORDER_PER_KEY, ORDER_TOTAL } from "../settings.ts";
 import type { RecordRun } from "../topics.ts";
 import { type Lane, TOTAL_LANE } from "./lane.ts";

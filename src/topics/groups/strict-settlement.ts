@@ -1,4 +1,4 @@
-import type { TransactionSettlement } from "../transactions/commands.ts";
+import type { TransactionSettlement } from "./commands.ts";
 import { OUTCOME_DONE, type Settlement } from "./commands.ts";
 import { ASIDE, type LaneState } from "./open-record.ts";
 import type { GroupState } from "./state.ts";

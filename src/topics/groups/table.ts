@@ -9,8 +9,12 @@ import {
   type GroupSettings,
   QUEUE_SETTING_NAMES,
 } from "../settings.ts";
-import type { TransactionSettlement } from "../transactions/commands.ts";
-import type { CreateGroupCommand, GroupCommand, Settlement } from "./commands.ts";
+import type {
+  CreateGroupCommand,
+  GroupCommand,
+  Settlement,
+  TransactionSettlement,
+} from "./commands.ts";
 import { neededFrom } from "./dead-letters/retention.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";

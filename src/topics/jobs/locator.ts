@@ -10,7 +10,7 @@ import type { Lane } from "../groups/lane.ts";
 import { laneReader } from "../groups/lane-reader.ts";
 import type { LedGroups } from "../groups/led-groups.ts";
 import { readRecord } from "../groups/received.ts";
-import { findKey, hashOfKey } from "../keys/hash.ts";
+import { findKey, hashOfKey } from "../key-hash.ts";
 import { hashOfOriginal } from "../keys/indexed-hashes.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import { select } from "../runs.ts";

@@ -2,7 +2,7 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import { SystemRandom } from "../../platform/runtime.ts";
-import { type hashRecordKeys, KEYLESS } from "./hash.ts";
+import { type hashRecordKeys, KEYLESS } from "../key-hash.ts";
 
 /** Most records of a block: their places fit into 16 bits, and the table into a processor's second cache. */
 export const BLOCK_RECORDS = 2 ** 15;

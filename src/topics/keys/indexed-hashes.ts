@@ -4,7 +4,7 @@
  */
 import { type RecordSpans, viewOf } from "../../base/bytes.ts";
 import { type FoundCopy, findCopy } from "../delays/copies.ts";
-import { hashOfKey, hashRecordKeys, KEYLESS, type KeyHash } from "./hash.ts";
+import { hashOfKey, hashRecordKeys, KEYLESS, type KeyHash } from "../key-hash.ts";
 
 /** Shared by all calls, which are synchronous. */
 const copy: FoundCopy = { originalOffset: 0, start: 0 };

@@ -12,7 +12,7 @@ import {
 import { firstNotBefore } from "../../base/search.ts";
 import { type Position, toPosition } from "../../base/units.ts";
 import { crc32 } from "../../platform/crc32.ts";
-import type { KeyHash } from "./hash.ts";
+import type { KeyHash } from "../key-hash.ts";
 import { KeyFilter } from "./key-filter.ts";
 
 /**

@@ -16,6 +16,7 @@ import type { Clock } from "../../base/environment.ts";
 import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
+import { hashOfKey, type KeyHash } from "../key-hash.ts";
 import type { PartitionReader } from "../reader.ts";
 import type {
   KeyedRecords,
@@ -28,7 +29,6 @@ import type {
   WaitingReader,
 } from "../topics.ts";
 import type { PartitionUsage } from "../usage.ts";
-import { hashOfKey, type KeyHash } from "./hash.ts";
 import type { KeyQuery } from "./key-file.ts";
 import type { KeyIndex, KeyMatches } from "./key-index.ts";
 import { KeyedRun } from "./keyed-run.ts";

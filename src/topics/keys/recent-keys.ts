@@ -1,10 +1,10 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
+import { hashRecordKeys, type KeyHash } from "../key-hash.ts";
 import type { KeyWaiters } from "../key-waiters.ts";
 import type { RecordRun } from "../topics.ts";
 import { BLOCK_RECORDS, KeyBlock } from "./block.ts";
-import { hashRecordKeys, type KeyHash } from "./hash.ts";
 
 /**
  * The keys of a topic's last records: those that no key file has yet, and those that conditions may name.

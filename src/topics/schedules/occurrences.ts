@@ -1,6 +1,6 @@
 /* The records that schedulers append: they have the key `schedule:NAME`, an ID, and their time in a header. */
 import { encodeText } from "../../base/bytes.ts";
-import { findKey } from "../keys/hash.ts";
+import { findKey } from "../key-hash.ts";
 import { headerOf } from "../record.ts";
 
 const KEY_PREFIX = "schedule:";

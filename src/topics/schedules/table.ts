@@ -7,7 +7,7 @@ import {
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
 import { elementAt } from "../../base/errors.ts";
 import { type Refusal, refuse } from "../errors.ts";
-import { hashOfKey, toNumber } from "../keys/hash.ts";
+import { hashOfKey, toNumber } from "../key-hash.ts";
 import { byName, SCHEDULE_LIMITS } from "./limits.ts";
 import { scheduledTimeOf, scheduleNameOf } from "./occurrences.ts";
 

@@ -13,6 +13,7 @@ import {
   TEXT,
 } from "../../base/codec.ts";
 import { type CommandFormat, type CommandFormats, LEVELS } from "../../base/features.ts";
+import { TRANSACTION_SETTLEMENT } from "../groups/commands.ts";
 
 /** The ID of the partition that coordinates a transaction, and a number that this partition never uses again. */
 export const TRANSACTION_KEY = struct({ coordinatorId: INTEGER, number: INTEGER });
@@ -82,14 +83,6 @@ export type UsedTopic = Decoded<typeof USED_TOPIC>;
 
 const NUMBERS = listOf(INTEGER);
 
-/** See `TransactionSettlement` in transaction_service.proto. */
-export const SETTLEMENT = struct({
-  group: TEXT,
-  deliveries: listOf(struct({ deliveryId: INTEGER, offsets: NUMBERS, earlierOffsets: NUMBERS })),
-});
-
-export type TransactionSettlement = Decoded<typeof SETTLEMENT>;
-
 const COMMANDS = {
   // The commands of a participant.
   end: [1, struct({ key: TRANSACTION_KEY, isCommitted: FLAG }), LEVELS.transactions],
@@ -102,7 +95,11 @@ const COMMANDS = {
   "erase-aborted": [3, struct({ endOffset: INTEGER }), LEVELS.transactions],
   "forget-aborted": [4, struct({ endOffset: INTEGER }), LEVELS.transactions],
   /** See `effects.ts`. */
-  hold: [50, struct({ enlistment: ENLISTMENT, settlement: SETTLEMENT }), LEVELS.stagedEffects],
+  hold: [
+    50,
+    struct({ enlistment: ENLISTMENT, settlement: TRANSACTION_SETTLEMENT }),
+    LEVELS.stagedEffects,
+  ],
   /** See `KafkaProducerTable.pack`. */
   "pack-producers": [40, struct({ countMax: INTEGER }), LEVELS.packedProducers],
 
@@ -119,7 +116,7 @@ const COMMANDS = {
       id: TEXT,
       replacesOldestId: FLAG,
       partitionIds: NUMBERS,
-      settlement: optional(SETTLEMENT),
+      settlement: optional(TRANSACTION_SETTLEMENT),
     }),
     LEVELS.transactions,
   ],

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Fitness } from "../../../src/cluster/fitness/vitals.ts";
+import { Fitness } from "../../../src/cluster/peers/vitals.ts";
 import { restartBlockers } from "../../../src/cluster/status/restart-gate.ts";
 import { SlowDisks, STALLED } from "../../support/simulated/slow-disks.ts";
 

@@ -17,8 +17,8 @@ import {
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import type { Port, PortOptions } from "../../../src/http/port.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
+import { CallServer, type CallServerOptions } from "../../../src/rpc/call-server.ts";
 import type { Call } from "../../../src/rpc/calls/call.ts";
-import { CallServer, type CallServerOptions } from "../../../src/rpc/calls/call-server.ts";
 import { encodedOf } from "../../../src/rpc/calls/envelope.ts";
 import { ErrorMap } from "../../../src/rpc/calls/error-map.ts";
 import { generated } from "../../../src/rpc/message-method.ts";

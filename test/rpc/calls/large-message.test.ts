@@ -12,7 +12,7 @@ import {
   ProduceStreamRequestSchema,
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import type { BodyReader, CloseListener, HttpStream } from "../../../src/http/stream.ts";
-import { CallServer } from "../../../src/rpc/calls/call-server.ts";
+import { CallServer } from "../../../src/rpc/call-server.ts";
 import { ErrorMap } from "../../../src/rpc/calls/error-map.ts";
 import type { ForwardingClient } from "../../../src/rpc/forward/forwarding-client.ts";
 import { logService } from "../../../src/rpc/log/log-service.ts";

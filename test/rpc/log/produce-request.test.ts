@@ -21,7 +21,7 @@ import {
   type ScannedBatch,
   toAppendRequest,
 } from "../../../src/rpc/log/produce-request.ts";
-import type { ScannedOptions } from "../../../src/rpc/log/record-options.ts";
+import type { ScannedOptions } from "../../../src/rpc/messages/record-options.ts";
 import { decodeRequest } from "../../../src/rpc/protobuf.ts";
 import { REQUEST_LIMITS, type RequestLimits } from "../../../src/service/limits.ts";
 import { checkAppend } from "../../../src/service/log/append.ts";

@@ -14,7 +14,7 @@ import { openPort } from "../../../src/http/port.ts";
 import { SystemClock, SystemRandom } from "../../../src/platform/runtime.ts";
 import { messageIndex } from "../../../src/raft/core-messages.ts";
 import type { RaftEnvelope } from "../../../src/raft/state-machine.ts";
-import { CallServer } from "../../../src/rpc/calls/call-server.ts";
+import { CallServer } from "../../../src/rpc/call-server.ts";
 import { ErrorMap } from "../../../src/rpc/calls/error-map.ts";
 import { PeerNetwork } from "../../../src/rpc/peer/network.ts";
 import { REQUEST_LIMITS } from "../../../src/service/limits.ts";

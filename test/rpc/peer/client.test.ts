@@ -7,7 +7,7 @@ import { ProglogError } from "../../../src/base/errors.ts";
 import { KIB } from "../../../src/base/units.ts";
 import { HttpClient } from "../../../src/http/client.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
-import { ForwardedError } from "../../../src/rpc/forward/forwarded-error.ts";
+import { ForwardedError } from "../../../src/rpc/calls/forwarded-error.ts";
 import { type GrpcStream, openGrpc, toCallError } from "../../../src/rpc/peer/client.ts";
 import { AttemptError } from "../../../src/service/routing/errors.ts";
 import { eventually } from "../../support/eventually.ts";

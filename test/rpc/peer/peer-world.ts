@@ -21,7 +21,7 @@ import type { HttpStream } from "../../../src/http/stream.ts";
 import { SystemClock, SystemRandom } from "../../../src/platform/runtime.ts";
 import { CoreMessageType } from "../../../src/raft/core.ts";
 import type { RaftEnvelope } from "../../../src/raft/state-machine.ts";
-import { CallServer } from "../../../src/rpc/calls/call-server.ts";
+import { CallServer } from "../../../src/rpc/call-server.ts";
 import { ErrorMap } from "../../../src/rpc/calls/error-map.ts";
 import type { PeerLimits } from "../../../src/rpc/peer/identity.ts";
 import { PeerNetwork, type PeerNetworkOptions } from "../../../src/rpc/peer/network.ts";

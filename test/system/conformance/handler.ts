@@ -1,6 +1,6 @@
 import type { Clock, Logger } from "../../../src/base/environment.ts";
 import { FieldSection, type HttpHeaders, type StreamHandler } from "../../../src/http/stream.ts";
-import { CallServer } from "../../../src/rpc/calls/call-server.ts";
+import { CallServer } from "../../../src/rpc/call-server.ts";
 import { ErrorMap } from "../../../src/rpc/calls/error-map.ts";
 import { answerUnknownMethod } from "../../../src/rpc/connect/connect-server.ts";
 import { REQUEST_LIMITS, REQUEST_SLACK_BYTES } from "../../../src/service/limits.ts";

@@ -3,9 +3,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { toNumber } from "../../../src/topics/key-hash.ts";
 import { KeyWaiters } from "../../../src/topics/key-waiters.ts";
 import { BLOCK_RECORDS } from "../../../src/topics/keys/block.ts";
-import { toNumber } from "../../../src/topics/keys/hash.ts";
 import { RecentKeys } from "../../../src/topics/keys/recent-keys.ts";
 import { seedsFromEnv } from "../../support/prng.ts";
 import { hashOf, integersFrom, recordsOf } from "./support.ts";

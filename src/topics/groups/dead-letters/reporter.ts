@@ -1,5 +1,5 @@
 import type { Logger } from "../../../base/environment.ts";
-import { findKey } from "../../keys/hash.ts";
+import { findKey } from "../../key-hash.ts";
 import { ORDER_TOTAL } from "../../settings.ts";
 import type { LedGroups } from "../led-groups.ts";
 import { readRecord } from "../received.ts";

@@ -286,7 +286,7 @@ export const ControlRequestSchema: GenMessage<ControlRequest> = /*@__PURE__*/
  */
 export type Vitals = Message<"proglog.internal.v1.Vitals"> & {
   /**
-   * A server with a lower number is a better leader: see src/cluster/fitness/vitals.ts.
+   * A server with a lower number is a better leader: see src/cluster/peers/vitals.ts.
    *
    * @generated from field: uint32 fitness = 1;
    */

@@ -4,7 +4,7 @@ import type { Log } from "proglog";
 import { createAdmin } from "proglog/admin";
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
 import { LogService } from "../../../../../src/gen/proglog/v1/log_service_pb.ts";
-import { GROUP_FIELDS, TOPIC_FIELDS } from "../../../../../src/rpc/services/setting-fields.ts";
+import { GROUP_FIELDS, TOPIC_FIELDS } from "../../../../../src/rpc/messages/setting-fields.ts";
 import { isRunning } from "../../../../../src/testing/sim-machine.ts";
 import type { Actor, ActorContext, Feature } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";

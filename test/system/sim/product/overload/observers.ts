@@ -1,4 +1,4 @@
-import { Fitness } from "../../../../../src/cluster/fitness/vitals.ts";
+import { Fitness } from "../../../../../src/cluster/peers/vitals.ts";
 import { Action } from "../../../../../src/gen/proglog/v1/access_service_pb.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { median } from "../minority/latency.ts";

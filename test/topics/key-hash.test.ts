@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hashRecordKeys, KEYLESS, toNumber } from "../../../src/topics/keys/hash.ts";
-import { seedsFromEnv } from "../../support/prng.ts";
-import { hashOf, integersFrom, recordOf } from "./support.ts";
+import { hashRecordKeys, KEYLESS, toNumber } from "../../src/topics/key-hash.ts";
+import { seedsFromEnv } from "../support/prng.ts";
+import { hashOf, integersFrom, recordOf } from "./keys/support.ts";
 
 const numberOf = (key: string) => toNumber(hashOf(key));
 

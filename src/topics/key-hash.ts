@@ -1,5 +1,5 @@
-import { type RecordSpans, readVarint, type Varint, viewOf } from "../../base/bytes.ts";
-import { RECORD_DELETION_TAG, RECORD_KEY_TAG, RECORD_VALUE_TAG } from "../../gen/fields.ts";
+import { type RecordSpans, readVarint, type Varint, viewOf } from "../base/bytes.ts";
+import { RECORD_DELETION_TAG, RECORD_KEY_TAG, RECORD_VALUE_TAG } from "../gen/fields.ts";
 
 /** Wire types of protobuf. */
 const WIRE_VARINT = 0;

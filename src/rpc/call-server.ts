@@ -1,18 +1,18 @@
-import { type BufferPool, poisoningPool } from "../../base/buffer-pool.ts";
-import type { Fields, HttpStream } from "../../http/stream.ts";
-import { Admission } from "../../service/admission/admission.ts";
-import { DeadlineWatch } from "../../service/admission/deadlines.ts";
-import type { RequestContext } from "../../service/context.ts";
-import type { ServingState } from "../../service/serving-state.ts";
-import { CallStats } from "../../service/stats.ts";
-import { ConnectHandlers } from "../connect/connect-handlers.ts";
-import { libraryCallBytes, serveWithLibrary } from "../connect/connect-server.ts";
-import { type Route, routesOf, type ServedService } from "../method.ts";
-import { Call, type CallContext } from "./call.ts";
-import type { DirectCall } from "./direct-call.ts";
-import { type Framing, framingOf, protocolOf } from "./protocol.ts";
-import { SingleRequestCall } from "./single-request-call.ts";
-import { BidiCall, DuplexCall } from "./stream-calls.ts";
+import { type BufferPool, poisoningPool } from "../base/buffer-pool.ts";
+import type { Fields, HttpStream } from "../http/stream.ts";
+import { Admission } from "../service/admission/admission.ts";
+import { DeadlineWatch } from "../service/admission/deadlines.ts";
+import type { RequestContext } from "../service/context.ts";
+import type { ServingState } from "../service/serving-state.ts";
+import { CallStats } from "../service/stats.ts";
+import { Call, type CallContext } from "./calls/call.ts";
+import type { DirectCall } from "./calls/direct-call.ts";
+import { type Framing, framingOf, protocolOf } from "./calls/protocol.ts";
+import { SingleRequestCall } from "./calls/single-request-call.ts";
+import { BidiCall, DuplexCall } from "./calls/stream-calls.ts";
+import { ConnectHandlers } from "./connect/connect-handlers.ts";
+import { libraryCallBytes, serveWithLibrary } from "./connect/connect-server.ts";
+import { type Route, routesOf, type ServedService } from "./method.ts";
 
 export interface CallServerOptions extends Omit<CallContext, "buffers" | "deadlines" | "draining"> {
   /** The pool for large request messages. Default: a poisoning pool. */
