@@ -2,13 +2,13 @@ import { hasReason } from "../base/errors.ts";
 import { HOUR_MS } from "../base/units.ts";
 import {
   blockHeader,
-  type CapturedTopic,
+  type CapturedPartition,
   decodeBlock,
   sliceBlock,
 } from "../storage/record-block.ts";
 import { orderOf } from "./compacted-ranges.ts";
 import type { ArchivedPart, ArchiveHead } from "./heads.ts";
-import type { TopicArchive } from "./topic-archive.ts";
+import type { PartitionArchive } from "./partition-archive.ts";
 
 /** Expiry rewrites objects, so it proceeds in this many steps per retention at most. */
 const STEPS_MAX = 8;
@@ -23,9 +23,9 @@ function stepUs(retentionMs: number): number {
  * remainder of a part that has expired partly.
  */
 export async function withoutExpired(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   head: ArchiveHead,
-  { startOffset, timeUs }: CapturedTopic,
+  { startOffset, timeUs }: CapturedPartition,
   retentionMs: number,
 ): Promise<ArchiveHead> {
   // Not by the leader's clock alone: one that is ahead would expire what was trimmed just now.
@@ -57,7 +57,7 @@ export async function withoutExpired(
 }
 
 async function partsFrom(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   parts: readonly ArchivedPart[],
   offset: number,
 ): Promise<readonly ArchivedPart[]> {
@@ -96,7 +96,7 @@ function hasCompactedRecords({ state, parts, marksBefore, read }: ArchiveHead): 
 }
 
 /** True when all records should be read again, so that those which compaction has removed can expire. */
-export function needsRenewal({ head, heads }: TopicArchive, retentionMs: number): boolean {
+export function needsRenewal({ head, heads }: PartitionArchive, retentionMs: number): boolean {
   if (head?.state === undefined || head.renewal !== undefined) return false;
   const readUs = Math.min(head.read?.timeUs ?? 0, heads.storeMs * 1_000);
   return head.state.timeUs - readUs > stepUs(retentionMs) && hasCompactedRecords(head);

@@ -71,7 +71,7 @@ export interface ArchivedState {
   readonly large?: LargeState | undefined;
   /** Absent if no transaction had used the topic, or if a version before 0.11.0 wrote the head. */
   readonly transactions?: CapturedTransactions | undefined;
-  /** `CapturedTopic.sizes` in base64. Absent if a version before 0.12.0 captured the topic or wrote the head. */
+  /** `CapturedPartition.sizes` in base64. Absent if a version before 0.12.0 captured the topic or wrote the head. */
   readonly sizes?: string;
 }
 
@@ -152,7 +152,7 @@ export type StoredPart = readonly [first: number, end: number, bytes: number, sh
 export interface StoredRecords {
   /** All of them, or the last ones. */
   readonly parts: readonly StoredPart[];
-  /** Objects with the parts before these, see {@link PartLists} in `topic-archive.ts`. */
+  /** Objects with the parts before these, see {@link PartLists} in `partition-archive.ts`. */
   readonly lists?: readonly (readonly StoredPart[])[];
   readonly marksBefore: number;
   readonly life?: number;
@@ -187,7 +187,7 @@ export interface StoredHead
   readonly state?: Omit<ArchivedState, "bytes"> & { readonly bytes: string };
   readonly renewal?: StoredRecords;
   readonly earlier?: readonly EarlierRecords[];
-  /** See `TopicArchive.hasCompressedBlocks`. */
+  /** See `PartitionArchive.hasCompressedBlocks`. */
   readonly compressed?: true;
 }
 
@@ -201,7 +201,7 @@ export function endOf({ parts }: ArchivedRecords): number | undefined {
 }
 
 /**
- * Format 2 has lists of parts (`topic-archive.ts`). Format 3 is that of a partition, which earlier versions would take
+ * Format 2 has lists of parts (`partition-archive.ts`). Format 3 is that of a partition, which earlier versions would take
  * for a whole topic. Format 4 has a {@link LargeState}. Format 5 may have compressed blocks, which earlier versions would
  * take for damage and replace. Format 6 has generations. A head is of the first one that can express it.
  */

@@ -1,7 +1,7 @@
 import { ownIdOf } from "../base/generations.ts";
 import { partitionName, topicOfName } from "../base/partitions.ts";
 import { topicOf } from "./cluster-archive.ts";
-import type { ArchivedTopic } from "./topic-archive.ts";
+import type { ArchivedTopic } from "./partition-archive.ts";
 
 /** Partitions that are copied at the same time. Each holds up to two parts in memory. */
 export const CONCURRENT_PARTITIONS_MAX = 4;

@@ -1,11 +1,11 @@
 import { encodeText } from "../base/bytes.ts";
 import { HOUR_MS } from "../base/units.ts";
 import { folderOf, padded } from "./heads.ts";
+import { UNUSED_MS } from "./partition-archive.ts";
 import { VERIFIED_NAME } from "./read-back.ts";
 import { archivedTopicIds } from "./restore.ts";
 import { versionsOf } from "./status-objects.ts";
 import { type ArchiveStore, type StoredObject, unlessRefused } from "./store.ts";
-import { UNUSED_MS } from "./topic-archive.ts";
 
 /** The objects of a topic's archive, below its directory. Others are never deleted. */
 const HEAD = /^\d{16}$/;
@@ -39,7 +39,7 @@ export async function purgeDeletedTopics(
 ): Promise<readonly number[]> {
   const expired: number[] = [];
   for (const topicId of await findDeleted(await archivedTopicIds(store, clusterId))) {
-    const topic = new DeletedTopic(store, folderOf(clusterId, topicId), nowMs);
+    const topic = new DeletedPartition(store, folderOf(clusterId, topicId), nowMs);
     if (await topic.advance(retentionMs)) expired.push(topicId);
   }
   return expired;
@@ -52,10 +52,10 @@ export async function markDeleted(
   topicId: number,
   nowMs: number,
 ): Promise<void> {
-  await new DeletedTopic(store, folderOf(clusterId, topicId), nowMs).mark("recorded");
+  await new DeletedPartition(store, folderOf(clusterId, topicId), nowMs).mark("recorded");
 }
 
-class DeletedTopic {
+class DeletedPartition {
   readonly #store: ArchiveStore;
   readonly #directory: string;
   readonly #nowMs: number;

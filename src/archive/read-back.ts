@@ -6,10 +6,10 @@
 import { encodeText } from "../base/bytes.ts";
 import { readObject, unlessDamaged } from "./damaged-objects.ts";
 import { type ArchivedPart, folderOf, hashOf } from "./heads.ts";
+import { UNUSED_MS } from "./partition-archive.ts";
 import { putVersion, versionsOf } from "./status-objects.ts";
 import { type ArchiveStore, unlessRefused } from "./store.ts";
-import { UNUSED_MS } from "./topic-archive.ts";
-import { type CheckOptions, checkClusterLists, type Damage, TopicCheck } from "./verify.ts";
+import { type CheckOptions, checkClusterLists, type Damage, PartitionCheck } from "./verify.ts";
 
 /** The name of the status object with a {@link Verification}, in the directory of a topic or of the cluster's lists. */
 export const VERIFIED_NAME = "verified";
@@ -103,7 +103,7 @@ export async function readBackTopic(
   const { nowUs, mode, onRead, onProgress } = options;
   const folder = folderOf(clusterId, topicId);
   let [doneBytes, bytes] = [0, 0];
-  const check = await TopicCheck.open(store, clusterId, topicId, {
+  const check = await PartitionCheck.open(store, clusterId, topicId, {
     ...options,
     async onRead(count) {
       doneBytes += count;

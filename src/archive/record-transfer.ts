@@ -8,6 +8,8 @@ import type { SummedRange } from "../storage/record-checksum.ts";
 import type { RangeVerdict, RestoreProgress } from "../topics/topics.ts";
 import { orderOf } from "./compacted-ranges.ts";
 import type { ArchivedState } from "./heads.ts";
+import type { PartitionArchive } from "./partition-archive.ts";
+import type { PartitionSource } from "./partition-source.ts";
 import {
   compareAvailable,
   ExpectedRecords,
@@ -25,8 +27,6 @@ import {
   type SlicedBlock,
   withoutRanges,
 } from "./slices.ts";
-import type { TopicArchive } from "./topic-archive.ts";
-import type { TopicSource } from "./topic-source.ts";
 
 /** A topic or a partition that is being restored. All methods may be repeated. */
 export interface RestoreSteps {
@@ -45,14 +45,14 @@ export interface RestoreSteps {
     startOffset?: number,
   ): Promise<number | undefined>;
   /** The topic when it is available. @returns undefined if the caller may not read it */
-  open?(): Promise<TopicSource | undefined>;
+  open?(): Promise<PartitionSource | undefined>;
 }
 
 /** What is sent to one topic or partition. */
 export interface PlannedRestore {
   /** Of the target. */
   readonly name: string;
-  readonly archive: TopicArchive;
+  readonly archive: PartitionArchive;
   readonly plan: RestorePlan;
   /** When the last backup was captured. */
   readonly newestTimeUs: number;
@@ -61,10 +61,10 @@ export interface PlannedRestore {
 export interface TransferOptions {
   /** Restores what there is when the archive lacks records of that time, or is damaged. */
   readonly mayBeInexact?: boolean | undefined;
-  readonly onProgress?: ((progress: RestoredTopic) => void) | undefined;
+  readonly onProgress?: ((progress: RestoredPartition) => void) | undefined;
 }
 
-export interface RestoredTopic
+export interface RestoredPartition
   extends Pick<RestorePlan, "savedStartOffset" | "flaw" | "isAtEnd" | "cut" | "newerOffsets"> {
   readonly name: string;
   /** The ID of the topic or partition in the archive. */
@@ -179,7 +179,7 @@ export class RecordTransfer {
   }
 
   /** Compares the available topic if {@link send} could not. @throws as {@link send} */
-  async finish(): Promise<RestoredTopic> {
+  async finish(): Promise<RestoredPartition> {
     const { name, plan } = this.#planned;
     if (this.#nextOffset < plan.endOffset) throw this.#wrongEnd();
     const stored = this.#check === undefined ? await this.#target.open?.() : undefined;
@@ -190,7 +190,7 @@ export class RecordTransfer {
     return this.#progress();
   }
 
-  #progress(): RestoredTopic {
+  #progress(): RestoredPartition {
     const { name, archive, plan, newestTimeUs } = this.#planned;
     const { startOffset, savedStartOffset, flaw, isAtEnd, state } = plan;
     const isWhole = flaw === undefined && this.#lost.size === 0;

@@ -25,9 +25,9 @@ import {
 import { type CompactedRange, firstRemoved, orderOf, withRange } from "./compacted-ranges.ts";
 import { unlessDamaged } from "./damaged-objects.ts";
 import { type ArchivedPart, type ArchivedRecords, type ArchiveHead, PART_BYTES } from "./heads.ts";
+import type { PartitionArchive } from "./partition-archive.ts";
+import type { PartitionSource } from "./partition-source.ts";
 import { salvage } from "./salvage.ts";
-import type { TopicArchive } from "./topic-archive.ts";
-import type { TopicSource } from "./topic-source.ts";
 
 /** Attempts to write the head while other writers change it. */
 const ATTEMPTS_MAX = 5;
@@ -36,7 +36,7 @@ const ATTEMPTS_MAX = 5;
 const RECOMPRESSED_SPARE_BYTES = PART_BYTES / 4;
 
 export interface RepairLimits {
-  /** When so many bytes are uploaded, the remaining parts become `TopicArchive.postponed`. */
+  /** When so many bytes are uploaded, the remaining parts become `PartitionArchive.postponed`. */
   readonly bytesMax: number;
   /** Is awaited before a part of this size is rebuilt in memory. */
   readonly beforePart?: ((bytes: number) => Promise<void>) | undefined;
@@ -64,8 +64,8 @@ interface Patch {
  * @throws what the store and the source throw
  */
 export async function repairParts(
-  archive: TopicArchive,
-  source: TopicSource,
+  archive: PartitionArchive,
+  source: PartitionSource,
   damaged: readonly ArchivedPart[],
   { bytesMax, beforePart }: RepairLimits,
 ): Promise<void> {
@@ -107,8 +107,8 @@ type Wanted = "any" | "whole" | "same";
 
 /** Collects the blocks that replace one damaged part, and uploads them. */
 class Rebuilding {
-  readonly #archive: TopicArchive;
-  readonly #source: TopicSource;
+  readonly #archive: PartitionArchive;
+  readonly #source: PartitionSource;
   readonly #patch: Patch;
   #blocks: Uint8Array[] = [];
   /** Those of `#blocks` that come from the topic. */
@@ -120,8 +120,8 @@ class Rebuilding {
   #firstRemoved: number | undefined;
 
   constructor(
-    archive: TopicArchive,
-    source: TopicSource,
+    archive: PartitionArchive,
+    source: PartitionSource,
     damaged: ArchivedPart,
     { life, marksBefore }: Patch["basis"],
   ) {
@@ -243,7 +243,7 @@ class Rebuilding {
 
 /** The head with the new parts. Another writer may have changed it since they were read. */
 async function patched(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   head: ArchiveHead,
   patches: ReadonlyMap<string, Patch>,
   nowUs: number,

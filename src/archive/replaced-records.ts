@@ -3,8 +3,8 @@ import { elementAt } from "../base/errors.ts";
 import { blockHeader, decodeBlock, type RecordBlock } from "../storage/record-block.ts";
 import { unlessDamaged } from "./damaged-objects.ts";
 import type { ArchivedPart } from "./heads.ts";
-import type { TopicArchive } from "./topic-archive.ts";
-import type { TopicSource } from "./topic-source.ts";
+import type { PartitionArchive } from "./partition-archive.ts";
+import type { PartitionSource } from "./partition-source.ts";
 
 /** Parts at the end of an archive in which a record is searched that the topic still has. */
 const SEARCHED_MAX = 16;
@@ -30,9 +30,9 @@ export function isSameRecord(
  * @returns the offset of that record if the two differ
  */
 export async function findReplaced(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   parts: readonly ArchivedPart[],
-  source: TopicSource,
+  source: PartitionSource,
   startOffset: number,
 ): Promise<number | undefined> {
   for (const part of parts.slice(-SEARCHED_MAX).reverse()) {
@@ -56,7 +56,7 @@ export async function findReplaced(
 }
 
 /** The last block of a range in which the topic has a record. */
-async function lastBlockOf(source: TopicSource, first: number, end: number) {
+async function lastBlockOf(source: PartitionSource, first: number, end: number) {
   let last: RecordBlock | undefined;
   for (let next = first; next < end; ) {
     const block = decodeBlock((await source.read(next, end)).block);

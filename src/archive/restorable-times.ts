@@ -7,9 +7,9 @@ import type { ArchivedCut } from "./cuts/archived-cuts.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
 import { unlessDamaged } from "./damaged-objects.ts";
 import { type ArchivedState, stateOf } from "./heads.ts";
+import { PartitionArchive } from "./partition-archive.ts";
 import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
-import { TopicArchive } from "./topic-archive.ts";
 import { describeHeld } from "./transaction-cuts.ts";
 
 /** Heads that are kept in memory: each plan searches them. */
@@ -44,7 +44,7 @@ export async function findRestorableTimes(
   damaged: ReadonlySet<string>,
   cut?: ArchivedCut,
 ): Promise<RestorableTimes> {
-  const archive = await TopicArchive.openToRestore(cached(store), clusterId, topicId);
+  const archive = await PartitionArchive.openToRestore(cached(store), clusterId, topicId);
   const planner = RestorePlanner.of(archive, "heads");
   if (planner === undefined) return { spans: [], isLatestExact: false };
   const isIntact = ({ slices, state, startOffset, endOffset }: RestorePlan) => {

@@ -19,8 +19,8 @@ import {
   type SummedRange,
 } from "../storage/record-checksum.ts";
 import { orderOf } from "./compacted-ranges.ts";
+import type { PartitionSource } from "./partition-source.ts";
 import { gapEndOf, type SlicedBlock } from "./slices.ts";
-import type { TopicSource } from "./topic-source.ts";
 
 /** A range is closed at this size, so that one call has little to read. */
 const RANGE_BYTES = 4 * MIB;
@@ -142,7 +142,7 @@ export function rangeMismatch(
  */
 export async function compareAvailable(
   topic: string,
-  stored: TopicSource,
+  stored: PartitionSource,
   archived: AsyncIterable<SlicedBlock>,
   endOffset: number,
 ): Promise<RecordCheck> {
@@ -169,7 +169,7 @@ export async function compareAvailable(
   return { ...sum, removedCount };
 }
 
-async function removableEndOf(stored: TopicSource): Promise<number> {
+async function removableEndOf(stored: PartitionSource): Promise<number> {
   const { startOffset, nextOffset, state } = await stored.capture();
   return Math.max(startOffset, orderOf(state, nextOffset).compactedTo);
 }
@@ -178,12 +178,12 @@ async function removableEndOf(stored: TopicSource): Promise<number> {
 class StoredCursor {
   /** {@link checksumAt} knows the offsets below this one. */
   loadedEnd = 0;
-  readonly #stored: TopicSource;
+  readonly #stored: PartitionSource;
   readonly #endOffset: number;
   #block: RecordBlock | undefined;
   #at = 0;
 
-  constructor(stored: TopicSource, endOffset: number) {
+  constructor(stored: PartitionSource, endOffset: number) {
     this.#stored = stored;
     this.#endOffset = endOffset;
   }

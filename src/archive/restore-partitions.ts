@@ -14,6 +14,7 @@ import { partitionName } from "../base/partitions.ts";
 import { partitionSourcePrefix } from "../topics/restore.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./heads.ts";
+import { PartitionArchive } from "./partition-archive.ts";
 import {
   CONCURRENT_PARTITIONS_MAX,
   missingPartitions,
@@ -23,7 +24,7 @@ import {
 import { RecordTransfer } from "./record-transfer.ts";
 import {
   forAnotherName,
-  type RestoredTopic,
+  type RestoredPartition,
   type RestoreOptions,
   type RestoreSteps,
   underSameName,
@@ -32,7 +33,6 @@ import { headDamageOf, type RestorePlan, RestorePlanner } from "./restore-plan.t
 import { partitionedSourceOf } from "./restore-source.ts";
 import { type AlignedState, SharedState, withPartitionCount } from "./shared-state.ts";
 import type { ArchiveStore } from "./store.ts";
-import { TopicArchive } from "./topic-archive.ts";
 import { NOTHING_RESTORED } from "./transaction-cuts.ts";
 
 /** Where a partitioned topic is restored to. */
@@ -55,7 +55,7 @@ interface PartitionOptions extends RestoreOptions {
   readonly allowsMissing?: boolean;
 }
 
-export interface RestoredPartition extends RestoredTopic, Omit<AlignedState, "state"> {
+export interface AlignedPartition extends RestoredPartition, Omit<AlignedState, "state"> {
   readonly partition: number;
   /** The archive has no complete backup of it, so it is empty. */
   readonly isMissing: boolean;
@@ -65,7 +65,7 @@ export interface RestoredPartition extends RestoredTopic, Omit<AlignedState, "st
 
 interface FoundPartition {
   readonly partition: number;
-  readonly archive: TopicArchive;
+  readonly archive: PartitionArchive;
   /** Both are undefined for a missing partition. */
   readonly planner: RestorePlanner | undefined;
   readonly plan: RestorePlan | undefined;
@@ -80,7 +80,7 @@ export async function restorePartitions(
   topic: WholeTopic,
   target: PartitionedTarget,
   options: PartitionOptions = {},
-): Promise<RestoredPartition[]> {
+): Promise<AlignedPartition[]> {
   const { name = topic.name, untilUs } = options;
   const found = await planPartitions(store, topic, options);
   const states = found.flatMap(({ plan }) => plan?.state ?? []);
@@ -92,7 +92,7 @@ export async function restorePartitions(
   );
   const source = partitionedSourceOf(topic, untilUs);
   const stepsOf = await target.begin(name, shared.empty, source);
-  const restored: RestoredPartition[] = [];
+  const restored: AlignedPartition[] = [];
   const endings: (() => Promise<void>)[] = [];
   const finishings: (() => Promise<void>)[] = [];
   await forEachOf(found, CONCURRENT_PARTITIONS_MAX, async (one) => {
@@ -131,7 +131,7 @@ async function planPartitions(
   const wanted = only ?? [...(topic.partitions?.keys() ?? [])];
   const opened: Omit<FoundPartition, "plan">[] = [];
   for (const partition of wanted) {
-    const archive = await TopicArchive.openToRestore(
+    const archive = await PartitionArchive.openToRestore(
       store,
       topic.clusterId,
       ownIdOf(topic.topicId, topic.generations, partition),

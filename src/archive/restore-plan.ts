@@ -9,10 +9,10 @@ import {
   type StoredHead,
   stateOf,
 } from "./heads.ts";
+import type { PartitionArchive } from "./partition-archive.ts";
 import { RecordTimes } from "./record-times.ts";
 import { sourceOf } from "./restore-source.ts";
 import { emptyBlock, type PartReader, type Slice, within } from "./slices.ts";
-import type { TopicArchive } from "./topic-archive.ts";
 import {
   AT_CUT,
   cutAt,
@@ -35,7 +35,7 @@ export interface RestorePlan {
   readonly flaw: string | undefined;
   /** It ends with the last backup. The archive does not show whether more records had been appended by that time. */
   readonly isAtEnd: boolean;
-  /** See `RestoredTopic`. */
+  /** See `RestoredPartition`. */
   readonly notes: readonly string[];
   readonly cut: TransactionCut;
   /** See {@link RestorePlanner.planPartition}: it ends at the time of {@link state}. */
@@ -112,7 +112,7 @@ interface Neighbours {
  * not in a head may have an earlier time than the head, because it was in flight, or because a clock was ahead.
  */
 export class RestorePlanner {
-  readonly #archive: TopicArchive;
+  readonly #archive: PartitionArchive;
   readonly #head: ArchiveHead;
   readonly #newest: Backup;
   readonly #times: RecordTimes;
@@ -121,7 +121,12 @@ export class RestorePlanner {
   /** By offset: the first time from there on, or infinity. */
   readonly #timesAfterTrims = new Map<number, number>();
 
-  private constructor(archive: TopicArchive, head: ArchiveHead, newest: Backup, depth: PlanDepth) {
+  private constructor(
+    archive: PartitionArchive,
+    head: ArchiveHead,
+    newest: Backup,
+    depth: PlanDepth,
+  ) {
     this.#archive = archive;
     this.#head = head;
     this.#newest = newest;
@@ -130,7 +135,7 @@ export class RestorePlanner {
   }
 
   /** @returns undefined when the topic's first backup is incomplete */
-  static of(archive: TopicArchive, depth: PlanDepth = "records"): RestorePlanner | undefined {
+  static of(archive: PartitionArchive, depth: PlanDepth = "records"): RestorePlanner | undefined {
     const { head, heads } = archive;
     const newest = heads.newest && backupOf(heads.newest);
     return head && newest && new RestorePlanner(archive, head, newest, depth);
@@ -721,7 +726,7 @@ export class RestorePlanner {
 export async function headDamageOf({
   damage,
   heads,
-}: TopicArchive): Promise<ProglogError | undefined> {
+}: PartitionArchive): Promise<ProglogError | undefined> {
   try {
     if (damage !== undefined) await heads.at(heads.sequence);
     return undefined;

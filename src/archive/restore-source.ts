@@ -9,8 +9,8 @@
 
 import { MalformedBytesError } from "../base/bytes.ts";
 import { PartitionState } from "../topics/partition-state.ts";
+import type { ArchivedTopic } from "./partition-archive.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
-import type { ArchivedTopic } from "./topic-archive.ts";
 
 export interface RestoreSource {
   /** Undefined for a partition that has received nothing from an archive. */

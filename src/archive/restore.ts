@@ -5,18 +5,18 @@ import { hasArchivedName, SAME_NAME_SUFFIX } from "../topics/restore.ts";
 import type { ArchivedCut } from "./cuts/archived-cuts.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./heads.ts";
+import { type ArchivedTopic, PartitionArchive } from "./partition-archive.ts";
 import {
   RecordTransfer,
-  type RestoredTopic,
+  type RestoredPartition,
   type RestoreSteps,
   type TransferOptions,
 } from "./record-transfer.ts";
 import { headDamageOf, RestorePlanner } from "./restore-plan.ts";
 import { withPartitionCount } from "./shared-state.ts";
 import type { ArchiveStore } from "./store.ts";
-import { type ArchivedTopic, TopicArchive } from "./topic-archive.ts";
 
-export type { RestoredTopic, RestoreSteps };
+export type { RestoredPartition, RestoreSteps };
 
 /** Where a topic with one partition is restored to. */
 export interface RestoreTarget extends RestoreSteps {
@@ -50,7 +50,7 @@ export async function archivedTopics(
 ): Promise<readonly ArchivedTopic[]> {
   const found: ArchivedTopic[] = [];
   for (const topicId of await archivedTopicIds(store, clusterId)) {
-    const topic = await TopicArchive.describe(store, clusterId, topicId);
+    const topic = await PartitionArchive.describe(store, clusterId, topicId);
     if (topic !== undefined) found.push(topic);
   }
   return found;
@@ -88,9 +88,9 @@ export async function restoreTopic(
   topic: Pick<ArchivedTopic, "clusterId" | "topicId" | "name">,
   target: RestoreTarget,
   options: RestoreOptions = {},
-): Promise<RestoredTopic> {
+): Promise<RestoredPartition> {
   const { name = topic.name, untilUs, mayBeInexact = false } = options;
-  const archive = await TopicArchive.openToRestore(store, topic.clusterId, topic.topicId);
+  const archive = await PartitionArchive.openToRestore(store, topic.clusterId, topic.topicId);
   const planner = RestorePlanner.of(archive);
   if (planner === undefined) throw (await headDamageOf(archive)) ?? incomplete(store, topic.name);
   const planOwn = () => planner.plan(untilUs, mayBeInexact);

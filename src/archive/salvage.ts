@@ -6,7 +6,7 @@ import { readObject, unlessDamaged } from "./damaged-objects.ts";
 import { copiesOf } from "./hashed-objects.ts";
 import { hashInSteps } from "./hashing.ts";
 import { type ArchivedPart, decodePart, encodePart } from "./heads.ts";
-import type { TopicArchive } from "./topic-archive.ts";
+import type { PartitionArchive } from "./partition-archive.ts";
 
 export interface SalvagedBlock {
   readonly bytes: Uint8Array;
@@ -27,7 +27,7 @@ const HEADER_BYTES = encodePart([])[0]?.length ?? 0;
 
 /** @returns the intact blocks by rising offsets; none if the object is missing or unreadable, or is another part under this name */
 export async function salvage(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   part: ArchivedPart,
 ): Promise<readonly SalvagedBlock[]> {
   const { store } = archive;

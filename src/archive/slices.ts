@@ -13,7 +13,7 @@ import {
 } from "../storage/record-block.ts";
 import type { ExactRanges } from "../topics/transactions/ranges.ts";
 import type { ArchivedPart } from "./heads.ts";
-import type { TopicArchive } from "./topic-archive.ts";
+import type { PartitionArchive } from "./partition-archive.ts";
 
 /** The offsets from `first` to before `end` of a part. */
 export interface Slice {
@@ -30,7 +30,7 @@ export interface SlicedBlock {
   readonly end: number;
 }
 
-export type PartReader = Pick<TopicArchive, "readPart">;
+export type PartReader = Pick<PartitionArchive, "readPart">;
 
 /** Offsets whose part is damaged. */
 export interface LostRange {

@@ -5,10 +5,10 @@ import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
 import { clusterLists } from "./cluster-archive.ts";
 import { folderOf } from "./heads.ts";
+import { PartitionArchive } from "./partition-archive.ts";
 import { beforeGrowth, membersOf, type WholeTopic } from "./partitioned-topics.ts";
 import { type Creation, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
-import { TopicArchive } from "./topic-archive.ts";
 
 export interface ChosenTopic extends WholeTopic {
   /** Why it may be the wrong one; only with `mayBeInexact`. */
@@ -267,7 +267,7 @@ export class TopicChoice {
 
   async #plannerOf(topic: WholeTopic): Promise<RestorePlanner | undefined> {
     const { clusterId, topicId } = topic.newestPartition ?? topic;
-    return RestorePlanner.of(await TopicArchive.openToRestore(this.#store, clusterId, topicId));
+    return RestorePlanner.of(await PartitionArchive.openToRestore(this.#store, clusterId, topicId));
   }
 }
 

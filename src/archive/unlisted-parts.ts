@@ -2,15 +2,15 @@
 
 import {
   blockHeader,
-  type CapturedTopic,
+  type CapturedPartition,
   decodeBlock,
   hasRemovedRecords,
 } from "../storage/record-block.ts";
 import { orderOf } from "./compacted-ranges.ts";
 import { UNREADABLE, unlessCorrupt } from "./damaged-objects.ts";
 import { type ArchivedPart, type ArchiveHead, endOf, type Orphans } from "./heads.ts";
+import type { PartitionArchive } from "./partition-archive.ts";
 import type { RepairLimits } from "./repair.ts";
-import type { TopicArchive } from "./topic-archive.ts";
 
 interface UnlistedParts {
   /** Continue the parts of the head. */
@@ -25,9 +25,9 @@ interface UnlistedParts {
  * @param missing those of its parts that are gone. A lost head may have merged them into another one
  */
 export async function findUnlisted(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   head: ArchiveHead,
-  { startOffset, nextOffset, state, transactions }: CapturedTopic,
+  { startOffset, nextOffset, state, transactions }: CapturedPartition,
   missing: readonly ArchivedPart[],
   { beforePart }: RepairLimits,
 ): Promise<UnlistedParts> {
@@ -85,7 +85,7 @@ export async function findUnlisted(
  * @returns none if two parts have different records at an offset, because the topic lost its end between their uploads
  */
 async function provenParts(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   parts: readonly ArchivedPart[],
   abortedFrom: number,
   beforePart: RepairLimits["beforePart"],

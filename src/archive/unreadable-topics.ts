@@ -3,14 +3,14 @@
 import { hasReason } from "../base/errors.ts";
 import { ownIdOf } from "../base/generations.ts";
 import { folderOf } from "./heads.ts";
+import { type ArchivedTopic, PartitionArchive } from "./partition-archive.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
 import { archivedTopicIds } from "./restore.ts";
 import type { ArchiveStore } from "./store.ts";
-import { type ArchivedTopic, TopicArchive } from "./topic-archive.ts";
 import { deletionTimeUs } from "./topic-choice.ts";
 
 /** A topic or partition that has objects in the archive, but no intact head. Its name is unknown. */
-export interface UnreadableTopic {
+export interface UnreadablePartition {
   readonly topicId: number;
   readonly damage: string;
 }
@@ -20,18 +20,18 @@ export async function unreadableTopics(
   store: ArchiveStore,
   clusterId: string,
   topics: readonly WholeTopic[],
-): Promise<UnreadableTopic[]> {
+): Promise<UnreadablePartition[]> {
   const known = new Set(
     topics.flatMap(
       ({ topicId, generations, partitions }) =>
         partitions?.map((_, partition) => ownIdOf(topicId, generations, partition)) ?? topicId,
     ),
   );
-  const found: UnreadableTopic[] = [];
+  const found: UnreadablePartition[] = [];
   for (const topicId of await archivedTopicIds(store, clusterId)) {
     if (known.has(topicId)) continue;
     if ((await deletionTimeUs(store, clusterId, topicId)) !== undefined) continue;
-    const { head, damage } = await TopicArchive.openToRestore(store, clusterId, topicId);
+    const { head, damage } = await PartitionArchive.openToRestore(store, clusterId, topicId);
     if (head !== undefined) continue;
     // An upload writes a head before its first part.
     const hasParts = (await storedEnd(store, { clusterId, topicId })) > 0;
@@ -64,7 +64,7 @@ export async function unlistedEnd(
 ): Promise<number | undefined> {
   const end = await storedEnd(store, topic);
   // After the listing: an upload may have finished meanwhile.
-  const { head } = await TopicArchive.openToRestore(store, topic.clusterId, topic.topicId);
+  const { head } = await PartitionArchive.openToRestore(store, topic.clusterId, topic.topicId);
   if (head?.state === undefined) return undefined;
   // A topic that has lost its end keeps the parts of its earlier life.
   const knownEnd = Math.max(head.state.nextOffset, ...head.earlier.map((one) => one.nextOffset));
@@ -78,7 +78,7 @@ export async function findListedDamage(
 ): Promise<string | undefined> {
   if (damage !== undefined) return damage;
   try {
-    const archive = await TopicArchive.open(store, clusterId, topicId);
+    const archive = await PartitionArchive.open(store, clusterId, topicId);
     await archive.checkParts(archive.head?.parts ?? []);
     return undefined;
   } catch (error) {

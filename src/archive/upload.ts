@@ -4,7 +4,7 @@ import { DAY_MS } from "../base/units.ts";
 import {
   BLOCK_BYTES_MAX,
   blockHeader,
-  type CapturedTopic,
+  type CapturedPartition,
   decodeBlock,
   hasRemovedRecords,
   type RecordBlock,
@@ -21,14 +21,14 @@ import {
   PART_BYTES,
 } from "./heads.ts";
 import { firstToMerge } from "./merge-choice.ts";
+import { PartitionArchive } from "./partition-archive.ts";
+import type { PartitionSource } from "./partition-source.ts";
 import { readBackTopic } from "./read-back.ts";
 import { noRecords, type RepairLimits, repairParts } from "./repair.ts";
 import { findReplaced, isSameRecord } from "./replaced-records.ts";
 import { salvage } from "./salvage.ts";
 import { emptyBlocks } from "./slices.ts";
 import { type ArchiveStore, isStoreFailure, unlessRefused } from "./store.ts";
-import { TopicArchive } from "./topic-archive.ts";
-import type { TopicSource } from "./topic-source.ts";
 import { findUnlisted, withOrphans } from "./unlisted-parts.ts";
 import type { Damage } from "./verify.ts";
 
@@ -38,7 +38,7 @@ interface UploadProgress {
   readonly doneOffsets: number;
 }
 
-export interface BackedUpTopic {
+export interface BackedUpPartition {
   readonly name: string;
   /** Set for a partition. */
   readonly partitionCount: number | undefined;
@@ -48,7 +48,7 @@ export interface BackedUpTopic {
   /** The archive has everything below this offset. */
   readonly nextOffset: number;
   /** Says what the backup lacks after that offset. */
-  readonly transactions?: CapturedTopic["transactions"];
+  readonly transactions?: CapturedPartition["transactions"];
   readonly uploadedBytes: number;
   /** Why records were uploaded again: the archive was damaged, or did not fit the topic. */
   readonly fault?: string | undefined;
@@ -87,14 +87,14 @@ const ATTEMPTS_MAX = 10;
  */
 export async function backUpTopic(
   store: ArchiveStore,
-  source: TopicSource,
+  source: PartitionSource,
   retentionMs: number,
   onProgress: (progress: UploadProgress) => void = () => {},
   { verifiesAll = false, withoutList = false, onReadBack = () => {} }: BackupOptions = {},
-): Promise<BackedUpTopic> {
+): Promise<BackedUpPartition> {
   let uploadedBytes = 0;
   const { clusterId, topicId, name, partitionCount, hasPartLists, timeUs } = await source.capture();
-  const open = () => TopicArchive.openToWrite(store, clusterId, topicId, hasPartLists);
+  const open = () => PartitionArchive.openToWrite(store, clusterId, topicId, hasPartLists);
   let fault: string | undefined;
   let readBackFailure: string | undefined;
   const readBack = (mode: "continue" | "restart" | "recheck") =>
@@ -195,9 +195,9 @@ export interface Renewal extends ArchivedRecords {
 /** Brings an archive from its end to what was captured. */
 export class Upload {
   uploadedBytes = 0;
-  readonly #archive: TopicArchive;
-  readonly #captured: CapturedTopic;
-  readonly #source: TopicSource;
+  readonly #archive: PartitionArchive;
+  readonly #captured: CapturedPartition;
+  readonly #source: PartitionSource;
   readonly #retentionMs: number;
   readonly #onProgress: (progress: UploadProgress) => void;
   readonly #withoutList: boolean;
@@ -205,9 +205,9 @@ export class Upload {
 
   /** @param retentionMs how long records stay in the archive that the topic has removed */
   constructor(
-    archive: TopicArchive,
-    captured: CapturedTopic,
-    source: TopicSource,
+    archive: PartitionArchive,
+    captured: CapturedPartition,
+    source: PartitionSource,
     retentionMs: number,
     onProgress: (progress: UploadProgress) => void = () => {},
     withoutList = false,
@@ -386,7 +386,7 @@ export class Upload {
  * @throws ARCHIVE_DAMAGED when a part of `records` is gone
  */
 export async function beginRenewal(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   { hasCompressedBlocks = false, ...records }: Renewal,
 ): Promise<void> {
   const { head } = archive;
@@ -396,7 +396,7 @@ export async function beginRenewal(
   await archive.commit({ ...head, renewal: records });
 }
 
-function emptyHead(captured: CapturedTopic): ArchiveHead {
+function emptyHead(captured: CapturedPartition): ArchiveHead {
   const { clusterId, topicId, name, createTimeUs, partitionCount, generations } = captured;
   const nothing = { state: undefined, renewal: undefined, earlier: [], trims: [] };
   return {
@@ -428,9 +428,9 @@ function isCompactedPast({ compacted }: ArchivedRecords, offset: number): boolea
  * @returns the same parts, and the `damaged` one, when one cannot be read
  */
 async function mergedParts(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   parts: readonly ArchivedPart[],
-  source: TopicSource,
+  source: PartitionSource,
 ): Promise<{ readonly parts: readonly ArchivedPart[]; readonly damaged?: ArchivedPart }> {
   const from = firstToMerge(parts);
   if (from === undefined) return { parts };
@@ -469,8 +469,8 @@ async function mergedParts(
  * @returns what was wrong; undefined when all is well
  */
 export async function findFault(
-  archive: TopicArchive,
-  source: TopicSource,
+  archive: PartitionArchive,
+  source: PartitionSource,
   found: readonly Damage[] = [],
   limits = UNLIMITED,
 ): Promise<string | undefined> {
@@ -516,8 +516,8 @@ export async function findFault(
 
 /** A repair that fails must not stop the upload of new records. The next verification finds the damage again. */
 async function tryToRepair(
-  archive: TopicArchive,
-  source: TopicSource,
+  archive: PartitionArchive,
+  source: PartitionSource,
   damaged: readonly ArchivedPart[],
   limits: RepairLimits,
 ): Promise<void> {
@@ -533,7 +533,11 @@ async function tryToRepair(
 const UNREAD_MAX = 2;
 
 /** Looks for an archived record that the topic has lost. `unread` are the damaged parts that it has met. */
-async function findLostEnd(archive: TopicArchive, { parts }: ArchivedRecords, source: TopicSource) {
+async function findLostEnd(
+  archive: PartitionArchive,
+  { parts }: ArchivedRecords,
+  source: PartitionSource,
+) {
   const unread: ArchivedPart[] = [];
   let bytes: Uint8Array | undefined;
   for (const part of parts.slice(-UNREAD_MAX).reverse()) {

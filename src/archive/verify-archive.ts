@@ -10,7 +10,7 @@ import { loadVerification, type Verification } from "./read-back.ts";
 import { findRestorableTimes, type RestorableTimes } from "./restorable-times.ts";
 import { archivedTopicIds } from "./restore.ts";
 import { type ArchiveStore, hasObject } from "./store.ts";
-import { checkClusterLists, type Damage, TopicCheck } from "./verify.ts";
+import { checkClusterLists, type Damage, PartitionCheck } from "./verify.ts";
 
 const READS_MAX = 4;
 
@@ -20,7 +20,7 @@ const READS_MAX = 4;
  */
 export type Condition = "ok" | "damaged" | "incomplete" | "missing" | "deleted";
 
-export interface VerifiedTopic extends RestorableTimes {
+export interface VerifiedPartition extends RestorableTimes {
   readonly topicId: number;
   /** Of a topic or a partition; undefined if no intact object has it. */
   readonly name: string | undefined;
@@ -72,7 +72,7 @@ export async function* verifyTopics(
   store: ArchiveStore,
   clusterId: string,
   options: VerifyOptions,
-): AsyncGenerator<VerifiedTopic, void, void> {
+): AsyncGenerator<VerifiedPartition, void, void> {
   const lists = clusterHeadsOf(store, clusterId);
   await lists.refreshWhole();
   /** The names of the topics and partitions that should be there. */
@@ -115,7 +115,7 @@ async function verifyTopic(
   topicId: number,
   expected: Map<number, string>,
   options: VerifyOptions,
-): Promise<VerifiedTopic | undefined> {
+): Promise<VerifiedPartition | undefined> {
   const folder = folderOf(clusterId, topicId);
   const has = async (directory: string) => {
     for await (const _ of store.list(`${folder}${directory}`)) return true;
@@ -124,7 +124,7 @@ async function verifyTopic(
   // Before the heads are listed: it names one that existed.
   const last = await loadVerification(store, folder);
   let [doneBytes, bytes] = [0, 0];
-  const check = await TopicCheck.open(store, clusterId, topicId, {
+  const check = await PartitionCheck.open(store, clusterId, topicId, {
     concurrency: READS_MAX,
     onRead(count) {
       doneBytes += count;
@@ -177,7 +177,7 @@ async function verifyTopic(
 
 /** Without the newest head, an older one counts. Only the last verification shows that there was another. */
 async function findLostHead(
-  { archive, head }: TopicCheck,
+  { archive, head }: PartitionCheck,
   last: Verification | undefined,
 ): Promise<readonly Damage[]> {
   if (last?.head === undefined) return [];

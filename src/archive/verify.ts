@@ -17,9 +17,9 @@ import {
   padded,
   type StoredHead,
 } from "./heads.ts";
+import { PartitionArchive } from "./partition-archive.ts";
 import type { StateObject } from "./state-layout.ts";
 import { type ArchiveStore, isCold } from "./store.ts";
-import { TopicArchive } from "./topic-archive.ts";
 
 /** The longest varint. */
 const LENGTH_BYTES_MAX = 10;
@@ -54,11 +54,11 @@ export function describeDamage({ kind, key, why, part, isCurrent }: Damage): str
 }
 
 /**
- * The objects that the newest intact head of a topic refers to. A writer may merge and delete objects meanwhile, so what
+ * The objects that the newest intact head of a partition refers to. A writer may merge and delete objects meanwhile, so what
  * the methods find is only a suspicion until {@link confirm} has seen it again under a newer head.
  */
-export class TopicCheck {
-  readonly archive: TopicArchive;
+export class PartitionCheck {
+  readonly archive: PartitionArchive;
   /** Of all generations, each once, by their keys. That is the order of their offsets. */
   readonly parts: readonly ArchivedPart[];
   /** Damaged lists and orphans, which show while the parts are collected. */
@@ -69,7 +69,7 @@ export class TopicCheck {
   readonly #states = new Map<string, { readonly object: StateObject; isCurrent: boolean }>();
 
   private constructor(
-    archive: TopicArchive,
+    archive: PartitionArchive,
     parts: readonly ArchivedPart[],
     current: ReadonlySet<string>,
     listDamage: readonly Damage[],
@@ -88,8 +88,8 @@ export class TopicCheck {
     clusterId: string,
     topicId: number,
     options: CheckOptions = {},
-  ): Promise<TopicCheck> {
-    const archive = await TopicArchive.openToVerify(store, clusterId, topicId);
+  ): Promise<PartitionCheck> {
+    const archive = await PartitionArchive.openToVerify(store, clusterId, topicId);
     const head = archive.heads.newest;
     const parts = new Map<string, ArchivedPart>();
     const current = new Set<string>();
@@ -114,7 +114,7 @@ export class TopicCheck {
     }
     const sorted = [...parts].sort(([left], [right]) => (left < right ? -1 : 1));
     const ordered = sorted.map(([, part]) => part);
-    return new TopicCheck(archive, ordered, current, [...damage.values()], options);
+    return new PartitionCheck(archive, ordered, current, [...damage.values()], options);
   }
 
   /** The newest intact one. */
@@ -209,7 +209,7 @@ export class TopicCheck {
   async confirm(suspects: readonly Damage[]): Promise<readonly Damage[]> {
     if (suspects.length === 0) return [];
     const { store, clusterId, topicId } = this.archive;
-    const now = await TopicCheck.open(store, clusterId, topicId, this.#options);
+    const now = await PartitionCheck.open(store, clusterId, topicId, this.#options);
     const keys = new Set(suspects.map(({ key }) => key));
     const isSuspect = (key: string) => keys.has(key);
     const parts = now.parts.filter((part) => isSuspect(now.archive.keyOf(part)));

@@ -119,7 +119,7 @@ export interface ServerReport {
   /** Undefined: its version does not say it. */
   readonly load: ServerLoad | undefined;
   /** How far its replicas of compacted topics are. Absent: it has none. */
-  readonly compacted?: readonly CompactedTopic[];
+  readonly compacted?: readonly CompactedPartition[];
   /** Consumer groups of the topics that it leads that deliver nothing until somebody looks at what they have set aside. */
   readonly stoppedGroups: readonly StoppedGroup[];
   /** Consumer groups that it has stopped because an invariant is broken. It is absent if there are none. */
@@ -170,7 +170,7 @@ export interface StoppedGroup {
   readonly group: string;
 }
 
-export interface CompactedTopic {
+export interface CompactedPartition {
   readonly replicaId: number;
   /** Below this offset each key has one record at most there, also after a power cut. */
   readonly cleanOffset: number;

@@ -24,7 +24,7 @@ export function expectedBytes(
   return Math.max(Math.min(bytes, bytesMax, STREAM_RESERVE_BYTES), topic.groups.neededBytes(group));
 }
 
-/** As `TopicGroups.receive`, within the caller's budget for responses. */
+/** As `PartitionGroups.receive`, within the caller's budget for responses. */
 export async function receiveReserved(
   topic: Partition,
   call: ReceiveCall,

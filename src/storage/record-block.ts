@@ -18,8 +18,8 @@ import { compressZstd } from "../platform/codecs/zstd.ts";
 import { crc32 } from "../platform/crc32.ts";
 import { encodeBatch, encodeRemoved, encodeRun, type FrameBatch } from "./frame.ts";
 
-/** All of a topic but its records, at one moment: what a backup begins with. */
-export interface CapturedTopic {
+/** All of a partition but its records, at one moment: what a backup begins with. */
+export interface CapturedPartition {
   readonly clusterId: string;
   readonly topicId: number;
   readonly name: string;

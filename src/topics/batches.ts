@@ -18,7 +18,7 @@ import {
 import type { Codec } from "../base/codec.ts";
 import { copyBytes } from "../platform/copy-bytes.ts";
 import { readStoredBatch, type StoredBatch } from "../storage/batches/stored-batch.ts";
-import { BATCH_MARKS, type BatchMarks, checkMarks } from "./marks.ts";
+import { BATCH_ANNOTATIONS, type BatchAnnotations, checkAnnotations } from "./annotations.ts";
 import type { KafkaProducerBatch, ProducerBatch } from "./topics.ts";
 import { ENLISTMENT, type Enlistment } from "./transactions/commands.ts";
 
@@ -27,13 +27,13 @@ import { ENLISTMENT, type Enlistment } from "./transactions/commands.ts";
  *
  *     [255 u8][transaction: see ENLISTMENT]?
  *     [conditions u8: 1 expected next offset, 2 producer, 4 fencing token, 8 scope of the fencing token,
- *     16 unchanged keys, 32 marks, 64 Kafka's producer, 128 stored batch]
+ *     16 unchanged keys, 32 annotations, 64 Kafka's producer, 128 stored batch]
  *     [expected next offset varint]?
  *     [id length u8][id][epoch varint][sequence varint]?
  *     [fencing token varint]?
  *     [scope length u8][scope]?
  *     [unchanged since varint][key count varint][hash of the key varint] per key?
- *     [marks: see BATCH_MARKS]?
+ *     [annotations: see BATCH_ANNOTATIONS]?
  *     [id length u8][id][epoch varint][sequence varint][may resume u8]?
  *     [record count varint][length varint] per record [records, one after the other]
  *
@@ -44,7 +44,7 @@ const HAS_PRODUCER = 2;
 const HAS_FENCING_TOKEN = 4;
 const HAS_FENCING_SCOPE = 8;
 const HAS_UNCHANGED_KEYS = 16;
-const HAS_MARKS = 32;
+const HAS_ANNOTATIONS = 32;
 const HAS_KAFKA_PRODUCER = 64;
 const HAS_STORED_BATCH = 128;
 /** It has no bit in the entry. A byte that is not a valid set of conditions introduces the transaction instead. */
@@ -55,9 +55,9 @@ export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FEN
 /** The conditions that are allowed in entries of kind 7. */
 export const CONDITIONS_OF_KEYS = CONDITIONS_OF_APPEND | HAS_FENCING_SCOPE | HAS_UNCHANGED_KEYS;
 /** The conditions that are allowed in entries of kind 15. */
-export const CONDITIONS_OF_MARKS = CONDITIONS_OF_KEYS | HAS_MARKS;
+export const CONDITIONS_OF_ANNOTATIONS = CONDITIONS_OF_KEYS | HAS_ANNOTATIONS;
 /** The conditions that are allowed in entries of kind 17. */
-export const CONDITIONS_OF_KAFKA = CONDITIONS_OF_MARKS | HAS_KAFKA_PRODUCER;
+export const CONDITIONS_OF_KAFKA = CONDITIONS_OF_ANNOTATIONS | HAS_KAFKA_PRODUCER;
 /** The conditions that are allowed in entries of kind 27. */
 export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 /** The conditions that are allowed in entries of kind 28. */
@@ -78,9 +78,9 @@ interface AppendConditions {
   readonly fencingScope?: string | undefined;
   readonly unchanged?: UnchangedHashes | undefined;
   /** Absent if the server has added no headers to the records. */
-  readonly marks?: BatchMarks | undefined;
+  readonly annotations?: BatchAnnotations | undefined;
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
-  /** The entry has this instead of the records. Such a batch has no marks. */
+  /** The entry has this instead of the records. Such a batch has no annotations. */
   readonly stored?: StoredBatch | undefined;
   readonly transaction?: Enlistment | undefined;
 }
@@ -88,7 +88,7 @@ interface AppendConditions {
 /** No record from `since` on may have a key with one of these hashes. */
 export interface UnchangedHashes {
   readonly since: number;
-  /** 53 bits each, see `toNumber` in `keys/hash.ts`. */
+  /** 53 bits each, see `toNumber` in `key-hash.ts`. */
   readonly hashes: readonly number[];
 }
 
@@ -179,7 +179,8 @@ function writeRecords(target: Uint8Array, start: number, records: RecordSpans): 
 }
 
 function encodeConditions(batch: AppendConditions): Uint8Array {
-  const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged, marks } = batch;
+  const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged, annotations } =
+    batch;
   const { kafkaProducer, stored, transaction } = batch;
   const conditions =
     (expectedNextOffset === undefined ? 0 : HAS_EXPECTED_OFFSET) |
@@ -187,7 +188,7 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (fencingToken === undefined ? 0 : HAS_FENCING_TOKEN) |
     (fencingScope === undefined ? 0 : HAS_FENCING_SCOPE) |
     (unchanged === undefined ? 0 : HAS_UNCHANGED_KEYS) |
-    (marks === undefined ? 0 : HAS_MARKS) |
+    (annotations === undefined ? 0 : HAS_ANNOTATIONS) |
     (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
     (stored === undefined ? 0 : HAS_STORED_BATCH);
   if (conditions === 0 && transaction === undefined) return NO_CONDITIONS;
@@ -204,7 +205,7 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     writer.varint(unchanged.since).varint(unchanged.hashes.length);
     for (const hash of unchanged.hashes) writer.varint(hash);
   }
-  if (marks !== undefined) BATCH_MARKS.write(writer, marks);
+  if (annotations !== undefined) BATCH_ANNOTATIONS.write(writer, annotations);
   if (kafkaProducer !== undefined) {
     const { id, epoch, sequence, mayResume } = kafkaProducer;
     writeName(writer, id).varint(epoch).varint(sequence).u8(Number(mayResume));
@@ -273,11 +274,11 @@ export class BatchReader {
     const fencingToken = conditions & HAS_FENCING_TOKEN ? this.number() : undefined;
     const fencingScope = conditions & HAS_FENCING_SCOPE ? this.#name() : undefined;
     const unchanged = conditions & HAS_UNCHANGED_KEYS ? this.#unchanged() : undefined;
-    const marks = conditions & HAS_MARKS ? this.#decode(BATCH_MARKS) : undefined;
+    const annotations = conditions & HAS_ANNOTATIONS ? this.#decode(BATCH_ANNOTATIONS) : undefined;
     const kafkaProducer = conditions & HAS_KAFKA_PRODUCER ? this.#kafkaProducer() : undefined;
-    const stored = conditions & HAS_STORED_BATCH ? this.#stored(marks) : undefined;
+    const stored = conditions & HAS_STORED_BATCH ? this.#stored(annotations) : undefined;
     const recordCount = stored?.count ?? this.number();
-    if (marks !== undefined) checkMarks(marks, recordCount);
+    if (annotations !== undefined) checkAnnotations(annotations, recordCount);
     if (recordCount === 0) throw new MalformedBytesError("An append has no records");
     if (this.#starts === NO_PLACES) this.expect(recordCount);
     if (stored === undefined) this.#records(recordCount);
@@ -289,7 +290,7 @@ export class BatchReader {
       fencingToken,
       fencingScope,
       unchanged,
-      marks,
+      annotations,
       kafkaProducer,
       stored,
       transaction,
@@ -351,11 +352,11 @@ export class BatchReader {
     return { since, hashes };
   }
 
-  #stored(marks: BatchMarks | undefined): StoredBatch {
+  #stored(annotations: BatchAnnotations | undefined): StoredBatch {
     const reader = new ByteReader(this.#bytes, this.#varint.next);
     const stored = readStoredBatch(reader.sized());
     this.#varint.next = reader.at;
-    if (marks === undefined && stored.supplement.length === 0) return stored;
+    if (annotations === undefined && stored.supplement.length === 0) return stored;
     throw new MalformedBytesError("An append has a stored batch that is not a producer's");
   }
 

@@ -28,10 +28,10 @@ import {
   type AppendCommand,
   BatchReader,
   CONDITIONS_ALL,
+  CONDITIONS_OF_ANNOTATIONS,
   CONDITIONS_OF_APPEND,
   CONDITIONS_OF_KAFKA,
   CONDITIONS_OF_KEYS,
-  CONDITIONS_OF_MARKS,
   CONDITIONS_OF_STORED,
   encodeBatches,
   NO_RECORDS,
@@ -69,7 +69,7 @@ import {
  *                 [appends before it varint][length varint][command: see writeGroupCommand] per command
  *                 [entry of kind 1, 5, 7, 15, 17, 27 or 28]? with the appends, if there are any
  *                 From feature level 15 on, a command may also be [64 u8][see TRANSACTION_COMMAND]
- *    15 appends   as kind 7, and with marks (32), from feature level 9 on
+ *    15 appends   as kind 7, and with annotations (32), from feature level 9 on
  *    17 appends   as kind 15, and with Kafka's producers (64), from feature level 10 on
  *    24 in doubt  [count varint][time varint] per other time that it may be: see `IdClock`
  *                 [entry of another kind], from feature level 12 on
@@ -91,7 +91,7 @@ const KIND_APPEND = 1;
 const KIND_APPENDS = 5;
 const KIND_CONDITIONAL_APPENDS = 7;
 const KIND_GROUPS = 8;
-const KIND_MARKED_APPENDS = 15;
+const KIND_ANNOTATED_APPENDS = 15;
 const KIND_KAFKA_APPENDS = 17;
 const KIND_CLOCK_IN_DOUBT = 24;
 const KIND_STORED_APPENDS = 27;
@@ -107,7 +107,7 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
   [KIND_APPEND]: CONDITIONS_OF_APPEND,
   [KIND_APPENDS]: CONDITIONS_OF_APPEND,
   [KIND_CONDITIONAL_APPENDS]: CONDITIONS_OF_KEYS,
-  [KIND_MARKED_APPENDS]: CONDITIONS_OF_MARKS,
+  [KIND_ANNOTATED_APPENDS]: CONDITIONS_OF_ANNOTATIONS,
   [KIND_KAFKA_APPENDS]: CONDITIONS_OF_KAFKA,
   [KIND_STORED_APPENDS]: CONDITIONS_OF_STORED,
   [KIND_TRANSACTIONAL_APPENDS]: CONDITIONS_ALL,
@@ -116,7 +116,7 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
 const LEVELS_OF_APPENDS = {
   [KIND_APPENDS]: LEVELS.initial,
   [KIND_CONDITIONAL_APPENDS]: LEVELS.keys,
-  [KIND_MARKED_APPENDS]: LEVELS.recordOptions,
+  [KIND_ANNOTATED_APPENDS]: LEVELS.recordOptions,
   [KIND_KAFKA_APPENDS]: LEVELS.kafka,
   [KIND_STORED_APPENDS]: LEVELS.compression,
   [KIND_TRANSACTIONAL_APPENDS]: LEVELS.transactions,
@@ -449,7 +449,7 @@ function kindOfAppend(batch: ProposedAppend): AppendKind {
   if (batch.transaction !== undefined) return KIND_TRANSACTIONAL_APPENDS;
   if (batch.stored !== undefined) return KIND_STORED_APPENDS;
   if (batch.kafkaProducer !== undefined) return KIND_KAFKA_APPENDS;
-  if (batch.marks !== undefined) return KIND_MARKED_APPENDS;
+  if (batch.annotations !== undefined) return KIND_ANNOTATED_APPENDS;
   const usesKeys = batch.fencingScope !== undefined || batch.unchanged !== undefined;
   return usesKeys ? KIND_CONDITIONAL_APPENDS : KIND_APPENDS;
 }

@@ -55,9 +55,9 @@ export class ForgottenState {
     if (command.kind === "transaction") return "transactions";
     if (command.kind !== "append") return undefined;
     if (command.transaction !== undefined) return "transactions";
-    const { producer, fencingToken, unchanged, marks } = command;
-    if (marks !== undefined && marks.ids.length > 0) return "record IDs";
-    if (this.#wasStamping && !marks?.isStamped) return "settings";
+    const { producer, fencingToken, unchanged, annotations } = command;
+    if (annotations !== undefined && annotations.ids.length > 0) return "record IDs";
+    if (this.#wasStamping && !annotations?.isStamped) return "settings";
     const { expectedNextOffset = this.#erasedEnd } = command;
     if (expectedNextOffset < this.#erasedEnd) return "offsets of erased copies";
     if (fencingToken !== undefined) return "fencing token";

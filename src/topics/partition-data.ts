@@ -2,7 +2,7 @@
  * The fields of a topic's replicated state, and their encoding. `partition-state.ts` and `restore-commands.ts` change them.
  *
  * A new feature adds a field to `SectionData`. The compiler then requires its row in `SECTIONS`, its initial value in
- * `newTopicData`, and its value after a restore in `restore-commands.ts`.
+ * `newPartitionData`, and its value after a restore in `restore-commands.ts`.
  */
 
 import { ByteReader, concat, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
@@ -121,7 +121,7 @@ export interface PartitionData extends PartitionExtent, SectionData {
 }
 
 /** Returns the data of a topic that has used no feature. */
-export function newTopicData(extent: PartitionExtent): PartitionData {
+export function newPartitionData(extent: PartitionExtent): PartitionData {
   return {
     settings: extent.settings,
     startOffset: extent.startOffset,
@@ -395,7 +395,7 @@ export type EncodingPurpose = "replica" | "backup";
  *     [time reset count varint][offset varint] per time reset, from version 2 on
  *     [section count varint][tag varint][length varint][bytes] per section, by rising tag, with version 3 only
  */
-export function encodeTopicData(data: PartitionData, purpose: EncodingPurpose): Uint8Array {
+export function encodePartitionData(data: PartitionData, purpose: EncodingPurpose): Uint8Array {
   const { lastAppendTimeUs, fencingToken, timeResets } = data;
   const present =
     (lastAppendTimeUs === undefined ? 0 : HAS_APPEND_TIME) |
@@ -430,8 +430,8 @@ function encodeSection<Name extends SectionName>(
   return { tag, parts: writer.parts };
 }
 
-/** Reads what {@link encodeTopicData} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version or section */
-export function decodeTopicData(
+/** Reads what {@link encodePartitionData} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version or section */
+export function decodePartitionData(
   bytes: Uint8Array,
   { skipsLargeSections = false } = {},
 ): PartitionData {
@@ -446,7 +446,7 @@ export function decodeTopicData(
   const lastAppendTimeUs = present & HAS_APPEND_TIME ? reader.varint() : undefined;
   const fencingToken = present & HAS_FENCING_TOKEN ? reader.varint() : undefined;
   const settings = TOPIC_SETTING_TABLE.read(reader);
-  const data = newTopicData({ settings, startOffset, nextOffset, lastAppendTimeUs });
+  const data = newPartitionData({ settings, startOffset, nextOffset, lastAppendTimeUs });
   data.fencingToken = fencingToken;
   data.producers = ProducerTable.decode(reader);
   if (version >= VERSION_RESETS) data.timeResets = TIME_RESETS.read(reader);

@@ -43,7 +43,7 @@ import { clientTimeBytesOf } from "./record.ts";
 import { hasArchivedName } from "./restore.ts";
 import { confirmRetry, repeatsArchived } from "./restored-retries.ts";
 import { Schedules } from "./schedules/schedules.ts";
-import { type MarkedBatch, markBatch } from "./server-headers.ts";
+import { type AnnotatedBatch, annotateBatch } from "./server-headers.ts";
 import type { StoredSettingName, TopicSettings } from "./settings.ts";
 import type {
   Acknowledgement,
@@ -55,6 +55,7 @@ import type {
   KafkaProducerBatch,
   KeyedRecords,
   Partition,
+  PartitionStatus,
   PartitionView,
   ProduceBatch,
   ReadLimits,
@@ -62,7 +63,6 @@ import type {
   RecordRun,
   StartPlace,
   TopicInfo,
-  TopicStatus,
   UnchangedKeys,
   Waiting,
   WaitingReader,
@@ -222,7 +222,7 @@ export class PartitionHandle implements Partition {
     return this.#replica.state.deduplicationAt(this.#clock.wallUs());
   }
 
-  status(): TopicStatus {
+  status(): PartitionStatus {
     this.#checkReadable();
     return this.#replica.status;
   }
@@ -301,7 +301,7 @@ export class PartitionHandle implements Partition {
   ): Promise<Acknowledgement> {
     const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged } = batch;
     const sent = recordsOf(batch);
-    let marked: MarkedBatch | undefined;
+    let annotated: AnnotatedBatch | undefined;
     let recordBytes: number;
     const { partition } = this;
     try {
@@ -309,8 +309,8 @@ export class PartitionHandle implements Partition {
         checkRecordsBelong(partition, sent);
         for (const key of unchanged?.keys ?? []) checkKeyBelongs(partition, key);
       }
-      marked = this.#mark(sent, batch.options, options.sender);
-      recordBytes = this.#check(marked?.records ?? sent, sent);
+      annotated = this.#annotate(sent, batch.options, options.sender);
+      recordBytes = this.#check(annotated?.records ?? sent, sent);
       if (producer !== undefined) checkProducerId(producer.id);
       if (fencingScope !== undefined)
         needLevel(this.#hasLevel, LEVELS.keys, "use a fencing token with a scope");
@@ -325,7 +325,7 @@ export class PartitionHandle implements Partition {
     } catch (error) {
       return Promise.reject(error);
     }
-    const records = marked?.records ?? sent;
+    const records = annotated?.records ?? sent;
     const bytes = recordBytes + records.count * RECORD_OVERHEAD_BYTES + PROPOSAL_BYTES;
     const isKept = records instanceof KeptBatch && this.#replica.state.settings.compression === 1;
     if (isKept) records.dropRecords();
@@ -336,7 +336,7 @@ export class PartitionHandle implements Partition {
       fencingToken,
       fencingScope,
       unchanged: unchanged && hashesOf(unchanged),
-      marks: marked?.marks,
+      annotations: annotated?.annotations,
       kafkaProducer,
       transaction: batch.transaction,
       stored: isKept ? records.stored : undefined,
@@ -346,7 +346,7 @@ export class PartitionHandle implements Partition {
     const startMs = this.#clock.monotonicMs();
     const proposed = this.#raft.propose(command, { bytes, caller, span });
     // A delivery that a consumer group proposes now can share the append's entry, if the records are deliverable at once.
-    if (!marked?.marks.dueTimes.length && batch.transaction === undefined)
+    if (!annotated?.annotations.dueTimes.length && batch.transaction === undefined)
       this.groups.appending(records);
     const acknowledge = (outcome: CommandOutcome): Acknowledgement => {
       if (outcome.kind !== "appended") throw this.#refused(outcome);
@@ -380,23 +380,23 @@ export class PartitionHandle implements Partition {
   }
 
   /** Adds the server's headers to the records. @returns undefined if they get none */
-  #mark(
+  #annotate(
     sent: RecordSpans,
     options: readonly RecordOptions[] | undefined,
     sender: Appending["sender"],
-  ): MarkedBatch | undefined {
+  ): AnnotatedBatch | undefined {
     const isStamped = this.#replica.state.settings.stampWriter === 1 || this.#stampingUpdates > 0;
     if (options === undefined && !isStamped) return undefined;
     const writer = sender?.writer;
     if (isStamped && writer === undefined) throw this.#refused(refuse("WRITER_UNKNOWN", {}));
-    if (options === undefined) return markBatch(sent, { options: [], writer, isStamped });
+    if (options === undefined) return annotateBatch(sent, { options: [], writer, isStamped });
     needLevel(this.#hasLevel, LEVELS.recordOptions, "append a record with an ID or a delay");
     const { maxDelayMs, maxRecordBytes } = this.#replica.effectiveSettings;
     const now = { wallUs: this.#clock.wallUs(), aheadUs: this.#delayHost.clusterAheadUs() };
     const resolved = this.#dueTimes.resolve(options, now, maxDelayMs);
-    const marked = markBatch(sent, { options: resolved, writer, isStamped });
-    checkRoomForCopies(marked, maxRecordBytes);
-    return marked;
+    const annotated = annotateBatch(sent, { options: resolved, writer, isStamped });
+    checkRoomForCopies(annotated, maxRecordBytes);
+    return annotated;
   }
 
   /**

@@ -38,7 +38,7 @@ import { segmentMsOf } from "./kafka-configs.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
 import { KeyIndex } from "./keys/key-index.ts";
 import { refusalOfCommand } from "./levels.ts";
-import { decodeTopicData } from "./partition-data.ts";
+import { decodePartitionData } from "./partition-data.ts";
 import { type CommandOutcome, PartitionState } from "./partition-state.ts";
 import { PartitionReader, type StoredPartition } from "./reader.ts";
 import type { RecentRecords } from "./recent-records.ts";
@@ -46,7 +46,7 @@ import { restoredMarksBefore } from "./restore.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.ts";
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import { SizeMeter } from "./size-meter.ts";
-import type { CompactionProgress, DeletionMarks, TopicStatus } from "./topics.ts";
+import type { CompactionProgress, DeletionMarks, PartitionStatus } from "./topics.ts";
 import { CutHooks } from "./transactions/cut-hooks.ts";
 import { AbortedEraser } from "./transactions/eraser.ts";
 
@@ -164,7 +164,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.effectiveSettings = this.#configure();
   }
 
-  get status(): TopicStatus {
+  get status(): PartitionStatus {
     const { startOffset, stableOffset, nextOffset, lastAppendTimeUs } = this.state;
     const { decodedBytes, diskBytes } = this.#log;
     return {
@@ -237,7 +237,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       outcomes.push(outcome);
       if (command.kind === "append") {
         accepted.judged(command, outcome);
-        if (command.marks?.ids.length) this.#noteOccurrences(command, outcome, accepted);
+        if (command.annotations?.ids.length) this.#noteOccurrences(command, outcome, accepted);
       } else if (outcome.kind === "restored")
         this.#restored(outcome.block, index, command.kind === "restore" && command.usesRuns);
       else if (outcome.kind !== "due") this.#carryOut(outcome);
@@ -509,7 +509,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
 
   async lostIn(bytes: Uint8Array, { copy }: Pick<CopySource, "copy">): Promise<string | undefined> {
     if (this.#log.nextOffset === 0) return undefined;
-    const { startOffset: firstOffset, nextOffset } = decodeTopicData(bytes, {
+    const { startOffset: firstOffset, nextOffset } = decodePartitionData(bytes, {
       skipsLargeSections: true,
     });
     if (nextOffset < this.state.nextOffset) return `the records from offset ${nextOffset} on`;

@@ -1,5 +1,6 @@
 import { assert, InvariantError } from "../base/errors.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
+import { forEachAppended } from "./annotations.ts";
 import type { AppendCommand, UnchangedHashes } from "./batches.ts";
 import type { CommandOf, PartitionCommand } from "./commands.ts";
 import { type Erasure, erasureAfter } from "./delays/erasure.ts";
@@ -13,15 +14,14 @@ import { hasKafkaSchedule } from "./kafka-configs.ts";
 import type { KafkaOffsetTable } from "./kafka-offsets.ts";
 import { KafkaProducerTable, refusalOfPlainBatch } from "./kafka-producers.ts";
 import type { KeyHash } from "./key-hash.ts";
-import { forEachAppended } from "./marks.ts";
 import {
   type ArchivedPoint,
   type CompactionPoint,
-  decodeTopicData,
+  decodePartitionData,
   type EncodingPurpose,
-  encodeTopicData,
+  encodePartitionData,
   NOT_COMPACTED,
-  newTopicData,
+  newPartitionData,
   type PartitionData,
   type PartitionExtent,
   raiseStartOffset,
@@ -43,7 +43,7 @@ import {
   type TransactionOutcome,
 } from "./transactions/apply.ts";
 import type { DecisionTable } from "./transactions/decisions.ts";
-import { refusalOfIds, stageMarks } from "./transactions/effects.ts";
+import { refusalOfIds, stageAnnotations } from "./transactions/effects.ts";
 import type { StagedEffects } from "./transactions/staged.ts";
 import type { TransactionTable } from "./transactions/table.ts";
 import type { TransactionalIdTable } from "./transactions/transactional-ids.ts";
@@ -124,7 +124,7 @@ export class PartitionState {
   #data: PartitionData;
 
   constructor(known: KnownExtent) {
-    const data = newTopicData(known);
+    const data = newPartitionData(known);
     this.#data = data;
     data.timeResets = known.timeResets ?? [];
     data.conflictFloor = known.conflictFloor ?? 0;
@@ -529,7 +529,8 @@ export class PartitionState {
       if (refusal !== undefined) return this.#fenced(command) ?? refusal;
     }
     const ofIds =
-      command.marks && refusalOfIds(data.staged, command.marks, transaction !== undefined);
+      command.annotations &&
+      refusalOfIds(data.staged, command.annotations, transaction !== undefined);
     if (ofIds !== undefined) return ofIds;
     const duplicates = this.#duplicatesIn(command, data.nextOffset);
     if (duplicates?.length === recordCount) return this.#acceptRepeat(command, duplicates);
@@ -537,20 +538,20 @@ export class PartitionState {
     return refusal ?? this.#accept(command, duplicates);
   }
 
-  #refuseDelays({ marks }: AppendCommand, duplicates: DuplicateRecord[] | undefined) {
-    if (marks === undefined || marks.dueTimes.length === 0) return undefined;
+  #refuseDelays({ annotations }: AppendCommand, duplicates: DuplicateRecord[] | undefined) {
+    if (annotations === undefined || annotations.dueTimes.length === 0) return undefined;
     let count = this.#data.delays.waiting.count + this.#data.staged.delayCount;
-    forEachAppended(marks.dueTimes, 0, duplicates, () => {
+    forEachAppended(annotations.dueTimes, 0, duplicates, () => {
       count += 1;
     });
     return count > WAITING_RECORDS_MAX ? TOO_MANY_DELAYED : undefined;
   }
 
   #duplicatesIn(command: AppendCommand, firstOffset: number): DuplicateRecord[] | undefined {
-    const { marks } = command;
-    if (marks === undefined) return undefined;
+    const { annotations } = command;
+    if (annotations === undefined) return undefined;
     const isExpired = expiryInDoubt(command, idWindowMsOf(this.#data.settings));
-    const duplicates = this.#data.ids.duplicatesIn(marks.ids, firstOffset, isExpired);
+    const duplicates = this.#data.ids.duplicatesIn(annotations.ids, firstOffset, isExpired);
     return duplicates.length === 0 ? undefined : duplicates;
   }
 
@@ -558,7 +559,7 @@ export class PartitionState {
   #answerRetry(command: AppendCommand, { id, sequence }: ProducerBatch, answer: AppendedBatch) {
     const outcome = { kind: "appended", ...answer, duplicate: true } as const;
     const duplicateCount = command.recordCount - answer.recordCount;
-    if (command.marks === undefined || duplicateCount <= 0) return outcome;
+    if (command.annotations === undefined || duplicateCount <= 0) return outcome;
     const duplicates = this.#duplicatesIn(command, answer.firstOffset);
     if (duplicates?.length === duplicateCount) return { ...outcome, duplicates };
     return refuse("SEQUENCE_TOO_OLD", { producerId: clientIdOf(id), sequence });
@@ -576,11 +577,12 @@ export class PartitionState {
 
   /** The reason why a batch that its producer may append is not appended, if there is one. */
   #refusal(command: AppendCommand, keys: LatestKeys): Refusal | undefined {
-    const { expectedNextOffset, unchanged, marks } = command;
+    const { expectedNextOffset, unchanged, annotations } = command;
     const fenced = this.#fenced(command);
     if (fenced !== undefined) return fenced;
     // A new leader can propose a batch before it has applied the setting. The service retries after this reason.
-    if (this.#data.settings.stampWriter === 1 && !marks?.isStamped) return refuse("NOT_LEADER", {});
+    if (this.#data.settings.stampWriter === 1 && !annotations?.isStamped)
+      return refuse("NOT_LEADER", {});
     if (expectedNextOffset !== undefined && !this.#endsAt(expectedNextOffset)) {
       return refuse("OFFSET_MISMATCH", { expectedNextOffset, nextOffset: this.#data.nextOffset });
     }
@@ -613,7 +615,7 @@ export class PartitionState {
 
   #accept(command: AppendCommand, duplicates: DuplicateRecord[] | undefined): AppendedOutcome {
     const data = this.#data;
-    const { kafkaProducer, producer, marks } = command;
+    const { kafkaProducer, producer, annotations } = command;
     const recordCount = command.recordCount - (duplicates?.length ?? 0);
     const firstOffset = data.nextOffset;
     const appendTimeUs = Math.max(command.clockUs, data.lastAppendTimeUs ?? 0);
@@ -644,24 +646,29 @@ export class PartitionState {
       appendTimeUs,
       duplicate: false,
     };
-    if (marks === undefined) return outcome;
+    if (annotations === undefined) return outcome;
     const timeUs = Math.max(appendTimeUs, latestTimeUs(command));
     if (command.transaction === undefined) {
-      forEachAppended(marks.ids, firstOffset, duplicates, ({ hash }, offset) =>
-        data.ids.add(hash, { offset, timeUs, owner: marks.owner }),
+      forEachAppended(annotations.ids, firstOffset, duplicates, ({ hash }, offset) =>
+        data.ids.add(hash, { offset, timeUs, owner: annotations.owner }),
       );
-      forEachAppended(marks.dueTimes, firstOffset, duplicates, ({ dueUs }, offset) =>
+      forEachAppended(annotations.dueTimes, firstOffset, duplicates, ({ dueUs }, offset) =>
         data.delays.add(offset, dueUs),
       );
     } else
-      stageMarks(data.staged, command.transaction.key, { marks, firstOffset, duplicates, timeUs });
+      stageAnnotations(data.staged, command.transaction.key, {
+        annotations,
+        firstOffset,
+        duplicates,
+        timeUs,
+      });
     return duplicates === undefined ? outcome : { ...outcome, duplicates };
   }
 
   /** Acknowledges a batch whose records all repeat an ID. It uses up its sequence number, and raises the fencing token. */
   #acceptRepeat(command: AppendCommand, duplicates: DuplicateRecord[]): AppendedOutcome {
-    const { producer, marks } = command;
-    const [first] = marks?.ids ?? [];
+    const { producer, annotations } = command;
+    const [first] = annotations?.ids ?? [];
     const appendTimeUs = (first && this.#data.ids.find(first.hash))?.timeUs ?? 0;
     const answer = { firstOffset: this.#data.nextOffset, recordCount: 0, appendTimeUs };
     if (this.#fenced(command) === undefined) this.#useToken(command);
@@ -757,14 +764,14 @@ export class PartitionState {
     this.#data = other.#data;
   }
 
-  /** Returns the state as a checkpoint holds it: see {@link encodeTopicData}. */
+  /** Returns the state as a checkpoint holds it: see {@link encodePartitionData}. */
   encode(purpose: EncodingPurpose = "replica", settings = this.#data.settings): Uint8Array {
-    return encodeTopicData({ ...this.#data, settings }, purpose);
+    return encodePartitionData({ ...this.#data, settings }, purpose);
   }
 
   /** Reads what {@link encode} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version */
   static decode(bytes: Uint8Array): PartitionState {
-    const data = decodeTopicData(bytes);
+    const data = decodePartitionData(bytes);
     const state = PartitionState.empty(data.settings);
     state.#data = data;
     return state;
@@ -776,11 +783,11 @@ export class PartitionState {
    * @throws as {@link decode}
    */
   static outline(bytes: Uint8Array): Uint8Array {
-    const data = decodeTopicData(bytes, { skipsLargeSections: true });
+    const data = decodePartitionData(bytes, { skipsLargeSections: true });
     data.producers = new ProducerTable();
     data.startOffset = 0;
     data.nextOffset = 0;
-    return encodeTopicData(data, "replica");
+    return encodePartitionData(data, "replica");
   }
 }
 

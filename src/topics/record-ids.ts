@@ -11,9 +11,9 @@ import {
 import { assert } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { sha256 } from "../platform/sha256.ts";
+import { type BatchAnnotations, ID_HASH_BYTES } from "./annotations.ts";
 import { earliestTimeUs, type IdClock } from "./id-clock.ts";
 import { findKey, type RecordKey } from "./key-hash.ts";
-import { type BatchMarks, ID_HASH_BYTES } from "./marks.ts";
 import type { DeduplicationStatus, DuplicateRecord } from "./topics.ts";
 
 /** The IDs that a topic remembers. Outcomes depend on this number and the next, so they never change. */
@@ -117,7 +117,7 @@ export class RecordIdTable {
    * @param isExpired tells by its time whether an ID that {@link expire} has kept is ignored too
    */
   duplicatesIn(
-    ids: BatchMarks["ids"],
+    ids: BatchAnnotations["ids"],
     firstOffset: number,
     isExpired?: (timeUs: number) => boolean,
   ): DuplicateRecord[] {

@@ -10,7 +10,7 @@ import { type Refusal, refuse } from "./errors.ts";
 import { idBaseAfter } from "./id-base.ts";
 import {
   type CompactionPoint,
-  decodeTopicData,
+  decodePartitionData,
   NOT_COMPACTED,
   type PartitionData,
 } from "./partition-data.ts";
@@ -88,7 +88,7 @@ export function endRestore(data: PartitionData, command: EndCommand): RestoredOu
   if (isInPieces && point.partialState?.index !== command.stateIndex) {
     return refuse("TOPIC_NOT_EMPTY", {});
   }
-  const archived = decodeTopicData(isInPieces ? wholeState(point) : command.state);
+  const archived = decodePartitionData(isInPieces ? wholeState(point) : command.state);
   Object.assign(data, merged({ own: data, archived, point, command }));
   return { kind: "restored", nextOffset, isDone: true };
 }

@@ -1,6 +1,6 @@
 import { ByteWriter, EMPTY_BYTES, encodeText, type RecordSpans } from "../base/bytes.ts";
 import { HEADER_NAME_TAG, HEADER_VALUE_TAG, RECORD_HEADERS_TAG } from "../gen/fields.ts";
-import type { BatchMarks } from "./marks.ts";
+import type { BatchAnnotations } from "./annotations.ts";
 import { headerOf } from "./record.ts";
 import { hashOfId, ownerOf } from "./record-ids.ts";
 import type { RecordOptions } from "./topics.ts";
@@ -19,12 +19,12 @@ export const WRITER_HEADER = "proglog-writer";
 export const COPY_OVERHEAD_BYTES = 80;
 
 /** A batch as it is stored. */
-export interface MarkedBatch {
+export interface AnnotatedBatch {
   readonly records: RecordSpans;
-  readonly marks: BatchMarks;
+  readonly annotations: BatchAnnotations;
 }
 
-interface Marking {
+interface AnnotationInput {
   /** In ascending order of `index`. `DueTimes` has turned their delays into times. */
   readonly options: readonly Omit<RecordOptions, "delayMs">[];
   /** The authenticated caller, if it is known. */
@@ -34,8 +34,8 @@ interface Marking {
 }
 
 /** Copies the records into new memory, with the server's headers. */
-export function markBatch(sent: RecordSpans, marking: Marking): MarkedBatch {
-  const { options, writer = "", isStamped } = marking;
+export function annotateBatch(sent: RecordSpans, input: AnnotationInput): AnnotatedBatch {
+  const { options, writer = "", isStamped } = input;
   const { count } = sent;
   const stamp = isStamped
     ? writeHeader(new ByteWriter(), WRITER_HEADER, encodeText(writer)).finish()
@@ -43,8 +43,8 @@ export function markBatch(sent: RecordSpans, marking: Marking): MarkedBatch {
   const sentBytes = (sent.ends[count - 1] ?? 0) - (sent.starts[0] ?? 0);
   const stored = new ByteWriter(sentBytes + count * stamp.length + options.length * OPTION_BYTES);
   const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
-  const ids: BatchMarks["ids"][number][] = [];
-  const dueTimes: BatchMarks["dueTimes"][number][] = [];
+  const ids: BatchAnnotations["ids"][number][] = [];
+  const dueTimes: BatchAnnotations["dueTimes"][number][] = [];
   let next = 0;
   for (let index = 0; index < count; index += 1) {
     const record = sent.bytes.subarray(sent.starts[index], sent.ends[index]);
@@ -69,7 +69,7 @@ export function markBatch(sent: RecordSpans, marking: Marking): MarkedBatch {
   const owner = ids.length === 0 ? 0 : ownerOf(writer);
   return {
     records: { bytes: stored.bytes, starts, ends, count },
-    marks: { isStamped, owner, ids, dueTimes },
+    annotations: { isStamped, owner, ids, dueTimes },
   };
 }
 
@@ -78,7 +78,7 @@ export function serverHeaderBytes(options: RecordOptions | undefined, writer: st
   const empty = { bytes: EMPTY_BYTES, starts: [0], ends: [0], count: 1 };
   const isDelayed = (options?.delayMs ?? options?.notBeforeUs) !== undefined;
   const notBeforeUs = isDelayed ? Number.MAX_SAFE_INTEGER : undefined;
-  const { records } = markBatch(empty, {
+  const { records } = annotateBatch(empty, {
     options: [{ index: 0, id: options?.id, notBeforeUs }],
     writer,
     isStamped: writer !== undefined,
@@ -89,7 +89,7 @@ export function serverHeaderBytes(options: RecordOptions | undefined, writer: st
 const ID_HEADER_NAME = encodeText(ID_HEADER);
 
 /** The hashes of the IDs in the headers of stored records, with the positions of those records. */
-export function* storedIdsOf(records: RecordSpans): Generator<BatchMarks["ids"][number]> {
+export function* storedIdsOf(records: RecordSpans): Generator<BatchAnnotations["ids"][number]> {
   const { bytes, starts, ends, count } = records;
   for (let index = 0; index < count; index += 1) {
     const [start, end] = [starts[index], ends[index]];

@@ -5,7 +5,7 @@ import type { ProglogError } from "../base/errors.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { CompactedExtent } from "../storage/log-types.ts";
 import type { BatchLimits } from "../storage/read-types.ts";
-import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
+import type { ArchivedBlock, CapturedPartition } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
 import type { PartitionChanges } from "./changes.ts";
@@ -46,7 +46,7 @@ import type { PartitionUsage } from "./usage.ts";
  * it returns no promise, throws) with ProglogError only; the reasons are named.
  */
 
-/** A topic as the catalogue knows it. */
+/** A whole topic, or one of its partitions, as the catalogue knows it. */
 export interface TopicInfo {
   readonly name: string;
   /** From 1; never given to another topic. */
@@ -58,8 +58,8 @@ export interface TopicInfo {
   readonly effectiveSettings: EffectiveSettings;
 }
 
-/** The present state of a topic. */
-export interface TopicStatus {
+/** The present state of a partition. */
+export interface PartitionStatus {
   /** First offset that is kept. */
   readonly firstOffset: number;
   /** Where the topic ends for readers: the stable offset. It equals `firstOffset` when they have no record. */
@@ -328,7 +328,7 @@ export interface RestoreEnd {
   readonly keepsRecords: boolean;
   /** Empty: it has come in pieces. */
   readonly state: Uint8Array;
-  /** See `CapturedTopic`. */
+  /** See `CapturedPartition`. */
   readonly sizes?: Uint8Array | undefined;
 }
 
@@ -395,7 +395,7 @@ export interface TopicBackups {
     topicId: number,
     waiting: Waiting,
     reader?: BackupReader,
-  ): Promise<CapturedTopic>;
+  ): Promise<CapturedPartition>;
   /**
    * Some of the records from `firstOffset` on, all below `endOffset`, as a block (`storage/record-block.ts`).
    * @throws as {@link RecordSource.readRun}
@@ -552,7 +552,7 @@ export interface PartitionView extends RecordSource {
 export interface RecordSource {
   /** Counts what is appended; readers count what they give to clients. */
   readonly usage: PartitionUsage;
-  status(): TopicStatus;
+  status(): PartitionStatus;
   /** True if it is known to have been restored under the name that it had in the backup. */
   readonly hasArchivedName?: boolean;
   /**

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { KIB } from "../../src/base/units.ts";
 import { Node } from "../../src/cluster/node.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
@@ -189,7 +189,7 @@ test("a topic that is archived anew does not keep the others from the archive", 
   await next.clock.advance(2 * INTERVAL_MS);
   assert.deepEqual(next.node.work.archiver.lag, { seconds: 0, records: 0 });
   const { clusterId, topicId } = await sourceOf(next.node, "large").capture();
-  const archive = await TopicArchive.open(store, clusterId, topicId);
+  const archive = await PartitionArchive.open(store, clusterId, topicId);
   const { head } = archive;
   assert.deepEqual([head?.state?.nextOffset, head?.parts[0]?.first], [60, 0]);
   await archive.checkParts(head?.parts ?? assert.fail());

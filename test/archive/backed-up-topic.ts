@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
+import type { PartitionSource } from "../../src/archive/partition-source.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
-import type { TopicSource } from "../../src/archive/topic-source.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { DAY_MS } from "../../src/base/units.ts";
@@ -23,7 +23,7 @@ export async function start(t: TestContext, settings: TopicSettings = {}) {
   const store = new MemoryStore();
   const whole = sourceOf(node, "t");
   const reads: number[] = [];
-  const source: TopicSource = {
+  const source: PartitionSource = {
     capture: whole.capture,
     read(first, end) {
       reads.push(first);
@@ -31,7 +31,7 @@ export async function start(t: TestContext, settings: TopicSettings = {}) {
     },
   };
   const { clusterId, topicId } = await source.capture();
-  const open = () => TopicArchive.openToWrite(store, clusterId, topicId, true);
+  const open = () => PartitionArchive.openToWrite(store, clusterId, topicId, true);
   /** @returns also the time of the backup, and what the topic had then */
   const backUp = async () => {
     await clock.advance(10);

@@ -1,19 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { findList } from "../../src/archive/cluster-archive.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { wholeTopics } from "../../src/archive/partitioned-topics.ts";
 import { archivedTopics } from "../../src/archive/restore.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
 import { ownIdOf } from "../../src/base/generations.ts";
-import type { CapturedTopic } from "../../src/storage/record-block.ts";
+import type { CapturedPartition } from "../../src/storage/record-block.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { ScriptedTopic, saveList } from "./scripted-topic.ts";
 
 /** The time of the restore. */
 const UNTIL_US = 50;
 
-type Given = Partial<CapturedTopic> & { readonly topicId: number };
+type Given = Partial<CapturedPartition> & { readonly topicId: number };
 const old = (topicId: number, name = "t") => ({ topicId, name, createTimeUs: 1, timeUs: 10 });
 const late = (topicId: number, name = "t") => ({ topicId, name, createTimeUs: 60 });
 const undated = (topicId: number, name = "t") => ({ topicId, name });
@@ -106,7 +106,7 @@ test("a topic that is not partitioned has no partitions", async () => {
 
 test("the archive of a topic is read once, and not at all if only that topic can be meant", async (t) => {
   const choice = await choiceOf([old(1)]);
-  const openings = t.mock.method(TopicArchive, "openToRestore");
+  const openings = t.mock.method(PartitionArchive, "openToRestore");
   for (const [isOneOfAll, count] of [
     [false, 0],
     [true, 1],

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { needsRenewal } from "../../src/archive/expiry.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import { decodeBlock } from "../../src/storage/record-block.ts";
 import { rangesOf, ScriptedTopic, savedTopic } from "./scripted-topic.ts";
@@ -55,7 +55,7 @@ test("a trim does not renew a topic that is not compacted", async () => {
 
 test("an upload reads no part unless some of its records expire", async (t) => {
   const topic = await savedTopic(2);
-  const reads = t.mock.method(TopicArchive.prototype, "readPart");
+  const reads = t.mock.method(PartitionArchive.prototype, "readPart");
   await topic.save(4);
   assert.equal(reads.mock.callCount(), 0);
 });

@@ -3,8 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { type RestoreTarget, restoreTopic } from "../../src/archive/restore.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { decodeBlock } from "../../src/storage/record-block.ts";
@@ -230,7 +230,7 @@ test("a restore does not go on with records that were archived anew after a comp
   assert.ok(topic !== undefined);
   const end = () => Promise.reject(new Error("The process has ended"));
   await assert.rejects(restoreTopic(store, topic, { ...targetOf(other), end }), /has ended/);
-  const archive = await TopicArchive.open(store, topic.clusterId, topic.topicId);
+  const archive = await PartitionArchive.open(store, topic.clusterId, topic.topicId);
   assert.ok(archive.head !== undefined);
   await archive.commit({ ...archive.head, marksBefore: 1 });
   await assert.rejects(restoreAll(store, other), { reason: "TOPIC_NOT_EMPTY" });

@@ -1,19 +1,19 @@
+import type { PartitionSource } from "../../src/archive/partition-source.ts";
 import {
   archivedClusters,
   archivedTopics,
-  type RestoredTopic,
+  type RestoredPartition,
   type RestoreTarget,
   restoreTopic,
 } from "../../src/archive/restore.ts";
 import type { PartitionedTarget } from "../../src/archive/restore-partitions.ts";
-import type { TopicSource } from "../../src/archive/topic-source.ts";
 import { partitionName } from "../../src/base/partitions.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { readToEnd } from "../support/topic-reads.ts";
 import type { MemoryStore } from "./memory-store.ts";
 
 /** A topic of a node in this process. */
-export function sourceOf({ topics }: Node, name: string): TopicSource {
+export function sourceOf({ topics }: Node, name: string): PartitionSource {
   return {
     capture: () => topics.backups.capture(name, 0, {}),
     read: (first, end) => topics.backups.read(topics.topic(name), first, end),
@@ -80,7 +80,7 @@ export async function contentOf(node: Node, name: string): Promise<string[]> {
 }
 
 export async function restoreAll(store: MemoryStore, node: Node, untilUs?: number) {
-  const restored: RestoredTopic[] = [];
+  const restored: RestoredPartition[] = [];
   for (const topic of await topicsIn(store)) {
     restored.push(await restoreTopic(store, topic, targetOf(node), { untilUs }));
   }

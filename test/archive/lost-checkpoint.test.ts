@@ -3,8 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { ArchivedTopic } from "../../src/archive/partition-archive.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
-import type { ArchivedTopic } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";

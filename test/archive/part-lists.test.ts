@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ArchivedPart, type ArchiveHead, hashOf } from "../../src/archive/heads.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { DAY_MS, MIB } from "../../src/base/units.ts";
 import { MemoryStore } from "./memory-store.ts";
 
@@ -24,7 +24,7 @@ function headOf(parts: readonly ArchivedPart[]): ArchiveHead {
 }
 
 function openToWrite(store: MemoryStore, hasLists = true) {
-  return TopicArchive.openToWrite(store, "c", 1, hasLists);
+  return PartitionArchive.openToWrite(store, "c", 1, hasLists);
 }
 
 /** Bytes that were written since the last call. */
@@ -55,7 +55,7 @@ test("a head of a topic of 1 TB costs what is new, and has all parts", async () 
     sum += bytes();
   }
   assert.ok(all > 2 * MIB && sum / 20 < all / 50, `${all} bytes, then ${sum / 20} each`);
-  assert.deepEqual((await TopicArchive.open(store, "c", 1)).head?.parts, parts);
+  assert.deepEqual((await PartitionArchive.open(store, "c", 1)).head?.parts, parts);
 });
 
 test("short archives, and those of clusters with older servers, stay as older versions read them", async () => {
@@ -92,7 +92,7 @@ test("lists that are used stay, others go after a day", async () => {
   const before = store.objects.size;
   await archive.tidy(store.nowMs, 0);
   assert.ok(store.objects.size < before);
-  assert.equal((await TopicArchive.open(store, "c", 1)).head?.parts.length, 1_400);
+  assert.equal((await PartitionArchive.open(store, "c", 1)).head?.parts.length, 1_400);
 });
 
 test("old lists stay for a day after the last head that names them", async () => {
@@ -127,9 +127,9 @@ test("lost lists of all levels are rebuilt from the names of the parts", async (
     await archive.putPart([], { first: first + 500, end });
   }
   for (const key of [lists[0], lists[7], lists.at(-1)]) store.objects.delete(key ?? "");
-  await assert.rejects(TopicArchive.open(store, "c", 1), { reason: "ARCHIVE_DAMAGED" });
+  await assert.rejects(PartitionArchive.open(store, "c", 1), { reason: "ARCHIVE_DAMAGED" });
   assert.match((await openToWrite(store)).damage ?? "", /missing/);
-  assert.deepEqual((await TopicArchive.open(store, "c", 1)).head?.parts, parts);
+  assert.deepEqual((await PartitionArchive.open(store, "c", 1)).head?.parts, parts);
 });
 
 test("the parts of a list that cannot be rebuilt are not deleted", async () => {
@@ -154,7 +154,7 @@ test("an archive that has lost a list of its renewal is whole without it", async
   await (await openToWrite(store)).commit({ ...headOf(parts), renewal });
   const [list = ""] = [...store.objects.keys()].filter((key) => key.includes("/parts/"));
   store.objects.delete(list);
-  for (const archive of [await TopicArchive.open(store, "c", 1), await openToWrite(store)]) {
+  for (const archive of [await PartitionArchive.open(store, "c", 1), await openToWrite(store)]) {
     assert.deepEqual(archive.head?.parts, parts);
     assert.deepEqual(archive.head.renewal, { parts: [], marksBefore: 0, life: 1, compacted: [] });
     assert.equal(archive.damage, undefined);

@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpCluster } from "../../src/archive/cluster-archive.ts";
 import { hashOf } from "../../src/archive/heads.ts";
+import type { PartitionSource } from "../../src/archive/partition-source.ts";
 import { findRestorableTimes } from "../../src/archive/restorable-times.ts";
 import { type RestoreTarget, restoreTopic } from "../../src/archive/restore.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
-import type { TopicSource } from "../../src/archive/topic-source.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { hasReason } from "../../src/base/errors.ts";
 import { DAY_MS, HOUR_MS, printTime } from "../../src/base/units.ts";
@@ -216,7 +216,7 @@ test("a backup loses no key when compaction overtakes it", async (t) => {
   await append("a=1", "b=1");
   const { capture, read } = sourceOf(node, "t");
   let isFirst = true;
-  const slow: TopicSource = {
+  const slow: PartitionSource = {
     capture,
     async read(first, end) {
       if (isFirst) {

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backUpCluster } from "../../src/archive/cluster-archive.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { deferred } from "../../src/base/deferred.ts";
 import { pause } from "../../src/base/pause.ts";
 import { KIB } from "../../src/base/units.ts";
@@ -53,7 +53,7 @@ function clusterIdOf(cluster: Several): string {
 }
 
 async function headOf(store: MemoryStore, clusterId: string, topicId: number) {
-  const archive = await TopicArchive.open(store, clusterId, topicId);
+  const archive = await PartitionArchive.open(store, clusterId, topicId);
   await archive.checkParts(archive.head?.parts ?? []);
   return archive.head;
 }

@@ -2,13 +2,13 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import {
   type RestoreOptions,
   type RestoreTarget,
   restoreTopic,
 } from "../../src/archive/restore.ts";
 import { emptyBlock } from "../../src/archive/slices.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { EMPTY_BYTES } from "../../src/base/bytes.ts";
 import { DAY_MS, HOUR_MS, MIB, printTime } from "../../src/base/units.ts";
@@ -341,7 +341,7 @@ test("a damaged list of parts loses only the offsets that it lists", async (t) =
   await append("a".repeat(600));
   await backUp();
   const [{ clusterId, topicId } = assert.fail()] = await topicsIn(store);
-  const archive = await TopicArchive.openToWrite(store, clusterId, topicId, true);
+  const archive = await PartitionArchive.openToWrite(store, clusterId, topicId, true);
   const parts = [];
   for (let first = 0; first < 600; first += 1) {
     const { block } = await sourceOf(node, "t").read(first, first + 1);

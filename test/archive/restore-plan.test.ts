@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { toStored } from "../../src/archive/part-lists.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import type { Creation } from "../../src/archive/restore-plan.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { findFault } from "../../src/archive/upload.ts";
 import { NO_TRANSACTION_OPEN, rangesOf, ScriptedTopic, savedTopic } from "./scripted-topic.ts";
 
@@ -33,7 +33,7 @@ test("the search for a time reads few of many parts", async (t) => {
   for (let first = 0; first < 32; first += 1)
     parts.push(toStored(await topic.putPart(first, first + 1)));
   await topic.amend({ parts });
-  const reads = t.mock.method(TopicArchive.prototype, "readPart");
+  const reads = t.mock.method(PartitionArchive.prototype, "readPart");
   assert.equal(await planOf(topic, 160), "0-17; exact");
   assert.equal(reads.mock.callCount(), 8);
 });

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import type { PartitionSource } from "../../src/archive/partition-source.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { emptyBlock } from "../../src/archive/slices.ts";
-import type { TopicSource } from "../../src/archive/topic-source.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { KIB, MIB } from "../../src/base/units.ts";
 import type { Node } from "../../src/cluster/node.ts";
@@ -106,7 +106,7 @@ test("a backup and a restore of 67 million removed offsets take few calls and li
   await backups.end("t", 0, "s", { endOffset, keepsRecords: false, state: STATE }, {});
   await node.topics.topic("t").produce({ records: texts("a", "b") });
 
-  const source: TopicSource = sourceOf(node, "t");
+  const source: PartitionSource = sourceOf(node, "t");
   const target = targetOf(node);
   const calls = [
     t.mock.method(source, "read"),

@@ -8,16 +8,16 @@ import {
   type StoredHead,
 } from "../../src/archive/heads.ts";
 import { encodeList, toStored } from "../../src/archive/part-lists.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
+import type { PartitionSource } from "../../src/archive/partition-source.ts";
 import { RestorePlanner } from "../../src/archive/restore-plan.ts";
 import type { ArchiveStore } from "../../src/archive/store.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
-import type { TopicSource } from "../../src/archive/topic-source.ts";
 import { Upload } from "../../src/archive/upload.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import {
   type ArchivedBlock,
-  type CapturedTopic,
+  type CapturedPartition,
   encodeBlock,
 } from "../../src/storage/record-block.ts";
 import { PartitionState } from "../../src/topics/partition-state.ts";
@@ -68,7 +68,7 @@ export const NO_TRANSACTION_OPEN = {
  * A topic of the cluster `c` without a server, and its archive. A test sets the fields, and so
  * reaches in one step what takes a real topic a race or weeks. Its blocks have two offsets.
  */
-export class ScriptedTopic implements TopicSource, Content {
+export class ScriptedTopic implements PartitionSource, Content {
   readonly clusterId = "c";
   topicId = 1;
   name = "t";
@@ -82,7 +82,7 @@ export class ScriptedTopic implements TopicSource, Content {
   value = "value";
   timesUs: Record<number, number> = {};
   /** Override the results of {@link capture} and {@link read}. */
-  captured: Partial<CapturedTopic> = {};
+  captured: Partial<CapturedPartition> = {};
   blockFields: Partial<ArchivedBlock> = {};
   beforeRead: (firstOffset: number) => unknown = () => {};
 
@@ -91,7 +91,7 @@ export class ScriptedTopic implements TopicSource, Content {
   }
 
   /** Its time is 5 µs after the last record. */
-  async capture(): Promise<CapturedTopic> {
+  async capture(): Promise<CapturedPartition> {
     const { clusterId, name, nextOffset, startOffset, topicId } = this;
     const lastAppendTimeUs = this.timesUs[nextOffset - 1] ?? 10 * Math.max(0, nextOffset - 1);
     const state = new PartitionState({ ...this, settings: {}, lastAppendTimeUs }).encode();
@@ -112,8 +112,8 @@ export class ScriptedTopic implements TopicSource, Content {
     };
   }
 
-  open(): Promise<TopicArchive> {
-    return TopicArchive.openToWrite(this.store, this.clusterId, this.topicId, true);
+  open(): Promise<PartitionArchive> {
+    return PartitionArchive.openToWrite(this.store, this.clusterId, this.topicId, true);
   }
 
   async head(): Promise<ArchiveHead> {
@@ -189,7 +189,7 @@ export class ScriptedTopic implements TopicSource, Content {
   }
 
   async planner(): Promise<RestorePlanner> {
-    const archive = await TopicArchive.openToRestore(this.store, this.clusterId, this.topicId);
+    const archive = await PartitionArchive.openToRestore(this.store, this.clusterId, this.topicId);
     return RestorePlanner.of(archive) ?? assert.fail("The archive has no backup");
   }
 }

@@ -4,10 +4,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ArchivedState } from "../../src/archive/heads.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { purgeDeletedTopics } from "../../src/archive/purge.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { StateObjects } from "../../src/archive/state-objects.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { ByteWriter, concat } from "../../src/base/bytes.ts";
@@ -127,7 +127,7 @@ test("a state object stays while any head names it, and goes with the last one o
   store.nowMs = 3 * DAY_MS;
   await backUp();
   const tidy = async () => {
-    const archive = await TopicArchive.openToWrite(store, clusterId, topicId, true);
+    const archive = await PartitionArchive.openToWrite(store, clusterId, topicId, true);
     await archive.tidy(store.nowMs, 0);
   };
   await tidy();
@@ -201,7 +201,11 @@ test("an unreadable state object is damage that the next backup repairs", async 
 
 test("state objects are kept while a head that may name them is unreadable", async () => {
   const { node, store, archived, stateKeys } = await backedUp();
-  const { states, heads } = await TopicArchive.open(store, archived.clusterId, archived.topicId);
+  const { states, heads } = await PartitionArchive.open(
+    store,
+    archived.clusterId,
+    archived.topicId,
+  );
   store.failReads(...[...store.objects.keys()].filter((key) => key.includes("/heads/")));
   await states.tidy(heads, DAY_MS);
   assert.equal(stateKeys().length, 1);

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { archivedClusters, archivedTopics, restoreTopic } from "../../src/archive/restore.ts";
 import type { StoredObject } from "../../src/archive/store.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, restoreAll, sourceOf, targetOf } from "./local-topics.ts";
@@ -78,7 +78,7 @@ test("the order of a listing decides neither what is restored nor what is delete
   for await (const { key } of store.list("")) listed.push(key);
   assert.notDeepEqual(listed, listed.toSorted());
   const { clusterId, topicId } = await sourceOf(node, "t0").capture();
-  const { heads } = await TopicArchive.open(store, clusterId, topicId);
+  const { heads } = await PartitionArchive.open(store, clusterId, topicId);
   const last32 = Array.from({ length: 32 }, (_, at) => 11 + at);
   assert.deepEqual(await heads.sequences(), last32);
   const { node: other } = await startNode({ seed: 2 });
@@ -150,7 +150,7 @@ test("a topic that is deleted and made again during its backup ends it, and the 
     () => assert.fail("it was saved"),
     ({ reason }) => assert.equal(reason, "TOPIC_REPLACED"),
   );
-  assert.equal((await TopicArchive.describe(store, clusterId, oldId))?.state, undefined);
+  assert.equal((await PartitionArchive.describe(store, clusterId, oldId))?.state, undefined);
   await backUpTopic(store, sourceOf(node, "t"), 0);
   const { node: other } = await startNode({ seed: 2 });
   const topics = await archivedTopics(store, clusterId);

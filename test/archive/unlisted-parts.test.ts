@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { findUnlisted } from "../../src/archive/unlisted-parts.ts";
 import { MIB } from "../../src/base/units.ts";
 import { NO_TRANSACTION_OPEN, rangesOf, type ScriptedTopic, savedTopic } from "./scripted-topic.ts";
@@ -91,6 +91,8 @@ test("of the parts of an interrupted upload, an unreadable one is kept, and a co
 
 test("parts are not listed while the topic has all records after the head", async (t) => {
   const topic = await savedTopic(2);
-  t.mock.method(TopicArchive.prototype, "listParts", () => assert.fail("The parts were listed"));
+  t.mock.method(PartitionArchive.prototype, "listParts", () =>
+    assert.fail("The parts were listed"),
+  );
   assert.deepEqual(await find(topic), ["", ""]);
 });

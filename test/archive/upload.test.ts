@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { endOf } from "../../src/archive/heads.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
-import type { TopicSource } from "../../src/archive/topic-source.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
+import type { PartitionSource } from "../../src/archive/partition-source.ts";
 import { backUpTopic, Upload } from "../../src/archive/upload.ts";
 import { EMPTY_BYTES } from "../../src/base/bytes.ts";
-import { type CapturedTopic, encodeBlock } from "../../src/storage/record-block.ts";
+import { type CapturedPartition, encodeBlock } from "../../src/storage/record-block.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, restoreAll, sourceOf } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
@@ -16,9 +16,9 @@ const MINUTE_MS = 60_000;
 const DAY_MS = 24 * 60 * MINUTE_MS;
 
 /** A topic whose blocks have ten offsets and no record. */
-class EmptyTopic implements TopicSource {
+class EmptyTopic implements PartitionSource {
   marksBefore = 0;
-  captured: CapturedTopic = {
+  captured: CapturedPartition = {
     clusterId: "c",
     topicId: 1,
     name: "t",
@@ -32,7 +32,7 @@ class EmptyTopic implements TopicSource {
   };
   readonly reads: number[] = [];
 
-  async capture(): Promise<CapturedTopic> {
+  async capture(): Promise<CapturedPartition> {
     return this.captured;
   }
 
@@ -46,12 +46,12 @@ class EmptyTopic implements TopicSource {
     return { block, endOffset, marksBefore: this.marksBefore };
   }
 
-  async save(store: MemoryStore, changes: Partial<CapturedTopic>, retentionMs = 0) {
+  async save(store: MemoryStore, changes: Partial<CapturedPartition>, retentionMs = 0) {
     this.captured = { ...this.captured, ...changes };
     this.reads.length = 0;
-    const archive = await TopicArchive.open(store, "c", 1);
+    const archive = await PartitionArchive.open(store, "c", 1);
     assert.ok(await new Upload(archive, this.captured, this, retentionMs).run());
-    const { head } = await TopicArchive.open(store, "c", 1);
+    const { head } = await PartitionArchive.open(store, "c", 1);
     assert.ok(head !== undefined);
     assert.equal(head.state?.nextOffset, this.captured.nextOffset);
     return head;
@@ -77,7 +77,7 @@ test("a renewal that is interrupted goes on, and the archive stays as it was unt
   const topic = new EmptyTopic();
   const store = new MemoryStore();
   const old = await topic.save(store, { nextOffset: 40 });
-  const archive = await TopicArchive.open(store, "c", 1);
+  const archive = await PartitionArchive.open(store, "c", 1);
   const parts = [await archive.putPart([], { first: 0, end: 30 })];
   const renewal = { parts, marksBefore: 50, life: 0, compacted: [] };
   await archive.commit({ ...old, renewal });
@@ -162,7 +162,7 @@ test("a restore up to a time before a topic lost its end has what it had then, a
     await other.topics.topic("default").produce({ records: texts(text) });
     await backUpTopic(store, changed, MINUTE_MS / 2);
   }
-  assert.equal((await TopicArchive.open(store, clusterId, topicId)).head?.earlier.length, 0);
+  assert.equal((await PartitionArchive.open(store, clusterId, topicId)).head?.earlier.length, 0);
   await node.close();
   await other.close();
 });
@@ -172,7 +172,7 @@ test("records that are removed while a backup reads do not end it", async () => 
   const topic = node.topics.topic("default");
   await topic.produce({ records: texts("a", "b", "c", "d") });
   const { capture, read } = sourceOf(node, "default");
-  const trimmed: TopicSource = {
+  const trimmed: PartitionSource = {
     capture,
     async read(first, end) {
       if (first === 0) await topic.trim(2);
@@ -194,7 +194,7 @@ test("an older state does not take the place of one that another writer has save
   const store = new MemoryStore();
   await topic.save(store, { nextOffset: 10, state: Uint8Array.of(1) });
   let isFirst = true;
-  const slow: TopicSource = {
+  const slow: PartitionSource = {
     async capture() {
       const { captured } = topic;
       if (isFirst) {
@@ -206,7 +206,7 @@ test("an older state does not take the place of one that another writer has save
     read: (first, end) => topic.read(first, end),
   };
   await backUpTopic(store, slow, 0);
-  const { head } = await TopicArchive.open(store, "c", 1);
+  const { head } = await PartitionArchive.open(store, "c", 1);
   assert.deepEqual(head?.state?.bytes, Uint8Array.of(2));
 });
 
@@ -245,7 +245,7 @@ async function oldArchive() {
     store.nowMs = count * MINUTE_MS;
     await topic.save(store, { nextOffset: count });
   }
-  const sleeper = await TopicArchive.open(store, "c", 1);
+  const sleeper = await PartitionArchive.open(store, "c", 1);
   store.nowMs += 2 * DAY_MS;
   const { parts } = await topic.save(store, { nextOffset: 301 });
   return { topic, store, sleeper, parts };
@@ -296,7 +296,7 @@ test("a part stays for a day after the last head that lists it, however old it i
 
 test("a writer that has slept deletes nothing that another one uses", async () => {
   const { topic, store, sleeper } = await oldArchive();
-  const present = await TopicArchive.open(store, "c", 1);
+  const present = await PartitionArchive.open(store, "c", 1);
   const { head } = present;
   assert.ok(head !== undefined);
   // The sleeper's head does not have this part, though it is old.

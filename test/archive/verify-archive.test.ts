@@ -5,7 +5,7 @@ import { markDeleted } from "../../src/archive/purge.ts";
 import { readBackTopic } from "../../src/archive/read-back.ts";
 import { findRestorableTimes } from "../../src/archive/restorable-times.ts";
 import type { StoredObject } from "../../src/archive/store.ts";
-import { describeDamage, TopicCheck } from "../../src/archive/verify.ts";
+import { describeDamage, PartitionCheck } from "../../src/archive/verify.ts";
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { concat, encodeText } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
@@ -122,7 +122,7 @@ test("a part in a cold storage class is reported unless it can be read", async (
     metadata: { serviceCode: "InvalidObjectState" },
   });
   topic.store.get = (key, range) => (key === cold ? Promise.reject(refusal) : get(key, range));
-  const found = await (await TopicCheck.open(topic.store, "c", 1)).checkStorageClasses();
+  const found = await (await PartitionCheck.open(topic.store, "c", 1)).checkStorageClasses();
   assert.match(
     found.map(({ why }) => why).join("\n"),
     /^it must be retrieved.*\nit cannot be read.*$/,
@@ -131,7 +131,7 @@ test("a part in a cold storage class is reported unless it can be read", async (
 
 test("a quick check reads neither parts nor states, and only the wanted heads", async (t) => {
   const { store } = await (await savedTopic(2, 4)).moveStateToObject();
-  const check = await TopicCheck.open(store, "c", 1);
+  const check = await PartitionCheck.open(store, "c", 1);
   const reads = t.mock.method(store, "get");
   await check.checkHeads((_, age) => age === 0);
   await check.confirm([...(await check.checkStates(false)), ...(await check.checkListing())]);
@@ -154,7 +154,7 @@ const PARTS: [what: string, pieces: readonly Uint8Array[], why: RegExp][] = [
 for (const [what, pieces, why] of PARTS)
   test(`a part with ${what} is damaged although its hash is right`, async () => {
     const store = new MemoryStore();
-    const check = await TopicCheck.open(store, "c", 1);
+    const check = await PartitionCheck.open(store, "c", 1);
     const part = { first: 0, end: 4, bytes: concat(pieces).length, sha256: hashOf(pieces) };
     await store.put(check.archive.keyOf(part), concat(pieces));
     assert.match(`${(await check.checkParts([part]))[0]?.why}`, why);

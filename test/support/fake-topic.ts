@@ -18,12 +18,12 @@ import type {
   KeyedRecords,
   Partition,
   PartitionGroups,
+  PartitionStatus,
   ProduceBatch,
   ReadLimits,
   RecordRun,
   StartPlace,
   TopicInfo,
-  TopicStatus,
   Waiting,
   WaitingReader,
 } from "../../src/topics/topics.ts";
@@ -119,7 +119,7 @@ export class FakeTopic implements Partition {
     return this;
   }
 
-  status(): TopicStatus {
+  status(): PartitionStatus {
     this.#checkThere();
     return {
       firstOffset: this.#firstOffset,
@@ -363,7 +363,7 @@ class FakeKeyedRecords implements KeyedRecords {
     return this;
   }
 
-  status(): TopicStatus {
+  status(): PartitionStatus {
     return this.#topic.status();
   }
 

@@ -32,7 +32,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     fencingScope: "s",
     records,
     unchanged: { since: 0, hashes: [1, 2] },
-    marks: {
+    annotations: {
       isStamped: true,
       owner: 7,
       ids: [{ index: 1, hash: new Uint8Array(16) }],

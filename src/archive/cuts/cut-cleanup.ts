@@ -1,8 +1,8 @@
 import { UNREADABLE, unlessCorrupt } from "../damaged-objects.ts";
 import { originalOf } from "../hashed-objects.ts";
+import { UNUSED_MS } from "../partition-archive.ts";
 import { archivedTopicIds } from "../restore.ts";
 import { type ArchiveStore, unlessRefused } from "../store.ts";
-import { UNUSED_MS } from "../topic-archive.ts";
 import { ArchivedCut, cutHeads, statesDirectory } from "./archived-cuts.ts";
 import { SERIES_MS_MAX } from "./cut-writer.ts";
 import { findLatestOfAll } from "./latest-cut.ts";

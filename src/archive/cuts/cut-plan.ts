@@ -3,11 +3,11 @@ import { assert, hasReason, ProglogError } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { printTime } from "../../base/units.ts";
 import type { ArchivedState } from "../heads.ts";
+import { type ArchivedTopic, PartitionArchive } from "../partition-archive.ts";
 import { CONCURRENT_PARTITIONS_MAX } from "../partitioned-topics.ts";
 import { type RestorePlan, RestorePlanner } from "../restore-plan.ts";
 import { withCutNumber } from "../restore-source.ts";
 import type { ArchiveStore } from "../store.ts";
-import { type ArchivedTopic, TopicArchive } from "../topic-archive.ts";
 import { AT_CUT, NOTHING_RESTORED } from "../transaction-cuts.ts";
 import type { ArchivedCut } from "./archived-cuts.ts";
 import { isTransactional } from "./cut-choice.ts";
@@ -56,7 +56,11 @@ export async function findInexact(
   let why: string | undefined;
   await forEachOf(partitions, CONCURRENT_PARTITIONS_MAX, async (partition) => {
     if (why !== undefined || !isTransactional(cut, partition)) return;
-    const archive = await TopicArchive.openToRestore(store, partition.clusterId, partition.topicId);
+    const archive = await PartitionArchive.openToRestore(
+      store,
+      partition.clusterId,
+      partition.topicId,
+    );
     const planner = RestorePlanner.of(archive);
     try {
       if (planner !== undefined)

@@ -1,9 +1,9 @@
 /* The cuts of a cluster, as `proglog archive verify` reports them. */
 import { forEachOf } from "../../base/for-each.ts";
 import { unlessDamaged } from "../damaged-objects.ts";
+import type { ArchivedTopic } from "../partition-archive.ts";
 import { type RestorableSpan, spansOf } from "../restorable-times.ts";
 import type { ArchiveStore } from "../store.ts";
-import type { ArchivedTopic } from "../topic-archive.ts";
 import type { Damage } from "../verify.ts";
 import { type ArchivedCut, cutHeads } from "./archived-cuts.ts";
 import { CutCheck, type CutCheckOptions } from "./cut-check.ts";

@@ -2,9 +2,9 @@
 
 import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import { type ArchivedState, hashOf } from "../../archive/heads.ts";
+import type { PartitionSource } from "../../archive/partition-source.ts";
 import type { RestoreSteps, RestoreTarget } from "../../archive/restore.ts";
 import type { PartitionedTarget } from "../../archive/restore-partitions.ts";
-import type { TopicSource } from "../../archive/topic-source.ts";
 import { Backoff } from "../../base/backoff.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { assert, ProglogError } from "../../base/errors.ts";
@@ -67,7 +67,7 @@ export function remoteTopic(
   topic: string,
   limits: CallLimits,
   expectedId = 0n,
-): TopicSource {
+): PartitionSource {
   const repeat = repeating(transport, limits);
   let topicId = expectedId;
   /** The next block, which is requested while the caller uses this one. */

@@ -5,11 +5,11 @@ import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import { findUncovered, hasTransactions, isTransactional } from "../../archive/cuts/cut-choice.ts";
 import { findInexact } from "../../archive/cuts/cut-plan.ts";
 import { CutWriter } from "../../archive/cuts/cut-writer.ts";
+import { type ArchivedTopic, PartitionArchive } from "../../archive/partition-archive.ts";
 import { CONCURRENT_PARTITIONS_MAX } from "../../archive/partitioned-topics.ts";
 import { archivedTopicIds } from "../../archive/restore.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
-import { type ArchivedTopic, TopicArchive } from "../../archive/topic-archive.ts";
-import { type BackedUpTopic, backUpTopic } from "../../archive/upload.ts";
+import { type BackedUpPartition, backUpTopic } from "../../archive/upload.ts";
 import { decodeWith } from "../../base/codec.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { topicOfName } from "../../base/partitions.ts";
@@ -42,7 +42,7 @@ interface CutOptions {
 }
 
 /** Saves topics. @returns the partitions that it has saved */
-type SaveTopics = (names: readonly string[]) => Promise<readonly BackedUpTopic[]>;
+type SaveTopics = (names: readonly string[]) => Promise<readonly BackedUpPartition[]>;
 
 /** Call {@link begin} before the topics are saved, and {@link finish} afterwards. */
 export class BackupCut {
@@ -71,7 +71,7 @@ export class BackupCut {
   }
 
   /** Makes sure that the archive can restore a cut of this backup, and reports the result. */
-  async finish(saved: readonly BackedUpTopic[], save: SaveTopics): Promise<void> {
+  async finish(saved: readonly BackedUpPartition[], save: SaveTopics): Promise<void> {
     const context = this.#context;
     if (!saved.some(({ transactions }) => transactions !== undefined)) return;
     try {
@@ -82,7 +82,7 @@ export class BackupCut {
     }
   }
 
-  async #complete(saved: BackedUpTopic[], save: SaveTopics): Promise<string> {
+  async #complete(saved: BackedUpPartition[], save: SaveTopics): Promise<string> {
     const endMs = this.#clock.monotonicMs() + this.#options.cutTimeoutMs;
     for (let attempt = 1; ; attempt += 1) {
       const cut = (attempt === 1 && this.#cut) || (await this.#take());
@@ -115,7 +115,7 @@ export class BackupCut {
     }
   }
 
-  #findUnsaved(cut: ArchivedCut, saved: readonly BackedUpTopic[]) {
+  #findUnsaved(cut: ArchivedCut, saved: readonly BackedUpPartition[]) {
     const ids = new Set(saved.map(({ topicId }) => topicId));
     return cut.stored.members.filter(({ id, objects }) => objects !== undefined && !ids.has(id));
   }
@@ -174,7 +174,7 @@ export class BackupCut {
     };
     const deletedIds: number[] = [];
     await forEachOf(absentIds, CONCURRENT_PARTITIONS_MAX, async (id) => {
-      const partition = await TopicArchive.describe(this.#store, clusterId, id);
+      const partition = await PartitionArchive.describe(this.#store, clusterId, id);
       if (partition && hasTransactions(partition) && (await isDeleted(partition)))
         deletedIds.push(id);
     });
@@ -182,13 +182,13 @@ export class BackupCut {
   }
 
   /** The archived partitions that the cut concerns. */
-  async #describe(saved: readonly BackedUpTopic[], cut: ArchivedCut): Promise<ArchivedTopic[]> {
+  async #describe(saved: readonly BackedUpPartition[], cut: ArchivedCut): Promise<ArchivedTopic[]> {
     const partitions: ArchivedTopic[] = [];
     for (const { clusterId, topicId, transactions } of new Map(
       saved.map((one) => [one.topicId, one]),
     ).values()) {
       if (transactions === undefined && cut.member(topicId) === undefined) continue;
-      const partition = await TopicArchive.describe(this.#store, clusterId, topicId);
+      const partition = await PartitionArchive.describe(this.#store, clusterId, topicId);
       if (partition !== undefined) partitions.push(partition);
     }
     return partitions;

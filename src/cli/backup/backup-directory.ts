@@ -2,19 +2,19 @@ import { realpath } from "node:fs/promises";
 import { dirname, isAbsolute, relative, resolve, sep } from "node:path";
 import { backUpCluster, listedTopics, topicOf } from "../../archive/cluster-archive.ts";
 import { CutWriter } from "../../archive/cuts/cut-writer.ts";
+import type { PartitionSource } from "../../archive/partition-source.ts";
 import { markDeleted } from "../../archive/purge.ts";
 import { archivedTopics } from "../../archive/restore.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
-import type { TopicSource } from "../../archive/topic-source.ts";
-import type { BackedUpTopic } from "../../archive/upload.ts";
+import type { BackedUpPartition } from "../../archive/upload.ts";
 import { type LogFields, SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason, ifThere } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { printNames } from "../../base/text.ts";
 import {
   readStoppedServer,
+  type StoppedPartition,
   type StoppedServer,
-  type StoppedTopic,
 } from "../../cluster/backup/stopped-server.ts";
 import { isAlive, processIdentity } from "../../platform/process.ts";
 import { SystemClock, SystemRandom } from "../../platform/runtime.ts";
@@ -36,7 +36,7 @@ interface DirectoryBackup {
   readonly names: readonly string[];
   readonly retentionMs: number;
   /** Uploads one topic or partition. */
-  save(name: string, source: TopicSource): Promise<BackedUpTopic>;
+  save(name: string, source: PartitionSource): Promise<BackedUpPartition>;
 }
 
 /**
@@ -168,11 +168,11 @@ async function saveCut(
 
 /** Saves one topic, and prints the result. @param partitions the topic itself, if it is not partitioned */
 async function backUpPartitions(
-  partitions: readonly StoppedTopic[],
+  partitions: readonly StoppedPartition[],
   save: DirectoryBackup["save"],
   context: CommandContext,
-): Promise<readonly BackedUpTopic[]> {
-  const saved: BackedUpTopic[] = [];
+): Promise<readonly BackedUpPartition[]> {
+  const saved: BackedUpPartition[] = [];
   const notes: string[] = [];
   const noteMissing = (name: string, why: string) => {
     notes.push(`Topic ${name} is not in the backup: ${why}`);

@@ -1,16 +1,16 @@
 /* What `proglog backup` and `proglog restore` print. JSON has a line for each partition. */
 
+import type { ArchivedTopic } from "../../archive/partition-archive.ts";
 import {
   membersOf,
   missingPartitions,
   printPartitions,
   type WholeTopic,
 } from "../../archive/partitioned-topics.ts";
-import type { RestoredTopic } from "../../archive/restore.ts";
+import type { RestoredPartition } from "../../archive/restore.ts";
 import type { RecordCheck } from "../../archive/restore-check.ts";
-import type { RestoredPartition } from "../../archive/restore-partitions.ts";
-import type { ArchivedTopic } from "../../archive/topic-archive.ts";
-import type { BackedUpTopic } from "../../archive/upload.ts";
+import type { AlignedPartition } from "../../archive/restore-partitions.ts";
+import type { BackedUpPartition } from "../../archive/upload.ts";
 import { ownIdOf } from "../../base/generations.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import type { CommandContext } from "../context.ts";
@@ -58,7 +58,7 @@ function printShare(count: number, partitionCount: number): string {
 /** @param saved the topic, or those of its partitions that were saved */
 export function printSaved(
   topic: string,
-  saved: readonly BackedUpTopic[],
+  saved: readonly BackedUpPartition[],
   context: CommandContext,
 ): void {
   const [first] = saved;
@@ -88,7 +88,7 @@ export function printSaved(
 /** @param partitionCount undefined: `restored` is one topic that is not partitioned */
 export function printRestored(
   topic: string,
-  restored: readonly RestoredTopic[],
+  restored: readonly RestoredPartition[],
   partitionCount: number | undefined,
   context: CommandContext,
 ): void {
@@ -131,12 +131,12 @@ function printChecksum({ checksum }: RecordCheck): string {
 /** How the restored partitions differ from the archived ones, and from each other. */
 export function describePartitions(
   topic: string,
-  partitions: readonly RestoredPartition[],
+  partitions: readonly AlignedPartition[],
 ): string[] {
   const restored = partitions.filter(({ wasRestored }) => !wasRestored);
   const archived = restored.filter(({ isMissing }) => !isMissing);
   const lines: string[] = [];
-  const add = (found: readonly RestoredPartition[], describe: (which: string) => string) => {
+  const add = (found: readonly AlignedPartition[], describe: (which: string) => string) => {
     if (found.length === 0) return;
     lines.push(
       `Topic ${topic}: ${describe(printPartitions(found.map(({ partition }) => partition)))}`,

@@ -14,7 +14,7 @@ import { archivedClusters, archivedTopics } from "../../archive/restore.ts";
 import { isContinuation } from "../../archive/restore-source.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import type { ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";
-import type { UnreadableTopic } from "../../archive/unreadable-topics.ts";
+import type { UnreadablePartition } from "../../archive/unreadable-topics.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
@@ -45,7 +45,7 @@ export interface RestoreRequest {
 export interface ClusterRequest extends RestoreRequest {
   readonly clusterId: string;
   readonly choice: TopicChoice;
-  readonly unreadable: readonly UnreadableTopic[];
+  readonly unreadable: readonly UnreadablePartition[];
 }
 
 /** @param wanted `--cluster` */
@@ -293,7 +293,7 @@ export async function missingTopic(named: string, request: ClusterRequest): Prom
 export function notArchived(
   topic: string,
   topicId: number,
-  unreadable: readonly UnreadableTopic[],
+  unreadable: readonly UnreadablePartition[],
   { name }: ArchiveStore,
 ): CommandError {
   const { damage } = unreadable.find((one) => one.topicId === topicId) ?? {};

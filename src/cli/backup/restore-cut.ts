@@ -8,10 +8,10 @@ import {
   isTransactional,
 } from "../../archive/cuts/cut-choice.ts";
 import { findInexact } from "../../archive/cuts/cut-plan.ts";
+import type { ArchivedTopic } from "../../archive/partition-archive.ts";
 import { membersOf, type WholeTopic } from "../../archive/partitioned-topics.ts";
-import type { RestoredTopic } from "../../archive/restore.ts";
+import type { RestoredPartition } from "../../archive/restore.ts";
 import type { RestoreSource } from "../../archive/restore-source.ts";
-import type { ArchivedTopic } from "../../archive/topic-archive.ts";
 import { hasReason } from "../../base/errors.ts";
 import { printNames } from "../../base/text.ts";
 import type { CommandContext } from "../context.ts";
@@ -150,7 +150,7 @@ async function findBegun(
 /** Says which records the cut has left out, and where a transaction may be split. */
 export function describeTransactions(
   chosen: RestoreCut | undefined,
-  restored: readonly RestoredTopic[],
+  restored: readonly RestoredPartition[],
 ): string[] {
   if (chosen === undefined) return [describeSplit(restored)].filter((line) => line !== undefined);
   const { cut, partitions, unavailable } = chosen;

@@ -1,7 +1,7 @@
 /* What `proglog restore` says about a restored topic on standard error. */
 
 import { printPartitions } from "../../archive/partitioned-topics.ts";
-import type { RestoredTopic } from "../../archive/restore.ts";
+import type { RestoredPartition } from "../../archive/restore.ts";
 import { findSplit } from "../../archive/transaction-cuts.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { printNames } from "../../base/text.ts";
@@ -16,7 +16,7 @@ import { printTime } from "../time.ts";
  */
 export function describeDifferences(
   topic: string,
-  restored: readonly RestoredTopic[],
+  restored: readonly RestoredPartition[],
   doubt: string | undefined,
   untilUs: number | undefined,
 ): string[] {
@@ -34,7 +34,7 @@ export function describeDifferences(
   return lines.filter((line) => line !== false);
 }
 
-function describeRecords({ name, lost, notes, check }: RestoredTopic): string[] {
+function describeRecords({ name, lost, notes, check }: RestoredPartition): string[] {
   const removedCount = check?.removedCount ?? 0;
   return [
     ...lost.map(({ first, end, damage }) => {
@@ -49,7 +49,7 @@ function describeRecords({ name, lost, notes, check }: RestoredTopic): string[] 
   ].map((text) => `Topic ${name} ${text}`);
 }
 
-function describeUnchecked(topic: string, restored: readonly RestoredTopic[]): string | false {
+function describeUnchecked(topic: string, restored: readonly RestoredPartition[]): string | false {
   const unchecked = restored.filter(({ check }) => check === undefined);
   const partitions = unchecked.flatMap(({ name }) => parsePartitionName(name)?.partition ?? []);
   const which = partitions.length === 0 ? "" : `${printPartitions(partitions)} of `;
@@ -64,10 +64,11 @@ function describeUnchecked(topic: string, restored: readonly RestoredTopic[]): s
 
 function describeTime(
   topic: string,
-  restored: readonly RestoredTopic[],
+  restored: readonly RestoredPartition[],
   untilUs: number,
 ): string | false {
-  const latestOf = (timeOf: (one: RestoredTopic) => number) => Math.max(...restored.map(timeOf));
+  const latestOf = (timeOf: (one: RestoredPartition) => number) =>
+    Math.max(...restored.map(timeOf));
   const newestUs = latestOf(({ newestTimeUs }) => newestTimeUs);
   const stateUs = latestOf(({ stateTimeUs }) => stateTimeUs);
   const lines = [];
@@ -92,7 +93,7 @@ function describeTime(
 }
 
 /** Warns if a transaction may be split between the topics and partitions that one command has restored. */
-export function describeSplit(restored: readonly RestoredTopic[]): string | undefined {
+export function describeSplit(restored: readonly RestoredPartition[]): string | undefined {
   const split = findSplit(restored);
   if (split === undefined) return undefined;
   const listOf = (names: readonly string[]) => printNames(names.map((name) => ({ name })));
@@ -102,7 +103,7 @@ export function describeSplit(restored: readonly RestoredTopic[]): string | unde
 /** Warns if retention is about to remove restored records. Every permission on a topic includes GetTopic. */
 export async function describeRetention(
   topic: string,
-  restored: readonly RestoredTopic[],
+  restored: readonly RestoredPartition[],
   { topics }: ServerConnection,
 ): Promise<string | undefined> {
   const found = await topics.getTopic({ topic, includePartitions: true }).catch(() => undefined);

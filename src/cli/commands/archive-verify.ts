@@ -5,7 +5,7 @@ import type { ArchiveStore } from "../../archive/store.ts";
 import { type Damage, describeDamage } from "../../archive/verify.ts";
 import {
   isNamed,
-  type VerifiedTopic,
+  type VerifiedPartition,
   type VerifyOptions,
   verifyLists,
   verifyTopics,
@@ -185,14 +185,20 @@ function describeCuts({
   ].join("");
 }
 
-function rowOf(topic: VerifiedTopic): Cell[] {
+function rowOf(topic: VerifiedPartition): Cell[] {
   const { name, topicId, condition, bytes, verifiedUs, spans, hasTransactions } = topic;
   const times = `${hasTransactions ? "see the cuts; with --ignore-cuts: " : ""}${printSpans(spans)}`;
   const verified = verifiedUs === undefined ? "never" : printTime(verifiedUs);
   return [name, topicId, condition, printSizeRoughly(bytes), verified, times];
 }
 
-function problemsOf({ name, topicId, condition, damage, isLatestExact }: VerifiedTopic): string[] {
+function problemsOf({
+  name,
+  topicId,
+  condition,
+  damage,
+  isLatestExact,
+}: VerifiedPartition): string[] {
   const subject = name === undefined ? `The topic with ID ${topicId}` : `Topic ${name}`;
   if (condition === "missing") {
     return [
@@ -215,7 +221,7 @@ function describeAll(subject: string, damage: readonly Damage[]): string[] {
 }
 
 /** As the API writes JSON: numbers of 64 bits are strings. */
-function jsonOf(topic: VerifiedTopic) {
+function jsonOf(topic: VerifiedPartition) {
   const { name, topicId, condition, partCount, bytes, verifiedUs, spans, damage } = topic;
   return {
     ...(name !== undefined && (parsePartitionName(name) ?? { topic: name })),

@@ -1,13 +1,13 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { backUpCluster, nextListedTopics } from "../../archive/cluster-archive.ts";
 import { tidyCuts } from "../../archive/cuts/cut-cleanup.ts";
+import type { PartitionSource } from "../../archive/partition-source.ts";
 import { CONCURRENT_PARTITIONS_MAX, printPartitions } from "../../archive/partitioned-topics.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
 import { readBackCluster } from "../../archive/read-back.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
-import type { TopicSource } from "../../archive/topic-source.ts";
 import { describeHeld } from "../../archive/transaction-cuts.ts";
-import { type BackedUpTopic, backUpTopic } from "../../archive/upload.ts";
+import { type BackedUpPartition, backUpTopic } from "../../archive/upload.ts";
 import { describeDamage } from "../../archive/verify.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { partitionName } from "../../base/partitions.ts";
@@ -105,7 +105,7 @@ export const backupCommand: Command = {
     }
     const folder = await openBackupSource(dir, target);
     await withStore(target, context, (store) => {
-      const save = (topic: string, source: TopicSource) =>
+      const save = (topic: string, source: PartitionSource) =>
         saveTopic(store, topic, source, options, context);
       return backUpDirectory(folder, { store, target, names: given, retentionMs, save }, context);
     });
@@ -159,10 +159,10 @@ async function saveTopics(
   names: readonly string[],
   options: SaveOptions & { readonly isNamed: boolean },
   context: CommandContext,
-): Promise<BackedUpTopic[]> {
-  const all: BackedUpTopic[] = [];
+): Promise<BackedUpPartition[]> {
+  const all: BackedUpPartition[] = [];
   await each(names, context, async (topic) => {
-    const byId = new Map<number, BackedUpTopic>();
+    const byId = new Map<number, BackedUpPartition>();
     try {
       await withPartitions(topic, server, context, async (name, topicId) => {
         const source = remoteTopic(server.transport, name, server.callOptions, topicId);
@@ -247,10 +247,10 @@ async function withPartitions(
 async function saveTopic(
   store: ArchiveStore,
   name: string,
-  source: TopicSource,
+  source: PartitionSource,
   { retentionMs, verifiesAll, withoutList }: SaveOptions,
   context: CommandContext,
-): Promise<BackedUpTopic> {
+): Promise<BackedUpPartition> {
   const done = await withProgress(name, "records copied", context, (show) =>
     backUpTopic(
       store,

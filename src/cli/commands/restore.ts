@@ -2,6 +2,7 @@ import { findAccess } from "../../archive/archived-access.ts";
 import { type FoundList, findList } from "../../archive/cluster-archive.ts";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import { hasTransactions } from "../../archive/cuts/cut-choice.ts";
+import type { ArchivedTopic } from "../../archive/partition-archive.ts";
 import {
   lostPartitionIds,
   membersOf,
@@ -12,16 +13,15 @@ import {
 import {
   archivedClusters,
   archivedTopics,
-  type RestoredTopic,
+  type RestoredPartition,
   restoreTopic,
 } from "../../archive/restore.ts";
 import { restorePartitions } from "../../archive/restore-partitions.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
-import type { ArchivedTopic } from "../../archive/topic-archive.ts";
 import { type ChosenTopic, type OmittedTopic, TopicChoice } from "../../archive/topic-choice.ts";
 import {
   findListedDamage,
-  type UnreadableTopic,
+  type UnreadablePartition,
   unlistedEnd,
   unreadableTopics,
 } from "../../archive/unreadable-topics.ts";
@@ -212,7 +212,7 @@ async function restoreCluster(
   const chosen = needsCut
     ? await chooseCut(await findWanted(names, request), topics, lastId, request, context)
     : undefined;
-  const restored: RestoredTopic[] = [];
+  const restored: RestoredPartition[] = [];
   await each(names, context, async (named) => {
     let topic: ChosenTopic | undefined;
     try {
@@ -277,9 +277,9 @@ function describeOmitted(topic: OmittedTopic, request: ClusterRequest): string {
 
 /** The unreadable topics that are newer than the cluster's list. The others are in it, or had been deleted. */
 function unknownTopics(
-  unreadable: readonly UnreadableTopic[],
+  unreadable: readonly UnreadablePartition[],
   { cluster }: FoundList,
-): UnreadableTopic[] {
+): UnreadablePartition[] {
   const listed = cluster?.topics ?? [];
   return unreadable.filter(({ topicId }) => listed.every((topic) => topic.topicId < topicId));
 }
@@ -321,7 +321,7 @@ async function restoreChosen(
   topic: ChosenTopic,
   restore: Restore,
   context: CommandContext,
-): Promise<RestoredTopic[]> {
+): Promise<RestoredPartition[]> {
   const { store, server, keepsRecords, untilUs, name = topic.name } = restore;
   const work = topic.partitions === undefined ? restorePlain : restorePartitioned;
   const restored = await work(topic, restore, context);
@@ -351,11 +351,11 @@ async function restorePlain(
   topic: ChosenTopic,
   restore: Restore,
   context: CommandContext,
-): Promise<RestoredTopic[]> {
+): Promise<RestoredPartition[]> {
   const { store, server, keepsRecords, lostIds } = restore;
   const target = remoteTarget(server.transport, keepsRecords, server.callOptions, lostIds);
   return await withProgress(topic.name, "records restored", context, async (show) => {
-    const onProgress = (progress: RestoredTopic) => show(progress.restoredRecords);
+    const onProgress = (progress: RestoredPartition) => show(progress.restoredRecords);
     return [await restoreTopic(store, topic, target, { ...restore, onProgress })];
   });
 }
@@ -364,13 +364,13 @@ async function restorePartitioned(
   topic: ChosenTopic,
   restore: Restore,
   context: CommandContext,
-): Promise<RestoredTopic[]> {
+): Promise<RestoredPartition[]> {
   const { store, server, keepsRecords, lostIds, only, name = topic.name } = restore;
   const target = remotePartitions(server.transport, keepsRecords, server.callOptions, lostIds);
   const partitions = await withProgress(topic.name, "records restored", context, (show) => {
     const counts = new Map<string, number>();
     let total = 0;
-    const onProgress = ({ name: partition, restoredRecords }: RestoredTopic) => {
+    const onProgress = ({ name: partition, restoredRecords }: RestoredPartition) => {
       total += restoredRecords - (counts.get(partition) ?? 0);
       counts.set(partition, restoredRecords);
       show(total);

@@ -1,5 +1,5 @@
+import { PartitionArchive } from "../../archive/partition-archive.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
-import { TopicArchive } from "../../archive/topic-archive.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import { LEVELS } from "../../base/features.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -52,11 +52,16 @@ export class ArchiveSession {
     return this.#store;
   }
 
-  async openArchive(topicId: number): Promise<TopicArchive> {
+  async openArchive(topicId: number): Promise<PartitionArchive> {
     const { catalogue, hasLevel } = this.node;
     const { clusterId } = catalogue.state;
     const store = await this.store();
-    return await TopicArchive.openToWrite(store, clusterId, topicId, hasLevel(LEVELS.partLists));
+    return await PartitionArchive.openToWrite(
+      store,
+      clusterId,
+      topicId,
+      hasLevel(LEVELS.partLists),
+    );
   }
 
   /**

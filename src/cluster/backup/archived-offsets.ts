@@ -1,4 +1,4 @@
-import type { TopicArchive } from "../../archive/topic-archive.ts";
+import type { PartitionArchive } from "../../archive/partition-archive.ts";
 import { hasReason } from "../../base/errors.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import type { ArchivedRange } from "../peers/peers.ts";
@@ -146,7 +146,7 @@ export function acknowledgedFrom({ partition }: LocalReplica, offset: number): n
 
 /** True if the head that is known here, and the parts with these offsets, are still in the store. */
 async function hasRange(
-  archive: TopicArchive,
+  archive: PartitionArchive,
   { firstOffset, endOffset }: ArchivedRange,
 ): Promise<boolean> {
   const { head, heads } = archive;

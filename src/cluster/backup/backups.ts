@@ -25,7 +25,7 @@ import {
   type ArchivedBlock,
   BLOCK_BYTES_MAX,
   BLOCK_OFFSETS_MAX,
-  type CapturedTopic,
+  type CapturedPartition,
   compressBlock,
   decodeBlock,
   encodeBlock,
@@ -110,7 +110,7 @@ export class ClusterBackups implements TopicBackups {
     topicId: number,
     { caller }: Waiting,
     reader?: BackupReader,
-  ): Promise<CapturedTopic> {
+  ): Promise<CapturedPartition> {
     await this.#node.replicas.find(topic, topicId).partition.raft.readIndex(caller);
     // The topic may have grown meanwhile.
     const open = this.#node.replicas.find(topic, topicId);
@@ -120,7 +120,7 @@ export class ClusterBackups implements TopicBackups {
         metadata: { field: "accept_generations" },
       });
     }
-    return await captureTopic(this.#node, open, reader);
+    return await capturePartition(this.#node, open, reader);
   }
 
   read(
@@ -378,11 +378,11 @@ function cleanOffsetOf({ compaction, marks }: BlockSource): number {
 }
 
 /** The state as it is at the call, up to the stable offset. @throws TOPIC_RESTORING */
-export async function captureTopic(
+export async function capturePartition(
   { clock, hasLevel, catalogue: { state: catalogue } }: LocalNode,
   { entry, partition }: LocalReplica,
   { acceptsCompression = true, acceptsTransactions = true }: BackupReader = {},
-): Promise<CapturedTopic> {
+): Promise<CapturedPartition> {
   const { state, status } = partition.machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
   const { startOffset, lastAppendTimeUs = 0 } = state;

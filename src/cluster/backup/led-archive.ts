@@ -1,13 +1,13 @@
 import { endOf, PART_BYTES } from "../../archive/heads.ts";
-import type { TopicArchive } from "../../archive/topic-archive.ts";
-import type { TopicSource } from "../../archive/topic-source.ts";
+import type { PartitionArchive } from "../../archive/partition-archive.ts";
+import type { PartitionSource } from "../../archive/partition-source.ts";
 import { beginRenewal, findFault, type Renewal, Upload } from "../../archive/upload.ts";
 import type { Damage } from "../../archive/verify.ts";
 import { elementAt, hasReason } from "../../base/errors.ts";
-import type { CapturedTopic } from "../../storage/record-block.ts";
+import type { CapturedPartition } from "../../storage/record-block.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ArchiveSession } from "./archive-session.ts";
-import { captureTopic, readBlock } from "./backups.ts";
+import { capturePartition, readBlock } from "./backups.ts";
 import type { NextTurn, UploadTurns } from "./upload-turns.ts";
 
 /** Attempts while other writers change the archive at the same time. After that the next round continues. */
@@ -17,7 +17,7 @@ const ATTEMPTS_MAX = 3;
 const REPAIR_BYTES_MAX = 4 * PART_BYTES;
 
 /** The archive has the records below this offset. While all records are uploaded again, only the new ones count. */
-export function archivedEndOf({ head, postponed }: TopicArchive): number {
+export function archivedEndOf({ head, postponed }: PartitionArchive): number {
   // Damaged parts are waiting for their repair, which needs the records.
   if (postponed.size > 0) return 0;
   const endOffset = head?.state?.nextOffset ?? 0;
@@ -50,7 +50,7 @@ export class LedArchive {
   readonly #turns: UploadTurns;
   readonly #onEnd: () => void;
   readonly #term: number;
-  #archive: TopicArchive | undefined;
+  #archive: PartitionArchive | undefined;
   /** The next upload opens the archive again, and compares it with the topic. */
   #isStale = false;
   /** Counts the calls of {@link distrust}. An upload that began before one proves nothing. */
@@ -102,7 +102,7 @@ export class LedArchive {
   }
 
   /** As the last upload has left it. */
-  get archive(): TopicArchive | undefined {
+  get archive(): PartitionArchive | undefined {
     return this.#archive;
   }
 
@@ -189,12 +189,12 @@ export class LedArchive {
     this.#datedOffset = oldest;
   }
 
-  get #source(): TopicSource {
+  get #source(): PartitionSource {
     const { node, caller } = this.#session;
     return {
       capture: async () => {
         await this.open.partition.raft.readIndex(caller);
-        return await captureTopic(node, this.open);
+        return await capturePartition(node, this.open);
       },
       read: (first, end) =>
         readBlock(this.open.handle, this.open.partition.machine.state, first, end),
@@ -220,7 +220,7 @@ export class LedArchive {
       // Both in one turn of the event loop: what comes later is for the next round.
       const { changedIndex } = machine;
       const savedMs = node.clock.monotonicMs();
-      const captured = await captureTopic(node, this.open);
+      const captured = await capturePartition(node, this.open);
       const upload = this.#uploadOf(archive, captured, nextTurn);
       const isDone = await upload.run().finally(() => {
         this.#session.uploadedBytes += upload.uploadedBytes;
@@ -241,7 +241,7 @@ export class LedArchive {
     }
   }
 
-  async #openArchive(nextTurn: NextTurn): Promise<TopicArchive> {
+  async #openArchive(nextTurn: NextTurn): Promise<PartitionArchive> {
     if (this.#isStale) this.#archive = undefined;
     this.#isStale = false;
     if (this.#archive !== undefined) return this.#archive;
@@ -265,7 +265,7 @@ export class LedArchive {
     return archive;
   }
 
-  #logDamage(archive: TopicArchive): void {
+  #logDamage(archive: PartitionArchive): void {
     if (archive.damage === undefined) return;
     this.#session.node.logger.error(
       "The archive is damaged or does not match the topic; uploading the affected records again",
@@ -276,14 +276,14 @@ export class LedArchive {
   }
 
   /** An upload that takes a turn for each of its parts. */
-  #uploadOf(archive: TopicArchive, captured: CapturedTopic, nextTurn: NextTurn): Upload {
+  #uploadOf(archive: PartitionArchive, captured: CapturedPartition, nextTurn: NextTurn): Upload {
     const { node, options, signal } = this.#session;
     const { machine } = this.open.partition;
     const source = this.#source;
     const bytesFrom = (offset: number) =>
       machine.bytesFrom(Math.max(offset, machine.state.startOffset));
     let hasTurn = false;
-    const read: TopicSource["read"] = async (first, end) => {
+    const read: PartitionSource["read"] = async (first, end) => {
       if (!hasTurn) await nextTurn(bytesFrom(first) - bytesFrom(end));
       hasTurn = true;
       signal.throwIfAborted();

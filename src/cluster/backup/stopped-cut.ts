@@ -4,7 +4,7 @@
  */
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { ClusterCuts, TakenCut } from "../../topics/transactions/cut.ts";
-import { CapturedPartition } from "../cuts/captured-partition.ts";
+import { CutCapture } from "../cuts/cut-capture.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 
@@ -45,9 +45,7 @@ export function cutStopped(
     async read({ name, position }) {
       const topic = byName.get(name);
       if (topic === undefined) return undefined;
-      const whole = new CapturedPartition(topic, { timeUs, topicsMade }, () => {}).resolve(
-        () => false,
-      );
+      const whole = new CutCapture(topic, { timeUs, topicsMade }, () => {}).resolve(() => false);
       return { totalBytes: whole.length, bytes: whole.subarray(position) };
     },
   };

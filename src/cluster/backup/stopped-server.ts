@@ -1,6 +1,6 @@
 import type { ArchivedCluster } from "../../archive/cluster-archive.ts";
 import { hashOf } from "../../archive/heads.ts";
-import type { TopicSource } from "../../archive/topic-source.ts";
+import type { PartitionSource } from "../../archive/partition-source.ts";
 import { BufferPool } from "../../base/buffer-pool.ts";
 import { ByteWriter } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
@@ -15,7 +15,7 @@ import { Node } from "../node.ts";
 import type { NodeOptions } from "../node-options.ts";
 import { applyRest, onlyRead } from "../replicas/apply-rest.ts";
 import { catalogueReplica, refuseLostJournal } from "../replicas/replica-files.ts";
-import { captureTopic, readBlock } from "./backups.ts";
+import { capturePartition, readBlock } from "./backups.ts";
 import { cutStopped, type StoppedCut } from "./stopped-cut.ts";
 
 /** New journal files exist only in memory, and get little more than a term for each replica. */
@@ -24,8 +24,8 @@ const JOURNAL_FILE_BYTES = MIB;
 /** Hex digits by which the id of the archive differs from that of the cluster. */
 const SUFFIX_DIGITS = 8;
 
-/** What a stopped server has of a topic. */
-export type StoppedTopic = {
+/** What a stopped server has of a partition. */
+export type StoppedPartition = {
   readonly name: string;
   readonly topicId: number;
   readonly generations?: Generations;
@@ -34,7 +34,7 @@ export type StoppedTopic = {
 } & (
   | { readonly missing: string }
   | {
-      readonly source: TopicSource;
+      readonly source: PartitionSource;
       /** The source lacks these records, although another replica may have them. */
       readonly quarantined: readonly QuarantinedRange[];
       /** Why it may differ from what clients have seen, apart from what holds for the whole server. */
@@ -56,7 +56,7 @@ export interface StoppedServer {
    * older copy of the directory never replaces a newer one.
    */
   readonly archiveId: string;
-  readonly topics: readonly StoppedTopic[];
+  readonly topics: readonly StoppedPartition[];
   /** Undefined if the journal may have lost entries that some topics' files have. */
   readonly cut: StoppedCut | undefined;
   /** Topics with this id or a higher one were created after the server's catalogue ends. */
@@ -110,7 +110,7 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
   const { endFile, endPosition } = journal.recovery;
   const version = new TextEncoder().encode(`${server.nodeId} ${endFile} ${endPosition}`);
   const archiveId = `${state.clusterId}-${hashOf([version]).slice(0, SUFFIX_DIGITS)}`;
-  const all: StoppedTopic[] = [];
+  const all: StoppedPartition[] = [];
   for (const entry of [...entries, ...coordinators])
     all.push(await recoverTopic(node, entry, archiveId));
   const topics = all.slice(0, entries.length);
@@ -153,7 +153,7 @@ async function recoverTopic(
   node: LocalNode,
   entry: CatalogueEntry,
   archiveId: string,
-): Promise<StoppedTopic> {
+): Promise<StoppedPartition> {
   const { journal, replicas, catalogue } = node;
   const isDeleted = catalogue.state.byId(entry.id) === undefined;
   const topic = { name: entry.name, topicId: entry.id, generations: entry.generations, isDeleted };
@@ -200,9 +200,9 @@ async function recoverTopic(
   }
   if (machine.state.isRestoring) return { ...topic, missing: "its restore had not finished" };
   const hasOthers = raft.conf.voters.some((voter) => voter !== partition.replicaId);
-  const source: TopicSource = {
+  const source: PartitionSource = {
     async capture() {
-      const captured = { ...(await captureTopic(node, open)), clusterId: archiveId };
+      const captured = { ...(await capturePartition(node, open)), clusterId: archiveId };
       const { transactions } = captured;
       if (!hasOthers || transactions === undefined) return captured;
       // This replica may have missed transactions that the replicas of other partitions here have.

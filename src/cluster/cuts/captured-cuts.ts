@@ -3,7 +3,7 @@ import { MIB } from "../../base/units.ts";
 import type { CutState } from "../../topics/transactions/cut.ts";
 import { textOf } from "../../topics/transactions/table.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { CapturedPartition } from "./captured-partition.ts";
+import { CutCapture } from "./cut-capture.ts";
 import type { RequestOf, ResponseOf } from "./messages.ts";
 
 /** A cut that nobody reads for this time is freed. */
@@ -17,7 +17,7 @@ const PIECE_BYTES = MIB;
 
 interface CapturedCut {
   /** By name. */
-  readonly partitions: Map<string, CapturedPartition>;
+  readonly partitions: Map<string, CutCapture>;
   /** The keys of the open transactions that are in the cut; undefined until they are known. */
   committed: ReadonlySet<string> | undefined;
   cancelExpiry: () => void;
@@ -45,7 +45,7 @@ export class CapturedCuts {
     };
     this.#free(cutId);
     const partitions = new Map(
-      topics.map((topic) => [topic.entry.name, new CapturedPartition(topic, moment, onCopy)]),
+      topics.map((topic) => [topic.entry.name, new CutCapture(topic, moment, onCopy)]),
     );
     this.#renew(cutId, { partitions, committed: undefined, cancelExpiry() {} });
     if (this.#cuts.size > CUTS_MAX) this.#evictFor(cutId);

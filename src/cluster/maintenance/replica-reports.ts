@@ -1,5 +1,5 @@
 import { membersOf } from "../../raft/core.ts";
-import type { CompactedTopic } from "../cluster-view.ts";
+import type { CompactedPartition } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 
@@ -7,7 +7,7 @@ const ANSWER_MS = 2_000;
 
 interface Report {
   /** By replica ID. */
-  readonly compacted: ReadonlyMap<number, CompactedTopic>;
+  readonly compacted: ReadonlyMap<number, CompactedPartition>;
   readonly isDiskFull: boolean;
 }
 

@@ -8,7 +8,7 @@ import type { Group } from "../../topics/groups/table.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import {
   type ClusterSurvey,
-  type CompactedTopic,
+  type CompactedPartition,
   type DiskState,
   type Histories,
   type ServerReport,
@@ -164,7 +164,7 @@ export class Survey {
   }
 
   /** How far the replicas here are compacted, for the leaders of their topics. */
-  #compacted(): readonly CompactedTopic[] {
+  #compacted(): readonly CompactedPartition[] {
     const partitions = this.#node.replicas.list().map(({ partition }) => partition);
     return partitions
       .filter(

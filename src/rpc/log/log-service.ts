@@ -54,7 +54,7 @@ import {
 } from "../fields.ts";
 import { encodeAppend } from "../forward/grpc-remote-log.ts";
 import { limitForJson, messages, withLeaderHint } from "../message-method.ts";
-import { MARKED_RECORD_BYTES, withIds } from "../messages/record-options.ts";
+import { ANNOTATED_RECORD_BYTES, withIds } from "../messages/record-options.ts";
 import type {
   BidiStreamingMethod,
   Encoded,
@@ -105,7 +105,7 @@ function produce(
     operation: APPEND,
     releasesBody: true,
     decodedBytes: itemBytesOf,
-    workBytes: ({ options }) => (options?.length ?? 0) * MARKED_RECORD_BYTES,
+    workBytes: ({ options }) => (options?.length ?? 0) * ANNOTATED_RECORD_BYTES,
     decode(body, call) {
       const request = toAppendRequest(scanner.scanRequest(body));
       const key = idOfIdempotencyKey(fieldText(call.headers, "idempotency-key"));

@@ -16,7 +16,7 @@ import { toDuration, unknownFieldError } from "../fields.ts";
 import { GROUP_DEPTH_MAX, type WireReader } from "../protobuf.ts";
 
 /** The memory that a record with an ID or a delay takes while its headers are added and its ID is looked up. */
-export const MARKED_RECORD_BYTES = 2 * KIB;
+export const ANNOTATED_RECORD_BYTES = 2 * KIB;
 
 /** The contents of a RecordOptions message. Only its encoding has been checked. */
 export interface ScannedOptions {

@@ -15,7 +15,7 @@ import {
 } from "../../service/transactions/commit.ts";
 import { toDuration } from "../fields.ts";
 import { encodeMessage, messages } from "../message-method.ts";
-import { MARKED_RECORD_BYTES } from "../messages/record-options.ts";
+import { ANNOTATED_RECORD_BYTES } from "../messages/record-options.ts";
 import type { Method, UnaryMethod } from "../method.ts";
 import { decodeCommit } from "./commit-request.ts";
 
@@ -106,7 +106,7 @@ function memoryOf({ appends, conditions, settlement }: CommitRequest): number {
   // The records of all appends are in the bytes of the request.
   let bytes = RECORD_COPIES * (appends[0]?.records.bytes.length ?? 0);
   for (const { records } of appends) bytes += (records.count + 1) * OBJECT_BYTES;
-  for (const { options = [] } of appends) bytes += options.length * MARKED_RECORD_BYTES;
+  for (const { options = [] } of appends) bytes += options.length * ANNOTATED_RECORD_BYTES;
   for (const { keys } of conditions)
     for (const key of keys) bytes += RECORD_COPIES * key.length + 2 * OBJECT_BYTES;
   for (const { earlierOffsets, offsets } of settlement?.deliveries ?? [])

@@ -1,7 +1,7 @@
 /* Decides whether this server serves a Fetch of one partition, or which one does (ADR 92). */
 import { pause } from "../../base/pause.ts";
 import { outOfRange } from "../../topics/errors.ts";
-import type { Partition, TopicStatus } from "../../topics/topics.ts";
+import type { Partition, PartitionStatus } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import { AT_LEADER_ONLY, type Rule, type TopicRequest } from "../operation.ts";
@@ -24,7 +24,7 @@ export const AT_LEADER_OR_IN_ZONE: Rule<PlacedRequest> = {
   targetOf: ({ topic, rack }) => ({ topic, need: rack ? "replica" : "leader", onlyHere: true }),
 };
 
-export function isInRange(offset: number, { firstOffset, logEndOffset }: TopicStatus): boolean {
+export function isInRange(offset: number, { firstOffset, logEndOffset }: PartitionStatus): boolean {
   return offset >= firstOffset && offset <= logEndOffset;
 }
 

@@ -10,7 +10,7 @@ import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
 import type { PartitionChanges } from "../../topics/changes.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import type { Partition, PartitionView, RecordRun, TopicStatus } from "../../topics/topics.ts";
+import type { Partition, PartitionStatus, PartitionView, RecordRun } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 import { CONSUME_RECORDS_MAX } from "../limits.ts";
@@ -54,7 +54,7 @@ class PartitionRead {
   /** Where the partition ends at the isolation level of the request. */
   endOffset: number;
   /** The status of the partition after the read. */
-  status: TopicStatus;
+  status: PartitionStatus;
   /** The broker that the consumer should read from. If it is set, nothing has been read. */
   readReplica: number | undefined;
   recordCount = 0;
@@ -67,7 +67,7 @@ class PartitionRead {
   readonly #measure: SliceLimits["measure"] = (run, bytesMax) =>
     this.#request.measure(run, bytesMax, this.showsAppendTime);
 
-  constructor(topic: Partition, status: TopicStatus, request: FetchRequest, revision: number) {
+  constructor(topic: Partition, status: PartitionStatus, request: FetchRequest, revision: number) {
     this.revision = revision;
     this.changes = topic.changes;
     this.#topic = isolatedView(topic, request);

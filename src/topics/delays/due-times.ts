@@ -1,7 +1,7 @@
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import { printDuration } from "../../base/units.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
-import { COPY_OVERHEAD_BYTES, type MarkedBatch } from "../server-headers.ts";
+import { type AnnotatedBatch, COPY_OVERHEAD_BYTES } from "../server-headers.ts";
 import type { RecordOptions } from "../topics.ts";
 
 /** Smaller steps back are taken for noise in the measurement of the cluster's clocks. */
@@ -54,8 +54,11 @@ export class DueTimes {
 }
 
 /** The copy of a delayed record must stay within the topic's limit too. @throws RECORD_TOO_LARGE */
-export function checkRoomForCopies({ records, marks }: MarkedBatch, recordBytesMax: number): void {
-  for (const { index: recordNumber } of marks.dueTimes) {
+export function checkRoomForCopies(
+  { records, annotations }: AnnotatedBatch,
+  recordBytesMax: number,
+): void {
+  for (const { index: recordNumber } of annotations.dueTimes) {
     const stored = elementAt(records.ends, recordNumber) - elementAt(records.starts, recordNumber);
     const recordBytes = stored + ENVELOPE_BYTES_MAX + COPY_OVERHEAD_BYTES;
     if (recordBytes <= recordBytesMax) continue;

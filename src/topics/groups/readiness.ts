@@ -66,7 +66,7 @@ export class Readiness implements WaitingReader {
     return Math.min(state.soonestReadyMs(roundMs), this.#isolation.recheckMs(roundMs));
   }
 
-  /** See `TopicGroups.whenReady`. */
+  /** See `PartitionGroups.whenReady`. */
   whenReady(listener: () => void): () => void {
     this.#listeners.add(listener);
     this.wake();

@@ -172,7 +172,7 @@ export class TakenRecords {
   }
 }
 
-/** See `TopicGroups.readRecord`. */
+/** See `PartitionGroups.readRecord`. */
 export async function readRecord(
   reader: RecordReader,
   offset: number,

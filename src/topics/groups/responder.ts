@@ -19,7 +19,7 @@ type Loss = "removed" | "damaged";
  * its memory, or cannot be read, is settled on behalf of the member, so that it does not wait for the end of its lease.
  */
 export class Responder {
-  /** See `TopicGroups.neededBytes`. */
+  /** See `PartitionGroups.neededBytes`. */
   neededBytes = 0;
   readonly #groups: LedGroups;
   readonly #name: string;

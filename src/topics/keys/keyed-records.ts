@@ -20,11 +20,11 @@ import { hashOfKey, type KeyHash } from "../key-hash.ts";
 import type { PartitionReader } from "../reader.ts";
 import type {
   KeyedRecords,
+  PartitionStatus,
   ReadLimits,
   RecordRun,
   RecordSource,
   StartPlace,
-  TopicStatus,
   Waiting,
   WaitingReader,
 } from "../topics.ts";
@@ -84,7 +84,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
     return this.#topic.usage;
   }
 
-  status(): TopicStatus {
+  status(): PartitionStatus {
     return this.#topic.status();
   }
 

@@ -1,6 +1,6 @@
 import { codecOf, encodeWith } from "../../base/codec.ts";
 import { firstNotBefore } from "../../base/search.ts";
-import { decodeTopicData, encodeTopicData, removableEndOf } from "../partition-data.ts";
+import { decodePartitionData, encodePartitionData, removableEndOf } from "../partition-data.ts";
 import { applyTransactionCommand } from "./apply.ts";
 import type { TransactionKey } from "./commands.ts";
 import type { CutState } from "./cut.ts";
@@ -15,7 +15,7 @@ export function withTransactionsEnded(
   isCommitted: (key: TransactionKey) => boolean,
   clockUs: number,
 ): Pick<CutState, "nextOffset" | "omitted" | "state"> {
-  const data = decodeTopicData(replicaState);
+  const data = decodePartitionData(replicaState);
   const { transactions, nextOffset: logEndOffset } = data;
   const stableOffset = Math.max(data.startOffset, removableEndOf(data));
   for (const { key } of [...transactions.open()])
@@ -31,6 +31,6 @@ export function withTransactionsEnded(
   return {
     nextOffset,
     omitted: encodeWith(codecOf(ExactRanges), omitted),
-    state: encodeTopicData(data, "backup"),
+    state: encodePartitionData(data, "backup"),
   };
 }

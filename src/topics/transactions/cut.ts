@@ -40,7 +40,7 @@ export const TAKEN_CUT = struct({
 
 export type TakenCut = Decoded<typeof TAKEN_CUT>;
 
-/** One partition at a cut. The fields are those of `CapturedTopic`. */
+/** One partition at a cut. The fields are those of `CapturedPartition`. */
 export const CUT_STATE = struct({
   timeUs: INTEGER,
   startOffset: INTEGER,

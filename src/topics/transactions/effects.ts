@@ -1,8 +1,9 @@
 /* Stages the effects of a native transaction in a participant, and carries them out at its commit. This is deterministic. */
+
+import { type BatchAnnotations, forEachAppended } from "../annotations.ts";
 import { type Refusal, refuse } from "../errors.ts";
 import type { TransactionSettlement } from "../groups/commands.ts";
 import { planHold } from "../groups/strict-settlement.ts";
-import { type BatchMarks, forEachAppended } from "../marks.ts";
 import type { PartitionData } from "../partition-data.ts";
 import { RECORD_IDS_MAX } from "../record-ids.ts";
 import type { DuplicateRecord } from "../topics.ts";
@@ -13,7 +14,7 @@ import type { Effects, StagedEffects } from "./staged.ts";
 /** Whether a record repeats the ID of an open one depends on the outcome of that one's transaction. */
 export function refusalOfIds(
   staged: StagedEffects,
-  { ids }: BatchMarks,
+  { ids }: BatchAnnotations,
   isInTransaction: boolean,
 ): Refusal | undefined {
   if (staged.hasAnyId(ids)) {
@@ -25,8 +26,8 @@ export function refusalOfIds(
   return undefined;
 }
 
-interface MarkedAppend {
-  readonly marks: BatchMarks;
+interface AnnotatedAppend {
+  readonly annotations: BatchAnnotations;
   readonly firstOffset: number;
   readonly duplicates: readonly DuplicateRecord[] | undefined;
   /** The time of its IDs. */
@@ -34,18 +35,18 @@ interface MarkedAppend {
 }
 
 /** Stages the IDs and due times of a batch that was appended in a transaction. */
-export function stageMarks(
+export function stageAnnotations(
   staged: StagedEffects,
   key: TransactionKey,
-  { marks, firstOffset, duplicates, timeUs }: MarkedAppend,
+  { annotations, firstOffset, duplicates, timeUs }: AnnotatedAppend,
 ): void {
   const ids: Effects["ids"][number][] = [];
   const delays: Effects["delays"][number][] = [];
   // The hash must not refer to the entry's buffer, which is reused.
-  forEachAppended(marks.ids, firstOffset, duplicates, ({ hash }, offset) =>
-    ids.push({ hash: Uint8Array.from(hash), offset, timeUs, owner: marks.owner }),
+  forEachAppended(annotations.ids, firstOffset, duplicates, ({ hash }, offset) =>
+    ids.push({ hash: Uint8Array.from(hash), offset, timeUs, owner: annotations.owner }),
   );
-  forEachAppended(marks.dueTimes, firstOffset, duplicates, ({ dueUs }, offset) =>
+  forEachAppended(annotations.dueTimes, firstOffset, duplicates, ({ dueUs }, offset) =>
     delays.push({ offset, dueUs }),
   );
   if (ids.length + delays.length > 0) staged.stage(key, { ids, delays });

@@ -2,10 +2,10 @@
 import { elementAt } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { MIB, toOffset } from "../../base/units.ts";
-import type { CapturedTopic } from "../../storage/record-block.ts";
+import type { CapturedPartition } from "../../storage/record-block.ts";
 import { type FoundCopy, findCopy } from "../delays/copies.ts";
 import { Schedule } from "../delays/schedule.ts";
-import { decodeTopicData, encodeTopicData } from "../partition-data.ts";
+import { decodePartitionData, encodePartitionData } from "../partition-data.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { TopicSettings } from "../settings.ts";
 
@@ -15,7 +15,7 @@ const READ_LIMITS = { recordsMax: 1_000, bytesMax: MIB };
 export async function captureStable(
   replica: PartitionMachine,
   settings: TopicSettings,
-): Promise<Pick<CapturedTopic, "nextOffset" | "state" | "transactions">> {
+): Promise<Pick<CapturedPartition, "nextOffset" | "state" | "transactions">> {
   const { state, reader } = replica;
   const { stableOffset, nextOffset: logEndOffset, transactions: table } = state;
   const whole = { nextOffset: stableOffset, state: state.encode("backup", settings) };
@@ -34,7 +34,7 @@ export async function captureStable(
   const timeAt = (offset: number) => reader.appendTimeAt(toOffset(offset));
 
   // A restore itself drops the record IDs, Kafka's batches and the waiting records beyond the end of the state.
-  const data = decodeTopicData(whole.state);
+  const data = decodePartitionData(whole.state);
   data.nextOffset = stableOffset;
   // This time separates the saved records from the later ones. It is 0 if the record has been trimmed meanwhile.
   data.lastAppendTimeUs = (await timeAt(stableOffset)) || data.lastAppendTimeUs;
@@ -46,7 +46,7 @@ export async function captureStable(
   const heldSinceUs = firstHeld < logEndOffset ? await timeAt(firstHeld) : undefined;
   return {
     nextOffset: stableOffset,
-    state: encodeTopicData(data, "backup"),
+    state: encodePartitionData(data, "backup"),
     transactions: { ...transactions, heldSinceUs },
   };
 }

@@ -8,7 +8,7 @@ import {
   struct,
   TEXT,
 } from "../../base/codec.ts";
-import { type BatchMarks, ID_HASH_BYTES } from "../marks.ts";
+import { type BatchAnnotations, ID_HASH_BYTES } from "../annotations.ts";
 import { TRANSACTION_KEY, type TransactionKey } from "./commands.ts";
 import { textOf } from "./table.ts";
 
@@ -68,7 +68,7 @@ export class StagedEffects {
     return this.isUnused ? undefined : this.#byKey.get(textOf(key));
   }
 
-  hasAnyId(ids: BatchMarks["ids"]): boolean {
+  hasAnyId(ids: BatchAnnotations["ids"]): boolean {
     return this.#ids.size > 0 && ids.some(({ hash }) => this.#ids.has(nameOfId(hash)));
   }
 

@@ -87,11 +87,11 @@ test("a topic at its limit of waiting records refuses delayed records, and accep
   const state = PartitionState.empty({});
   const append = (recordCount: number, delayedCount: number) => {
     const dueTimes = Array.from({ length: delayedCount }, (_, index) => ({ index, dueUs: 5 }));
-    const marks = { isStamped: false, owner: 0, ids: [], dueTimes };
+    const annotations = { isStamped: false, owner: 0, ids: [], dueTimes };
     const none = { expectedNextOffset: undefined, producer: undefined, fencingToken: undefined };
     const outcome = applyCommand(
       state,
-      { kind: "append", clockUs: 1, recordCount, marks, ...none },
+      { kind: "append", clockUs: 1, recordCount, annotations, ...none },
       1,
     );
     return outcome.kind === "refused" ? outcome.reason : outcome.kind;

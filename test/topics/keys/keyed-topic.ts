@@ -14,11 +14,11 @@ import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/recent-records.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import type {
+  PartitionStatus,
   ReadLimits,
   RecordRun,
   RecordSource,
   StartPlace,
-  TopicStatus,
   WaitingReader,
 } from "../../../src/topics/topics.ts";
 import type { Enlistment } from "../../../src/topics/transactions/commands.ts";
@@ -134,7 +134,7 @@ export class KeyedTopic implements RecordSource {
     return new PartitionKeyedRecords(this, reader, keys, this.#clock, Buffer.from(key));
   }
 
-  status(): TopicStatus {
+  status(): PartitionStatus {
     return this.replica.status;
   }
 

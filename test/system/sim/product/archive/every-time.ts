@@ -1,5 +1,5 @@
+import { PartitionArchive } from "../../../../../src/archive/partition-archive.ts";
 import { RestorePlanner } from "../../../../../src/archive/restore-plan.ts";
-import { TopicArchive } from "../../../../../src/archive/topic-archive.ts";
 import { hasReason } from "../../../../../src/base/errors.ts";
 import type { TopicHistory } from "../history.ts";
 import { drill } from "./drill.ts";
@@ -26,7 +26,7 @@ export async function checkEveryTime(
   const [clusterId] = holdings.objects[0]?.key.split("/") ?? [];
   if (clusterId === undefined || !expected.isSaved(topic)) return;
   const planner = await unlessDamaged(
-    TopicArchive.openToRestore(store, clusterId, topic.id).then(RestorePlanner.of),
+    PartitionArchive.openToRestore(store, clusterId, topic.id).then(RestorePlanner.of),
   );
   if (planner === undefined) return;
   const times = new Set(topic.between(0, topic.now.nextOffset).map(({ timeUs }) => timeUs));

@@ -55,7 +55,7 @@ const PART_NAME = /\/parts\/(\d{16})-(\d{16})-([0-9a-f]{64})(?:-\d{1,6})?$/;
 /** A page of a bucket's listing has so many objects. */
 const LISTED_PER_REQUEST = 1_000;
 
-/** A topic in an archive, without its records. */
+/** A partition in an archive, or a `WholeTopic`, without its records. */
 export interface ArchivedTopic {
   readonly clusterId: string;
   readonly topicId: number;
@@ -73,8 +73,8 @@ export interface ArchivedTopic {
   readonly damage?: string | undefined;
 }
 
-/** The archive of one topic: heads, and the parts that they list. A part is named by its hash. */
-export class TopicArchive {
+/** The archive of one partition: heads, and the parts that they list. A part is named by its hash. */
+export class PartitionArchive {
   /** Damage that was found since the archive was opened, whether or not it was repaired. */
   damage: string | undefined;
   /** The size of the parts that repairs have uploaded. */
@@ -113,8 +113,8 @@ export class TopicArchive {
     store: ArchiveStore,
     clusterId: string,
     topicId: number,
-  ): Promise<TopicArchive> {
-    const archive = new TopicArchive(store, clusterId, topicId);
+  ): Promise<PartitionArchive> {
+    const archive = new PartitionArchive(store, clusterId, topicId);
     await archive.#refresh();
     return archive;
   }
@@ -128,8 +128,8 @@ export class TopicArchive {
     clusterId: string,
     topicId: number,
     hasLists: boolean,
-  ): Promise<TopicArchive> {
-    const archive = await TopicArchive.openToVerify(store, clusterId, topicId);
+  ): Promise<PartitionArchive> {
+    const archive = await PartitionArchive.openToVerify(store, clusterId, topicId);
     archive.#hasLists = hasLists;
     archive.#isWriter = true;
     await archive.#load();
@@ -141,8 +141,8 @@ export class TopicArchive {
     store: ArchiveStore,
     clusterId: string,
     topicId: number,
-  ): Promise<TopicArchive> {
-    const archive = new TopicArchive(store, clusterId, topicId);
+  ): Promise<PartitionArchive> {
+    const archive = new PartitionArchive(store, clusterId, topicId);
     archive.damage = await archive.heads.refreshWhole();
     if (archive.damage !== undefined) archive.#damagedSequence = archive.heads.sequence;
     return archive;
@@ -156,8 +156,8 @@ export class TopicArchive {
     store: ArchiveStore,
     clusterId: string,
     topicId: number,
-  ): Promise<TopicArchive> {
-    const archive = new TopicArchive(store, clusterId, topicId);
+  ): Promise<PartitionArchive> {
+    const archive = new PartitionArchive(store, clusterId, topicId);
     archive.damage = await archive.heads.refreshWhole();
     archive.#lists.keepsDamaged = true;
     await archive.#load();

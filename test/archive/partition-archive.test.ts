@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ArchivedPart, hashOf } from "../../src/archive/heads.ts";
 import { encodeList, findEntries } from "../../src/archive/part-lists.ts";
-import { TopicArchive } from "../../src/archive/topic-archive.ts";
+import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { EMPTY_BYTES, encodeText } from "../../src/base/bytes.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import { rangesOf, type ScriptedTopic, savedTopic } from "./scripted-topic.ts";
@@ -27,9 +27,9 @@ test("a head has the oldest format that can express it", async () => {
 test("a lost list fails a reader, and stands for its parts in a restore and for a writer", async () => {
   const topic = await savedTopic(2, 4);
   await topic.store.delete(await topic.moveToList());
-  await assert.rejects(TopicArchive.open(topic.store, "c", 1), { reason: "ARCHIVE_DAMAGED" });
+  await assert.rejects(PartitionArchive.open(topic.store, "c", 1), { reason: "ARCHIVE_DAMAGED" });
   assert.equal(
-    rangesOf((await TopicArchive.openToRestore(topic.store, "c", 1)).head?.parts),
+    rangesOf((await PartitionArchive.openToRestore(topic.store, "c", 1)).head?.parts),
     "0-4",
   );
   const { earlier, parts } = await topic.head();

@@ -9,7 +9,7 @@ import type { LocalReplica } from "../replicas/reconciler.ts";
 const NO_RANGES = encodeWith(codecOf(ExactRanges), new ExactRanges());
 
 /** The state that a partition had when this object was created. It is copied before its first change. */
-export class CapturedPartition {
+export class CutCapture {
   readonly #topic: LocalReplica;
   readonly #extent: Omit<CutState, "omitted" | "state">;
   readonly #hasOpen: boolean;

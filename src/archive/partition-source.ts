@@ -1,8 +1,8 @@
-import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
+import type { ArchivedBlock, CapturedPartition } from "../storage/record-block.ts";
 
-/** Where a topic is read from: a replica here, or a server that is called. */
-export interface TopicSource {
-  capture(): Promise<CapturedTopic>;
+/** Where a partition is read from: a replica here, or a server that is called. */
+export interface PartitionSource {
+  capture(): Promise<CapturedPartition>;
   /** Some of the records from `firstOffset` on, all below `endOffset`. */
   read(firstOffset: number, endOffset: number): Promise<ArchivedBlock>;
   /** Is awaited before archived parts of this size are merged in memory. */

@@ -10,7 +10,7 @@ export const ID_HASH_BYTES = 16;
  * computes it when it adds the server's headers (`server-headers.ts`). Both lists are in ascending order of `index`,
  * which is a position in the batch.
  */
-export const BATCH_MARKS = struct({
+export const BATCH_ANNOTATIONS = struct({
   /** Every record has the header that names its writer. */
   isStamped: FLAG,
   /** Identifies the caller to which the IDs are charged; see `RecordIdTable`. */
@@ -19,14 +19,14 @@ export const BATCH_MARKS = struct({
   dueTimes: listOf(struct({ index: INTEGER, dueUs: INTEGER })),
 });
 
-export type BatchMarks = Decoded<typeof BATCH_MARKS>;
+export type BatchAnnotations = Decoded<typeof BATCH_ANNOTATIONS>;
 
 interface Indexed {
   readonly index: number;
 }
 
-/** @throws MalformedBytesError if the marks do not fit a batch of `recordCount` records */
-export function checkMarks({ ids, dueTimes }: BatchMarks, recordCount: number): void {
+/** @throws MalformedBytesError if the annotations do not fit a batch of `recordCount` records */
+export function checkAnnotations({ ids, dueTimes }: BatchAnnotations, recordCount: number): void {
   for (const items of [ids, dueTimes]) {
     let previous = -1;
     for (const { index } of items) {
