@@ -82,6 +82,8 @@ test("a cut counts once the archive has its records, and ages only after a later
 test("a cut ages while no other can be saved, or a coordinator or partition is unavailable", async (t) => {
   const { cluster, commit, reaches, refuseWrites } = await start(t);
   await cluster.create("single", { replicationFactor: 1 });
+  // The balancer must not move a leader during the open transaction below.
+  await cluster.clock.advance(15_000);
   await commit("single");
   await reaches("current");
   refuseWrites(/./);
