@@ -42,6 +42,8 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
   const { producers } = node.stateMemory;
   const scrubber = new Scrubber(node, signal);
   const cleanup = every(node.settings.retentionIntervalMs);
+  // Slightly later, so that a compaction can begin in the round that has planned it.
+  const rewriting = { ...cleanup, firstMs: cleanup.everyMs + SOON_MS };
   const withProducers = () => node.replicaIndex.using("kafkaProducers");
   return {
     fromRecovery: [
@@ -59,9 +61,9 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("apply retention", cleanup, () => retention.trimAll()),
       task("plan compaction", cleanup, () => retention.planCompaction()),
       ...WORKER_SIZE_FACTORS.map((factor) =>
-        task("compact topics", cleanup, () => retention.compactAll(factor)),
+        task("compact topics", rewriting, () => retention.compactAll(factor)),
       ),
-      task("compress segments", cleanup, () => retention.compressAll()),
+      task("compress segments", rewriting, () => retention.compressAll()),
       task("pack finished producers", every(SWEEP_MS), () =>
         producers.packFinished(withProducers(), node.errors),
       ),
