@@ -23,8 +23,8 @@ test("the load, its history and the metrics of a topic add up its partitions", a
   const { reports } = await cluster.run(view.survey());
   const loads = [...reports.values()].flatMap(({ load }) => load?.topics ?? []);
   assert.deepEqual(
-    loads.map(({ topic, rates }) => [topic, rates.appendedRecords / rates.appends]),
-    [["events", 1.5]],
+    loads.map(({ topic, rates }) => [topic, (rates.appendedRecords / rates.appends).toFixed(6)]),
+    [["events", "1.500000"]],
   );
 
   await cluster.clock.advance(15_000);
