@@ -137,7 +137,7 @@ export class NodeView implements ClusterView {
     // Every server can refuse the name of a partitioned topic.
     if (entry === undefined)
       return state.members().length > 1 && !state.partitioned(name) ? MISSING : HERE;
-    const partition = replicas.get(entry.id)?.partition;
+    const partition = replicas.get(entry.id)?.checkpointer;
     if (partition !== undefined) return this.#routeReplica(partition, need);
     // What is wrong with it is told here, unless others have it too.
     if (replicas.damage(entry.id) !== undefined && entry.replicas.length < 2) return HERE;
@@ -438,7 +438,7 @@ export class NodeView implements ClusterView {
 
   /** As far as this node can know: of topics that it has no replica of others know. */
   #isLeaderless({ id, replicas }: CatalogueEntry): boolean {
-    const partition = this.#node.replicas.get(id)?.partition;
+    const partition = this.#node.replicas.get(id)?.checkpointer;
     if (partition !== undefined) return partition.raft.leaderReplicaId === undefined;
     if (this.#node.replicas.damage(id) === undefined) {
       // If all replicas are down, no other server can report the partition.
@@ -472,7 +472,7 @@ export class NodeView implements ClusterView {
     if (replicas.length < replicaCountOf(factor, serverCount)) return true;
     // Those that shall vote may be copying still. Of a topic that has no replica here others know.
     const voters =
-      this.#node.replicas.get(id)?.partition?.raft.conf.voters ??
+      this.#node.replicas.get(id)?.raft.conf.voters ??
       replicas.filter(({ role }) => role === "voter");
     return voters.length < voterCountOf(factor, serverCount);
   }

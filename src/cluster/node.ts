@@ -238,7 +238,7 @@ export class Node implements NodeListener {
       logger,
       peerOffsetsUs: () => directory.clockOffsetsUs(),
       appendTimesUs: () =>
-        replicas.list().map(({ partition }) => partition.machine.state.lastAppendTimeUs ?? 0),
+        replicas.list().map(({ machine }) => machine.state.lastAppendTimeUs ?? 0),
     });
     const context: NodeContext = {
       fs,
@@ -257,7 +257,7 @@ export class Node implements NodeListener {
       pins: new LeaderPins({ server, peers, logger, errors }),
       shareDeliveries: new ShareDeliveries(
         clock,
-        (id) => this.work.replicas.get(id)?.partition.machine.state.groups,
+        (id) => this.work.replicas.get(id)?.machine.state.groups,
       ),
       raft,
       buffers,
@@ -313,7 +313,7 @@ export class Node implements NodeListener {
       logger,
       journalBytesMax: settings.journalBytesMax,
       topicOf,
-      needsCheckpoint: (partitionId) => replicas.get(partitionId)?.partition.isDirty === true,
+      needsCheckpoint: (partitionId) => replicas.get(partitionId)?.checkpointer.isDirty === true,
     });
     this.#runner = new TaskRunner(context);
     const { signal: stopping } = this.#runner;

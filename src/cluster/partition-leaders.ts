@@ -73,7 +73,7 @@ export class PartitionLeaders {
   /** The ID of the server that leads a partition; undefined if none is known to. */
   of(entry: CatalogueEntry): string | undefined {
     const { directory, replicas } = this.#node;
-    const partition = replicas.get(entry.id)?.partition;
+    const partition = replicas.get(entry.id)?.checkpointer;
     if (partition !== undefined) {
       // A quiesced partition holds no election until something wakes it.
       if (partition.raft.leaderReplicaId === undefined) partition.raft.wake();

@@ -184,8 +184,8 @@ export class PeerRequestHandler implements PeerHost {
 
   async *copyRange(_fromNode: string, request: CopyRequest): AsyncGenerator<CopyPiece> {
     const { partitionId, fromReplica, toReplica, firstOffset, endOffset } = request;
-    const partition = this.#node.replicas.get(partitionId)?.partition;
-    if (partition === undefined || partition.replicaId !== toReplica) {
+    const replica = this.#node.replicas.get(partitionId);
+    if (replica === undefined || replica.checkpointer.replicaId !== toReplica) {
       throw new ProglogError(
         "REPLICA_MISSING",
         `Cannot copy topic ${partitionId}: replica ${toReplica} is not on this server`,
@@ -193,19 +193,19 @@ export class PeerRequestHandler implements PeerHost {
       );
     }
     // The other replica lacks something: a quiesced partition would not notice that too few of its replicas are left.
-    partition.raft.wake();
+    replica.raft.wake();
     let isWhole = false;
-    const stored = partition.machine.stored({ firstOffset, endOffset });
+    const stored = replica.machine.stored({ firstOffset, endOffset });
     try {
       for await (const piece of this.#node.hasLevel(LEVELS.sparseCopy)
         ? stored
         : expandRuns(stored)) {
-        partition.raft.sentSnapshots.progressed(fromReplica);
+        replica.raft.sentSnapshots.progressed(fromReplica);
         yield piece;
       }
       isWhole = true;
     } finally {
-      if (!isWhole) partition.raft.sentSnapshots.interrupted(fromReplica);
+      if (!isWhole) replica.raft.sentSnapshots.interrupted(fromReplica);
     }
   }
 

@@ -47,7 +47,7 @@ export function checkGrowth(
       "a key could then have records in several partitions, and requests with a key would have to name one. To accept this, set partitioning to client",
     );
   }
-  for (const { name, settings } of first.partition.machine.state.groups.all()) {
+  for (const { name, settings } of first.machine.state.groups.all()) {
     if (settings.order !== ORDER_TOTAL) continue;
     throw invalid(
       "partitions",

@@ -173,8 +173,8 @@ export class TopicRegistry implements Topics {
   }
 
   #handle(name: string, topicId?: number): PartitionHandle {
-    const { partition, handle } = this.#node.replicas.find(name, topicId);
-    if (partition.machine.state.isRestoring) throw topicRestoring(name);
+    const { machine, handle } = this.#node.replicas.find(name, topicId);
+    if (machine.state.isRestoring) throw topicRestoring(name);
     return handle;
   }
 
@@ -217,7 +217,7 @@ export class TopicRegistry implements Topics {
 
   /** Adds partitions with the settings and consumer groups of the first one. @returns the number that there were before */
   async #addEntries(first: LocalReplica, growth: Growth, waiting: Waiting): Promise<number> {
-    const { handle, partition } = first;
+    const { handle, machine } = first;
     await this.#view.confirmCatalogue(waiting);
     // An empty update is applied after all changes that have been proposed.
     const { settings, effectiveSettings } = await handle.update({}, []);
@@ -229,7 +229,7 @@ export class TopicRegistry implements Topics {
     const count = growth.partitionCount - partitionCount;
     if (count === 0) return partitionCount;
     checkGrowth(this.#node, first, growth);
-    const groups = [...partition.machine.state.groups.all()];
+    const groups = [...machine.state.groups.all()];
     const encoded = new ByteWriter();
     FIRST_GROUPS.write(encoded, groups);
     this.#refuseTooLarge(
@@ -277,8 +277,8 @@ export class TopicRegistry implements Topics {
   async #untilLed(entries: readonly CatalogueEntry[]): Promise<void> {
     const { clock, changes, replicas } = this.#node;
     const hasLeader = ({ id }: CatalogueEntry) => {
-      const partition = replicas.get(id)?.partition;
-      return partition === undefined || partition.raft.leaderReplicaId !== undefined;
+      const replica = replicas.get(id);
+      return replica === undefined || replica.raft.leaderReplicaId !== undefined;
     };
     const isLed = () => entries.every(hasLeader) || undefined;
     const late = new ProglogError("DEADLINE_EXCEEDED", "The topic has no leader yet");

@@ -162,7 +162,7 @@ test("missing partitions are named before anything is created, and are empty onl
     [true, false, true],
   );
   assert.deepEqual(await contents(other), [[], await contentOf(node, "events~1"), []]);
-  assert.ok(other.work.replicas.find("events~2").partition.machine.state.groups.get("g"));
+  assert.ok(other.work.replicas.find("events~2").machine.state.groups.get("g"));
   assert.equal(printPartitions([0, 1, 2, 4, 6, 7]), "partitions 0-2, 4, 6-7");
 });
 
@@ -271,7 +271,7 @@ test("consumer groups and settings that changed between two captures are the sam
   );
   for (const partition of ALL) {
     const { settings, groups } = other.work.replicas.find(partitionName("events", partition))
-      .partition.machine.state;
+      .machine.state;
     assert.deepEqual(settings, { partitions: COUNT, retentionAgeMs: DAY_MS });
     const added = partition === 0 ? 0 : 2;
     assert.deepEqual(

@@ -45,7 +45,7 @@ async function fill(cluster: Several, topic: string, count = 10): Promise<void> 
 
 function stateOf(cluster: Several, topic: string): PartitionState {
   const { node } = cluster.leader(topic) ?? assert.fail(`${topic} has no leader`);
-  return node.work.replicas.find(topic).partition.machine.state;
+  return node.work.replicas.find(topic).machine.state;
 }
 
 function clusterIdOf(cluster: Several): string {
@@ -281,7 +281,7 @@ test("the archived offset causes no upload, costs an idle topic nothing, and is 
   store.onWrite = (key) => written.push(key);
   await cluster.clock.advance(5 * INTERVAL_MS);
   assert.deepEqual([written, indexes()], [[], before]);
-  assert.equal(replicas.find("empty").partition.raft.lastCommandIndex, 0);
+  assert.equal(replicas.find("empty").raft.lastCommandIndex, 0);
 
   await cluster.append("default", "x");
   await cluster.stop("a");

@@ -41,7 +41,7 @@ async function writeDecided(dir: string): Promise<string> {
   const decision = {
     id: "id",
     number: 2,
-    term: a.partition.raft.term,
+    term: a.raft.term,
     partitionIds: [a.entry.id, b.entry.id],
   };
   await propose(
@@ -50,7 +50,7 @@ async function writeDecided(dir: string): Promise<string> {
     "done",
   );
   await propose(a, { kind: "end", key: keyOf(2), isCommitted: true }, "done");
-  assert.equal(b.partition.machine.state.transactions.openCount, 2);
+  assert.equal(b.machine.state.transactions.openCount, 2);
   writeFiles(dir, fs.dump());
   await node.close();
   return dir;

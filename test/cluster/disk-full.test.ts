@@ -238,8 +238,7 @@ test("deleting a topic gets a node out of a full disk", async () => {
 
 test("a node starts on a full disk, reads what is in its files, and goes on when there is room", async () => {
   const { life, fs, acknowledged } = await startOnFull();
-  const isRecovering = () =>
-    life.node.work.replicas.list().some(({ partition }) => partition.raft.isRecovering);
+  const isRecovering = () => life.node.work.replicas.list().some(({ raft }) => raft.isRecovering);
   assert.ok(isRecovering() && life.node.isDiskFull);
   const topic = life.node.topics.topic("default");
   const here = await readAll(life.node, "default");

@@ -38,15 +38,15 @@ test("a failed assertion in a task of the whole server stops the server", async 
 });
 
 const PARTITION_WORK: Record<string, (replica: LocalReplica) => void> = {
-  "the check of its files": ({ partition }) => {
-    partition.machine.lostFile = throwing(ASSERTION);
+  "the check of its files": ({ machine }) => {
+    machine.lostFile = throwing(ASSERTION);
   },
-  retention: ({ partition }) => {
-    partition.machine.closeOldSegment = throwing(ASSERTION);
+  retention: ({ machine }) => {
+    machine.closeOldSegment = throwing(ASSERTION);
   },
-  "the sweep of transactions": ({ partition }) => {
+  "the sweep of transactions": ({ machine }) => {
     const open = { value: throwing(ASSERTION) };
-    Object.defineProperties(partition.machine.state.transactions, {
+    Object.defineProperties(machine.state.transactions, {
       openCount: { value: 1 },
       open,
     });
@@ -134,7 +134,7 @@ test("an idle node passes over its partitions at most 100 times a minute", async
     return list();
   };
   const visited = new Set<string>();
-  const { state } = orders.partition.machine;
+  const { state } = orders.machine;
   for (const feature of ["decisions", "kafkaOffsets", "kafkaProducers"] as const) {
     const value = state[feature];
     Object.defineProperty(state, feature, { get: () => visited.add(feature) && value });

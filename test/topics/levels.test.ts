@@ -15,7 +15,7 @@ async function start(t: TestContext, level: number) {
   const { node } = await startNode({ seed: 1 });
   t.after(() => node.close());
   await node.topics.create("t", {});
-  const { raft, machine } = node.work.replicas.find("t").partition;
+  const { raft, machine } = node.work.replicas.find("t");
   const propose = (command: ProposedCommand) => raft.propose(command, { bytes: 1 });
   return { cluster, node, machine, propose, groups: node.topics.topic("t").groups };
 }

@@ -66,7 +66,7 @@ export class ArchiveCleanup {
     led.tidiedMs = clock.monotonicMs();
     await session.attempt("tidy", open, async () => {
       const { savedMs } = led;
-      await open.partition.raft.readIndex(session.caller);
+      await open.raft.readIndex(session.caller);
       const archive = await session.openArchive(open.entry.id);
       const hasUnlisted = await archive.tidy(clock.wallUs() / 1_000, retentionMs);
       const isWaiting = hasUnlisted || (archive.head !== undefined && awaitsExpiry(archive.head));

@@ -81,7 +81,7 @@ export class ArchiveSession {
 
   async #attempt(
     task: ArchiveTask,
-    topic: LocalReplica | undefined,
+    replica: LocalReplica | undefined,
     work: () => Promise<unknown>,
   ): Promise<boolean> {
     if (this.signal.aborted) return false;
@@ -90,11 +90,11 @@ export class ArchiveSession {
     } catch (error) {
       this.node.errors.reportBug(error, "attempt");
       // The topic was deleted meanwhile, or another server leads it and continues.
-      const isGone = topic?.partition.isStopped || topic?.partition.raft.isLeaderReady === false;
-      if (!this.signal.aborted && !isGone) this.#failed(task, topic, error);
+      const isGone = replica?.checkpointer.isStopped || replica?.raft.isLeaderReady === false;
+      if (!this.signal.aborted && !isGone) this.#failed(task, replica, error);
       return false;
     }
-    this.failures.remove(task, topic?.entry.id);
+    this.failures.remove(task, replica?.entry.id);
     if (!this.failures.isUploadFailing) this.failingMs = undefined;
     return true;
   }

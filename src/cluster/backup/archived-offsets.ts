@@ -34,9 +34,9 @@ export class ArchivedOffsets {
   }
 
   /** The archive has the records below this offset. Infinite if neither the cluster nor this server has an archive. */
-  of({ entry, partition }: LocalReplica): number {
+  of({ entry, machine }: LocalReplica): number {
     const { archiveId, generation } = this.#session.node.catalogue.state.archive;
-    const { archived } = partition.machine.state;
+    const { archived } = machine.state;
     const own = this.#led.get(entry.id)?.endOffset;
     // The catalogue on this server may be behind the topic.
     if (archiveId === "" && archived.generation <= generation)
@@ -71,7 +71,7 @@ export class ArchivedOffsets {
   async #record(led: LedArchive): Promise<void> {
     const options = { bytes: PROPOSAL_BYTES, makesRoom: true };
     for (let command = this.#commandFor(led); command; command = this.#commandFor(led)) {
-      const { kind } = await led.open.partition.raft.propose(command, options);
+      const { kind } = await led.open.raft.propose(command, options);
       if (kind !== "archived") return;
     }
   }
@@ -79,7 +79,7 @@ export class ArchivedOffsets {
   #commandFor({ open, endOffset: own, isLed }: LedArchive): ProposedCommand | undefined {
     if (own === undefined || !isLed || !this.#membership.hasClusterArchive) return undefined;
     const { generation } = this.#session.node.catalogue.state.archive;
-    const { archived, nextOffset } = open.partition.machine.state;
+    const { archived, nextOffset } = open.machine.state;
     const endOffset = Math.min(own, nextOffset);
     const recorded = archived.generation === generation ? archived.endOffset : 0;
     return endOffset === recorded ? undefined : { kind: "archived", generation, endOffset };
@@ -139,8 +139,8 @@ export class ArchivedOffsets {
 }
 
 /** The records from `offset` on, including those that an open transaction holds back, but not its own. */
-export function acknowledgedFrom({ partition }: LocalReplica, offset: number): number {
-  const { startOffset, nextOffset, transactions } = partition.machine.state;
+export function acknowledgedFrom({ machine }: LocalReplica, offset: number): number {
+  const { startOffset, nextOffset, transactions } = machine.state;
   return transactions.countCommitted(Math.max(startOffset, offset), nextOffset);
 }
 

@@ -163,7 +163,7 @@ export class Archiver {
     );
     const led = this.#node.replicas
       .list()
-      .filter(({ entry, partition }) => partition.raft.isLeaderReady && !isServerTopic(entry.name));
+      .filter(({ entry, raft }) => raft.isLeaderReady && !isServerTopic(entry.name));
     const cut = this.#reportsCuts ? this.#cuts.report : undefined;
     return { ...report, ...(cut && { cut }), unverifiedCount: led.length - report.verifiedCount };
   }
@@ -205,15 +205,15 @@ export class Archiver {
     const { catalogue, replicas } = this.#node;
     for (const [topicId, led] of this.#led) {
       const isDeleted = catalogue.state.byId(topicId) === undefined;
-      const { isRestoring } = led.open.partition.machine.state;
+      const { isRestoring } = led.open.machine.state;
       if (led.isLed && !isDeleted && !isRestoring && this.#membership.isArchived) continue;
       this.#led.delete(topicId);
       if (isDeleted) this.#deleted(led);
     }
     for (const open of this.#membership.isArchived ? replicas.list() : []) {
-      const { entry, partition } = open;
-      if (this.#led.has(entry.id) || !partition.raft.isLeaderReady) continue;
-      if (partition.isStopped || partition.machine.state.isRestoring) continue;
+      const { entry, machine, raft, checkpointer } = open;
+      if (this.#led.has(entry.id) || !raft.isLeaderReady) continue;
+      if (checkpointer.isStopped || machine.state.isRestoring) continue;
       if (isServerTopic(entry.name) || catalogue.state.byId(entry.id) === undefined) continue;
       const onEnd = () => void this.offsets.record(led);
       const led: LedArchive = new LedArchive(this.#session, this.#turns, open, onEnd);

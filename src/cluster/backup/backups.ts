@@ -111,7 +111,7 @@ export class ClusterBackups implements TopicBackups {
     { caller }: Waiting,
     reader?: BackupReader,
   ): Promise<CapturedPartition> {
-    await this.#node.replicas.find(topic, topicId).partition.raft.readIndex(caller);
+    await this.#node.replicas.find(topic, topicId).raft.readIndex(caller);
     // The topic may have grown meanwhile.
     const open = this.#node.replicas.find(topic, topicId);
     if (open.entry.generations !== undefined && reader?.acceptsGenerations === false) {
@@ -129,7 +129,7 @@ export class ClusterBackups implements TopicBackups {
     endOffset: number,
     reader?: BackupReader,
   ): Promise<ArchivedBlock> {
-    const state = this.#node.replicas.get(topic.info.id)?.partition.machine.state;
+    const state = this.#node.replicas.get(topic.info.id)?.machine.state;
     return readBlock(topic, state, firstOffset, endOffset, reader);
   }
 
@@ -139,9 +139,9 @@ export class ClusterBackups implements TopicBackups {
   }
 
   async findRestore(topic: string, { caller }: Waiting): Promise<RecordedRestore> {
-    const { entry, partition } = this.#node.replicas.find(topic);
-    await partition.raft.readIndex(caller);
-    const { restore, isRestoring } = partition.machine.state;
+    const { entry, machine, raft } = this.#node.replicas.find(topic);
+    await raft.readIndex(caller);
+    const { restore, isRestoring } = machine.state;
     const { topic: whole = entry, index = 0 } = partitionOf(entry) ?? {};
     const awaited = entry.restoreSource && partitionSourcePrefix(entry.restoreSource, index);
     return {
@@ -244,21 +244,21 @@ export class ClusterBackups implements TopicBackups {
     end: RestoreEnd,
     waiting: Waiting,
   ): Promise<EndedRestore> {
-    const open = this.#node.replicas.find(topic, topicId);
+    const replica = this.#node.replicas.find(topic, topicId);
     const hasSizes = this.#node.hasLevel(LEVELS.retention);
-    if (hasSizes) await recordRestoredSizes(open, source, end, waiting);
-    const { restore: point } = open.partition.machine.state;
+    if (hasSizes) await recordRestoredSizes(replica, source, end, waiting);
+    const { restore: point } = replica.machine.state;
     const isInPieces = end.state.length === 0 && point?.isDone === false;
     if (point?.isDone !== true) {
       const archived = readState(isInPieces ? wholeState(point) : end.state);
-      checkSameLayout(open.entry, archived.settings);
+      checkSameLayout(replica.entry, archived.settings);
       needLevelOfState(this.#node.hasLevel, archived);
     }
-    const topicsBefore = this.#node.catalogue.state.topicsBefore(open.entry.id);
+    const topicsBefore = this.#node.catalogue.state.topicsBefore(replica.entry.id);
     const stateIndex = isInPieces ? point.partialState?.index : undefined;
     const fields = { source, topicsBefore, ...end, stateIndex };
     const { hasLevel } = this.#node;
-    const above = { ...fields, idBase: open.handle.idBase };
+    const above = { ...fields, idBase: replica.handle.idBase };
     let command: RestoringCommand = { kind: "end-restore", ...fields };
     if (hasLevel(LEVELS.exactRestore)) {
       const startOffset = Math.min(end.startOffset ?? 0, end.endOffset);
@@ -266,17 +266,17 @@ export class ClusterBackups implements TopicBackups {
     } else if (hasLevel(LEVELS.idBase)) command = { kind: "end-restore-above", ...above };
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     // Leases may run in its consumer groups.
-    open.handle.leaderChanged();
-    const { replicationFactor = 0 } = open.partition.machine.state.settings;
+    replica.handle.leaderChanged();
+    const { replicationFactor = 0 } = replica.machine.state.settings;
     // `default` was there before its settings.
-    if (replicationFactor !== open.entry.replicationFactor) {
+    if (replicationFactor !== replica.entry.replicationFactor) {
       await this.#node.catalogue.submit({
         kind: "target",
-        topicId: open.entry.id,
+        topicId: replica.entry.id,
         replicationFactor,
       });
     }
-    const countedBytes = totalBytesOf(open.partition.machine.state.sizes);
+    const countedBytes = totalBytesOf(replica.machine.state.sizes);
     return { nextOffset, isDone, ...(hasSizes && { countedBytes }) };
   }
 
@@ -287,9 +287,8 @@ export class ClusterBackups implements TopicBackups {
     { caller }: Waiting,
   ): Promise<RestoredOutcome> {
     needLevel(this.#node.hasLevel, LEVELS.restore, "restore a topic");
-    const { entry, partition } = this.#node.replicas.find(topic, topicId);
+    const { entry, raft } = this.#node.replicas.find(topic, topicId);
     checkStepSource(entry, command.source);
-    const { raft } = partition;
     const bytes = PROPOSAL_BYTES + bytesOf(command);
     const outcome = await raft.propose(command, { bytes, caller });
     if (outcome.kind === "refused") throw refusalError(outcome, topic);
@@ -312,15 +311,15 @@ function bytesOf(command: RestoringCommand): number {
 
 /** Retention must have the archived sizes before the topic becomes available. An end that will be refused changes nothing. */
 async function recordRestoredSizes(
-  { handle, partition }: LocalReplica,
+  { handle, machine, raft }: LocalReplica,
   source: string,
   { endOffset, sizes = EMPTY_BYTES }: RestoreEnd,
   waiting: Waiting,
 ): Promise<void> {
   const archived = reading("sizes", () => decodeSizes(sizes));
   // A new leader may not have applied the last blocks yet.
-  await partition.raft.readIndex(waiting.caller);
-  const { state, sizes: meter, effectiveSettings } = partition.machine;
+  await raft.readIndex(waiting.caller);
+  const { state, sizes: meter, effectiveSettings } = machine;
   if (!state.isRestoring || state.restore?.source !== source || state.nextOffset !== endOffset)
     return;
   const restored = await meter.measureRestored(archived, effectiveSettings.retentionBytes);
@@ -380,10 +379,10 @@ function cleanOffsetOf({ compaction, marks }: BlockSource): number {
 /** The state as it is at the call, up to the stable offset. @throws TOPIC_RESTORING */
 export async function capturePartition(
   { clock, hasLevel, catalogue: { state: catalogue } }: LocalNode,
-  { entry, partition }: LocalReplica,
+  { entry, machine }: LocalReplica,
   { acceptsCompression = true, acceptsTransactions = true }: BackupReader = {},
 ): Promise<CapturedPartition> {
-  const { state, status } = partition.machine;
+  const { state, status } = machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
   const { startOffset, lastAppendTimeUs = 0 } = state;
   const nowUs = clock.wallUs();
@@ -414,8 +413,8 @@ export async function capturePartition(
     hasPartLists: hasLevel(LEVELS.partLists),
     isGuarded: catalogue.access.isGuarded,
     hasStateObjects: hasLevel(LEVELS.stateObjects),
-    ...(await captureStable(partition.machine, TOPIC_SETTING_TABLE.change(settings, {}, omitted))),
-    sizes: encodeSizes(await partition.machine.sizes.measure()),
+    ...(await captureStable(machine, TOPIC_SETTING_TABLE.change(settings, {}, omitted))),
+    sizes: encodeSizes(await machine.sizes.measure()),
   };
 }
 

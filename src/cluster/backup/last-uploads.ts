@@ -101,7 +101,7 @@ export class LastUploads {
     const nodeIds = new Set(places.map(({ nodeId }) => nodeId));
     const topicIds = entries.map(({ id }) => id);
     const saved = await this.#flushOn([...nodeIds], { topicIds, timeoutMs });
-    const isRestoring = (id: number) => replicas.get(id)?.partition.machine.state.isRestoring;
+    const isRestoring = (id: number) => replicas.get(id)?.machine.state.isRestoring;
     const unsaved = entries.filter(({ id }) => !saved.has(id) && !isRestoring(id));
     if (unsaved.length === 0) return;
     session.failureCount += unsaved.length;
@@ -111,12 +111,12 @@ export class LastUploads {
   }
 
   /** Kafka Streams trims its inputs as soon as it has processed them, but an earlier cut still needs them. */
-  async beforeTrim(topic: LocalReplica, beforeOffset: number, timeoutMs: number): Promise<void> {
+  async beforeTrim(replica: LocalReplica, beforeOffset: number, timeoutMs: number): Promise<void> {
     const { session, offsets } = this.#parts;
-    const { startOffset, transactions } = topic.partition.machine.state;
+    const { startOffset, transactions } = replica.machine.state;
     if (transactions.lastUseUs === 0 || session.failingMs !== undefined) return;
-    if (beforeOffset <= Math.max(startOffset, offsets.of(topic))) return;
-    await this.flush({ topicIds: [topic.entry.id], timeoutMs: Math.min(timeoutMs, TRIM_MS_MAX) });
+    if (beforeOffset <= Math.max(startOffset, offsets.of(replica))) return;
+    await this.flush({ topicIds: [replica.entry.id], timeoutMs: Math.min(timeoutMs, TRIM_MS_MAX) });
   }
 
   /** It precedes the uploads, which make it usable. */
@@ -174,13 +174,13 @@ export class LastUploads {
   }
 
   /** The same for a topic that this server does not lead; undefined also if it has a leader, which will upload it. */
-  #unsavedOfOther(open: LocalReplica): number | undefined {
+  #unsavedOfOther(replica: LocalReplica): number | undefined {
     const { session, offsets } = this.#parts;
-    const { raft, machine } = open.partition;
+    const { raft, machine } = replica;
     const { isRestoring } = machine.state;
     const isRecorded = session.node.catalogue.state.archive.archiveId !== "";
     if (raft.leaderReplicaId !== undefined || isRestoring || !isRecorded) return undefined;
-    const count = acknowledgedFrom(open, offsets.of(open));
+    const count = acknowledgedFrom(replica, offsets.of(replica));
     return count > 0 ? count : undefined;
   }
 }

@@ -66,27 +66,32 @@ export class LedArchive {
   #datedOffset = -1;
 
   /** @param onEnd is called when {@link endOffset} has been set */
-  constructor(session: ArchiveSession, turns: UploadTurns, open: LocalReplica, onEnd: () => void) {
+  constructor(
+    session: ArchiveSession,
+    turns: UploadTurns,
+    replica: LocalReplica,
+    onEnd: () => void,
+  ) {
     this.#session = session;
     this.#turns = turns;
     this.#onEnd = onEnd;
-    this.open = open;
-    this.#term = open.partition.raft.hardState.term;
+    this.open = replica;
+    this.#term = replica.raft.hardState.term;
     this.tidiedMs = session.node.clock.monotonicMs();
     this.savedMs = session.failingMs ?? this.tidiedMs;
   }
 
   /** False once this node has lost the leadership, even if it has it again: another leader may have written meanwhile. */
   get isLed(): boolean {
-    const { isStopped, raft } = this.open.partition;
+    const { isStopped, raft } = this.open.checkpointer;
     return !isStopped && raft.isLeaderReady && raft.hardState.term === this.#term;
   }
 
   /** True if the topic may have changed since its last upload. */
   get isChanged(): boolean {
-    const { entry, partition } = this.open;
+    const { entry, machine } = this.open;
     return (
-      partition.machine.changedIndex > this.#savedIndex ||
+      machine.changedIndex > this.#savedIndex ||
       entry.generations?.length !== this.#savedGenerationCount
     );
   }
@@ -142,7 +147,7 @@ export class LedArchive {
 
   /** Uploads everything that the topic has now. @returns false if it could not */
   async flush(): Promise<boolean> {
-    const { changedIndex } = this.open.partition.machine;
+    const { changedIndex } = this.open.machine;
     const generationCount = this.open.entry.generations?.length ?? 0;
     const isSaved = () =>
       this.#savedIndex >= changedIndex && (this.#savedGenerationCount ?? 0) >= generationCount;
@@ -177,7 +182,7 @@ export class LedArchive {
   /** Takes {@link savedMs} from the append time of the first record that the archive lacks, if there is one. */
   async dateFrom(archivedOffset: number): Promise<void> {
     const { clock } = this.#session.node;
-    const { state, reader } = this.open.partition.machine;
+    const { state, reader } = this.open.machine;
     const { startOffset, stableOffset: endOffset } = state;
     const oldest = Math.max(archivedOffset, startOffset);
     if (oldest >= endOffset || oldest === this.#datedOffset) return;
@@ -193,17 +198,16 @@ export class LedArchive {
     const { node, caller } = this.#session;
     return {
       capture: async () => {
-        await this.open.partition.raft.readIndex(caller);
+        await this.open.raft.readIndex(caller);
         return await capturePartition(node, this.open);
       },
-      read: (first, end) =>
-        readBlock(this.open.handle, this.open.partition.machine.state, first, end),
+      read: (first, end) => readBlock(this.open.handle, this.open.machine.state, first, end),
     };
   }
 
   async #upload(nextTurn: NextTurn): Promise<void> {
     const { node, caller } = this.#session;
-    const { raft, machine } = this.open.partition;
+    const { raft, machine } = this.open;
     // It may have waited long for its turn.
     if (!this.isLed || caller.reason !== undefined) return;
     const doubts = this.#doubts;
@@ -278,7 +282,7 @@ export class LedArchive {
   /** An upload that takes a turn for each of its parts. */
   #uploadOf(archive: PartitionArchive, captured: CapturedPartition, nextTurn: NextTurn): Upload {
     const { node, options, signal } = this.#session;
-    const { machine } = this.open.partition;
+    const { machine } = this.open;
     const source = this.#source;
     const bytesFrom = (offset: number) =>
       machine.bytesFrom(Math.max(offset, machine.state.startOffset));

@@ -22,7 +22,7 @@ import type { LocalReplica } from "../replicas/reconciler.ts";
  * topic that is available.
  */
 export async function compareRestored(
-  { entry, partition }: LocalReplica,
+  { entry, machine, raft }: LocalReplica,
   source: string,
   range: SummedRange,
   { caller }: Waiting,
@@ -36,8 +36,8 @@ export async function compareRestored(
       metadata: { field: "end_offset" },
     });
   }
-  await partition.raft.readIndex(caller);
-  const { state, reader } = partition.machine;
+  await raft.readIndex(caller);
+  const { state, reader } = machine;
   if (state.restore?.source !== source)
     throw refusalError(refuse("TOPIC_NOT_EMPTY", {}), entry.name);
   const sum = new RecordSum();

@@ -28,8 +28,8 @@ export function cutStopped(
   const sole = new Map(applied.filter(isSoleVoter).map((topic) => [topic.entry.id, topic]));
   for (const topic of sole.values()) endTransactions(topic, sole, timeUs);
   const topics = applied.filter(({ entry }) => !isServerTopic(entry.name));
-  const partitions = topics.flatMap(({ entry: { id, name }, partition }) => {
-    const { nextOffset, transactions } = partition.machine.state;
+  const partitions = topics.flatMap(({ entry: { id, name }, machine }) => {
+    const { nextOffset, transactions } = machine.state;
     const { lastUseUs, openCount } = transactions;
     const isQuiet = sole.has(id) && openCount === 0;
     if (!isQuiet && lastUseUs === 0) return [];
@@ -51,18 +51,18 @@ export function cutStopped(
   };
 }
 
-function isSoleVoter({ partition: { machine, raft, replicaId } }: LocalReplica): boolean {
+function isSoleVoter({ checkpointer: { machine, raft, replicaId } }: LocalReplica): boolean {
   const voters = [...raft.conf.voters, ...raft.conf.votersOutgoing];
   return machine.canCapture && voters.length > 0 && voters.every((voter) => voter === replicaId);
 }
 
 function endTransactions(
-  { partition: { machine, raft } }: LocalReplica,
+  { machine, raft }: LocalReplica,
   coordinators: ReadonlyMap<number, LocalReplica>,
   clockUs: number,
 ): void {
   for (const { key } of [...machine.state.transactions.open()]) {
-    const decisions = coordinators.get(key.coordinatorId)?.partition.machine.state.decisions;
+    const decisions = coordinators.get(key.coordinatorId)?.machine.state.decisions;
     if (decisions === undefined) continue;
     const isCommitted = decisions.pending.get(key.number)?.isCommitted === true;
     const command = { kind: "end", key, isCommitted } as const;

@@ -106,7 +106,7 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
   const coordinators = state.entries().filter(({ name }) => name === TRANSACTIONS_TOPIC_NAME);
   await replicas.recover([...entries, ...coordinators]);
   // An only voter leads now, and would let leases expire.
-  for (const { partition } of replicas.list()) partition.raft.stop(onlyRead());
+  for (const { raft } of replicas.list()) raft.stop(onlyRead());
   const { endFile, endPosition } = journal.recovery;
   const version = new TextEncoder().encode(`${server.nodeId} ${endFile} ${endPosition}`);
   const archiveId = `${state.clusterId}-${hashOf([version]).slice(0, SUFFIX_DIGITS)}`;
@@ -162,8 +162,7 @@ async function recoverTopic(
     const damage = replicas.damage(entry.id);
     return { ...topic, missing: damage?.message ?? "this server has no replica of it" };
   }
-  const { partition, handle } = open;
-  const { raft, machine } = partition;
+  const { machine, raft, checkpointer, handle } = open;
   if (raft.appliedIndex === 0) {
     return { ...topic, missing: "its replica on this server had not finished its initial copy" };
   }
@@ -175,7 +174,7 @@ async function recoverTopic(
   }
   if (!machine.canCapture) {
     doubts.push("this replica was behind and was still copying records from the leader");
-  } else if (!raft.conf.voters.includes(partition.replicaId)) {
+  } else if (!raft.conf.voters.includes(checkpointer.replicaId)) {
     doubts.push("this replica was not a voter, so records were acknowledged without it");
   }
   const quarantined = (await machine.quarantine.acceptLoss()).filter(
@@ -183,7 +182,7 @@ async function recoverTopic(
   );
   const committedOffset = machine.state.nextOffset;
   try {
-    const count = await applyRest(journal, partition);
+    const count = await applyRest(journal, checkpointer);
     const { nextOffset } = machine.state;
     if (nextOffset > committedOffset) {
       doubts.push(
@@ -199,7 +198,7 @@ async function recoverTopic(
     return { ...topic, missing: error.message };
   }
   if (machine.state.isRestoring) return { ...topic, missing: "its restore had not finished" };
-  const hasOthers = raft.conf.voters.some((voter) => voter !== partition.replicaId);
+  const hasOthers = raft.conf.voters.some((voter) => voter !== checkpointer.replicaId);
   const source: PartitionSource = {
     async capture() {
       const captured = { ...(await capturePartition(node, open)), clusterId: archiveId };
@@ -211,8 +210,8 @@ async function recoverTopic(
     },
     read: (first, end) => readBlock(handle, machine.state, first, end),
   };
-  const index = journal.lastIndex(partition.replicaId);
-  const term = journal.termAt(partition.replicaId, index) ?? 0;
+  const index = journal.lastIndex(checkpointer.replicaId);
+  const term = journal.termAt(checkpointer.replicaId, index) ?? 0;
   return {
     ...topic,
     source,

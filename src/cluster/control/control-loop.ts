@@ -161,7 +161,7 @@ export class ControlLoop {
       this.#unreconciled.add(partitionId);
       this.placer.changed(partitionId);
       this.#unsettled.add(partitionId);
-      const partition = this.#node.replicas.get(partitionId)?.partition;
+      const partition = this.#node.replicas.get(partitionId)?.checkpointer;
       if (partition !== undefined) this.#wakeLeaderless(partition);
     }
   }

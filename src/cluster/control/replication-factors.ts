@@ -9,8 +9,8 @@ export async function announceReplicationFactors(
   { catalogue, errors, replicas }: LocalNode,
   caller: Abortable,
 ): Promise<void> {
-  for (const { partition } of replicas.list()) {
-    const { machine, partitionId: topicId, raft } = partition;
+  for (const { checkpointer } of replicas.list()) {
+    const { machine, partitionId: topicId, raft } = checkpointer;
     const factor = () => machine.state.settings.replicationFactor ?? 0;
     const differs = () => catalogue.state.byId(topicId)?.replicationFactor !== factor();
     if (!raft.isLeaderReady || !differs()) continue;

@@ -18,12 +18,12 @@ export class CutCapture {
   #isResolved = false;
 
   constructor(
-    topic: LocalReplica,
+    replica: LocalReplica,
     moment: Pick<CutState, "timeUs" | "topicsMade">,
     onCopy: (addedBytes: number) => void,
   ) {
-    const { cutHooks, state } = topic.partition.machine;
-    this.#topic = topic;
+    const { cutHooks, state } = replica.machine;
+    this.#topic = replica;
     this.#extent = { ...moment, startOffset: state.startOffset, nextOffset: state.nextOffset };
     this.#hasOpen = state.transactions.openCount > 0;
     this.#onCopy = onCopy;
@@ -47,14 +47,14 @@ export class CutCapture {
   }
 
   readonly #copyState = (): Uint8Array => {
-    const { state } = this.#topic.partition.machine;
+    const { state } = this.#topic.machine;
     const settings = withLayout(state.settings, this.#topic.entry.generations);
     return this.#keep(state.encode(this.#hasOpen ? "replica" : "backup", settings));
   };
 
   #keep<T extends Uint8Array | undefined>(copy: T): T {
     const addedBytes = (copy?.length ?? 0) - (this.#copy?.length ?? 0);
-    this.#topic.partition.machine.cutHooks.copiers.delete(this.#copyState);
+    this.#topic.machine.cutHooks.copiers.delete(this.#copyState);
     this.#copy = copy;
     this.#onCopy(addedBytes);
     return copy;

@@ -1,5 +1,6 @@
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { LocalNode } from "../local-node.ts";
+import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { CapturedCuts } from "./captured-cuts.ts";
 import type { CutHandlers, MarkedReplica, RequestOf, ResponseOf } from "./messages.ts";
@@ -10,13 +11,11 @@ export const HOLD_MS_MAX = 1_000;
 /** Two commands that are this far apart cannot have the same time. */
 const QUIET_US = 1_000_000;
 
-type Partition = LocalReplica["partition"];
-
 interface Hold {
   /** Cuts that overlap share the hold and its deadline. */
   readonly cutIds: Set<number>;
   /** The partitions that this server led when the hold began. */
-  readonly terms: ReadonlyMap<Partition, number>;
+  readonly terms: ReadonlyMap<PartitionCheckpointer, number>;
   readonly release: () => void;
 }
 
@@ -34,8 +33,8 @@ export class CutParticipant implements CutHandlers {
   survey(): ResponseOf<"survey"> {
     const { catalogue, replicas } = this.#node;
     const topics = replicas.list().filter(({ entry }) => !isServerTopic(entry.name));
-    const led = topics.filter(({ partition }) => partition.raft.isLeaderReady);
-    const used = topics.flatMap(({ entry: { id }, partition: { machine, raft } }) => {
+    const led = topics.filter(({ raft }) => raft.isLeaderReady);
+    const used = topics.flatMap(({ entry: { id }, machine, raft }) => {
       const {
         archived,
         transactions: { lastUseUs },
@@ -63,31 +62,28 @@ export class CutParticipant implements CutHandlers {
     if (!hold?.cutIds.delete(cutId)) return undefined;
     const { nextTopicId, topicsMade } = this.#node.catalogue.state;
     const timeUs = Math.floor(this.#node.clock.wallUs());
-    const topics = this.#node.replicas.list().filter(({ partition }) => !partition.isStopped);
-    const isHeld = ({ partition }: LocalReplica) =>
-      partition.raft.isLeaderReady && hold.terms.get(partition) === partition.raft.term;
+    const topics = this.#node.replicas.list().filter(({ checkpointer }) => !checkpointer.isStopped);
+    const isHeld = ({ raft, checkpointer }: LocalReplica) =>
+      raft.isLeaderReady && hold.terms.get(checkpointer) === raft.term;
     this.#captured.add(cutId, topics.filter(isHeld).filter(hasTransactions), {
       timeUs,
       topicsMade,
     });
-    const replicas = topics.map((topic) => {
-      const { machine, raft, replicaId } = topic.partition;
+    const replicas = topics.map((replica) => {
+      const { machine, raft, replicaId } = replica.checkpointer;
       return {
-        id: topic.entry.id,
-        name: topic.entry.name,
+        id: replica.entry.id,
+        name: replica.entry.name,
         replicaId,
         term: raft.term,
         lastUseUs: machine.state.transactions.lastUseUs,
         isInput: machine.cutHooks.isInput,
-        led: isHeld(topic) ? describeLed(topic.partition, timeUs) : undefined,
+        led: isHeld(replica) ? describeLed(replica.checkpointer, timeUs) : undefined,
       };
     });
     if (hold.cutIds.size === 0) hold.release();
     // A quiesced partition holds no election until something wakes it, and the next cut needs its leader.
-    for (const {
-      partition: { raft },
-    } of topics)
-      if (raft.leaderReplicaId === undefined) raft.wake();
+    for (const { raft } of topics) if (raft.leaderReplicaId === undefined) raft.wake();
     return { timeUs, nextTopicId, replicas };
   }
 
@@ -107,11 +103,11 @@ export class CutParticipant implements CutHandlers {
 
   #beginHold(): Hold {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const terms = new Map<Partition, number>();
-    for (const { partition } of this.#node.replicas.list()) {
-      if (!partition.raft.isLeaderReady) continue;
-      terms.set(partition, partition.raft.term);
-      partition.machine.cutHooks.hold = promise;
+    const terms = new Map<PartitionCheckpointer, number>();
+    for (const { machine, raft, checkpointer } of this.#node.replicas.list()) {
+      if (!raft.isLeaderReady) continue;
+      terms.set(checkpointer, raft.term);
+      machine.cutHooks.hold = promise;
     }
     const release = () => {
       cancel();
@@ -124,11 +120,14 @@ export class CutParticipant implements CutHandlers {
   }
 }
 
-function hasTransactions({ partition }: LocalReplica): boolean {
-  return partition.machine.state.transactions.lastUseUs > 0;
+function hasTransactions({ machine }: LocalReplica): boolean {
+  return machine.state.transactions.lastUseUs > 0;
 }
 
-function describeLed({ machine, raft }: Partition, timeUs: number): MarkedReplica["led"] {
+function describeLed(
+  { machine, raft }: PartitionCheckpointer,
+  timeUs: number,
+): MarkedReplica["led"] {
   const { decisions, nextOffset, transactions } = machine.state;
   const coordinatorIds = new Set(Array.from(transactions.open(), ({ key }) => key.coordinatorId));
   const commits = [...decisions.pending.values()].filter(({ isCommitted }) => isCommitted);

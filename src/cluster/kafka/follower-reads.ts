@@ -8,7 +8,7 @@ export function servesConsumers(node: LocalNode, partitionId: number): boolean {
   const { state } = node.catalogue;
   const { nodeId } = node.server;
   return (
-    node.replicas.get(partitionId)?.partition.raft.freshness.isStale === false &&
+    node.replicas.get(partitionId)?.raft.freshness.isStale === false &&
     state.member(nodeId)?.state === "active" &&
     state.byId(partitionId)?.replicas.some((place) => place.nodeId === nodeId) === true
   );
@@ -20,7 +20,7 @@ export function offeredPartitions(node: LocalNode): number[] {
   if (!catalogue.replica.raft.freshness.isRecent || !fitness.isEligible(server.nodeId)) return [];
   return replicas
     .list()
-    .filter(({ partition: { raft } }) => raft.appliedIndex > 0 && raft.freshness.isRecent)
+    .filter(({ raft }) => raft.appliedIndex > 0 && raft.freshness.isRecent)
     .map(({ entry }) => entry.id)
     .filter((id) => servesConsumers(node, id));
 }

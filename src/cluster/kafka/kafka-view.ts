@@ -110,7 +110,7 @@ export class KafkaView implements KafkaCluster {
   backlogProgress(topic: string, group: string, member: string): number {
     let sum = 0;
     for (const { id } of this.#node.catalogue.state.partitionsOf(topic)) {
-      const state = this.#node.replicas.get(id)?.partition.machine.state.groups.get(group)?.state;
+      const state = this.#node.replicas.get(id)?.machine.state.groups.get(group)?.state;
       if (state?.behind && state.members.latest === member) sum += state.revision;
     }
     return sum;
@@ -187,7 +187,7 @@ export class KafkaView implements KafkaCluster {
   }
 
   producerState(partitionId: number): ReturnType<KafkaCluster["producerState"]> {
-    return this.#node.replicas.get(partitionId)?.partition.machine.state;
+    return this.#node.replicas.get(partitionId)?.machine.state;
   }
 
   get storesConfigs(): boolean {
@@ -201,7 +201,7 @@ export class KafkaView implements KafkaCluster {
   reassignments(topic: string): readonly KafkaReassignment[] {
     const entries = this.#node.catalogue.state.partitionsOf(topic);
     return entries.flatMap(({ id, leaving, replicas }, partitionIndex) => {
-      const raft = this.#node.replicas.get(id)?.partition?.raft;
+      const raft = this.#node.replicas.get(id)?.raft;
       const voters = raft !== undefined && raft.appliedIndex > 0 ? raft.conf.voters : undefined;
       const adding = replicas.filter(
         ({ replicaId, role }) => role === "voter" && voters?.includes(replicaId) === false,
@@ -218,7 +218,7 @@ export class KafkaView implements KafkaCluster {
 
   replicaSizes(topic: string): readonly ReplicaSize[] {
     return this.#node.catalogue.state.partitionsOf(topic).flatMap(({ id }, partitionIndex) => {
-      const status = this.#node.replicas.get(id)?.partition.machine.status;
+      const status = this.#node.replicas.get(id)?.machine.status;
       return status === undefined ? [] : { partitionIndex, partitionSize: status.diskBytes };
     });
   }

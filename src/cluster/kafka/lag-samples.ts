@@ -10,10 +10,8 @@ const SERIES_MAX = 500;
 
 interface SampledReplica {
   readonly entry: CatalogueEntry;
-  readonly partition: {
-    readonly raft: { readonly isLeaderReady: boolean };
-    readonly machine: { readonly state: PartitionState };
-  };
+  readonly raft: { readonly isLeaderReady: boolean };
+  readonly machine: { readonly state: PartitionState };
 }
 
 /** A group's lag in those partitions of a topic that this server leads, and in which the group has an offset. */
@@ -66,9 +64,9 @@ export class KafkaLagSamples {
 
   #measure(): ReadonlyMap<Series, LagSample> {
     const samples = new Map<Series, LagSample>();
-    for (const { entry, partition } of this.#replicas()) {
-      const { state } = partition.machine;
-      if (!partition.raft.isLeaderReady || state.kafkaOffsets.count === 0) continue;
+    for (const { entry, machine, raft } of this.#replicas()) {
+      const { state } = machine;
+      if (!raft.isLeaderReady || state.kafkaOffsets.count === 0) continue;
       const topicId = firstIdOf(partitionOf(entry)?.topic ?? entry);
       for (const { group, offset } of state.kafkaOffsets.all()) {
         const series = this.#open(keyOf(topicId, group));

@@ -64,13 +64,13 @@ const HANDLERS: Handlers = {
   async change(node, { changes, ...stamped }) {
     needLevel(node.hasLevel, LEVELS.kafka, "commit offsets of Kafka's consumer groups");
     return await inLedPartitions(node, changes, async (topic, { committed }, caller) => {
-      const { partition } = topic;
+      const { raft } = topic;
       const why =
         committed && node.stateMemory.admitOffset(topic, stamped.group, committed.metadata);
       if (why !== undefined) return resultOf("full", why);
       const bytes = PROPOSAL_BYTES + stamped.group.length + (committed?.metadata.length ?? 0);
       const command = { kind: "kafka-offset", ...stamped, committed } as const;
-      const outcome = await partition.raft.propose(command, { bytes, caller });
+      const outcome = await raft.propose(command, { bytes, caller });
       // A partition refuses the command only while it is being restored.
       return resultOf(outcome.kind === "kafka-offset" ? outcome.verdict : "restoring");
     });
@@ -91,7 +91,7 @@ const HANDLERS: Handlers = {
   readable: async (node) => offeredPartitions(node),
 
   async leaders(node) {
-    return node.replicas.list().map(({ partition: { partitionId, raft } }) => ({
+    return node.replicas.list().map(({ checkpointer: { partitionId, raft } }) => ({
       partitionId,
       term: raft.term,
       leaderReplicaId: raft.leaderReplicaId ?? 0,
@@ -105,9 +105,9 @@ async function read(
   mustBeStable: boolean,
 ) {
   const wanted = partitionIds.map((partitionId) => ({ partitionId }));
-  return await inLedPartitions(node, wanted, async ({ partition }, _, caller) => {
-    await partition.raft.readIndex(caller);
-    const { state } = partition.machine;
+  return await inLedPartitions(node, wanted, async ({ machine, raft }, _, caller) => {
+    await raft.readIndex(caller);
+    const { state } = machine;
     if (state.isRestoring) return resultOf("restoring");
     if (mustBeStable && state.transactions.hasPendingOffset(group)) return resultOf("unstable");
     return { ...resultOf("done"), committed: state.kafkaOffsets.get(group) };
@@ -134,10 +134,10 @@ async function scan(
 }
 
 function committedIn(
-  { partition }: LocalReplica,
+  { machine }: LocalReplica,
   group: string | undefined,
 ): ReplicaOffsets["offsets"] {
-  const { kafkaOffsets } = partition.machine.state;
+  const { kafkaOffsets } = machine.state;
   if (group === undefined)
     return Array.from(kafkaOffsets.all(), (one) => ({ ...one, metadata: "" }));
   const found = kafkaOffsets.get(group);
@@ -145,10 +145,10 @@ function committedIn(
 }
 
 function pendingIn(
-  { partition }: LocalReplica,
+  { machine }: LocalReplica,
   group: string | undefined,
 ): ReplicaOffsets["offsets"] {
-  return [...partition.machine.state.transactions.open()]
+  return [...machine.state.transactions.open()]
     .flatMap(({ offsets }) => offsets)
     .filter((one) => group === undefined || one.group === group)
     .map((one) => ({ ...one, metadata: "", commitTimeUs: 0 }));
@@ -156,11 +156,11 @@ function pendingIn(
 
 function scanReplica(
   { journal }: LocalNode,
-  { partition }: LocalReplica,
+  { machine, checkpointer }: LocalReplica,
   found: ReplicaOffsets["offsets"],
 ): ReplicaOffsets {
-  const { partitionId, replicaId, raft } = partition;
-  const { startOffset, nextOffset } = partition.machine.state;
+  const { partitionId, replicaId, raft } = checkpointer;
+  const { startOffset, nextOffset } = machine.state;
   const hasOffsets = found.length > 0;
   const isApplied = raft.appliedIndex > 0 && raft.appliedIndex >= journal.lastIndex(replicaId);
   // After a start with many partitions, its election may not have begun yet.
@@ -175,15 +175,15 @@ function scanReplica(
 async function inLedPartitions<Item extends { readonly partitionId: number }>(
   { clock, replicas }: LocalNode,
   items: readonly Item[],
-  work: (topic: LocalReplica, item: Item, caller: Abortable) => Promise<PartitionResult>,
+  work: (replica: LocalReplica, item: Item, caller: Abortable) => Promise<PartitionResult>,
 ): Promise<PartitionResult[]> {
   const problem = "a majority of its replicas did not respond in time";
   const expired = Promise.withResolvers<PartitionResult>();
   const resultFor = async (item: Item, caller: Abortable): Promise<PartitionResult> => {
-    const topic = replicas.get(item.partitionId);
-    if (!topic?.partition.raft.isLeaderReady) return resultOf("unavailable", "it has no leader");
+    const replica = replicas.get(item.partitionId);
+    if (!replica?.raft.isLeaderReady) return resultOf("unavailable", "it has no leader");
     try {
-      return await Promise.race([expired.promise, work(topic, item, caller)]);
+      return await Promise.race([expired.promise, work(replica, item, caller)]);
     } catch (error) {
       if (error instanceof ProglogError) return resultOf("unavailable", error.message);
       throw error;

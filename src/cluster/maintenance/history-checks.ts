@@ -32,16 +32,16 @@ export class HistoryChecks {
 
   /** Must be called when a partition's leader changes, before the entries of the new one are applied. */
   partitionChanged(partitionId: number): void {
-    const partition = this.#node.replicas.get(partitionId)?.partition;
-    if (partition === undefined) this.#checks.delete(partitionId);
-    const { role, leaderReplicaId, term = 0 } = partition?.raft ?? {};
-    if (partition === undefined || role !== "follower" || leaderReplicaId === undefined) {
+    const replica = this.#node.replicas.get(partitionId);
+    if (replica === undefined) this.#checks.delete(partitionId);
+    const { role, leaderReplicaId, term = 0 } = replica?.raft ?? {};
+    if (replica === undefined || role !== "follower" || leaderReplicaId === undefined) {
       this.#followed.delete(partitionId);
       return;
     }
     if (this.#followed.get(partitionId) === term) return;
     this.#followed.set(partitionId, term);
-    const { startOffset, nextOffset } = partition.machine.state;
+    const { startOffset, nextOffset } = replica.machine.state;
     const endOffset = this.#checks.get(partitionId)?.endOffset ?? nextOffset;
     if (endOffset > startOffset) this.#checks.set(partitionId, { endOffset, dueMs: 0 });
     else this.#checks.delete(partitionId);
@@ -69,12 +69,15 @@ export class HistoryChecks {
   }
 
   /** @returns false if it has to be repeated, because the leader does not have the records yet */
-  async #check({ entry, partition }: LocalReplica, { endOffset }: Check, signal: AbortSignal) {
-    const { raft, machine } = partition;
+  async #check(
+    { entry, machine, raft, checkpointer }: LocalReplica,
+    { endOffset }: Check,
+    signal: AbortSignal,
+  ) {
     const { leaderReplicaId: replicaId = 0 } = raft;
     const nodeId = this.#node.directory.nodeOf(entry.id, replicaId);
     // A refused request would make the leader send its snapshot again.
-    if (nodeId === undefined || replicaId === entry.replicaId || partition.isInstalling)
+    if (nodeId === undefined || replicaId === entry.replicaId || checkpointer.isInstalling)
       return false;
     const other = await peerHistory(this.#node.peers, entry, { nodeId, replicaId }, signal);
     // The leader's entries may have been applied after different ones, and their records can be the same again.

@@ -77,10 +77,10 @@ export class ReplicaHealth {
       .list()
       .slice(this.#lookedAt, this.#lookedAt + TOPICS_AT_ONCE);
     this.#lookedAt = topics.length < TOPICS_AT_ONCE ? 0 : this.#lookedAt + TOPICS_AT_ONCE;
-    for (const { entry, partition } of topics) {
+    for (const { entry, machine, checkpointer } of topics) {
       await this.#node.errors.isolateAsync(entry.id, async () => {
-        const lost = await partition.machine.lostFile();
-        if (lost !== undefined && !partition.isStopped) {
+        const lost = await machine.lostFile();
+        if (lost !== undefined && !checkpointer.isStopped) {
           this.#node.replicas.giveUp(entry.id, `"${lost}" no longer exists`);
         }
       });
@@ -100,22 +100,20 @@ export class ReplicaHealth {
    * that gets nothing further between two looks is stuck, or copies records.
    */
   async checkProgress(): Promise<void> {
-    const { directory, raft } = this.#node;
+    const { directory, raft: raftNode } = this.#node;
     const behind = new Map<string, number>();
     const stuck = new Set<number>();
     const committed = new Map<number, number>();
     const quiesced = new Map<number, CoreStatus>();
     const nodes = new Map<string, Behind & { readonly topicIds: number[] }>();
-    for (const { entry, partition } of this.#node.replicas.list()) {
-      const mayLack = raft.isAwake(partition.raft) || raft.isAwaiting(partition.raft);
-      if (!partition.raft.isLeaderReady || !mayLack) continue;
+    for (const { entry, raft } of this.#node.replicas.list()) {
+      const mayLack = raftNode.isAwake(raft) || raftNode.isAwaiting(raft);
+      if (!raft.isLeaderReady || !mayLack) continue;
       const known = this.#quiesced.get(entry.id);
-      const isSame = known?.hardState.commit === partition.raft.hardState.commit;
-      const isQuiesced = !raft.isAwake(partition.raft);
+      const isSame = known?.hardState.commit === raft.hardState.commit;
+      const isQuiesced = !raftNode.isAwake(raft);
       const status =
-        isQuiesced && isSame
-          ? known
-          : this.#node.errors.isolate(entry.id, () => partition.raft.status());
+        isQuiesced && isSame ? known : this.#node.errors.isolate(entry.id, () => raft.status());
       if (isQuiesced && status !== undefined) quiesced.set(entry.id, status);
       const before = this.#committed.get(entry.id) ?? 0;
       committed.set(entry.id, status?.hardState.commit ?? 0);
@@ -211,9 +209,7 @@ export class ReplicaHealth {
   async checkRejoining(): Promise<void> {
     const { unsynced, clock, logger, directory } = this.#node;
     if (!unsynced.mayHaveLost || this.#node.replicas.damagedReplicas().length > 0) return;
-    const rejoining = this.#node.replicas
-      .list()
-      .filter(({ partition }) => partition.raft.isRejoining);
+    const rejoining = this.#node.replicas.list().filter(({ raft }) => raft.isRejoining);
     if (rejoining.length === 0) {
       await unsynced.settle();
       logger.info(
@@ -223,8 +219,8 @@ export class ReplicaHealth {
     }
     if (clock.monotonicMs() < this.#waitingDueMs) return;
     this.#waitingDueMs = clock.monotonicMs() + WAITING_MS;
-    for (const { entry, partition } of rejoining) {
-      const { leaderReplicaId, unknownVoters } = partition.raft;
+    for (const { entry, raft } of rejoining) {
+      const { leaderReplicaId, unknownVoters } = raft;
       if (leaderReplicaId !== undefined || unknownVoters.length === 0) continue;
       const servers = unknownVoters.map(
         (replicaId) => directory.nodeOf(entry.id, replicaId) ?? `${replicaId}`,

@@ -27,16 +27,15 @@ export class ReplicaReports {
 
   /** Whether all voters and learners of a topic that this node leads have reached `offset`. */
   async haveReached(
-    { entry, partition }: LocalReplica,
+    { entry, machine, raft, checkpointer }: LocalReplica,
     progress: "cleanOffset" | "erasedEnd",
     offset: number,
   ): Promise<boolean> {
-    const { machine, raft } = partition;
     const own = { cleanOffset: machine.savedCleanOffset, erasedEnd: machine.eraser.savedEnd };
     if (own[progress] < offset) return false;
     const { conf, term } = raft;
     for (const replicaId of membersOf(conf)) {
-      if (replicaId === partition.replicaId) continue;
+      if (replicaId === checkpointer.replicaId) continue;
       const { compacted } = await this.#reportOf(entry.id, replicaId);
       if ((compacted.get(replicaId)?.[progress] ?? 0) < offset) return false;
     }
@@ -49,14 +48,14 @@ export class ReplicaReports {
    * removed that a consumer group or the archive still needs. Otherwise another replica takes over.
    */
   async isOutOfSpace(topic: LocalReplica): Promise<boolean> {
-    const { entry, partition } = topic;
-    const { isDiskFull, conf } = partition.raft;
+    const { entry, raft, checkpointer } = topic;
+    const { isDiskFull, conf } = raft;
     const { voters } = conf;
     if (!isDiskFull && !voters.some((one) => this.#node.raft.isFull(entry.id, one))) return false;
     // The leader often has space, because full servers transfer their leaderships.
     let writableCount = isDiskFull ? 0 : 1;
     for (const replicaId of voters) {
-      if (replicaId === partition.replicaId) continue;
+      if (replicaId === checkpointer.replicaId) continue;
       if (!(await this.#reportOf(entry.id, replicaId)).isDiskFull) writableCount += 1;
     }
     return writableCount <= voters.length / 2;

@@ -89,30 +89,30 @@ export class Retention {
   async trimAll(): Promise<void> {
     const topics = this.#node.replicas.list();
     const reports = new ReplicaReports(this.#node, this.#stopping);
-    for (const topic of topics) {
+    for (const replica of topics) {
       if (this.#stopping.aborted) return;
-      if (topic.partition.machine.state.isRestoring) continue;
-      this.#node.errors.isolate(topic.entry.id, () => this.#reportEvictedIds(topic));
-      await this.#trim(topic, reports);
+      if (replica.machine.state.isRestoring) continue;
+      this.#node.errors.isolate(replica.entry.id, () => this.#reportEvictedIds(replica));
+      await this.#trim(replica, reports);
     }
   }
 
-  async #trim(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
+  async #trim(replica: LocalReplica, reports: ReplicaReports): Promise<void> {
     try {
-      await this.#keepTime(topic);
-      await topic.partition.machine.closeOldSegment(this.#node.clock.wallUs());
-      await this.#trimmer.trim(topic, reports);
+      await this.#keepTime(replica);
+      await replica.machine.closeOldSegment(this.#node.clock.wallUs());
+      await this.#trimmer.trim(replica, reports);
     } catch (error) {
-      if (this.#node.errors.reportBug(error, topic.entry.id) || this.#stopping.aborted) return;
+      if (this.#node.errors.reportBug(error, replica.entry.id) || this.#stopping.aborted) return;
       // The topic is damaged or was deleted, or the disk is full. The next round tries again.
-      const fields = { topic: topic.entry.name };
+      const fields = { topic: replica.entry.name };
       this.#node.logger.warn("Failed to apply retention to a topic", fields, error);
     }
   }
 
   /** Logs when a topic that this server leads begins to forget record IDs early. */
-  #reportEvictedIds({ entry, partition, handle }: LocalReplica): void {
-    const status = partition.raft.isLeaderReady ? handle.deduplication : undefined;
+  #reportEvictedIds({ entry, machine, raft, handle }: LocalReplica): void {
+    const status = raft.isLeaderReady ? handle.deduplication : undefined;
     if (status?.shortenedWindowMs === undefined) {
       this.#shortened.delete(entry.id);
       return;
@@ -122,7 +122,7 @@ export class Retention {
     this.#node.logger.warn("A topic's deduplication window is shorter than configured", {
       topic: entry.name,
       windowMs: status.shortenedWindowMs,
-      configuredMs: partition.machine.effectiveSettings.deduplicationWindowMs,
+      configuredMs: machine.effectiveSettings.deduplicationWindowMs,
       idsMax: status.idsMax,
     });
   }
@@ -130,11 +130,11 @@ export class Retention {
   // --- The clock ---
 
   /** Sees to it that append times are not much ahead of the clock, as they are after it was. */
-  async #keepTime({ entry, partition, handle }: LocalReplica): Promise<void> {
+  async #keepTime({ entry, machine, raft, handle }: LocalReplica): Promise<void> {
     const { clock, logger, hasLevel, directory } = this.#node;
-    if (!partition.raft.isLeaderReady) return;
+    if (!raft.isLeaderReady) return;
     const nowUs = clock.wallUs();
-    const { lastAppendTimeUs = 0, newestIdTimeUs } = partition.machine.state;
+    const { lastAppendTimeUs = 0, newestIdTimeUs } = machine.state;
     const aheadUs = lastAppendTimeUs - nowUs;
     const isRight = () => isClockSet(nowUs) && !isClockFar(directory.clockOffsetsUs());
     if (aheadUs <= TIME_AHEAD_US_MAX) {
@@ -160,21 +160,21 @@ export class Retention {
     const topics = this.#node.replicaIndex.using("compaction");
     const reports = new ReplicaReports(this.#node, this.#stopping);
     const rangesMax = this.#node.stateMemory.abortedRangesMax(topics);
-    for (const topic of topics) {
+    for (const replica of topics) {
       if (this.#stopping.aborted) return;
-      const { effectiveSettings, state } = topic.partition.machine;
-      if (topic.partition.raft.isLeaderReady && !state.transactions.isUnused)
-        await this.#planErasure(topic, reports, rangesMax).catch((error) =>
-          this.#report(topic, error),
+      const { effectiveSettings, state } = replica.machine;
+      if (replica.raft.isLeaderReady && !state.transactions.isUnused)
+        await this.#planErasure(replica, reports, rangesMax).catch((error) =>
+          this.#report(replica, error),
         );
       if (effectiveSettings.compaction === 0 || state.isRestoring) continue;
-      if (!topic.partition.raft.isLeaderReady || !this.#node.hasLevel(LEVELS.keys)) continue;
-      await this.#planTopic(topic, reports).catch((error) => this.#report(topic, error));
+      if (!replica.raft.isLeaderReady || !this.#node.hasLevel(LEVELS.keys)) continue;
+      await this.#planTopic(replica, reports).catch((error) => this.#report(replica, error));
     }
   }
 
   async #planTopic(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
-    const { machine: replica } = topic.partition;
+    const { machine: replica } = topic;
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
     const mayErase = this.#node.hasLevel(LEVELS.erasure);
@@ -210,7 +210,7 @@ export class Retention {
    * finished it: their members are not told to begin anew, as a reader is that has missed a mark.
    */
   async #nextMarks(topic: LocalReplica, reports: ReplicaReports, nowUs: number) {
-    const { machine: replica } = topic.partition;
+    const { machine: replica } = topic;
     const { endOffset, cleanOffset, cleanTimeUs, marksBefore } = replica.state.compaction;
     const { compactor, effectiveSettings } = replica;
     if (marksBefore < cleanOffset) {
@@ -227,18 +227,18 @@ export class Retention {
 
   /** See `topics/transactions/eraser.ts`. */
   async #planErasure(
-    topic: LocalReplica,
+    replica: LocalReplica,
     reports: ReplicaReports,
     rangesMax: number,
   ): Promise<void> {
-    const { state } = topic.partition.machine;
+    const { state } = replica.machine;
     const { erasedEnd, forgottenEnd } = state.transactions;
     if (forgottenEnd === erasedEnd) {
       const endOffset = nextErasedEnd(state, rangesMax);
       if (endOffset !== undefined)
-        await propose(topic, { kind: "erase-aborted", endOffset }, "done");
-    } else if (await reports.haveReached(topic, "erasedEnd", erasedEnd)) {
-      await propose(topic, { kind: "forget-aborted", endOffset: erasedEnd }, "done");
+        await propose(replica, { kind: "erase-aborted", endOffset }, "done");
+    } else if (await reports.haveReached(replica, "erasedEnd", erasedEnd)) {
+      await propose(replica, { kind: "forget-aborted", endOffset: erasedEnd }, "done");
     }
   }
 
@@ -248,12 +248,13 @@ export class Retention {
   async compactAll(sizeFactor: number): Promise<void> {
     const topicBytesMax = sizeFactor * this.#node.settings.compactionKeyBytesMax;
     for (const topic of this.#node.replicaIndex.using("compaction")) {
-      const { entry, partition } = topic;
+      const { entry, machine, checkpointer } = topic;
       if (this.#stopping.aborted) return;
-      const { compactor, eraser } = partition.machine;
-      if (partition.isStopped || !isFree(partition) || this.#compacting.has(entry.id)) continue;
+      const { compactor, eraser } = machine;
+      if (checkpointer.isStopped || !isFree(checkpointer) || this.#compacting.has(entry.id))
+        continue;
       const isDue = () =>
-        (compactor.isDue || eraser.isDue) && partition.machine.status.decodedBytes <= topicBytesMax;
+        (compactor.isDue || eraser.isDue) && machine.status.decodedBytes <= topicBytesMax;
       if (!this.#node.errors.isolate(entry.id, isDue)) continue;
       this.#compacting.add(entry.id);
       await this.#compact(topic);
@@ -261,23 +262,23 @@ export class Retention {
     }
   }
 
-  async #compact(topic: LocalReplica): Promise<void> {
-    const { compactor, eraser } = topic.partition.machine;
+  async #compact(replica: LocalReplica): Promise<void> {
+    const { compactor, eraser } = replica.machine;
     const before = compactor.done;
     const removed = () => ({
       removedRecords: compactor.done.removedRecords - before.removedRecords,
       freedBytes: compactor.done.freedBytes - before.freedBytes,
     });
     try {
-      await this.#refuseShortDisk(largestSegmentBytes(topic));
-      await compactor.run(this.#hostOf(topic));
-      await eraser.run(this.#hostOf(topic));
-      this.#failed.delete(topic.entry.id);
+      await this.#refuseShortDisk(largestSegmentBytes(replica));
+      await compactor.run(this.#hostOf(replica));
+      await eraser.run(this.#hostOf(replica));
+      this.#failed.delete(replica.entry.id);
       const { cleanOffset } = compactor.done;
-      const fields = { topic: topic.entry.name, cleanOffset, ...removed() };
+      const fields = { topic: replica.entry.name, cleanOffset, ...removed() };
       this.#node.logger.debug("Compacted a topic", fields);
     } catch (error) {
-      this.#report(topic, error);
+      this.#report(replica, error);
     }
     this.removedRecords += removed().removedRecords;
     this.freedBytes += removed().freedBytes;
@@ -290,10 +291,11 @@ export class Retention {
     for (let hasAdvanced = true; hasAdvanced; ) {
       hasAdvanced = false;
       for (const topic of this.#node.replicaIndex.using("compression")) {
-        const { entry, partition } = topic;
-        const { compactor, compressor } = partition.machine;
+        const { entry, machine, checkpointer } = topic;
+        const { compactor, compressor } = machine;
         if (this.#stopping.aborted) return;
-        if (partition.isStopped || !isFree(partition) || this.#compacting.has(entry.id)) continue;
+        if (checkpointer.isStopped || !isFree(checkpointer) || this.#compacting.has(entry.id))
+          continue;
         // Compaction comes first, and compresses what it rewrites.
         const segment = this.#node.errors.isolate(entry.id, () =>
           compactor.isDue ? undefined : compressor.nextFrom(passed.get(entry.id) ?? 0),
@@ -314,10 +316,10 @@ export class Retention {
     }
   }
 
-  #hostOf(topic: LocalReplica): CompactionHost {
+  #hostOf(replica: LocalReplica): CompactionHost {
     const { fs, logger, settings } = this.#node;
-    const segmentBytes = largestSegmentBytes(topic);
-    const { effectiveSettings } = topic.partition.machine;
+    const segmentBytes = largestSegmentBytes(replica);
+    const { effectiveSettings } = replica.machine;
     return {
       // Retention by age removes whole segments, so they must not become older ones.
       segmentBytesMax: effectiveSettings.retentionAgeMs > 0 ? 0 : segmentBytesOf(effectiveSettings),
@@ -325,21 +327,21 @@ export class Retention {
       seed: this.#node.random.safeInteger() % 2 ** 32,
       spill: {
         fs,
-        path: joinPath(topicDir(topic.entry.id), SPILL_NAME),
+        path: joinPath(topicDir(replica.entry.id), SPILL_NAME),
         requireRoom: (bytes) =>
           this.#refuseShortDisk(Math.max(segmentBytes, this.#rewriteBytes) + bytes).catch(
             (error) => {
-              const fields = { topic: topic.entry.name };
+              const fields = { topic: replica.entry.name };
               logger.info("Compaction cannot spill keys to disk and needs more passes", fields);
               throw error;
             },
           ),
       },
-      pace: (bytes) => this.#pace(topic, bytes),
+      pace: (bytes) => this.#pace(replica, bytes),
       withRoom: (rewrite) =>
         this.#rewrites.run(async () => {
-          this.#refuseBusy(topic);
-          this.#rewriteBytes = largestSegmentBytes(topic);
+          this.#refuseBusy(replica);
+          this.#rewriteBytes = largestSegmentBytes(replica);
           try {
             await this.#refuseShortDisk(this.#rewriteBytes);
             await rewrite();
@@ -347,7 +349,7 @@ export class Retention {
             this.#rewriteBytes = 0;
           }
         }),
-      save: () => this.#save(topic),
+      save: () => this.#save(replica),
     };
   }
 
@@ -363,8 +365,8 @@ export class Retention {
   }
 
   /** @throws DRAINING when the replica may not be compacted any longer */
-  #refuseBusy({ partition }: LocalReplica): void {
-    if (!this.#stopping.aborted && !partition.isStopped && isFree(partition)) return;
+  #refuseBusy({ checkpointer }: LocalReplica): void {
+    if (!this.#stopping.aborted && !checkpointer.isStopped && isFree(checkpointer)) return;
     throw new ProglogError(
       "DRAINING",
       "Compaction stopped: the replica is closed or is being copied",
@@ -372,12 +374,12 @@ export class Retention {
   }
 
   async #save(topic: LocalReplica): Promise<void> {
-    const { partition } = topic;
-    const isSaved = await partition.checkpoint();
+    const { machine, checkpointer } = topic;
+    const isSaved = await checkpointer.checkpoint();
     // A stopped replica skips its checkpoint.
-    if (partition.isStopped) this.#refuseBusy(topic);
+    if (checkpointer.isStopped) this.#refuseBusy(topic);
     if (isSaved) return;
-    if (partition.isInstalling || !partition.machine.canCapture)
+    if (checkpointer.isInstalling || !machine.canCapture)
       throw new ProglogError("DRAINING", "Compaction stopped: the replica is receiving a snapshot");
     throw new ProglogError(
       "DISK_FULL",
@@ -410,14 +412,14 @@ export class Retention {
   }
 }
 
-function largestSegmentBytes({ partition }: LocalReplica): number {
-  return Math.max(...partition.machine.segments().map(({ diskBytes }) => diskBytes));
+function largestSegmentBytes({ machine }: LocalReplica): number {
+  return Math.max(...machine.segments().map(({ diskBytes }) => diskBytes));
 }
 
 /**
  * False while another replica copies this one's records. It then applies the entries after its snapshot, whose
  * conditions may look back on records that later compactions remove.
  */
-function isFree({ raft }: LocalReplica["partition"]): boolean {
+function isFree({ raft }: LocalReplica["checkpointer"]): boolean {
   return raft.sentSnapshots.isIdle;
 }

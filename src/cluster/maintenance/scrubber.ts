@@ -10,22 +10,20 @@ import type { OffsetRange } from "../replicas/repair-sources.ts";
 /** Of all topics together. */
 const BYTES_PER_SECOND_MAX = 8 * MIB;
 
-/** A topic as this sees it. */
+/** What the scrubber uses of a `LocalReplica`. */
 export interface ScrubbedPartition {
   readonly entry: { readonly id: number; readonly name: string };
-  readonly partition: {
-    readonly isStopped: boolean;
-    readonly machine: {
-      readonly state: { readonly startOffset: number };
-      segments(): readonly {
-        readonly base: number;
-        readonly nextOffset: number;
-        readonly isOpen: boolean;
-      }[];
-      stored(range: OffsetRange): AsyncGenerator<StoredFrames, void, void>;
-      repair(offset: number): Promise<boolean>;
-      repairGaps(piece: StoredFrames): Promise<void>;
-    };
+  readonly checkpointer: { readonly isStopped: boolean };
+  readonly machine: {
+    readonly state: { readonly startOffset: number };
+    segments(): readonly {
+      readonly base: number;
+      readonly nextOffset: number;
+      readonly isOpen: boolean;
+    }[];
+    stored(range: OffsetRange): AsyncGenerator<StoredFrames, void, void>;
+    repair(offset: number): Promise<boolean>;
+    repairGaps(piece: StoredFrames): Promise<void>;
   };
 }
 
@@ -61,16 +59,16 @@ export class Scrubber {
     });
   }
 
-  async #scrub(topic: ScrubbedPartition): Promise<void> {
-    const { machine } = topic.partition;
+  async #scrub(replica: ScrubbedPartition): Promise<void> {
+    const { machine } = replica;
     for (const { base, nextOffset, isOpen } of machine.segments()) {
       if (isOpen) continue;
       for (let next = base; next < nextOffset; ) {
-        if (this.#stopping.aborted || topic.partition.isStopped) return;
+        if (this.#stopping.aborted || replica.checkpointer.isStopped) return;
         // What was trimmed meanwhile is of no use to anybody.
         next = Math.max(next, machine.state.startOffset);
         if (next >= nextOffset) break;
-        const reached = await this.#read(topic, next, nextOffset);
+        const reached = await this.#read(replica, next, nextOffset);
         if (reached === nextOffset) break;
         if (reached === undefined || !(await machine.repair(reached))) break;
         next = reached;
@@ -80,19 +78,19 @@ export class Scrubber {
 
   /** @returns the offset of the first damaged record, or the end; undefined when it cannot go on there */
   async #read(
-    { entry, partition }: ScrubbedPartition,
+    { entry, machine }: ScrubbedPartition,
     firstOffset: number,
     endOffset: number,
   ): Promise<number | undefined> {
     const { damage, logger, clock } = this.#node;
     let next = firstOffset;
     try {
-      for await (const piece of partition.machine.stored({ firstOffset, endOffset })) {
+      for await (const piece of machine.stored({ firstOffset, endOffset })) {
         let bytes = 0;
         for (const frame of piece.frames) bytes += frame.length;
         damage.scrubbedBytes += bytes;
         next = endOfFrames(piece);
-        await partition.machine.repairGaps(piece);
+        await machine.repairGaps(piece);
         await pauseUnlessAborted(clock, bytes / this.#bytesPerMs, this.#stopping);
         if (this.#stopping.aborted) return undefined;
       }

@@ -29,8 +29,8 @@ export class Trimmer {
 
   /** Applies retention to a topic, if this node leads it. */
   async trim(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
-    const { entry, partition } = topic;
-    if (!partition.raft.isLeaderReady) return;
+    const { entry, raft } = topic;
+    if (!raft.isLeaderReady) return;
     const running =
       this.#running.get(entry.id) ??
       this.#trimByAge(topic, reports)
@@ -41,7 +41,7 @@ export class Trimmer {
   }
 
   async #trimByAge(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
-    const { machine: replica } = topic.partition;
+    const { machine: replica } = topic;
     const retentionAgeMs = this.#limitOf(topic, "retentionAgeMs");
     if (retentionAgeMs === 0 || !this.#node.clockWatch.isTrusted) return;
     const { startOffset, lastAppendTimeUs } = replica.state;
@@ -60,30 +60,26 @@ export class Trimmer {
     await this.#remove(topic, reports, wanted, { reason: "retention-age", retentionAgeMs });
   }
 
-  async #trimBySize(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
-    const { compactor, sizes: meter, state } = topic.partition.machine;
-    if (this.#limitOf(topic, "retentionBytes") === 0) return;
+  async #trimBySize(replica: LocalReplica, reports: ReplicaReports): Promise<void> {
+    const { compactor, sizes: meter, state } = replica.machine;
+    if (this.#limitOf(replica, "retentionBytes") === 0) return;
     await meter.initialize();
     // Another replica may already have carried out a compaction, so the size of its range is unknown until this one has.
     const countedFrom = compactor.isDue ? state.compaction.endOffset : 0;
     const recorded = state.sizes;
     const sizes = await meter.measure();
-    const retentionBytes = this.#limitOf(topic, "retentionBytes");
+    const retentionBytes = this.#limitOf(replica, "retentionBytes");
     if (retentionBytes === 0 || state.sizes !== recorded) return;
     const cause = {
       reason: "retention-bytes",
       retentionBytes,
       sizeBytes: totalBytesOf(sizes),
     } as const;
-    await this.#remove(topic, reports, trimBySize(sizes, retentionBytes, countedFrom), cause);
+    await this.#remove(replica, reports, trimBySize(sizes, retentionBytes, countedFrom), cause);
     const kept = sizesWithin(sizes, state.startOffset, state.nextOffset);
-    const mayRecord = this.#node.hasLevel(LEVELS.retention) && !topic.partition.raft.isDiskFull;
-    if (
-      mayRecord &&
-      topic.partition.raft.isLeaderReady &&
-      differsMuch(recorded, kept, retentionBytes)
-    )
-      this.#record(topic, kept);
+    const mayRecord = this.#node.hasLevel(LEVELS.retention) && !replica.raft.isDiskFull;
+    if (mayRecord && replica.raft.isLeaderReady && differsMuch(recorded, kept, retentionBytes))
+      this.#record(replica, kept);
   }
 
   /** Does not wait, because a topic without a majority would delay all others. The next round repeats a failed proposal. */
@@ -95,9 +91,9 @@ export class Trimmer {
   }
 
   /** The topic's own limit, or else the most generous default of all members. */
-  #limitOf({ partition }: LocalReplica, name: keyof RetentionLimits): number {
+  #limitOf({ machine }: LocalReplica, name: keyof RetentionLimits): number {
     const { catalogue, hasLevel, settings } = this.#node;
-    const { effectiveSettings, state } = partition.machine;
+    const { effectiveSettings, state } = machine;
     const limit = effectiveSettings[name];
     if (limit === 0 || state.settings[name] !== undefined) return limit;
     // A server that has just joined does not know the members, or the feature level.
@@ -111,27 +107,30 @@ export class Trimmer {
 
   /** Trims the topic up to `wanted`, except for records that are still needed. */
   async #remove(
-    topic: LocalReplica,
+    replica: LocalReplica,
     reports: ReplicaReports,
     wanted: number,
     cause: TrimCause,
   ): Promise<void> {
-    const { state } = topic.partition.machine;
+    const { state } = replica.machine;
     const { startOffset } = state;
     if (wanted <= startOffset) return;
-    const isOutOfSpace = await reports.isOutOfSpace(topic);
-    const heldFrom = isOutOfSpace ? wanted : this.#heldFrom(topic);
+    const isOutOfSpace = await reports.isOutOfSpace(replica);
+    const heldFrom = isOutOfSpace ? wanted : this.#heldFrom(replica);
     const beforeOffset = Math.min(wanted, heldFrom, state.stableOffset);
     if (beforeOffset <= startOffset) return;
-    if (!isOutOfSpace && !(await this.#archiver.offsets.confirm(topic, startOffset, beforeOffset)))
+    if (
+      !isOutOfSpace &&
+      !(await this.#archiver.offsets.confirm(replica, startOffset, beforeOffset))
+    )
       return;
-    await topic.handle.trim(beforeOffset, {}, cause);
-    this.#archiver.removed(topic, startOffset, beforeOffset);
+    await replica.handle.trim(beforeOffset, {}, cause);
+    this.#archiver.removed(replica, startOffset, beforeOffset);
   }
 
   /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. */
-  #heldFrom(topic: LocalReplica): number {
-    const { state } = topic.partition.machine;
+  #heldFrom(replica: LocalReplica): number {
+    const { state } = replica.machine;
     const { clock, clockWatch } = this.#node;
     // No dead letter expires by a clock that may be wrong.
     const retainedFrom = state.groups.retainedFrom(clockWatch.isTrusted ? clock.wallUs() : 0);
@@ -140,6 +139,6 @@ export class Trimmer {
       retainedFrom === undefined
         ? Number.POSITIVE_INFINITY
         : Math.min(retainedFrom, state.delays.waiting.oldestOffset);
-    return Math.min(byGroups, this.#archiver.offsets.of(topic));
+    return Math.min(byGroups, this.#archiver.offsets.of(replica));
   }
 }

@@ -45,11 +45,10 @@ export class ProducerMemory {
     this.packedBudget = new StateBudget(
       "kafka_finished_producers",
       options,
-      ({ partition }) =>
-        partition.machine.state.kafkaProducers.packedCount * FINISHED_PRODUCER_BYTES,
+      ({ machine }) => machine.state.kafkaProducers.packedCount * FINISHED_PRODUCER_BYTES,
     );
-    this.budget = new StateBudget("kafka_producers", options, ({ partition }) => {
-      const { unpackedCount, packableCount } = partition.machine.state.kafkaProducers;
+    this.budget = new StateBudget("kafka_producers", options, ({ machine }) => {
+      const { unpackedCount, packableCount } = machine.state.kafkaProducers;
       return (unpackedCount - (this.#mayPack ? packableCount : 0)) * KAFKA_PRODUCER_BYTES;
     });
   }
@@ -60,8 +59,8 @@ export class ProducerMemory {
     producer: SendingProducer,
     append: () => Promise<T>,
   ): Promise<T> {
-    const pending = this.#pendingBatches.get(replica.partition) ?? { count: 0 };
-    this.#pendingBatches.set(replica.partition, pending);
+    const pending = this.#pendingBatches.get(replica.checkpointer) ?? { count: 0 };
+    this.#pendingBatches.set(replica.checkpointer, pending);
     const why = this.#reserve(replica, producer, pending.count);
     if (why !== undefined) {
       const topic = replica.entry.name;
@@ -83,12 +82,15 @@ export class ProducerMemory {
     if (replicas.length === 0 || !hasLevel(LEVELS.kafkaIdleProducers)) return;
     const isShort = this.budget.bytes + this.#totals(replicas).packedBytes > SHORT_PART * bytesMax;
     const beforeUs = Math.max(0, clock.wallUs() - PRODUCER_IDLE_MS * 1_000);
-    for (const { partition } of replicas) {
-      const { kafkaProducers, transactions } = partition.machine.state;
+    for (const { machine, checkpointer } of replicas) {
+      const { kafkaProducers, transactions } = machine.state;
       const hasIdle = () => kafkaProducers.hasIdle(beforeUs, transactions);
-      if ((isShort || kafkaProducers.isCrowded) && errors.isolate(partition.partitionId, hasIdle))
+      if (
+        (isShort || kafkaProducers.isCrowded) &&
+        errors.isolate(checkpointer.partitionId, hasIdle)
+      )
         proposeOnce(
-          partition,
+          checkpointer,
           { kind: "forget-kafka-producers", beforeUs },
           this.#forgetting,
           errors,
@@ -106,11 +108,11 @@ export class ProducerMemory {
     const share = Math.floor(packedBytesMax / FINISHED_PRODUCER_BYTES / packingCount);
     const countMax = packedBytes > packedBytesMax ? Math.min(PACKED_MAX, share) : PACKED_MAX;
     const command = { kind: "pack-producers", countMax } as const;
-    for (const { partition } of replicas) {
-      const { kafkaProducers, transactions } = partition.machine.state;
+    for (const { machine, checkpointer } of replicas) {
+      const { kafkaProducers, transactions } = machine.state;
       const isDue = () => kafkaProducers.needsPacking(countMin, countMax, transactions);
-      if (errors.isolate(partition.partitionId, isDue))
-        proposeOnce(partition, { kind: "transaction", command }, this.#packing, errors);
+      if (errors.isolate(checkpointer.partitionId, isDue))
+        proposeOnce(checkpointer, { kind: "transaction", command }, this.#packing, errors);
     }
   }
 
@@ -120,8 +122,8 @@ export class ProducerMemory {
 
   #totals(replicas: readonly CountedReplica[]) {
     const totals = { packableBytes: 0, packedBytes: 0, packingCount: 0 };
-    for (const { partition } of replicas) {
-      const { packableCount, packedCount } = partition.machine.state.kafkaProducers;
+    for (const { machine } of replicas) {
+      const { packableCount, packedCount } = machine.state.kafkaProducers;
       totals.packableBytes += packableCount * KAFKA_PRODUCER_BYTES;
       totals.packedBytes += packedCount * FINISHED_PRODUCER_BYTES;
       if (packedCount > 0) totals.packingCount += 1;
@@ -133,7 +135,7 @@ export class ProducerMemory {
   #reserve(replica: CountedReplica, producer: SendingProducer, pendingCount: number) {
     const { clock, hasLevel } = this.#options;
     const { bytesMax } = this.budget;
-    const { kafkaProducers, restore, transactions } = replica.partition.machine.state;
+    const { kafkaProducers, restore, transactions } = replica.machine.state;
     const id =
       restore === undefined
         ? producer.id
@@ -162,15 +164,15 @@ export class ProducerMemory {
 
 /** Proposes the command if this node leads the partition, and `busy` does not have it. The next round repeats a failure. */
 function proposeOnce(
-  partition: PartitionCheckpointer,
+  checkpointer: PartitionCheckpointer,
   command: ProposedCommand,
   busy: WeakSet<PartitionCheckpointer>,
   errors: ErrorPolicy,
 ): void {
-  if (!partition.raft.isLeaderReady || busy.has(partition)) return;
-  busy.add(partition);
-  void partition.raft
+  if (!checkpointer.raft.isLeaderReady || busy.has(checkpointer)) return;
+  busy.add(checkpointer);
+  void checkpointer.raft
     .propose(command, { bytes: PROPOSAL_BYTES })
-    .catch(errors.tolerate(partition.partitionId))
-    .then(() => busy.delete(partition));
+    .catch(errors.tolerate(checkpointer.partitionId))
+    .then(() => busy.delete(checkpointer));
 }

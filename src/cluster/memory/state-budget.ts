@@ -4,7 +4,7 @@ import type { Clock, Logger } from "../../base/environment.ts";
 import { printSize } from "../../base/units.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
 import type { NodeSettings } from "../node-options.ts";
-import type { LocalEntry, PartitionCheckpointer } from "../replicas/open-partition.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
 
 /** The replicas are counted again after this time. Until then, what was admitted is added to the last count. */
 const COUNT_MS = 250;
@@ -13,10 +13,7 @@ export const FRESH_COUNT_MS = 10;
 /** At most one refusal of each kind is logged in this time. */
 const LOG_MS = 10_000;
 
-export interface CountedReplica {
-  readonly entry: LocalEntry;
-  readonly partition: PartitionCheckpointer;
-}
+export type CountedReplica = Omit<LocalReplica, "handle">;
 
 export interface BudgetOptions {
   readonly clock: Clock;

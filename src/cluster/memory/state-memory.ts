@@ -49,7 +49,7 @@ export class StateMemory {
 
   constructor(options: Options) {
     const budget = (name: StateBudgetName, bytesOf: (state: PartitionState) => number) =>
-      new StateBudget(name, options, ({ partition }) => bytesOf(partition.machine.state));
+      new StateBudget(name, options, ({ machine }) => bytesOf(machine.state));
     const offsets = budget(
       "kafka_offsets",
       (state) => state.kafkaOffsets.memoryBytes + state.transactions.offsetMemoryBytes,
@@ -123,7 +123,7 @@ export class StateMemory {
   /** The aborted ranges that a partition may keep now. If memory is short, those that have any get equal shares. */
   abortedRangesMax(replicas: readonly CountedReplica[]): number {
     const counts = replicas
-      .map(({ partition }) => partition.machine.state.transactions.aborted.rangeCount)
+      .map(({ machine }) => machine.state.transactions.aborted.rangeCount)
       .filter((count) => count > 0);
     const totalMax = (this.#budgets.transactions.bytesMax * ABORTED_PART) / RANGE_BYTES;
     if (counts.reduce((sum, count) => sum + count, 0) <= totalMax) return ABORTED_RANGES_KEPT;
@@ -142,7 +142,7 @@ export class StateMemory {
 
   /** A commit that replaces an offset, with no longer metadata, is always admitted. @returns why it is not */
   admitOffset(replica: CountedReplica, group: string, metadata: string): string | undefined {
-    const { kafkaOffsets } = replica.partition.machine.state;
+    const { kafkaOffsets } = replica.machine.state;
     const weight = kafkaOffsets.get(group) === undefined ? 1 : KNOWN_GROUP_WEIGHT;
     if (this.#budgets.kafka_offsets.take(replica, kafkaOffsets.growthBy(group, metadata), weight))
       return undefined;

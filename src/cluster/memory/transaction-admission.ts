@@ -51,7 +51,7 @@ export class TransactionAdmission {
   readonly #budgets: Readonly<Record<Growth["budget"], StateBudget>>;
   readonly #queues: ReserveQueues;
   /** The bytes of the transactions whose first batch is being replicated, by their numbers. */
-  readonly #opening = new WeakMap<CountedReplica["partition"], Map<number, number>>();
+  readonly #opening = new WeakMap<CountedReplica["checkpointer"], Map<number, number>>();
   /** The numbers of Kafka's transactions that were open on this server at `#listedMs`, and the highest of each topic. */
   readonly #open = new Set<number>();
   readonly #youngest = new Map<number, number>();
@@ -62,7 +62,7 @@ export class TransactionAdmission {
     this.#options = options;
     this.budget = new StateBudget("transactions", options, (replica) => {
       let bytes = tableOf(replica).memoryBytes;
-      for (const more of this.#opening.get(replica.partition)?.values() ?? []) bytes += more;
+      for (const more of this.#opening.get(replica.checkpointer)?.values() ?? []) bytes += more;
       return bytes;
     });
     this.#budgets = { [RECORDS]: this.budget, [OFFSETS]: offsets };
@@ -82,11 +82,14 @@ export class TransactionAdmission {
     append: (admitted: Enlistment) => Promise<T>,
   ): Promise<T> {
     const { key } = enlistment;
-    const opening = this.#opening.get(replica.partition) ?? new Map<number, number>();
+    const opening = this.#opening.get(replica.checkpointer) ?? new Map<number, number>();
     const isFirst = !tableOf(replica).hasRecords(key) && !opening.has(key.number);
     const appended = append(this.#admit(replica, enlistment, isFirst));
     if (!isFirst) return appended;
-    this.#opening.set(replica.partition, opening.set(key.number, bytesOfOpen(enlistment.opening)));
+    this.#opening.set(
+      replica.checkpointer,
+      opening.set(key.number, bytesOfOpen(enlistment.opening)),
+    );
     return appended.finally(() => opening.delete(key.number));
   }
 
@@ -195,6 +198,6 @@ export class TransactionAdmission {
   }
 }
 
-function tableOf({ partition }: CountedReplica) {
-  return partition.machine.state.transactions;
+function tableOf({ machine }: CountedReplica) {
+  return machine.state.transactions;
 }

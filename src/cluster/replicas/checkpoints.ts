@@ -275,7 +275,7 @@ export class Checkpoints {
     const { journal, catalogue, replicas } = this.#node;
     if (replicaId === catalogue.replica.replicaId) return catalogue.replica;
     const record = journal.replica(replicaId);
-    return record && replicas.get(record.partitionId)?.partition;
+    return record && replicas.get(record.partitionId)?.checkpointer;
   }
 
   /** A failure that is not lack of room has been reported by the partition. */

@@ -4,11 +4,15 @@ import { Serial } from "../../base/serial.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import { placeOn } from "../../metadata/members.ts";
 import type { LogContradictedError } from "../../raft/errors.ts";
+import type { Replica } from "../../raft/replica.ts";
+import type { ProposedCommand } from "../../topics/commands.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
 import type { PackedBytes } from "../../topics/groups/dead-letters/packed-letters.ts";
 import { checkKnownTopicName, TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { PartitionHandle } from "../../topics/partition-handle.ts";
+import type { PartitionMachine } from "../../topics/partition-machine.ts";
+import type { CommandOutcome } from "../../topics/partition-state.ts";
 import { checkNotGrown, partitionOf, partitionRequired } from "../../topics/partitioning.ts";
 import type { NodeContext } from "../context.ts";
 import { orDiskFull } from "../waiting.ts";
@@ -49,7 +53,9 @@ export interface DamagedReplica {
 export interface LocalReplica {
   /** As it was when the replica was opened, but with the present name and generations. */
   entry: LocalEntry;
-  readonly partition: PartitionCheckpointer;
+  readonly machine: PartitionMachine;
+  readonly raft: Replica<CommandOutcome, ProposedCommand>;
+  readonly checkpointer: PartitionCheckpointer;
   readonly handle: PartitionHandle;
 }
 
@@ -177,12 +183,12 @@ export class Reconciler {
   checkpointer(partitionId: number): CatalogueCheckpointer | PartitionCheckpointer | undefined {
     return partitionId === CATALOGUE_PARTITION_ID
       ? this.#catalogue.replica
-      : this.get(partitionId)?.partition;
+      : this.get(partitionId)?.checkpointer;
   }
 
   /** All replicas that are open here, that of `_cluster` first. */
   checkpointers(): (CatalogueCheckpointer | PartitionCheckpointer)[] {
-    const topics = this.list().map(({ partition }) => partition);
+    const topics = this.list().map(({ checkpointer }) => checkpointer);
     return this.#catalogue.isOpen ? [this.#catalogue.replica, ...topics] : topics;
   }
 
@@ -228,9 +234,9 @@ export class Reconciler {
     });
     await forEachOf(topics, OPENING_MAX, async (topic) => {
       try {
-        const partition = await openPartition(context, topic);
-        this.#adopt(topic, partition);
-        partitions.push(partition);
+        const checkpointer = await openPartition(context, topic);
+        this.#adopt(topic, checkpointer);
+        partitions.push(checkpointer);
         // A log that was truncated stays open until it is synced.
         await context.openSegments.shrink();
       } catch (error) {
@@ -240,15 +246,15 @@ export class Reconciler {
     await this.#replayJournal(partitions);
     // The replay does not report the entries that it applies.
     for (const { partitionId } of partitions) listener.partitionChanged(partitionId);
-    await forEachOf(partitions, OPENING_MAX, async (partition) => {
-      const recovering = partition.raft.recover().catch((error) => {
-        if (!listener.contain(error, partition.partitionId)) throw error;
+    await forEachOf(partitions, OPENING_MAX, async (checkpointer) => {
+      const recovering = checkpointer.raft.recover().catch((error) => {
+        if (!listener.contain(error, checkpointer.partitionId)) throw error;
       });
-      await orDiskFull(recovering, () => partition.machine.isDiskFull, context.clock);
-      if (partition.raft.isRecovering) recovering.catch((error) => listener.failed(error));
+      await orDiskFull(recovering, () => checkpointer.machine.isDiskFull, context.clock);
+      if (checkpointer.raft.isRecovering) recovering.catch((error) => listener.failed(error));
       // Before the replica is used: if the lost checkpoint reappears, it must be recognized as too old.
-      const isSaved = !partition.isUnsaved || (await partition.checkpoint());
-      if (!isSaved) listener.checkpointWanted(partition.replicaId);
+      const isSaved = !checkpointer.isUnsaved || (await checkpointer.checkpoint());
+      if (!isSaved) listener.checkpointWanted(checkpointer.replicaId);
     });
   }
 
@@ -261,17 +267,21 @@ export class Reconciler {
    */
   async #replayJournal(partitions: readonly PartitionCheckpointer[]): Promise<void> {
     const { journal, clock, logger } = this.#context;
-    const waiting = new Map(partitions.map((partition) => [partition.replicaId, partition]));
+    const waiting = new Map(
+      partitions.map((checkpointer) => [checkpointer.replicaId, checkpointer]),
+    );
     const fromIndex = (replicaId: number): number => {
-      const partition = waiting.get(replicaId);
-      return partition === undefined ? Number.POSITIVE_INFINITY : partition.raft.appliedIndex + 1;
+      const checkpointer = waiting.get(replicaId);
+      return checkpointer === undefined
+        ? Number.POSITIVE_INFINITY
+        : checkpointer.raft.appliedIndex + 1;
     };
     try {
       for await (const entries of journal.allEntries(fromIndex)) {
         for (const entry of entries) {
-          const partition = waiting.get(entry.replicaId);
-          if (partition === undefined) continue;
-          const { machine } = partition;
+          const checkpointer = waiting.get(entry.replicaId);
+          if (checkpointer === undefined) continue;
+          const { machine } = checkpointer;
           if (!machine.canApply()) {
             await orDiskFull(machine.whenCanApply(), () => machine.isDiskFull, clock);
           }
@@ -281,7 +291,7 @@ export class Reconciler {
               .whenReadyFor(entry.payload)
               .catch(this.#context.errors.tolerate("attempt"));
           }
-          if (!partition.raft.replay(entry)) waiting.delete(entry.replicaId);
+          if (!checkpointer.raft.replay(entry)) waiting.delete(entry.replicaId);
         }
       }
     } catch (error) {
@@ -335,7 +345,7 @@ export class Reconciler {
 
   /** The topic's replica on this node, even if the catalogue does not list it. */
   #replicaHere(partitionId: number): number | undefined {
-    const open = this.#open.get(partitionId)?.partition.replicaId;
+    const open = this.#open.get(partitionId)?.checkpointer.replicaId;
     return open ?? this.#damaged.get(partitionId)?.replicaId ?? this.#changing.get(partitionId);
   }
 
@@ -345,10 +355,10 @@ export class Reconciler {
     }
     this.#changing.set(entry.id, entry.replicaId);
     try {
-      const partition = await createPartition(this.#context, entry);
-      await this.#recoverOrClose(partition);
-      this.#adopt(entry, partition);
-      if (this.#leadsFirst(entry)) this.#elect(partition);
+      const checkpointer = await createPartition(this.#context, entry);
+      await this.#recoverOrClose(checkpointer);
+      this.#adopt(entry, checkpointer);
+      if (this.#leadsFirst(entry)) this.#elect(checkpointer);
     } finally {
       this.#changing.delete(entry.id);
     }
@@ -391,17 +401,17 @@ export class Reconciler {
     this.#changing.set(partitionId, replicaId);
     this.#elections.get(partitionId)?.();
     this.#elections.delete(partitionId);
-    const open = this.#open.get(partitionId);
-    if (open !== undefined) {
-      const { name } = open.entry;
+    const replica = this.#open.get(partitionId);
+    if (replica !== undefined) {
+      const { name } = replica.entry;
       const isKept = this.#catalogue.state.byId(partitionId) !== undefined;
       const reason = isKept
         ? cannotGoOn(name, "it has moved to other servers")
         : topicNotFound(name);
-      open.handle.end(reason);
-      open.partition.stop(reason);
+      replica.handle.end(reason);
+      replica.checkpointer.stop(reason);
       this.#open.delete(partitionId);
-      await open.partition.close({ discard: true });
+      await replica.checkpointer.close({ discard: true });
     }
     this.#damaged.delete(partitionId);
     await removeReplica(this.#context, { partitionId, replicaId });
@@ -414,12 +424,12 @@ export class Reconciler {
    * @returns false when the topic is not open here
    */
   reopen(partitionId: number): boolean {
-    return this.#whileOpen(partitionId, async ({ entry, handle, partition: failed }) => {
+    return this.#whileOpen(partitionId, async ({ entry, handle, checkpointer: failed }) => {
       await failed.close({ discard: true });
-      const partition = await openPartition(this.#context, entry);
-      await this.#recoverOrClose(partition);
+      const checkpointer = await openPartition(this.#context, entry);
+      await this.#recoverOrClose(checkpointer);
       handle.end(cannotGoOn(entry.name, "its replica is being reopened"));
-      this.#adopt(entry, partition);
+      this.#adopt(entry, checkpointer);
     });
   }
 
@@ -428,15 +438,15 @@ export class Reconciler {
    * @returns false when the topic is not open here
    */
   giveUp(partitionId: number, why: string, cause?: unknown): boolean {
-    return this.#whileOpen(partitionId, async ({ entry, handle, partition }) => {
+    return this.#whileOpen(partitionId, async ({ entry, handle, checkpointer }) => {
       const metadata = { topic: entry.name, offset: "" };
       const message = `Cannot use topic "${entry.name}" on this server: ${why}`;
       const reason = new ProglogError("STORE_CORRUPT", message, { metadata, cause });
       handle.end(reason);
-      partition.stop(reason);
+      checkpointer.stop(reason);
       this.#open.delete(partitionId);
       this.#setAside(entry, reason);
-      await partition.close({ discard: true });
+      await checkpointer.close({ discard: true });
     });
   }
 
@@ -447,7 +457,7 @@ export class Reconciler {
   diverge(partitionId: number, cause: LogContradictedError): boolean {
     const open = this.#open.get(partitionId);
     if (open === undefined) return false;
-    const { entry, handle, partition } = open;
+    const { entry, handle, checkpointer } = open;
     const reason = replicaDiverged(`"${entry.name}"`);
     this.#open.delete(partitionId);
     this.#damaged.set(partitionId, {
@@ -458,8 +468,8 @@ export class Reconciler {
     });
     const ending = cannotGoOn(entry.name, "its replica on this server has diverged");
     handle.end(ending);
-    partition.stop(ending);
-    const closed = partition.close({ discard: true });
+    checkpointer.stop(ending);
+    const closed = checkpointer.close({ discard: true });
     // In this call: a removal of the replica may be waiting for its turn.
     this.diverged.add(entry, cause, closed);
     this.#track(closed.catch((error) => this.#context.listener.failed(error, partitionId)));
@@ -474,9 +484,9 @@ export class Reconciler {
    */
   quarantine(partitionId: number, cause: InvariantError): void {
     const { server, journal, logger, listener } = this.#context;
-    const open = this.#open.get(partitionId);
+    const replica = this.#open.get(partitionId);
     const listed = this.#catalogue.state.byId(partitionId);
-    const entry = open?.entry ?? (listed && localEntry(listed, server.nodeId));
+    const entry = replica?.entry ?? (listed && localEntry(listed, server.nodeId));
     if (entry === undefined || this.#damaged.has(partitionId)) return;
     const { name, replicaId } = entry;
     if (journal.replica(replicaId) === undefined) return;
@@ -484,31 +494,33 @@ export class Reconciler {
     const message = `Cannot use topic "${name}" on this server: an internal check failed. The server log has the cause`;
     const reason = new ProglogError("INTERNAL", message, { cause });
     this.#damaged.set(partitionId, { partitionId, replicaId, reason, isCorrupt: false });
-    if (open !== undefined) {
+    if (replica !== undefined) {
       this.#open.delete(partitionId);
       // Callers whose request has had no effect try again at the other voters, if there are any.
-      const { raft } = open.partition;
+      const { raft } = replica;
       const hasOthers = raft.conf.voters.some((voter) => voter !== replicaId);
       const ending = hasOthers
         ? cannotGoOn(name, "its replica on this server is quarantined")
         : reason;
-      open.partition.stop(ending, reason);
-      open.handle.end(ending);
-      const closed = this.#turnsOf(partitionId).run(() => open.partition.close({ discard: true }));
+      replica.checkpointer.stop(ending, reason);
+      replica.handle.end(ending);
+      const closed = this.#turnsOf(partitionId).run(() =>
+        replica.checkpointer.close({ discard: true }),
+      );
       this.#track(closed.catch((error) => listener.failed(error, partitionId)));
     }
     listener.partitionChanged(partitionId);
   }
 
   /** Recovers a replica that is not in service yet. After a failure, the next attempt opens its files again. */
-  async #recoverOrClose(partition: PartitionCheckpointer): Promise<void> {
+  async #recoverOrClose(checkpointer: PartitionCheckpointer): Promise<void> {
     try {
-      await partition.raft.recover();
+      await checkpointer.raft.recover();
       // The replica may have been quarantined meanwhile.
-      const damage = this.damage(partition.partitionId);
+      const damage = this.damage(checkpointer.partitionId);
       if (damage !== undefined) throw damage.cause ?? damage;
     } catch (error) {
-      await partition.close({ discard: true });
+      await checkpointer.close({ discard: true });
       throw error;
     }
   }
@@ -532,10 +544,11 @@ export class Reconciler {
     );
   }
 
-  #adopt(entry: LocalEntry, partition: PartitionCheckpointer): void {
+  #adopt(entry: LocalEntry, checkpointer: PartitionCheckpointer): void {
     const { clock, hasLevel, settings, usage } = this.#context;
     const isSynced = settings.sync === "always";
-    const { machine, raft } = partition;
+    const { machine, raft } = checkpointer;
+    const replica = { entry, machine, raft, checkpointer };
     const before = this.#catalogue.state.topicsBefore(entry.id);
     const onGroupBug = (group: string, error: InvariantError) => {
       const { logger, listener, containsBugs } = this.#context;
@@ -555,13 +568,13 @@ export class Reconciler {
       topicsBefore: before,
       onGroupBug,
       otherPartitions: () =>
-        this.#otherPartitions(entry.id).map(({ partition }) => partition.machine.state.groups),
-      deadLetterMemory: { free: () => this.#memory.deadLetterRoom({ entry, partition }) },
+        this.#otherPartitions(entry.id).map(({ machine }) => machine.state.groups),
+      deadLetterMemory: { free: () => this.#memory.deadLetterRoom(replica) },
       delayHost: delayHostOf(this.#context, entry),
-      admitSchedule: (bytes) => this.#memory.admitSchedule({ entry, partition }, bytes),
-      admitJobChange: () => this.#memory.admitJobChange({ entry, partition }),
+      admitSchedule: (bytes) => this.#memory.admitSchedule(replica, bytes),
+      admitJobChange: () => this.#memory.admitJobChange(replica),
     });
-    this.#open.set(entry.id, { entry, partition, handle });
+    this.#open.set(entry.id, { ...replica, handle });
     this.noteGrowth([entry.id]);
     // Calls that wait for the topic continue now.
     this.#context.listener.partitionChanged(entry.id);

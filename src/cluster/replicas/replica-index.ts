@@ -48,7 +48,7 @@ export class ReplicaIndex {
   #update(id: number): void {
     const replica = this.#replicas.get(id);
     for (const { isUsedBy, ids } of this.#features.values()) {
-      if (replica && isUsedBy(replica.partition.machine, replica.entry.name)) ids.add(id);
+      if (replica && isUsedBy(replica.machine, replica.entry.name)) ids.add(id);
       else ids.delete(id);
     }
   }

@@ -54,9 +54,9 @@ export function readKafkaGroups(
 
 function sumsOf(partitions: readonly LocalReplica[]): ReadonlyMap<string, GroupSum> {
   const sums = new Map<string, GroupSum>();
-  for (const { partition } of partitions) {
-    if (!partition.raft.isLeaderReady) continue;
-    const { state } = partition.machine;
+  for (const { machine, raft } of partitions) {
+    if (!raft.isLeaderReady) continue;
+    const { state } = machine;
     for (const { group, offset, commitTimeUs } of state.kafkaOffsets.all()) {
       const sum = sums.get(group) ?? { lagRecords: 0, partitionCount: 0, commitTimeUs };
       sums.set(group, sum);

@@ -25,13 +25,13 @@ export class LagHistory {
     this.#sampled = interval;
     const before = this.#groups;
     this.#groups = new Map();
-    for (const { partition } of this.#node.replicaIndex.using("groups")) {
-      if (!partition.raft.isLeaderReady) continue;
-      const { groups } = partition.machine.state;
+    for (const { machine, raft } of this.#node.replicaIndex.using("groups")) {
+      if (!raft.isLeaderReady) continue;
+      const { groups } = machine.state;
       for (const { state } of groups.all()) {
         if (this.#groups.size === GROUPS_MAX) return;
         const recent = before.get(state) ?? new Recent<number>();
-        const { lagRecords, blockedRecords } = lagOf(state, partition.machine.state);
+        const { lagRecords, blockedRecords } = lagOf(state, machine.state);
         const isLowerBound = blockedRecords === undefined && state.lanes.hasPassed;
         recent.add(interval, isLowerBound ? undefined : lagRecords);
         this.#groups.set(state, recent);
@@ -41,8 +41,8 @@ export class LagHistory {
 
   of(topicId: number, group: string): History<number> {
     const { clock, replicas } = this.#node;
-    const topic = replicas.list().find(({ entry }) => entry.id === topicId);
-    const state = topic?.partition.machine.state.groups.get(group)?.state;
+    const replica = replicas.list().find(({ entry }) => entry.id === topicId);
+    const state = replica?.machine.state.groups.get(group)?.state;
     return (state && this.#groups.get(state)?.upTo(intervalAt(clock.monotonicMs()))) ?? [];
   }
 }

@@ -212,7 +212,7 @@ export function quantile(
 }
 
 /** Entries that the follower lacks which is furthest behind; 0 where another server leads. */
-function lagOf({ partition: { raft } }: LocalReplica): number {
+function lagOf({ raft }: LocalReplica): number {
   const status = raft.isLeaderReady ? raft.status() : undefined;
   if (status === undefined) return 0;
   const { commit } = status.hardState;

@@ -120,7 +120,7 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     ({ usage }) => usage.readBytes,
   ),
   proglog_log_size_bytes: gauge("Total size of all topic files on this server.", ({ topics }) =>
-    sumOf(topics, ({ partition }) => partition.machine.status.diskBytes),
+    sumOf(topics, ({ machine }) => machine.status.diskBytes),
   ),
   proglog_tails: gauge("Client streams that are tailing a topic on this server.", ({ topics }) =>
     sumOf(topics, ({ handle }) => handle.usage.tails.size),
@@ -165,7 +165,7 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
   ),
   proglog_compaction_due_topics: gauge(
     "Topics whose replica on this server has not yet been compacted up to the offset that the leader chose.",
-    ({ topics }) => sumOf(topics, ({ partition }) => Number(partition.machine.compactor.isDue)),
+    ({ topics }) => sumOf(topics, ({ machine }) => Number(machine.compactor.isDue)),
   ),
   proglog_archive_lag_seconds: gauge(
     "Largest archive lag among the topics that this server leads: the time span that a restore from the archive would lose.",
@@ -415,17 +415,17 @@ function isOfClients({ entry }: LocalReplica): boolean {
   return !isServerTopic(entry.name);
 }
 
-function isLed({ partition }: LocalReplica): number {
-  return Number(partition.raft.role === "leader");
+function isLed({ raft }: LocalReplica): number {
+  return Number(raft.role === "leader");
 }
 
-function lastAppendUs({ partition }: LocalReplica): number {
-  return partition.machine.state.lastAppendTimeUs ?? 0;
+function lastAppendUs({ machine }: LocalReplica): number {
+  return machine.state.lastAppendTimeUs ?? 0;
 }
 
 /** Records that the tail which is furthest behind has yet to get; 0 without tails. */
-function tailLagOf({ partition, handle }: LocalReplica): number {
-  const { nextOffset } = partition.machine.status;
+function tailLagOf({ machine, handle }: LocalReplica): number {
+  const { nextOffset } = machine.status;
   let lag = 0;
   for (const { offset } of handle.usage.tails) lag = Math.max(lag, nextOffset - offset);
   return lag;
@@ -450,20 +450,20 @@ const TOPICS = labelled<LocalReplica>(["topic"], {
   ),
   proglog_topic_size_bytes: gauge(
     "Size of the topic's files on this server.",
-    ({ partition }) => partition.machine.status.diskBytes,
+    ({ machine }) => machine.status.diskBytes,
   ),
   proglog_topic_led_size_bytes: gauge(
     "Size of the files of the topic's partitions that this server leads. The sum over all servers is the size of one copy of the topic.",
-    (open) => isLed(open) * open.partition.machine.status.diskBytes,
+    (replica) => isLed(replica) * replica.machine.status.diskBytes,
   ),
   proglog_topic_led_partitions: gauge("Partitions of the topic that this server leads.", isLed),
   proglog_topic_delayed_records: gauge(
     "Delayed records of the topic that consumer groups cannot receive yet. They do not count in any lag.",
-    ({ partition }) => partition.machine.state.delays.waiting.count,
+    ({ machine }) => machine.state.delays.waiting.count,
   ),
   proglog_topic_delayed_removed_records_total: counter(
     "Delayed records that a trim, retention by size or a repair removed before they were due.",
-    ({ partition }) => partition.machine.state.delays.removedCount,
+    ({ machine }) => machine.state.delays.removedCount,
   ),
   proglog_topic_tails: gauge(
     "Client streams that are tailing the topic on this server.",
@@ -565,7 +565,7 @@ const ARCHIVES = labelled<ArchiveNow>(["topic"], {
 export const TOPIC_METRICS = { ...TOPICS, ...ARCHIVES, ...GROUPS, ...KAFKA_GROUP_METRICS };
 
 async function agesOf(
-  { partition, handle }: LocalReplica,
+  { machine, handle }: LocalReplica,
   name: string,
   state: GroupState,
   nowUs: number,
@@ -574,11 +574,10 @@ async function agesOf(
   const { lagRecords, oldestOpenOffset, oldestOpenTimeUs = nowUs } = status;
   const secondsSince = (timeUs: number) => Math.max(0, nowUs - timeUs) / 1e6;
   const oldestOpen = secondsSince(oldestOpenTimeUs);
-  const first = partition.machine.state.skipHidden(oldestLaggingOf(state), "originals");
-  if (lagRecords === 0 || first >= partition.machine.state.nextOffset)
-    return { oldestOpen, lag: 0 };
+  const first = machine.state.skipHidden(oldestLaggingOf(state), "originals");
+  if (lagRecords === 0 || first >= machine.state.nextOffset) return { oldestOpen, lag: 0 };
   if (oldestOpenOffset === first) return { oldestOpen, lag: oldestOpen };
-  const firstUs = await partition.machine.reader.appendTimeAt(toOffset(first));
+  const firstUs = await machine.reader.appendTimeAt(toOffset(first));
   return { oldestOpen, lag: secondsSince(firstUs) };
 }
 
@@ -655,9 +654,9 @@ export class TopicMetrics implements MetricSource<number> {
     const next = new Map<string, GroupAges>();
     this.#ages = next;
     const groups = topics.flatMap(([topic, partitions]) => {
-      const led = partitions.filter(({ partition }) => partition.raft.isLeaderReady);
+      const led = partitions.filter(({ raft }) => raft.isLeaderReady);
       const all = led.flatMap((open) => {
-        return [...open.partition.machine.state.groups.all()].map((group) => ({ open, ...group }));
+        return [...open.machine.state.groups.all()].map((group) => ({ open, ...group }));
       });
       return [...Map.groupBy(all, ({ name }) => name)].map(([group, parts]) => {
         return { labels: { topic, group }, parts };
@@ -666,8 +665,8 @@ export class TopicMetrics implements MetricSource<number> {
     const look = (open: LocalReplica, group: Group): GroupNow => {
       const { name, state } = group;
       const isStopped = open.handle.groups.haltOf(group) === "aside";
-      const { entry, partition } = open;
-      const lag = lagOf(state, partition.machine.state);
+      const { entry, machine, raft } = open;
+      const lag = lagOf(state, machine.state);
       // Asking thousands of partitions for the ages of no records would keep them awake.
       const isDone = lag.lagRecords + state.inFlight + state.waiting + state.aside === 0;
       if (isDone && lag.blockedRecords !== undefined && partitionOf(entry) !== undefined)
@@ -680,7 +679,7 @@ export class TopicMetrics implements MetricSource<number> {
         (found) => next.set(key, found),
         (error) => {
           // Usually another server leads now.
-          partition.raft.attemptFailed(error);
+          raft.attemptFailed(error);
           next.delete(key);
         },
       );

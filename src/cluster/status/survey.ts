@@ -153,7 +153,7 @@ export class Survey {
   #ledGroups(isStopped: (group: Group, topic: LocalReplica) => boolean): readonly StoppedGroup[] {
     const stopped: StoppedGroup[] = [];
     for (const topic of this.#node.replicas.list()) {
-      const { entry, partition: replica } = topic;
+      const { entry, checkpointer: replica } = topic;
       if (!replica.raft.isLeaderReady) continue;
       for (const group of replica.machine.state.groups.all()) {
         if (isStopped(group, topic)) stopped.push({ topic: entry.name, group: group.name });
@@ -165,7 +165,7 @@ export class Survey {
 
   /** How far the replicas here are compacted, for the leaders of their topics. */
   #compacted(): readonly CompactedPartition[] {
-    const partitions = this.#node.replicas.list().map(({ partition }) => partition);
+    const partitions = this.#node.replicas.list().map(({ checkpointer }) => checkpointer);
     return partitions
       .filter(
         ({ machine: { state } }) =>

@@ -46,9 +46,9 @@ export function readTransactions(
   { counts }: ClusterTransactions,
 ): readonly Reading[] {
   const nowUs = clock.wallUs();
-  const led = replicas.list().filter(({ partition }) => partition.raft.isLeaderReady);
+  const led = replicas.list().filter(({ raft }) => raft.isLeaderReady);
   const sum = (numberOf: (state: PartitionState) => number) =>
-    led.reduce((total, { partition }) => total + numberOf(partition.machine.state), 0);
+    led.reduce((total, { machine }) => total + numberOf(machine.state), 0);
   const oldestMs = led.reduce((ms, topic) => Math.max(ms, summarize(topic, nowUs).oldestAgeMs), 0);
   const values: Record<keyof typeof TRANSACTION_METRICS, number> = {
     proglog_transactions_oldest_open_age_seconds: oldestMs / 1_000,

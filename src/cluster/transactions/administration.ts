@@ -73,28 +73,28 @@ export class Administration implements TransactionAdministration {
   }
 
   /** Serves the call `list`. A read index would wake every partition, so the leader only checks that a majority is up. */
-  async describe(topic: LocalReplica, { limit }: RequestOf<"list">): Promise<ResponseOf<"list">> {
+  async describe(replica: LocalReplica, { limit }: RequestOf<"list">): Promise<ResponseOf<"list">> {
     const { clock, directory } = this.#node;
-    const { voters } = topic.partition.raft.conf;
+    const { voters } = replica.raft.conf;
     const nodeIds = voters.flatMap(
-      (replicaId) => directory.nodeOf(topic.entry.id, replicaId) ?? [],
+      (replicaId) => directory.nodeOf(replica.entry.id, replicaId) ?? [],
     );
     if (2 * nodeIds.filter((nodeId) => directory.isUp(nodeId) !== false).length <= voters.length)
       throw new ProglogError("NO_QUORUM", "A majority of its replicas is down");
     const nowUs = clock.wallUs();
-    return { summary: summarize(topic, nowUs), oldest: describeOldest(topic, nowUs, limit) };
+    return { summary: summarize(replica, nowUs), oldest: describeOldest(replica, nowUs, limit) };
   }
 
   async abort(topic: string, transaction: string, caller: Abortable): Promise<void> {
     const { catalogue, logger, replicas } = this.#node;
-    const { handle, partition } = replicas.find(topic);
+    const { handle, machine } = replicas.find(topic);
     await handle.confirm({ caller });
     const refusal = (why: string) =>
       new ProglogError(
         "TRANSACTION_STATE_INVALID",
         `Cannot abort transaction ${transaction}: ${why}`,
       );
-    const open = [...partition.machine.state.transactions.open()].find(
+    const open = [...machine.state.transactions.open()].find(
       ({ key }) => textOf(key) === transaction,
     );
     if (open === undefined) throw refusal(`it is not open in topic "${topic}"`);

@@ -32,7 +32,7 @@ export class Completer {
    * @throws TRANSACTION_PENDING if a participant is unavailable. The sweeper continues then
    */
   async complete(coordinator: LocalReplica, number: number): Promise<void> {
-    const decision = coordinator.partition.machine.state.decisions.pending.get(number);
+    const decision = coordinator.machine.state.decisions.pending.get(number);
     if (decision === undefined) return;
     const id = textOf({ coordinatorId: coordinator.entry.id, number });
     const rest = new Set(decision.partitionIds);

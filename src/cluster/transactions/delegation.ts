@@ -21,7 +21,7 @@ export class Delegation {
   readonly #node: LocalNode;
   readonly #calls: PartitionCalls;
   readonly #retryClock: RetryClock;
-  readonly #warned = new WeakSet<LocalReplica["partition"]>();
+  readonly #warned = new WeakSet<LocalReplica["checkpointer"]>();
 
   constructor(node: LocalNode, calls: PartitionCalls, retryClock: RetryClock) {
     this.#node = node;
@@ -31,9 +31,7 @@ export class Delegation {
 
   /** The partition ID of the delegate that an earlier attempt has recorded. */
   find(home: LocalReplica, { id, isDelegated }: NativeTransaction): number | undefined {
-    return isDelegated
-      ? undefined
-      : home.partition.machine.state.decisions.numberOf(delegationIdOf(id));
+    return isDelegated ? undefined : home.machine.state.decisions.numberOf(delegationIdOf(id));
   }
 
   /** Chooses and records a delegate, and returns its partition ID. Returns undefined if the home coordinates. */
@@ -120,7 +118,7 @@ export class Delegation {
     this.#retryClock.observe();
     const replacesOldestId = !this.#node.stateMemory.admitCommitId(home);
     const record = { id: delegationIdOf(transaction.id), number: delegateId, replacesOldestId };
-    const { term } = home.partition.raft;
+    const { term } = home.raft;
     await propose(
       home,
       { kind: "commit", ...record, term, partitionIds: [], settlement: undefined },
@@ -136,9 +134,9 @@ export class Delegation {
     return replicas.filter(({ role }) => role === "voter").length;
   }
 
-  #warnOnce({ entry, partition }: LocalReplica, outputId: number): void {
-    if (this.#warned.has(partition)) return;
-    this.#warned.add(partition);
+  #warnOnce({ entry, checkpointer }: LocalReplica, outputId: number): void {
+    if (this.#warned.has(checkpointer)) return;
+    this.#warned.add(checkpointer);
     this.#node.logger.warn(
       "The input of a transaction has fewer replicas than its output, whose readers may have to wait while the input is unavailable. Raise the replication factor of the input, or the feature level to 19",
       { input: entry.name, output: this.#node.catalogue.state.byId(outputId)?.name ?? "" },

@@ -9,8 +9,8 @@ import type { PartitionCalls } from "./partition-calls.ts";
 /** A partition that has no leader or does not respond in this time does not prevent the deletion of its topic. */
 const ASK_MS_MAX = 1_000;
 
-export async function decisionsOf({ partition }: LocalReplica): Promise<Decision[]> {
-  return [...partition.machine.state.decisions.pending.values()];
+export async function decisionsOf({ machine }: LocalReplica): Promise<Decision[]> {
+  return [...machine.state.decisions.pending.values()];
 }
 
 /**

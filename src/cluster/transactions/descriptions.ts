@@ -9,21 +9,21 @@ import type { DescribedTransaction, TransactionSummary } from "./messages.ts";
 const OLD_MS = 5 * 60_000;
 const OLD_NAMED_MAX = 5;
 
-export function summarize(topic: LocalReplica, nowUs: number): TransactionSummary {
-  const { heldBackRecords, transactions } = topic.partition.machine.state;
+export function summarize(replica: LocalReplica, nowUs: number): TransactionSummary {
+  const { heldBackRecords, transactions } = replica.machine.state;
   return {
     count: transactions.openCount,
-    oldestAgeMs: describeOldest(topic, nowUs, 1)[0]?.ageMs ?? 0,
+    oldestAgeMs: describeOldest(replica, nowUs, 1)[0]?.ageMs ?? 0,
     heldBackRecords,
   };
 }
 
 export function describeOldest(
-  { partition }: LocalReplica,
+  { machine }: LocalReplica,
   nowUs: number,
   limit: number,
 ): DescribedTransaction[] {
-  const { nextOffset, startOffset, transactions } = partition.machine.state;
+  const { nextOffset, startOffset, transactions } = machine.state;
   const described: DescribedTransaction[] = [];
   for (const { beginUs, key, owner, producer, records } of transactions.open()) {
     if (described.length === limit) break;
@@ -45,7 +45,7 @@ export function findOld({ clock, replicas }: LocalNode, ageMsMin: number) {
   const nowUs = clock.wallUs();
   return replicas
     .list()
-    .filter(({ partition }) => partition.raft.isLeaderReady)
+    .filter(({ raft }) => raft.isLeaderReady)
     .flatMap((topic) =>
       describeOldest(topic, nowUs, 1).map((one) => ({ ...one, topic: topic.entry.name })),
     )

@@ -38,13 +38,13 @@ export class EarlyConflicts {
   }
 
   #check({ partitionId, conditions }: TransactionPart): void {
-    const topic = this.#node.replicas.get(partitionId);
-    if (topic === undefined) return;
-    const { conflicts, state } = topic.partition.machine;
+    const replica = this.#node.replicas.get(partitionId);
+    if (replica === undefined) return;
+    const { conflicts, state } = replica.machine;
     for (const condition of conditions) {
       if (condition.since >= state.nextOffset || !conflicts.isKnown(condition.since)) continue;
       const refusal = state.conflict(hashesOf(condition), conflicts);
-      if (refusal?.reason === "KEY_CHANGED") throw refusalError(refusal, topic.entry.name);
+      if (refusal?.reason === "KEY_CHANGED") throw refusalError(refusal, replica.entry.name);
     }
   }
 

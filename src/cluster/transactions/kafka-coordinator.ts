@@ -92,13 +92,13 @@ export class KafkaCoordinator implements KafkaTransactions {
   }
 
   get term(): number {
-    return this.#led().partition.raft.term;
+    return this.#led().raft.term;
   }
 
   async read(caller: Abortable): Promise<CoordinatorState> {
-    const { partition } = this.#led();
-    await partition.raft.readIndex(caller);
-    return partition.machine.state;
+    const { machine, raft } = this.#led();
+    await raft.readIndex(caller);
+    return machine.state;
   }
 
   async readForList(caller: Abortable): Promise<CoordinatorState | undefined> {
@@ -113,14 +113,14 @@ export class KafkaCoordinator implements KafkaTransactions {
         "Cannot list transactions: their coordinator has no leader",
       );
     const isRecent = (atMs: number) => clock.monotonicMs() - atMs < FORMER_COORDINATOR_MS;
-    const partition = replicas.get(entry.id)?.partition;
-    if (partition === undefined) return isRecent(this.#ledMs) ? await this.read(caller) : undefined;
-    await partition.raft.readIndex(caller);
-    if (partition.raft.role === "leader") this.noteLeading();
+    const replica = replicas.get(entry.id);
+    if (replica === undefined) return isRecent(this.#ledMs) ? await this.read(caller) : undefined;
+    await replica.raft.readIndex(caller);
+    if (replica.raft.role === "leader") this.noteLeading();
     // It may have led until a restart.
     const isRestarted =
       isRecent(this.#started.monotonicMs) && entry.createTimeUs < this.#started.wallUs;
-    return isRecent(this.#ledMs) || isRestarted ? partition.machine.state : undefined;
+    return isRecent(this.#ledMs) || isRestarted ? replica.machine.state : undefined;
   }
 
   /** Call it regularly while this server leads the coordinator. */
@@ -232,7 +232,7 @@ export class KafkaCoordinator implements KafkaTransactions {
   }
 
   #authorized(name: string, authorize: Authorize): TransactionalId | undefined {
-    const id = this.#led().partition.machine.state.transactionalIds.all.get(name);
+    const id = this.#led().machine.state.transactionalIds.all.get(name);
     if (id !== undefined) authorize(id);
     return id;
   }
@@ -261,8 +261,8 @@ export class KafkaCoordinator implements KafkaTransactions {
   #led(): LocalReplica {
     const { catalogue, replicas } = this.#node;
     const entry = catalogue.state.get(TRANSACTIONS_TOPIC_NAME);
-    const topic = entry && replicas.get(entry.id);
-    if (topic?.partition.raft.isLeaderReady) return topic;
+    const replica = entry && replicas.get(entry.id);
+    if (replica?.raft.isLeaderReady) return replica;
     const metadata = { topic: TRANSACTIONS_TOPIC_NAME, outcome: "none" };
     throw new ProglogError("NOT_LEADER", "This server does not coordinate Kafka's transactions", {
       metadata,

@@ -88,7 +88,7 @@ export class NativeCoordinator {
     transaction: NativeTransaction,
     caller: Abortable,
   ): Promise<Committed> {
-    const { state } = coordinator.partition.machine;
+    const { state } = coordinator.machine;
     const delegateId = this.#delegation.find(coordinator, transaction);
     if (delegateId !== undefined)
       return await this.#delegation.repeat(coordinator, transaction, delegateId, caller);
@@ -130,7 +130,7 @@ export class NativeCoordinator {
     caller: Abortable,
   ): Promise<Committed | Delegated> {
     const { id, input, settlement, writer } = transaction;
-    const { term } = coordinator.partition.raft;
+    const { term } = coordinator.raft;
     if (caller.reason !== undefined) throw caller.reason;
     // Records that are still unsettled prove that no earlier attempt was committed.
     if (settlement !== undefined) checkHeld(coordinator, settlement);
@@ -194,7 +194,7 @@ export class NativeCoordinator {
   ): Promise<void> {
     if (firstAttemptMs === undefined || (settlement ?? input) !== undefined) return;
     if (!this.#node.hasLevel(LEVELS.keptCommitIds)) return;
-    const number = coordinator.partition.machine.state.decisions.numberOf(id);
+    const number = coordinator.machine.state.decisions.numberOf(id);
     const replacesOldestId = !this.#node.stateMemory.admitCommitId(coordinator);
     await propose(coordinator, { kind: "keep-id", id, number, replacesOldestId }, "done", caller);
   }
@@ -213,7 +213,7 @@ export class NativeCoordinator {
     await barrier(coordinator).catch((error: unknown) => {
       throw error instanceof ProglogError ? withOutcome(error, "unknown") : error;
     });
-    const { decisions } = coordinator.partition.machine.state;
+    const { decisions } = coordinator.machine.state;
     const number = decisions.pending.has(key.number)
       ? key.number
       : decisions.numberOf(transaction.id);
@@ -228,12 +228,9 @@ export class NativeCoordinator {
   }
 
   /** @throws COMMIT_UNKNOWN if the ID of a committed attempt may be forgotten, or deleted with a topic of the same name */
-  #checkRemembered(
-    { entry, partition }: LocalReplica,
-    { firstAttemptMs }: NativeTransaction,
-  ): void {
+  #checkRemembered({ entry, machine }: LocalReplica, { firstAttemptMs }: NativeTransaction): void {
     if (firstAttemptMs === undefined) return;
-    const { forgottenUs } = partition.machine.state.decisions;
+    const { forgottenUs } = machine.state.decisions;
     const mayBeForgotten =
       forgottenUs > 0 && forgottenUs >= this.#retryClock.earliestUs(firstAttemptMs);
     if (!mayBeForgotten && !this.#retryClock.isSince(firstAttemptMs, entry.createTimeUs)) return;
@@ -255,13 +252,13 @@ interface Attempt {
 }
 
 /** Spares the appends of a transaction whose settlement is certain to fail. @throws GROUP_NOT_FOUND, LEASE_LOST, TRANSACTION_PENDING */
-function checkHeld({ entry, partition }: LocalReplica, settlement: TransactionSettlement): void {
+function checkHeld({ entry, machine }: LocalReplica, settlement: TransactionSettlement): void {
   const { group } = settlement;
-  const state = partition.machine.state.groups.get(group)?.state;
+  const state = machine.state.groups.get(group)?.state;
   if (state === undefined) throw refusalError(refuse("GROUP_NOT_FOUND", { group }), entry.name);
   const lost = findLost(state, settlement);
   if (lost !== undefined) throw refusalError(refuse("LEASE_LOST", { group, ...lost }), entry.name);
-  const refusal = refusalOfSettlement(partition.machine.state.staged, settlement);
+  const refusal = refusalOfSettlement(machine.state.staged, settlement);
   if (refusal !== undefined) throw refusalError(refusal, entry.name);
 }
 

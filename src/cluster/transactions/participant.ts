@@ -93,51 +93,51 @@ export class Participant {
     );
   }
 
-  end(topic: LocalReplica, request: RequestOf<"end">, caller: Abortable) {
-    const end = () => propose(topic, { kind: "end", ...request }, "done", caller);
-    const { held } = topic.partition.machine.state.staged.of(request.key) ?? {};
-    return held === undefined ? end() : topic.handle.groups.settleBy(held.group, end);
+  end(replica: LocalReplica, request: RequestOf<"end">, caller: Abortable) {
+    const end = () => propose(replica, { kind: "end", ...request }, "done", caller);
+    const { held } = replica.machine.state.staged.of(request.key) ?? {};
+    return held === undefined ? end() : replica.handle.groups.settleBy(held.group, end);
   }
 
   async validate(
-    topic: LocalReplica,
+    replica: LocalReplica,
     { conditions }: RequestOf<"validate">,
     caller: Abortable,
   ): Promise<ResponseOf<"validate">> {
-    topic.partition.machine.cutHooks.isInput = true;
-    await topic.handle.confirm({ caller });
-    await check(topic, conditions);
+    replica.machine.cutHooks.isInput = true;
+    await replica.handle.confirm({ caller });
+    await check(replica, conditions);
     return {};
   }
 
   async #enlist<T>(
-    topic: LocalReplica,
+    replica: LocalReplica,
     claim: Claim,
     use: (enlistment: Enlistment) => Promise<T>,
     isSource = false,
   ): Promise<T> {
     const { producerId, epoch } = claim.producer;
-    const id = `${topic.entry.id} ${producerId} ${epoch} ${claim.owner}`;
+    const id = `${replica.entry.id} ${producerId} ${epoch} ${claim.owner}`;
     const shared = this.#joining.get(id);
     if (shared !== undefined) return await shared.then(use);
-    const open = topic.partition.machine.state.transactions.openOf(producerId);
+    const open = replica.machine.state.transactions.openOf(producerId);
     if (open?.producer?.epoch === epoch && open.owner === claim.owner)
       return await use({ key: open.key, opening: undefined });
-    const joining = this.#join(topic, claim, isSource);
+    const joining = this.#join(replica, claim, isSource);
     this.#joining.set(id, joining);
     return await joining.then(use).finally(() => this.#joining.delete(id));
   }
 
-  async #join(topic: LocalReplica, claim: Claim, isSource: boolean): Promise<Enlistment> {
+  async #join(replica: LocalReplica, claim: Claim, isSource: boolean): Promise<Enlistment> {
     const { catalogue } = this.#node;
     const { owner, producer } = claim;
     if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined)
       await catalogue.replica.raft.readIndex();
     const coordinatorId = catalogue.state.get(TRANSACTIONS_TOPIC_NAME)?.id;
-    const { id: partitionId, name } = topic.entry;
+    const { id: partitionId, name } = replica.entry;
     if (coordinatorId === undefined)
       throw refusalError(refuse("TRANSACTION_NOT_FOUND", { transactionalId: producer.name }), name);
-    const seenEndedCount = topic.partition.machine.state.transactions.endedCount;
+    const seenEndedCount = replica.machine.state.transactions.endedCount;
     const request = { claim, partitionId, topic: { topic: topicOfName(name), isSource } };
     const number = await this.#calls.call(coordinatorId, "join", request);
     return { key: { coordinatorId, number }, opening: { owner, producer, seenEndedCount } };
@@ -154,10 +154,9 @@ function nativeEnlistment(key: Enlistment["key"], owner = ""): Enlistment {
  * @throws KEY_CHANGED, CONDITION_EXPIRED, WRONG_PARTITION
  */
 async function check(
-  { entry, handle, partition }: LocalReplica,
+  { entry, handle, machine }: LocalReplica,
   conditions: readonly UnchangedKeys[],
 ): Promise<number> {
-  const { machine } = partition;
   const { conflicts, state } = machine;
   const findUnknown = () => conditions.find(({ since }) => !conflicts.isKnown(since))?.since;
   for (let since = findUnknown(); since !== undefined; since = findUnknown()) {

@@ -217,10 +217,10 @@ export class PartitionCalls {
     request: RequestOf<K>,
   ): Promise<ResponseOf<K>> {
     const { clock, hasLevel, replicas } = this.#node;
-    const topic = replicas.get(partitionId);
-    if (!topic?.partition.raft.isLeaderReady || !hasLevel(LEVELS.transactions)) throw noLeader();
+    const replica = replicas.get(partitionId);
+    if (!replica?.raft.isLeaderReady || !hasLevel(LEVELS.transactions)) throw noLeader();
     return await withDeadline(clock, { timeoutMs: SERVE_MS_MAX, late: noQuorum }, (caller) =>
-      this.#handlers[kind](topic, request, caller),
+      this.#handlers[kind](replica, request, caller),
     );
   }
 }

@@ -21,7 +21,7 @@ const ENDING: ReadonlySet<TransactionCommand["kind"]> = new Set([
 
 /** Replicates a command in a partition that this server leads. @throws its refusal, and the errors of `Replica.propose` */
 export async function propose<K extends TransactionOutcome["kind"]>(
-  { entry, partition: { machine, raft } }: LocalReplica,
+  { entry, machine, raft }: LocalReplica,
   command: TransactionCommand,
   wanted: K,
   caller?: Abortable,
@@ -56,7 +56,7 @@ function endsOpen(state: PartitionState, command: TransactionCommand): boolean {
 
 /** Resolves when every commit of an attempt that is no longer running has been applied, or never will be. */
 export async function barrier(coordinator: LocalReplica, caller?: Abortable): Promise<void> {
-  const { raft } = coordinator.partition;
+  const { raft } = coordinator;
   const { term } = raft;
   const isCommit = (one: ProposedCommand) =>
     one.kind === "transaction" && one.command.kind === "commit";

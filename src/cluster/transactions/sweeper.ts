@@ -58,8 +58,8 @@ export class Sweeper {
       this.#node.errors.isolate(topic.entry.id, () => this.#sweepPartition(topic, deadlinesMs));
   }
 
-  #sweepPartition(topic: LocalReplica, deadlinesMs: ReadonlyMap<number, number>): void {
-    const { machine, raft } = topic.partition;
+  #sweepPartition(replica: LocalReplica, deadlinesMs: ReadonlyMap<number, number>): void {
+    const { machine, raft } = replica;
     const { decisions, transactionalIds, transactions } = machine.state;
     if (!raft.isLeaderReady) {
       const workCount =
@@ -68,19 +68,19 @@ export class Sweeper {
       if (workCount > 0 && raft.leaderReplicaId === undefined) raft.wake();
       return;
     }
-    if (topic.entry.name === TRANSACTIONS_TOPIC_NAME) {
+    if (replica.entry.name === TRANSACTIONS_TOPIC_NAME) {
       this.#parts.kafka.noteLeading();
       this.#reportEvictions(transactionalIds.evictedUs);
     }
     if (transactions.openCount > 0)
-      for (const open of transactions.open()) this.#watch(topic, open);
+      for (const open of transactions.open()) this.#watch(replica, open);
     if (decisions.isUnused && transactionalIds.isUnused) return;
     for (const number of decisions.pending.keys())
       this.#parts.completer
-        .complete(topic, number)
-        .catch(this.#node.errors.tolerate(topic.entry.id));
-    this.#abortTimedOut(topic, deadlinesMs);
-    this.#expireIds(topic);
+        .complete(replica, number)
+        .catch(this.#node.errors.tolerate(replica.entry.id));
+    this.#abortTimedOut(replica, deadlinesMs);
+    this.#expireIds(replica);
   }
 
   #reportEvictions(evictedUs: number): void {
@@ -128,10 +128,13 @@ export class Sweeper {
     await propose(topic, { kind: "end", key, isCommitted: false }, "done");
   }
 
-  #abortTimedOut({ partition }: LocalReplica, knownMs: ReadonlyMap<number, number>): void {
+  #abortTimedOut(
+    { machine, checkpointer }: LocalReplica,
+    knownMs: ReadonlyMap<number, number>,
+  ): void {
     const { clock, clockWatch, logger } = this.#node;
     const nowMs = clock.monotonicMs();
-    for (const [number, id] of partition.machine.state.transactionalIds.open) {
+    for (const [number, id] of machine.state.transactionalIds.open) {
       const { name, open, owner, timeoutMs } = id;
       const leftMs = () =>
         timeoutMs - (clockWatch.earliestUs(timeoutMs) - (open?.beginUs ?? 0)) / 1_000;
@@ -143,14 +146,14 @@ export class Sweeper {
       this.#parts.kafka
         .abort({ name, number })
         .then(() => logger.warn("Aborted a transaction that has timed out", fields))
-        .catch(this.#node.errors.tolerate(partition.partitionId));
+        .catch(this.#node.errors.tolerate(checkpointer.partitionId));
     }
   }
 
-  #expireIds(topic: LocalReplica): void {
-    const { decisions, transactionalIds } = topic.partition.machine.state;
+  #expireIds(replica: LocalReplica): void {
+    const { decisions, transactionalIds } = replica.machine.state;
     const [{ oldestIdUs }, lifetimeMs] =
-      topic.entry.name === TRANSACTIONS_TOPIC_NAME
+      replica.entry.name === TRANSACTIONS_TOPIC_NAME
         ? [transactionalIds, TRANSACTIONAL_ID_LIFETIME_MS]
         : [decisions, this.#node.stateMemory.commitIdLifetimeMs];
     const isDue = (nowUs: number) =>
@@ -160,8 +163,8 @@ export class Sweeper {
     const nowUs = this.#node.clockWatch.earliestUs(lifetimeMs);
     if (!isDue(nowUs)) return;
     const beforeUs = Math.floor(nowUs) - lifetimeMs * 1_000;
-    propose(topic, { kind: "expire-ids", beforeUs }, "done").catch(
-      this.#node.errors.tolerate(topic.entry.id),
+    propose(replica, { kind: "expire-ids", beforeUs }, "done").catch(
+      this.#node.errors.tolerate(replica.entry.id),
     );
   }
 }

@@ -103,9 +103,9 @@ export class Transactions implements ClusterTransactions {
   /** @throws FEATURE_LEVEL_LOW, NOT_LEADER */
   #led(partitionId: number): LocalReplica {
     needLevel(this.#node.hasLevel, LEVELS.transactions, "use transactions");
-    const topic = this.#node.replicas.get(partitionId);
-    if (topic?.partition.raft.isLeaderReady) return topic;
-    const metadata = { topic: topic?.entry.name, outcome: "none" };
+    const replica = this.#node.replicas.get(partitionId);
+    if (replica?.raft.isLeaderReady) return replica;
+    const metadata = { topic: replica?.entry.name, outcome: "none" };
     throw new ProglogError("NOT_LEADER", "This server does not lead the partition", { metadata });
   }
 
@@ -116,7 +116,7 @@ export class Transactions implements ClusterTransactions {
   }
 
   async #isLive(coordinator: LocalReplica, number: number, caller: Abortable): Promise<boolean> {
-    const { state } = coordinator.partition.machine;
+    const { state } = coordinator.machine;
     const isKnown = () =>
       state.decisions.pending.has(number) || state.transactionalIds.open.has(number);
     if (isKnown() || this.#native.isRunning({ coordinatorId: coordinator.entry.id, number }))

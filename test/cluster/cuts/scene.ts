@@ -37,7 +37,7 @@ export async function begin(t: TestContext, intervalMs?: number) {
     store,
     take,
     machineOf: (server: string, topic: string) =>
-      cluster.node(server).work.replicas.find(topic).partition.machine,
+      cluster.node(server).work.replicas.find(topic).machine,
     async saveCut() {
       const cut = await cluster.run(new CutWriter(store, cuts).write(await take()));
       await cluster.clock.advance(500);

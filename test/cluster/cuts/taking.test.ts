@@ -19,7 +19,7 @@ test("a cut has the states of its moment, however late they are read", async (t)
 
 test("a cut has a committed transaction in a partition that has not received the decision", async (t) => {
   const { backUp, cluster, machineOf, restore, saveCut } = await begin(t);
-  const { raft } = cluster.node("b").work.replicas.find("right").partition;
+  const { raft } = cluster.node("b").work.replicas.find("right");
   const propose = raft.propose.bind(raft);
   const refusing = t.mock.method(raft, "propose", (...call: Parameters<typeof propose>) =>
     call[0].kind === "transaction"

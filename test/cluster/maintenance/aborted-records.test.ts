@@ -36,7 +36,7 @@ async function stored(node: Node): Promise<string[]> {
 }
 
 function rangeCountOf(node: Node): number {
-  return node.work.replicas.find("t").partition.machine.state.transactions.rangeCount;
+  return node.work.replicas.find("t").machine.state.transactions.rangeCount;
 }
 
 const KEPT = ["k=0", "k=1", "k=2", "k=3"];
@@ -86,9 +86,7 @@ test("retention and trims stop at an open transaction", async (t) => {
   assert.equal(topic.status().firstOffset, 1);
   await assert.rejects(topic.trim(2), { reason: "OFFSET_OUT_OF_RANGE" });
   // On a full disk, a later trim is added to the last checkpoint. The refused one must be refused again after a crash.
-  const replayed = PartitionState.decode(
-    node.work.replicas.find("t").partition.machine.state.encode(),
-  );
+  const replayed = PartitionState.decode(node.work.replicas.find("t").machine.state.encode());
   replayed.trimTo(2);
   assert.equal(
     applyCommand(replayed, { kind: "trim", clockUs: 0, beforeOffset: 2 }, 9).kind,
@@ -182,9 +180,9 @@ test(
     await cluster.until(() => pieceCount >= 2);
     const led = (await cluster.leads("t")).node.work.replicas.find("t");
     await cluster.run(propose(led, { kind: "erase-aborted", endOffset: 7 }, "done"));
-    await cluster.until(() => led.partition.machine.eraser.savedEnd === 7);
+    await cluster.until(() => led.machine.eraser.savedEnd === 7);
     await cluster.clock.advance(3 * ROUND_MS);
-    const { history, state } = cluster.node(copier).work.replicas.find("t").partition.machine;
+    const { history, state } = cluster.node(copier).work.replicas.find("t").machine;
     assert.ok(history.nextOffset > state.nextOffset, "the copy is unfinished");
     assert.equal(rangeCountOf(node), 4);
 

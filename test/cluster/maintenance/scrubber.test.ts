@@ -27,30 +27,28 @@ function fakeTopic(options: {
   const repaired: number[] = [];
   const topic: ScrubbedPartition = {
     entry: { id: 1, name: "events" },
-    partition: {
-      isStopped: false,
-      machine: {
-        state: { startOffset: options.startOffset ?? 0 },
-        segments: () =>
-          Array.from({ length: options.segments + 1 }, (_, at) => ({
-            base: at * 10,
-            nextOffset: (at + 1) * 10,
-            isOpen: at === options.segments,
-          })),
-        async *stored({ firstOffset, endOffset }) {
-          for (let offset = firstOffset; offset < endOffset; offset += 1) {
-            if (damaged.has(offset)) throw new ProglogError("STORE_CORRUPT", "damaged");
-            read.push(offset);
-            yield { firstOffset: offset, frames: [new Uint8Array(FRAME_BYTES)] };
-          }
-        },
-        async repairGaps() {},
-        repair: async (offset) => {
-          repaired.push(offset);
-          if (options.hopeless?.includes(offset)) return false;
-          damaged.delete(offset);
-          return true;
-        },
+    checkpointer: { isStopped: false },
+    machine: {
+      state: { startOffset: options.startOffset ?? 0 },
+      segments: () =>
+        Array.from({ length: options.segments + 1 }, (_, at) => ({
+          base: at * 10,
+          nextOffset: (at + 1) * 10,
+          isOpen: at === options.segments,
+        })),
+      async *stored({ firstOffset, endOffset }) {
+        for (let offset = firstOffset; offset < endOffset; offset += 1) {
+          if (damaged.has(offset)) throw new ProglogError("STORE_CORRUPT", "damaged");
+          read.push(offset);
+          yield { firstOffset: offset, frames: [new Uint8Array(FRAME_BYTES)] };
+        }
+      },
+      async repairGaps() {},
+      repair: async (offset) => {
+        repaired.push(offset);
+        if (options.hopeless?.includes(offset)) return false;
+        damaged.delete(offset);
+        return true;
       },
     },
   };

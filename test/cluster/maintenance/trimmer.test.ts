@@ -26,13 +26,13 @@ async function start(t: TestContext, settings: TopicSettings, options = withDefa
   t.after(() => cluster.closeAll());
   await cluster.start("a", options);
   await cluster.create("t", settings);
-  const replicaOn = (name: string) => cluster.node(name).work.replicas.find("t").partition.machine;
+  const replicaOn = (name: string) => cluster.node(name).work.replicas.find("t").machine;
   let balancing: { mock: { restore(): void } } | undefined;
   /** Makes that server the leader, and keeps the balancer from changing that. */
   const lead = async (name: string) => {
     balancing?.mock.restore();
     await cluster.lead("t", name);
-    const { raft } = cluster.node(name).work.replicas.find("t").partition;
+    const { raft } = cluster.node(name).work.replicas.find("t");
     balancing = t.mock.method(raft, "transferLeadership", async () => {});
   };
   return {

@@ -20,7 +20,7 @@ async function repeats(node: Node, id: string): Promise<boolean> {
 }
 
 async function lead(cluster: Several, name: string): Promise<Node> {
-  const { raft } = (await cluster.leads("t")).node.work.replicas.find("t").partition;
+  const { raft } = (await cluster.leads("t")).node.work.replicas.find("t");
   await cluster.until(() => cluster.serves(name, "t"));
   const { replicaId } = cluster.node(name).work.replicas.find("t").entry;
   await cluster.run(raft.transferLeadership(replicaId));
@@ -121,7 +121,7 @@ test("IDs that got their time from a wrong majority are reset, and expire", asyn
   await setOthers(JUMP_US);
   const node = await lead(cluster, "a");
   await cluster.run(repeats(node, "x"));
-  const { state } = node.work.replicas.find("t").partition.machine;
+  const { state } = node.work.replicas.find("t").machine;
   assert.ok(state.newestIdTimeUs > cluster.clock.wallUs() + JUMP_US / 2);
   await setOthers(0);
   await cluster.clock.advance(7_000);

@@ -53,7 +53,7 @@ async function diverge({ lose, lost = LOST, laterCount, isCompacted, termsAhead 
   await lose?.(cluster);
   for (const text of lost) await cluster.append("t", text);
   await cluster.clock.advance(200);
-  const termAtA = () => cluster.node("a").work.replicas.find("t", 0).partition.raft.term;
+  const termAtA = () => cluster.node("a").work.replicas.find("t", 0).raft.term;
   const lostTerm = termAtA();
   cluster.cutPower("c", 0);
   cluster.kill("a");
@@ -145,9 +145,9 @@ test("records count as committed if they are in the files, although a crash has 
   await cluster.create("t");
   await cluster.append("t", ...LOST);
   await cluster.clock.advance(200);
-  const { partition } = cluster.node("c").work.replicas.find("t");
-  const { commit = 0 } = cluster.node("c").work.journal.replica(partition.replicaId) ?? {};
-  assert.ok(commit < partition.raft.appliedIndex, "the journal has the commit index already");
+  const { raft, checkpointer } = cluster.node("c").work.replicas.find("t");
+  const { commit = 0 } = cluster.node("c").work.journal.replica(checkpointer.replicaId) ?? {};
+  assert.ok(commit < raft.appliedIndex, "the journal has the commit index already");
   await cluster.closeAll();
   assert.deepEqual(await cluster.run(readAll(await cluster.start("c"), "t")), LOST);
   await cluster.closeAll();
@@ -236,8 +236,8 @@ test("a replica that is only behind is not taken for a diverged one", async () =
   await cluster.stop("c");
   await cluster.append("t", ...LOST);
   const { node } = await cluster.leads("t");
-  const { raft, replicaId } = node.work.replicas.find("t").partition;
-  await cluster.run(node.work.replicas.find("t").partition.checkpoint());
+  const { raft, replicaId } = node.work.replicas.find("t").checkpointer;
+  await cluster.run(node.work.replicas.find("t").checkpointer.checkpoint());
   node.work.journal.setCheckpoint(replicaId, raft.appliedIndex, raft.appliedTerm);
   await cluster.start("c");
   await cluster.until(() => cluster.node("c").topics.topic("t").status().nextOffset === 7);

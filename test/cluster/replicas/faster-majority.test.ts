@@ -7,7 +7,7 @@ const TOPIC = "default";
 
 function replicaOf(cluster: SlowDisks, name: string) {
   const topic = cluster.node(name).work.replicas.get(cluster.topicId(TOPIC));
-  return topic?.partition ?? assert.fail(`${name} has no usable replica`);
+  return topic?.checkpointer ?? assert.fail(`${name} has no usable replica`);
 }
 
 function storedBytes(cluster: SlowDisks): number {

@@ -63,7 +63,7 @@ test("planned voters count only when they vote", async (t) => {
   const { cluster, tolerance } = await begin(t);
   await cluster.create("debug", { replicationFactor: 1 });
   const { node } = await cluster.leads("debug");
-  const { raft } = node.work.replicas.find("debug").partition;
+  const { raft } = node.work.replicas.find("debug");
   const held = t.mock.method(raft, "changeConf", () => Promise.reject(new Error("held")));
   await cluster.run(node.topics.update("debug", { replicationFactor: 3 }, []));
   assert.equal(await tolerance(), "0 servers (limited by debug)");

@@ -30,7 +30,7 @@ async function begin(t: TestContext, producerCount: number, bytesMax = 32 * KIB)
   for (let at = 0; at < producerCount; at += 1)
     producers.push(await cluster.run(startProducer(node, `${at}`, `${at}`)));
   const tables = [0, 1, 2, 3].map(
-    (at) => node.work.replicas.find(`t~${at}`).partition.machine.state.transactions,
+    (at) => node.work.replicas.find(`t~${at}`).machine.state.transactions,
   );
 
   const send = async (producer: Producer | undefined, topic: string) => {

@@ -102,7 +102,7 @@ test("the input decides, and records have no options, while an older server may 
   const { catalogue, replicas } = home.node.work;
   t.mock.getter(catalogue.state, "featureLevel", () => LEVELS.stagedEffects - 1);
   await cluster.run(step("a"));
-  assert.notEqual(replicas.find("jobs").partition.machine.state.decisions.numberOf("a"), undefined);
+  assert.notEqual(replicas.find("jobs").machine.state.decisions.numberOf("a"), undefined);
   assert.throws(() => home.node.cluster.transactions.needRecordOptions(), {
     reason: "FEATURE_LEVEL_LOW",
   });

@@ -34,7 +34,7 @@ async function begin(t: TestContext) {
     node,
     topic,
     transactions,
-    state: topic.partition.machine.state,
+    state: topic.machine.state,
     read: (name: string) => cluster.run(readAll(node, name)),
     /** Appends to `other` in a transaction that `t` coordinates, and returns its key. */
     async open() {
@@ -45,7 +45,7 @@ async function begin(t: TestContext) {
     },
     /** Commits that transaction without telling `other`. */
     async decide() {
-      const decided = { term: topic.partition.raft.term, partitionIds: [cluster.topicId("other")] };
+      const decided = { term: topic.raft.term, partitionIds: [cluster.topicId("other")] };
       await cluster.run(propose(topic, { ...commitOf("id"), ...decided }, "done"));
     },
     lowerLevel: (level: number) =>
@@ -90,7 +90,7 @@ test("a participant does not abort a transaction whose coordinator waits for a s
 
 test("a commit that was applied although its proposal failed is completed and not aborted", async (t) => {
   const { cluster, read, topic } = await begin(t);
-  const { raft } = topic.partition;
+  const { raft } = topic;
   const original = raft.propose.bind(raft);
   t.mock.method(raft, "propose", async (...args: Parameters<typeof original>) => {
     const outcome = await original(...args);
@@ -105,9 +105,7 @@ test("a coordinator that cannot replicate confirms an earlier commit, and calls 
   const { cluster, node, topic } = await begin(t);
   const firstAttemptMs = node.work.clock.monotonicMs();
   await commit(cluster, "earlier");
-  const { mock } = t.mock.method(topic.partition.raft, "propose", () =>
-    Promise.reject(UNAVAILABLE),
-  );
+  const { mock } = t.mock.method(topic.raft, "propose", () => Promise.reject(UNAVAILABLE));
   await commit(cluster, "earlier", { firstAttemptMs });
   await assert.rejects(commit(cluster, "new"), { metadata: { outcome: "unknown" } });
   mock.mockImplementationOnce(() => Promise.reject(BUG));
@@ -219,7 +217,7 @@ test("a partition asks the coordinator once for all batches of a transaction", a
 
 test("a condition has expired if the records since then are too large or damaged", async (t) => {
   const { cluster, topic, transactions } = await begin(t);
-  const { machine } = topic.partition;
+  const { machine } = topic;
   await cluster.append("t", "a");
   const conditions = [{ since: 0, keys: [Uint8Array.of(1)] }];
   const validate = () => cluster.run(transactions.call(topic.entry.id, "validate", { conditions }));
@@ -247,7 +245,7 @@ test("a cluster with older servers uses no command or call that they lack", asyn
 test("the IDs of commits do not expire because the wall clock has jumped", async (t) => {
   const { cluster, state, topic } = await begin(t);
   await commit(cluster, "a");
-  const { mock } = t.mock.method(topic.partition.raft, "propose");
+  const { mock } = t.mock.method(topic.raft, "propose");
   (cluster.server("a").life ?? assert.fail()).wall.offsetUs = 86_400e6;
   await cluster.clock.advance(3_000);
   assert.notEqual(state.decisions.numberOf("a"), undefined);
@@ -258,8 +256,8 @@ test("an eviction of transactional IDs is logged once", async (t) => {
   const { cluster, node, transactions } = await begin(t);
   await cluster.run(transactions.kafka.find());
   const { state } =
-    node.work.replicas.get(transactions.partitionIdOf(TRANSACTIONS_TOPIC_NAME) ?? 0)?.partition
-      .machine ?? assert.fail();
+    node.work.replicas.get(transactions.partitionIdOf(TRANSACTIONS_TOPIC_NAME) ?? 0)?.machine ??
+    assert.fail();
   t.mock.getter(state.transactionalIds, "evictedUs", () => 1);
   await cluster.clock.advance(3_000);
   assert.equal(cluster.server("a").lines.filter((line) => line.includes("Evicted idle")).length, 1);
@@ -342,7 +340,7 @@ test("a partition without a leader is woken only if it has a transaction to fini
   const { cluster, node, open } = await begin(t);
   await open();
   const wakes = ["t", "other"].map((name) => {
-    const { raft } = node.work.replicas.find(name).partition;
+    const { raft } = node.work.replicas.find(name);
     t.mock.getter(raft, "isLeaderReady", () => false);
     raft.leaderReplicaId = undefined;
     return t.mock.method(raft, "wake", () => {}).mock;

@@ -50,7 +50,7 @@ async function begin(t: TestContext) {
 
 test("the loss of a less replicated first topic does not hold up the readers of another", async (t) => {
   const { cluster, home, other, read } = await begin(t);
-  const { transactions } = other.node.work.replicas.find("orders").partition.machine.state;
+  const { transactions } = other.node.work.replicas.find("orders").machine.state;
   t.mock.method(
     home.node.work.replicas.find("debug").handle,
     "produce",
@@ -129,10 +129,7 @@ test("nothing is delegated while an older server may be a member", async (t) => 
   const { catalogue, replicas } = home.node.work;
   t.mock.getter(catalogue.state, "featureLevel", () => LEVELS.delegation - 1);
   await commit(cluster, "a", { topics });
-  assert.notEqual(
-    replicas.find("debug").partition.machine.state.decisions.numberOf("a"),
-    undefined,
-  );
+  assert.notEqual(replicas.find("debug").machine.state.decisions.numberOf("a"), undefined);
 });
 
 test("a commit, a delegation and another delegation of one transaction exclude each other", () => {

@@ -88,7 +88,7 @@ test("the coordinator gets three replicas, can be moved, and can be deleted when
   await several.run(
     (await several.leads("_cluster")).node.cluster.transactions.kafka.deleteLost(caller),
   );
-  const orders = several.node("a").work.replicas.find("orders").partition.machine;
+  const orders = several.node("a").work.replicas.find("orders").machine;
   await several.until(() => orders.state.transactions.aborted.rangeCount === 1);
   assert.notEqual(await several.run(transactions.kafka.find()), undefined);
   assert.notEqual(transactions.partitionIdOf(NAME), coordinatorId);

@@ -58,7 +58,7 @@ test("pending offsets have a limit, and do not use the memory of producers", asy
 
 test("the IDs of commits expire sooner while several topics need their memory", async (t) => {
   const { cluster, node } = await begin(t);
-  const { decisions } = node.work.replicas.find("t").partition.machine.state;
+  const { decisions } = node.work.replicas.find("t").machine.state;
   for (const topic of ["t", "other"]) {
     assert.equal(decisions.forgottenUs, 0);
     for (let at = 0; at < 25; at += 1) {
@@ -73,7 +73,7 @@ test("the IDs of commits expire sooner while several topics need their memory", 
 for (const committer of ["the retry", "the first attempt"]) {
   test(`a delayed attempt has no effect although memory is short, if ${committer} has committed`, async (t) => {
     const { cluster, node } = await begin(t);
-    const { state } = node.work.replicas.find("t").partition.machine;
+    const { state } = node.work.replicas.find("t").machine;
     if (committer === "the first attempt") await commit(cluster, "once");
     await commit(cluster, "once", { firstAttemptMs: node.work.clock.monotonicMs() });
     for (let at = 0; at < 200; at += 1) await commit(cluster, `${at}`);

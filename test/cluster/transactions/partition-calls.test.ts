@@ -25,7 +25,7 @@ function begin(handlers: Partial<Handlers>) {
       server: { nodeId },
       catalogue: { state: { wasDeleted: () => false, byId: () => ({ name: "t" }) } },
       directory: { isUp: () => true },
-      replicas: { get: () => ({ partition: { raft } }) },
+      replicas: { get: () => ({ raft }) },
       peers: { callTransactions: send },
       hasLevel: () => true,
     };

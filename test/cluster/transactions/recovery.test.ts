@@ -150,7 +150,7 @@ test("a topic is not deleted while a participant lacks one of its commits", asyn
   cluster.kill(down);
   for (const topic of coordinators) {
     const led = (await cluster.leads(topic)).node.work.replicas.find(topic);
-    const decided = { term: led.partition.raft.term, partitionIds: [cluster.topicId(participant)] };
+    const decided = { term: led.raft.term, partitionIds: [cluster.topicId(participant)] };
     await cluster.run(propose(led, { ...commitOf("id"), ...decided }, "done"));
     await assert.rejects(cluster.run(deleter.node.topics.delete(topic)), {
       reason: "TRANSACTION_PENDING",

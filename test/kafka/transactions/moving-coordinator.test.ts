@@ -63,7 +63,6 @@ test("an open transaction is listed and can commit while its coordinator moves, 
   const { kafka } = (await several.leads(NAME)).node.cluster.transactions;
   const commit = { producer: claim.producer, isCommitted: true, raisesEpoch: true };
   await several.run(kafka.end(commit, () => {}, new AbortSource()));
-  const { state } = (await several.leads("default")).node.work.replicas.find("default").partition
-    .machine;
+  const { state } = (await several.leads("default")).node.work.replicas.find("default").machine;
   assert.equal(state.transactions.countCommitted(0, state.nextOffset), 1);
 });

@@ -194,7 +194,7 @@ class LargeCluster {
     const entries = this.#entries();
     const isAsWanted = (entry: CatalogueEntry) => {
       const { id, replicas, leaving } = entry;
-      const voters = this.#leaderOf(entry)?.node.work.replicas.get(id)?.partition.raft.conf.voters;
+      const voters = this.#leaderOf(entry)?.node.work.replicas.get(id)?.raft.conf.voters;
       const isVoter = ({ nodeId, replicaId }: CatalogueEntry["replicas"][number]) =>
         state.member(nodeId)?.state === "active" && voters?.includes(replicaId) === true;
       return leaving.length === 0 && replicas.length === 3 && replicas.every(isVoter);
@@ -279,7 +279,7 @@ class LargeCluster {
     return this.several.running().map(({ node }) => {
       const open = node.work.replicas.list();
       const own = open.filter(({ entry }) => entry.name.startsWith(`${topic}~`));
-      return own.filter(({ partition }) => isCounted(partition.raft.isLeaderReady)).length;
+      return own.filter(({ raft }) => isCounted(raft.isLeaderReady)).length;
     });
   }
 
@@ -287,7 +287,7 @@ class LargeCluster {
     const { state } = this.#catalogue();
     return [...replicas, ...leaving]
       .map(({ nodeId }) => this.several.servers.get(state.member(nodeId)?.address ?? ""))
-      .find((server) => server?.opened?.work.replicas.get(id)?.partition.raft.isLeaderReady);
+      .find((server) => server?.opened?.work.replicas.get(id)?.raft.isLeaderReady);
   }
 
   #entries(): readonly CatalogueEntry[] {

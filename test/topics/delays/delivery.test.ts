@@ -323,7 +323,7 @@ test("a restored topic releases its records although the caller of the restore h
   await backups.restore("copy", 0, "source", (await backups.read(topic, 0, 1)).block, {});
   const caller = new AbortSource();
   const end = { endOffset: 1, keepsRecords: false, state };
-  const { raft } = node.work.replicas.find("copy").partition;
+  const { raft } = node.work.replicas.find("copy");
   const propose = raft.propose.bind(raft);
   raft.propose = (command, options) => {
     const proposing = propose(command, options);
@@ -364,7 +364,7 @@ test("below feature level 14, nothing is stored that version 0.9.0 would misread
   await append(topic, "k", "failed");
   await settle(topic, "g", await receive(topic, "g"), { outcome: OUTCOME_FAILED });
   const plain = await capture();
-  const withReason = node.work.replicas.find("t").partition.machine.state.encode();
+  const withReason = node.work.replicas.find("t").machine.state.encode();
   await topic.groups.update("g", { attemptsMax: 101 }, []);
   const withAttempts = await capture();
   await append(topic, "k", "canceled", 1_000);

@@ -22,8 +22,7 @@ async function startGroup(settings: GroupSettings = {}, members = 10, workMs = 0
   await life.node.topics.create("t", {});
   const topic = life.node.topics.topic("t");
   await topic.groups.create("g", 0, settings);
-  const raft = life.node.work.replicas.list().find(({ entry }) => entry.name === "t")
-    ?.partition.raft;
+  const raft = life.node.work.replicas.list().find(({ entry }) => entry.name === "t")?.raft;
   assert.ok(raft !== undefined);
   const firstIndex = raft.lastCommandIndex;
   const draining = new AbortController();

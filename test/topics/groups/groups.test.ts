@@ -38,8 +38,8 @@ function receive(
 /** Index of the last command in the log of the topic "t". */
 function lastCommand({ node }: Life): number {
   const found = node.work.replicas.list().find(({ entry }) => entry.name === "t");
-  assert.ok(found?.partition.raft !== undefined);
-  return found.partition.raft.lastCommandIndex;
+  assert.ok(found?.raft !== undefined);
+  return found.raft.lastCommandIndex;
 }
 
 function offsetsOf({ received }: ReceiveResult): readonly number[] {

@@ -96,7 +96,7 @@ test("groups that hold all that a topic allows stop, the others continue, and al
   // A replica that starts from a snapshot has the same limits.
   const replica = life.node.work.replicas.list().find(({ entry }) => entry.name === "t");
   const writer = new ByteWriter();
-  replica?.partition.machine.state.groups.encode(writer);
+  replica?.machine.state.groups.encode(writer);
   const copy = GroupTable.decode(new ByteReader(writer.finish()));
   assert.equal(copy.get("healthy")?.state.halt, "open");
 

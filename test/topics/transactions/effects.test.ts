@@ -20,13 +20,13 @@ async function start(t: TestContext) {
   const topic = node.topics.topic("t");
   await topic.groups.create("g", 0, { leaseMs: 1_000 });
   const replica = node.work.replicas.find("t");
-  const { state } = replica.partition.machine;
+  const { state } = replica.machine;
   return {
     node,
     clock,
     topic,
     state,
-    term: replica.partition.raft.term,
+    term: replica.raft.term,
     run: (command: TransactionCommand) => propose(replica, command, "done"),
     reload: () => state.become(PartitionState.decode(state.encode())),
     drained: () => withTime(clock, drain(topic, "g")),

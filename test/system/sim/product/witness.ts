@@ -78,22 +78,22 @@ export class Witness {
         const { name } = open.entry;
         if (name === TRANSACTIONS_TOPIC_NAME || name.startsWith(UNWATCHED_PREFIX)) continue;
         const watched = this.#watched.get(open.entry.id) ?? this.#add(open);
-        if (watched.isReading || open.partition.raft.lastCommandIndex <= watched.index) continue;
+        if (watched.isReading || open.raft.lastCommandIndex <= watched.index) continue;
         isReading = true;
-        void this.#read(watched, open, () => machine.isStaying && !open.partition.isStopped);
+        void this.#read(watched, open, () => machine.isStaying && !open.checkpointer.isStopped);
       }
     }
     return isReading;
   }
 
   /** Adds all partitions of the topic, because they are created together. One that is added later stands alone. */
-  #add({ entry, partition }: LocalReplica): Watched {
+  #add({ entry, machine }: LocalReplica): Watched {
     const { id, name } = entry;
     const partitioned = entry.generations === undefined ? partitionOf(entry)?.topic : undefined;
     const whole = partitioned ?? { id, name, partitionCount: 1, isByKey: true };
     for (const topic of TopicHistory.allOf(whole, this.#cluster.clock.wallUs())) {
       topic.initialOffset = firstOffsetOf(entry);
-      topic.isRestoring = partition.machine.state.isRestoring;
+      topic.isRestoring = machine.state.isRestoring;
       this.#watched.set(topic.id, { topic, index: -1, isReading: false });
     }
     return this.#watched.get(id) ?? assert.fail(`No history has the ID of ${name}`);
@@ -101,18 +101,18 @@ export class Witness {
 
   async #read(
     watched: Watched,
-    { partition }: LocalReplica,
+    { machine, raft }: LocalReplica,
     isServed: () => boolean,
   ): Promise<void> {
     const { topic } = watched;
-    const { state, effectiveSettings, uncommitted: reader } = partition.machine;
-    const index = partition.raft.lastCommandIndex;
+    const { state, effectiveSettings, uncommitted: reader } = machine;
+    const index = raft.lastCommandIndex;
     if (state.isRestoring) {
       topic.isRestoring = true;
       watched.index = index;
       return;
     }
-    const moment = momentOf(partition.machine, this.#cluster.clock.wallUs());
+    const moment = momentOf(machine, this.#cluster.clock.wallUs());
     const isRestored = state.restore !== undefined && !this.#restored.has(topic.id);
     const hidden = hiddenOf(state, topic.now.nextOffset);
     const written: Entry[] = [];
@@ -233,10 +233,7 @@ function decide(
   return committed;
 }
 
-function momentOf(
-  { state, effectiveSettings }: LocalReplica["partition"]["machine"],
-  timeUs: number,
-): Moment {
+function momentOf({ state, effectiveSettings }: LocalReplica["machine"], timeUs: number): Moment {
   const groups = new Map<string, number>();
   for (const { name, state: group } of state.groups.all()) {
     groups.set(name, oldestOpenOf(group));

@@ -81,7 +81,7 @@ async function stopReplica(
 ): Promise<StoppedReplica | undefined> {
   const machine = world.pick(world.cluster.machines);
   const { life } = machine;
-  const state = world.cluster.nodeOf(machine)?.work.replicas.get(id)?.partition.machine.state;
+  const state = world.cluster.nodeOf(machine)?.work.replicas.get(id)?.machine.state;
   if (life?.server === undefined || state === undefined || state.isRestoring) return undefined;
   const isClean = await Promise.race([
     life.server.close().then(

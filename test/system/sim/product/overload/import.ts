@@ -63,8 +63,8 @@ export class Import {
     const count = cluster.machines
       .flatMap((machine) => cluster.nodeOf(machine)?.work.replicas.list() ?? [])
       .filter(({ entry }) => entry.name.startsWith(UNWATCHED_PREFIX))
-      .filter(({ partition }) => partition.raft.isLeaderReady)
-      .reduce((sum, { partition }) => sum + partition.machine.state.nextOffset, 0);
+      .filter(({ raft }) => raft.isLeaderReady)
+      .reduce((sum, { machine }) => sum + machine.state.nextOffset, 0);
     const { megabytes } = this.#shape;
     if (count !== megabytes) report(`The import has ${count} records, expected ${megabytes}`);
   }

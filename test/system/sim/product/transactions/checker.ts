@@ -121,14 +121,9 @@ export class Transactions {
       this.#replicas(),
       ({ entry }) => entry.id,
     ).values()) {
-      for (const {
-        entry,
-        partition: { machine, raft },
-      } of others) {
-        if (raft.appliedIndex !== first?.partition.raft.appliedIndex) lagging = entry.name;
-        else if (
-          Buffer.compare(machine.state.encode(), first.partition.machine.state.encode()) !== 0
-        )
+      for (const { entry, machine, raft } of others) {
+        if (raft.appliedIndex !== first?.raft.appliedIndex) lagging = entry.name;
+        else if (Buffer.compare(machine.state.encode(), first.machine.state.encode()) !== 0)
           this.#world.report(
             `The replicas of ${entry.name} differ after entry ${raft.appliedIndex}`,
           );
@@ -156,8 +151,8 @@ export class Transactions {
   }
 
   #checkWaiting(): void {
-    for (const { entry, partition } of this.#replicas()) {
-      const { delays, transactions } = partition.machine.state;
+    for (const { entry, machine } of this.#replicas()) {
+      const { delays, transactions } = machine.state;
       for (const { offset } of delays.waiting) {
         if (transactions.countCommitted(offset, offset + 1) === 0)
           this.#world.report(`Offset ${offset} of ${entry.name} waits, but is not committed`);
@@ -173,8 +168,8 @@ export class Transactions {
   }
 
   #findUnfinished(): string | undefined {
-    for (const { entry, partition } of this.#replicas()) {
-      const { decisions, staged, transactionalIds, transactions } = partition.machine.state;
+    for (const { entry, machine } of this.#replicas()) {
+      const { decisions, staged, transactionalIds, transactions } = machine.state;
       if (transactions.openCount + transactionalIds.open.size > 0 || !staged.isUnused)
         return `one stays open in ${entry.name}`;
       if (decisions.pending.size > 0) return `${entry.name} keeps a decision`;
