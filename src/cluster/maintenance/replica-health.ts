@@ -160,14 +160,15 @@ export class ReplicaHealth {
     signal: AbortSignal,
   ): Promise<void> {
     const entry = this.#node.catalogue.state.byId(partitionId);
-    const isWanted = entry?.replicas.some((place) => place.replicaId === replicaId) ?? false;
-    if (entry === undefined || !isWanted || entry.leaving.length > 0) return;
+    if (entry === undefined) return;
+    // Also during a replacement, which cannot finish if the majority is lost meanwhile.
     if (!(await this.#isServed(entry, replicaId, signal))) {
       this.unserved.add(partitionId);
       return;
     }
     this.unserved.delete(partitionId);
-    if (!isCorrupt) return;
+    const isWanted = entry.replicas.some((place) => place.replicaId === replicaId);
+    if (!isCorrupt || !isWanted || entry.leaving.length > 0) return;
     const { placementVersion, name } = entry;
     this.#node.logger.warn("Replacing a corrupt replica with a new copy from the other replicas", {
       topic: name,
@@ -182,11 +183,16 @@ export class ReplicaHealth {
 
   /** A majority of the voters is open elsewhere. */
   async #isServed(
-    { id: partitionId, replicas }: CatalogueEntry,
+    { id: partitionId, replicas, leaving }: CatalogueEntry,
     fromReplica: number,
     signal: AbortSignal,
   ): Promise<boolean> {
-    const voters = replicas.filter(({ role }) => role === "voter");
+    const isVoter = ({ role }: (typeof replicas)[number]) => role === "voter";
+    // A replacement is open before it may vote, so the older replica counts until it has left.
+    const voters = [...replicas, ...leaving]
+      .filter(isVoter)
+      .sort((left, right) => left.replicaId - right.replicaId)
+      .slice(0, replicas.filter(isVoter).length);
     const others = voters.filter(({ replicaId }) => replicaId !== fromReplica);
     const answers = await Promise.all(
       others.map(async ({ nodeId, replicaId: toReplica }) => {
