@@ -59,7 +59,7 @@ export function memoryBudgetsPage(): string {
     `The reserves and \`shared\` add up to three quarters of the limit. A caller can use two thirds of what the others leave of
 a reserve, and borrows the rest from \`shared\`. On Linux, the executable and a server on Bun shrink \`shared\` so that 48 MiB
 or a tenth of their container stays free. Forwarded requests, end users and, while access is closed, anonymous callers
-have separate budgets.`,
+have separate budgets. Those of end users and anonymous callers together borrow at most half of what the others leave of \`shared\`.`,
     table(["Budget", "MiB", "Reserve", "Holds", "When it is full"], requestRows()),
     REQUEST_RULES,
     "## State of clients",

@@ -2,6 +2,7 @@
  * Every memory budget of a server (ADR 40). The budgets themselves, their gauges, docs/reference/memory-budgets.md and the
  * list in `test/system/limits/budgets.test.ts` all come from this file. A budget's name is the label `budget` of its gauges.
  */
+import type { Borrower } from "./budget.ts";
 import { MIB } from "./units.ts";
 
 export interface BudgetRow<Size extends string = string> {
@@ -15,6 +16,7 @@ export interface BudgetRow<Size extends string = string> {
    * outside the ceiling of the requests.
    */
   readonly reserve?: number;
+  readonly borrower?: Borrower;
   readonly holds: string;
   readonly whenFull: string;
 }
@@ -70,8 +72,15 @@ const RESPONSES = {
   whenFull: "Reads wait, and clients that read nothing are disconnected.",
 } as const;
 
-const ANONYMOUS = { part: ANONYMOUS_BYTES_PART } as const;
-const ANONYMOUS_BODIES = { ...BODIES, of: "anonymousBodyBytesMax", reserve: 1 / 8 } as const;
+/** The budgets that anybody can fill together borrow at most half of what the others leave of `shared`. */
+const PUBLIC = { borrower: { owner: "public", weight: 1 } } as const;
+const ANONYMOUS = { ...PUBLIC, part: ANONYMOUS_BYTES_PART } as const;
+const ANONYMOUS_BODIES = {
+  ...BODIES,
+  ...PUBLIC,
+  of: "anonymousBodyBytesMax",
+  reserve: 1 / 8,
+} as const;
 
 /**
  * Each stage of a request has its own budget, so a request never waits for itself. Forwarded requests have their own where
@@ -97,10 +106,10 @@ export const REQUEST_BUDGETS = {
   forwarded_large_requests: LARGE,
   items: ITEMS,
   forwarded_items: ITEMS,
-  end_user_items: ITEMS,
-  end_user_forwarded_items: ITEMS,
+  end_user_items: { ...ITEMS, ...PUBLIC },
+  end_user_forwarded_items: { ...ITEMS, ...PUBLIC },
   waiting_reads: WAITING_READS,
-  end_user_waiting_reads: WAITING_READS,
+  end_user_waiting_reads: { ...WAITING_READS, ...PUBLIC },
   responses: RESPONSES,
   single_responses: { ...RESPONSES, part: 3, holds: "Other unread responses" },
   anonymous_calls: { ...CALLS, ...ANONYMOUS },

@@ -20,6 +20,13 @@ interface Backing {
   readonly parent: Budget;
   /** The memory that the budget has for itself. */
   readonly reserveBytes: number;
+  readonly borrower?: Borrower | undefined;
+}
+
+/** The owner that a budget counts as in its parent. Budgets with the same one have one share together. */
+export interface Borrower {
+  readonly owner: Owner;
+  readonly weight?: number;
 }
 
 /** An owner gets two thirds of what the others leave of a reserve. */
@@ -41,6 +48,7 @@ export class Budget {
   #bytesMax: number;
   #bytes = 0;
   readonly #parent: Budget | undefined;
+  readonly #borrower: Borrower;
   readonly #children: Budget[] = [];
   readonly reserveBytes: number;
   #reservedBytes = 0;
@@ -52,6 +60,7 @@ export class Budget {
   constructor(bytesMax: number, backing?: Backing) {
     this.#bytesMax = bytesMax;
     this.#parent = backing?.parent;
+    this.#borrower = backing?.borrower ?? { owner: "children" };
     this.reserveBytes = backing?.reserveBytes ?? bytesMax;
     if (backing !== undefined) backing.parent.#children.push(this);
   }
@@ -95,7 +104,8 @@ export class Budget {
   /** How much more the reserve and the parent can give to the owner. */
   availableTo(owner: Owner): number {
     if (this.#parent === undefined) return UNLIMITED;
-    return this.#reserveLeft(this.#accounts.get(owner)) + Math.max(0, this.#parent.freeBytes);
+    const parentBytes = this.#parent.shareLeft(this.#borrower.owner, this.#borrower.weight);
+    return this.#reserveLeft(this.#accounts.get(owner)) + Math.max(0, parentBytes);
   }
 
   /** Whether a claim can be granted. An owner's first claim may exceed the budget, so that large ones do not starve. */
@@ -134,7 +144,7 @@ export class Budget {
     account.bytes += bytes;
     this.#bytes += bytes;
     if (account.bytes === 0) this.#accounts.delete(owner);
-    this.#parent?.add("children", bytes - this.#useReserve(account, bytes));
+    this.#parent?.add(this.#borrower.owner, bytes - this.#useReserve(account, bytes));
     if (bytes < 0) this.#grantClaims();
   }
 

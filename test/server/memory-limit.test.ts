@@ -57,6 +57,16 @@ for (const limitMib of [256, 384, 1_024, 2_048, 65_536]) {
     shared.resize(0);
     assert.ok(budgets.requests.availableTo("caller") >= messageBytesMax(limits, true));
   });
+
+  test(`with ${limitMib} MiB, anonymous callers and end users leave half of the shared memory`, () => {
+    const limits = toLimits(budgetMemory(limitMib * MIB, REQUEST_BYTES).rpc);
+    const { shared, ...budgets } = createRequestMemory(limits);
+    for (const [name, budget] of Object.entries(budgets)) {
+      if (/^(anonymous|unadmitted|end_user)_/.test(name))
+        budget.add("anybody", Math.min(budget.bytesMax, budget.availableTo("anybody")));
+    }
+    assert.ok(shared.freeBytes >= shared.bytesMax / 2, `${shared.freeBytes} bytes are left`);
+  });
 }
 
 test("the default is the lowest limit of the process's control groups, or the memory of the machine", () => {

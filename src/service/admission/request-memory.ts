@@ -32,7 +32,8 @@ export function createRequestMemory(limits: RequestLimits): RequestMemory {
     const reserveBytes = Math.floor((row.reserve ?? 0) * bytesMax);
     const borrows = row.reserve !== undefined && row.reserve < 1;
     shared.resize(shared.bytesMax - reserveBytes);
-    return [name, new Budget(bytesMax, borrows ? { parent: shared, reserveBytes } : undefined)];
+    const backing = { parent: shared, reserveBytes, borrower: row.borrower };
+    return [name, new Budget(bytesMax, borrows ? backing : undefined)];
   });
   return { shared, ...Object.fromEntries(budgets) };
 }
