@@ -18,5 +18,3 @@ export async function pause(clock: Clock, delayMs: number, signal?: AbortSignal)
   });
   signal?.throwIfAborted();
 }
-
-export { waitFor as pauseUnlessAborted } from "./wait.ts";

@@ -105,5 +105,3 @@ export class ChangeNotifier {
     });
   }
 }
-
-export { waitFor as atMost };

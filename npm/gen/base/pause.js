@@ -18,4 +18,3 @@ export async function pause(clock, delayMs, signal) {
     });
     signal?.throwIfAborted();
 }
-export { waitFor as pauseUnlessAborted } from "./wait.js";

@@ -9,9 +9,9 @@ import { Backoff } from "../../base/backoff.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { assert, ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
 import type { Reason } from "../../base/reasons.ts";
 import { flagOf, TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
+import { waitFor } from "../../base/wait.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import {
   BackupService,
@@ -44,7 +44,7 @@ export function repeating(transport: Transport, limits: CallLimits, retryMs = li
         const leftMs = startMs + retryMs - performance.now();
         const mayPass = isRetryable && reason !== "TOPIC_RESTORING";
         if (!mayPass || leftMs <= 0 || limits.signal.aborted) throw thrown;
-        await pauseUnlessAborted(clock, Math.min(backoff.nextDelayMs(), leftMs), limits.signal);
+        await waitFor(clock, Math.min(backoff.nextDelayMs(), leftMs), limits.signal);
       }
     }
   };

@@ -2,10 +2,11 @@ import { PartitionArchive } from "../../archive/partition-archive.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import { LEVELS } from "../../base/features.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { atMost, callerOf } from "../waiting.ts";
+import { callerOf } from "../waiting.ts";
 import { ArchiveFailures, type ArchiveTask } from "./archive-failures.ts";
 
 /** What the parts of the archiver share: the store, the work in progress, and the record of failures. */
@@ -128,7 +129,7 @@ export class ArchiveSession {
   /** Cancels the work in progress, and waits up to `waitMs` for it: nothing ends a request to a silent file server. */
   async close(waitMs: number): Promise<void> {
     this.#abort.abort();
-    await atMost(this.node.clock, waitMs, Promise.all(this.#running));
+    await waitFor(this.node.clock, waitMs, Promise.all(this.#running));
     await (await this.#store?.catch(() => undefined))?.close();
   }
 }

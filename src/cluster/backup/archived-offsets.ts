@@ -1,9 +1,9 @@
 import type { PartitionArchive } from "../../archive/partition-archive.ts";
 import { hasReason } from "../../base/errors.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import type { ArchivedRange } from "../peers/peers.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { atMost } from "../waiting.ts";
 import type { ArchiveMembership } from "./archive-membership.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 import { archivedEndOf, type LedArchive } from "./led-archive.ts";
@@ -101,7 +101,7 @@ export class ArchivedOffsets {
       .then((answer) => {
         isConfirmed = answer ?? false;
       });
-    await atMost(this.#session.node.clock, CONFIRM_MS, asking);
+    await waitFor(this.#session.node.clock, CONFIRM_MS, asking);
     if (isConfirmed !== undefined) return isConfirmed && this.of(topic) >= endOffset;
     this.#overdueCount += 1;
     void asking.then(() => {

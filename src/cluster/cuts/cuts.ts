@@ -13,6 +13,7 @@
  */
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
+import { waitFor } from "../../base/wait.ts";
 import type {
   ClusterCuts,
   CutPiece,
@@ -22,7 +23,6 @@ import type {
 } from "../../topics/transactions/cut.ts";
 import type { LocalNode } from "../local-node.ts";
 import { joinTag, splitTag } from "../peers/protocol.ts";
-import { atMost } from "../waiting.ts";
 import { combineMarks } from "./combine-marks.ts";
 import { CutParticipant, HOLD_MS_MAX } from "./cut-participant.ts";
 import {
@@ -156,7 +156,7 @@ export class Cuts implements ClusterCuts {
       const response = await this.#ask(nodeId, kind, request);
       if (response) responses.set(nodeId, response);
     };
-    await atMost(this.#node.clock, timeoutMs, Promise.all(Array.from(nodeIds, ask)));
+    await waitFor(this.#node.clock, timeoutMs, Promise.all(Array.from(nodeIds, ask)));
     // A server that holds only from now on must not be asked to mark.
     return new Map(responses);
   }

@@ -1,7 +1,7 @@
 import { rethrowBug } from "../../base/bugs.ts";
 import { hasReason } from "../../base/errors.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import { endOfFrames } from "../../storage/peer-frames.ts";
 import type { NodeContext } from "../context.ts";
@@ -91,7 +91,7 @@ export class Scrubber {
         damage.scrubbedBytes += bytes;
         next = endOfFrames(piece);
         await machine.repairGaps(piece);
-        await pauseUnlessAborted(clock, bytes / this.#bytesPerMs, this.#stopping);
+        await waitFor(clock, bytes / this.#bytesPerMs, this.#stopping);
         if (this.#stopping.aborted) return undefined;
       }
       return next;

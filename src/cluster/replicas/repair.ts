@@ -1,6 +1,6 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
 import { MIB, toOffset } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import { hasRecord } from "../../storage/frame.ts";
 import { type StoredFrames, soundUpTo } from "../../storage/frame-run.ts";
 import { gapsIn } from "../../storage/gaps.ts";
@@ -66,7 +66,7 @@ export class ReplicaRepair implements RecordRepair {
   async repairQuarantined(): Promise<void> {
     const { signal } = this.#abort;
     while (!signal.aborted && this.#quarantinedOffsets.length > 0) {
-      await pauseUnlessAborted(this.#context.clock, this.#quarantinePauseMs, signal);
+      await waitFor(this.#context.clock, this.#quarantinePauseMs, signal);
       for (const offset of this.#quarantinedOffsets) await this.repair(offset);
     }
   }

@@ -3,6 +3,7 @@ import type { FailureTolerance } from "../../base/failure-tolerance.ts";
 import { LEVELS } from "../../base/features.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
+import { waitFor } from "../../base/wait.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import type { Archiver } from "../backup/archiver.ts";
@@ -22,7 +23,6 @@ import type { NodeView } from "../node-view.ts";
 import { describeDivergence } from "../replicas/divergence-file.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { reportOldTransactions } from "../transactions/descriptions.ts";
-import { atMost } from "../waiting.ts";
 import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
 import { LoadHistory } from "./load-history.ts";
@@ -97,7 +97,7 @@ export class Survey {
         this.#diskRead = undefined;
       },
     );
-    await atMost(clock, DISK_WAIT_MS, this.#diskRead);
+    await waitFor(clock, DISK_WAIT_MS, this.#diskRead);
     const { slowDisk } = fitness;
     const down = this.#view.members().filter(({ isUp }) => isUp === false);
     const archiveFailure = this.#archiver.failure;

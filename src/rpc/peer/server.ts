@@ -8,7 +8,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
+import { waitFor } from "../../base/wait.ts";
 import type { PeerHost } from "../../cluster/peers/peers.ts";
 import type { Vitals } from "../../cluster/peers/vitals.ts";
 import {
@@ -377,6 +377,6 @@ export function limitRate(clock: Clock, bytesPerSecond: number) {
     const nowMs = clock.monotonicMs();
     const startMs = Math.max(freeMs, nowMs);
     freeMs = startMs + byteCount / bytesPerMs;
-    if (startMs > nowMs) await pauseUnlessAborted(clock, startMs - nowMs, caller);
+    if (startMs > nowMs) await waitFor(clock, startMs - nowMs, caller);
   };
 }

@@ -16,6 +16,7 @@ import type { Clock } from "../../base/environment.ts";
 import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import { hashOfKey, type KeyHash } from "../key-hash.ts";
 import type { PartitionReader } from "../reader.ts";
 import type {
@@ -202,11 +203,8 @@ export class PartitionKeyedRecords implements KeyedRecords {
       ? { ...range, before: Math.max(from, this.#reader.visibleEnd(before)) }
       : { ...range, from: Math.min(before, this.#reader.skipAborted(from)) };
     if (this.#key.length === 0) return everyOffset(query);
-    const { promise, resolve, reject } = Promise.withResolvers<KeyMatches | undefined>();
     const leftMs = Math.max(0, dueMs - this.#clock.monotonicMs());
-    const cancel = this.#clock.schedule(leftMs, () => resolve(undefined));
-    this.#index.find(this.#hash, query).finally(cancel).then(resolve, reject);
-    return await promise;
+    return await waitFor(this.#clock, leftMs, this.#index.find(this.#hash, query));
   }
 
   /**
