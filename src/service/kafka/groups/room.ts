@@ -1,4 +1,5 @@
 import { Budget } from "../../../base/budget.ts";
+import { assert } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import { MIB, printSize } from "../../../base/units.ts";
 
@@ -96,6 +97,7 @@ export class Room {
   add(owner: string, size: Size, sign: 1 | -1): void {
     this.#stored.add(owner, sign * size.storedBytes);
     this.#memory.add(owner, sign * size.memoryBytes);
+    assert(this.#memory.bytesOf(owner) >= 0, "A caller has released more room than it had");
   }
 }
 
