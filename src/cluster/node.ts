@@ -25,7 +25,7 @@ import { parsePartitionName } from "../base/partitions.ts";
 import { waitFor } from "../base/wait.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../metadata/catalogue-state.ts";
 import { CONTRADICTED, LogContradictedError } from "../raft/errors.ts";
-import { ProposalBudget } from "../raft/proposal-budget.ts";
+import { FlowControl } from "../raft/flow-control.ts";
 import { RaftNode } from "../raft/raft-node.ts";
 import { BatchCache } from "../storage/batches/batch-cache.ts";
 import type { FolderLock } from "../storage/folder-lock.ts";
@@ -183,7 +183,7 @@ export class Node implements NodeListener {
       const name = state.byId(partitionId)?.name ?? "";
       return parsePartitionName(name)?.topic ?? name;
     };
-    const proposalBudget = new ProposalBudget(
+    const flowControl = new FlowControl(
       {
         bytesMax: settings.inFlightBytesMax,
         partitionBytesMax: settings.topicInFlightBytesMax,
@@ -221,7 +221,7 @@ export class Node implements NodeListener {
     const raft = new RaftNode({
       core,
       journal,
-      proposalBudget,
+      flowControl,
       buffers,
       transport,
       clock,
@@ -308,7 +308,7 @@ export class Node implements NodeListener {
     this.#bootstrap = new Bootstrap(context, catalogue, (what) => options.onWaiting?.(what));
     this.#throttle = new Throttle({
       journal,
-      proposalBudget,
+      flowControl,
       clock,
       logger,
       journalBytesMax: settings.journalBytesMax,
@@ -405,7 +405,7 @@ export class Node implements NodeListener {
 
   /** What the budgets of `NODE_BUDGETS` hold now. */
   get budgets(): BudgetUse[] {
-    const { inFlightBytes: bytes, limits } = this.work.raft.options.proposalBudget;
+    const { inFlightBytes: bytes, limits } = this.work.raft.options.flowControl;
     return [{ name: "proposals", bytes, bytesMax: limits.bytesMax }, ...this.work.stateMemory.uses];
   }
 

@@ -1,6 +1,6 @@
 import type { CoreMessage } from "./core.ts";
 import { appendAfter, messageIndex } from "./core-messages.ts";
-import type { BudgetWaiter, PartitionBudget } from "./proposal-budget.ts";
+import type { BudgetWaiter, PartitionFlow } from "./flow-control.ts";
 
 /** An append message with entries, and how many bytes of payload belong to each of them. */
 export interface Append {
@@ -17,7 +17,7 @@ export class AppendQueue {
   /** The replica that gets them. */
   readonly to: number;
   readonly #windowBytes: number;
-  readonly #budget: PartitionBudget;
+  readonly #budget: PartitionFlow;
   readonly #onRoom: () => void;
   /** The request of the first message to the budget. */
   #claim: (BudgetWaiter & { isGranted: boolean }) | undefined;
@@ -33,7 +33,7 @@ export class AppendQueue {
   askedIndex: number | undefined;
 
   /** @param onRoom called when the budget has room for a message that had to wait */
-  constructor(to: number, windowBytes: number, budget: PartitionBudget, onRoom: () => void) {
+  constructor(to: number, windowBytes: number, budget: PartitionFlow, onRoom: () => void) {
     this.#budget = budget;
     this.#onRoom = onRoom;
     this.to = to;

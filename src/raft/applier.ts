@@ -129,7 +129,7 @@ export class Applier<O, C> {
 
   /**
    * Applies entries that were proposed here, up to `commit`, without waiting for the journal: the others are a majority that
-   * has synced them (ADR 83). Their bytes stay in the proposal budget until they are written, which bounds the lead.
+   * has synced them (ADR 83). Their bytes stay in the flow control until they are written, which bounds the lead.
    *
    * Only commands that can share an entry qualify. Others, such as trims, change files by themselves.
    */

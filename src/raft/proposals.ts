@@ -5,7 +5,7 @@ import { MIB } from "../base/units.ts";
 import { EntryPacing } from "./entry-pacing.ts";
 import type { EntryTiming } from "./entry-timing.ts";
 import { entryRefused } from "./errors.ts";
-import type { BudgetWaiter, PartitionBudget } from "./proposal-budget.ts";
+import type { BudgetWaiter, PartitionFlow } from "./flow-control.ts";
 import type { ProposeOptions, StateMachine } from "./state-machine.ts";
 
 /** Bytes of commands that share an entry, as their callers count them. A single command may have more. */
@@ -64,7 +64,7 @@ class Proposal<O, C> implements BudgetWaiter {
     this.#unwatch = caller?.whenAborted(() => queue.abandoned(this));
   }
 
-  /** Called by the proposal budget when there is memory. */
+  /** Called by the flow control when there is memory. */
   start(): void {
     this.#queue.admitted(this);
   }
@@ -95,15 +95,15 @@ interface ProposedEntry<O, C> {
 /**
  * The proposals of one replica, from the call to the answer:
  *
- *     waiting    for room in the proposal budget, which all partitions of the node share
+ *     waiting    for room in the flow control, which all partitions of the node share
  *     shared     for the next entry
  *     proposed   in an entry, until something is applied at its index
  *
- * Bytes leave the proposal budget when they are written, not when they are applied: so what waits in memory for slow or
+ * Bytes leave the flow control when they are written, not when they are applied: so what waits in memory for slow or
  * full files is bounded too, for all partitions together.
  */
 export class ProposalQueue<O, C> {
-  readonly #budget: PartitionBudget;
+  readonly #budget: PartitionFlow;
   readonly #machine: Pick<StateMachine<O, C>, "written" | "buffered" | "canShare">;
   readonly #timing: EntryTiming;
   readonly #clock: Clock;
@@ -117,7 +117,7 @@ export class ProposalQueue<O, C> {
   #isAwaited = false;
   /** The entries in flight, oldest first. A `Map` would keep finished calls in memory: see `IndexedSet`. */
   #proposed: ProposedEntry<O, C>[] = [];
-  /** Bytes that are taken from the proposal budget. */
+  /** Bytes that are taken from the flow control. */
   #bytes = 0;
   /**
    * Of these, the bytes of applied commands that are not written yet, and for which {@link #leaveWhenWritten} does
@@ -129,7 +129,7 @@ export class ProposalQueue<O, C> {
   #drained: (() => void)[] = [];
 
   constructor(
-    budget: PartitionBudget,
+    budget: PartitionFlow,
     machine: Pick<StateMachine<O, C>, "written" | "buffered" | "canShare">,
     timing: EntryTiming,
     clock: Clock,

@@ -12,7 +12,7 @@ import {
 import { isCoreMessage } from "./core-messages.ts";
 import type { EntryCacheBudget } from "./entry-cache.ts";
 import { EntryTiming } from "./entry-timing.ts";
-import type { ProposalBudget } from "./proposal-budget.ts";
+import type { FlowControl } from "./flow-control.ts";
 import type { RaftEnvelope, RaftReceiver, RaftTransport } from "./state-machine.ts";
 
 /** Limits for the memory and the time of a node's partitions. */
@@ -131,7 +131,7 @@ export interface RaftNodeOptions {
   readonly core: RaftCore | (() => Promise<RaftCore>);
   readonly transport: RaftTransport;
   readonly journal: ReplicaJournal;
-  readonly proposalBudget: ProposalBudget;
+  readonly flowControl: FlowControl;
   /** The pool for the payloads of entries; absent: none are pooled. */
   readonly buffers?: BufferPool;
   readonly clock: Clock;
@@ -420,7 +420,7 @@ export class RaftNode implements RaftReceiver {
     this.#lastTickMs = nowMs;
     this.#schedule();
     try {
-      this.options.proposalBudget.tick(elapsedMs);
+      this.options.flowControl.tick(elapsedMs);
       for (let left = Math.min(Math.max(due, 1), TICKS_MADE_UP_MAX); left > 0; left -= 1) {
         this.#tickAll();
       }

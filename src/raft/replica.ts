@@ -155,7 +155,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** The node's tick at which an entry was applied last. */
   #appliedTick = 0;
-  /** The node's tick since which there have been entries in flight. A wait for the proposal budget comes before it. */
+  /** The node's tick since which there have been entries in flight. A wait for the flow control comes before it. */
   #proposingTick = 0;
   /** Membership at {@link appliedIndex}. */
   conf: ConfState;
@@ -191,7 +191,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     start: ReplicaStart,
   ) {
     const { limits } = node;
-    const { journal, clock, proposalBudget } = node.options;
+    const { journal, clock, flowControl } = node.options;
     const { replicaId, conf } = start;
     this.partitionId = start.partitionId;
     this.replicaId = replicaId;
@@ -208,7 +208,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const { tracer } = node.options;
     this.#traces = tracer && new EntryTraces(tracer);
     this.#proposals = new ProposalQueue<O, C>(
-      proposalBudget.forPartition(this.partitionId, () => this.#proposals.delayed()),
+      flowControl.forPartition(this.partitionId, () => this.#proposals.delayed()),
       machine,
       node.entryTiming,
       clock,
@@ -523,7 +523,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (!isWhole || !hasRoom) return;
     const isCommitted = messageIndex(message) < messageCommit(message);
     if (this.#space?.declines(payloads, isCommitted) && !this.#isNeededForRoom(payloads)) return;
-    if (!this.#node.options.proposalBudget.tryReplicate(this.partitionId, payloads)) return;
+    if (!this.#node.options.flowControl.tryReplicate(this.partitionId, payloads)) return;
     this.#step((core) => {
       // Another entry with one of these indexes is staged: the core decides about that one first.
       if (this.#log.hasOtherStaged(entries)) this.#processReady();

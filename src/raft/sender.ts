@@ -38,7 +38,7 @@ export interface SendingReplica {
 
 /** The part of a node that is needed here. */
 interface SendingNode extends Pick<RaftNode, "limits" | "nodeOf" | "whenRoom" | "inTurn"> {
-  readonly options: Pick<RaftNodeOptions, "journal" | "clock" | "proposalBudget"> &
+  readonly options: Pick<RaftNodeOptions, "journal" | "clock" | "flowControl"> &
     Partial<Pick<RaftNodeOptions, "listener">>;
 }
 
@@ -149,7 +149,7 @@ export class RaftSender {
     if (known !== undefined) return known;
     const { limits, options } = this.#node;
     const { partitionId } = this.#replica;
-    const budget = options.proposalBudget
+    const budget = options.flowControl
       .forFollower(this.#node.nodeOf(partitionId, to) ?? "")
       .forPartition(partitionId);
     const queue: AppendQueue = new AppendQueue(to, limits.inflightBytesMax, budget, () =>

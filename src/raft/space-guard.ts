@@ -40,7 +40,7 @@ export class SpaceGuard {
 
   /** The room that accepted commands will take. The other voters are assumed to have as much in flight as this node. */
   get promisedBytes(): number {
-    const { inFlightBytes, waitingBytes } = this.#node.options.proposalBudget;
+    const { inFlightBytes, waitingBytes } = this.#node.options.flowControl;
     return this.#replica.conf.voters.length * inFlightBytes + waitingBytes;
   }
 

@@ -109,7 +109,7 @@ export interface StateMachine<O, C> {
   apply(payload: Uint8Array, index: number, term: number): readonly O[];
   /**
    * False while too much waits to be written to files; then call {@link whenCanApply}. Not checked for commands that
-   * were proposed here: the proposal budget limits those. Checked for entries without a command, too: after a copy that was
+   * were proposed here: the flow control limits those. Checked for entries without a command, too: after a copy that was
    * given up no checkpoint is possible before the next entry.
    */
   canApply(): boolean;

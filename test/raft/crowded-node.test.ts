@@ -12,7 +12,7 @@ function crowded(count: number, isUp = true) {
   const clock = new SimClock();
   const options = {
     clock,
-    proposalBudget: { tick() {} },
+    flowControl: { tick() {} },
     members: { nodeOf: () => "peer", isUp: () => isUp },
     limits: { crowdCount: 10 },
   };

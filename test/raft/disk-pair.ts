@@ -1,7 +1,7 @@
 import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { Journal } from "../../src/journal/journal.ts";
 import { type ConfState, confOf } from "../../src/raft/core.ts";
-import { ProposalBudget } from "../../src/raft/proposal-budget.ts";
+import { FlowControl } from "../../src/raft/flow-control.ts";
 import { RaftNode } from "../../src/raft/raft-node.ts";
 import { Replica } from "../../src/raft/replica.ts";
 import type { PassingCore } from "../../src/testing/passing-core.ts";
@@ -132,7 +132,7 @@ export class DiskMember {
         },
       },
       journal,
-      proposalBudget: new ProposalBudget(LANE),
+      flowControl: new FlowControl(LANE),
       listener: { failed: onFailure, replicaFailed: (_topicId, error) => onFailure(error) },
     });
     this.partition = new Replica(this.node, machine, machine, {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB, MIB } from "../../src/base/units.ts";
 import { DrainWindow } from "../../src/raft/drain-window.ts";
-import { ProposalBudget } from "../../src/raft/proposal-budget.ts";
+import { FlowControl } from "../../src/raft/flow-control.ts";
 
 const TICK_MS = 100;
 
@@ -25,7 +25,7 @@ function setUp() {
     waitingBytesMax: MIB,
     waitingCountMax: 2,
   };
-  const budget = new ProposalBudget(limits, (id) => `${Math.floor(id / 10)}`);
+  const budget = new FlowControl(limits, (id) => `${Math.floor(id / 10)}`);
   const started: number[] = [];
   const propose = (id: number, bytes = 2 * MIB) => {
     const partition = budget.forPartition(id);

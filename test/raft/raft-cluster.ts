@@ -2,7 +2,7 @@ import { poisoningPool } from "../../src/base/buffer-pool.ts";
 import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { MIB } from "../../src/base/units.ts";
 import { type ConfState, type CorePartition, confOf } from "../../src/raft/core.ts";
-import { ProposalBudget } from "../../src/raft/proposal-budget.ts";
+import { FlowControl } from "../../src/raft/flow-control.ts";
 import { type RaftLimits, RaftNode } from "../../src/raft/raft-node.ts";
 import { Replica } from "../../src/raft/replica.ts";
 import type { RaftEnvelope } from "../../src/raft/state-machine.ts";
@@ -124,7 +124,7 @@ export class Member {
       fitness: this.fitness,
       journal: this.journal,
       buffers: poisoningPool(),
-      proposalBudget: new ProposalBudget(ADMISSION),
+      flowControl: new FlowControl(ADMISSION),
       sendsLargeStates: () => cluster.sendsLargeStates,
       listener: {
         failed: (error) => this.failures.push(error),

@@ -6,7 +6,7 @@ import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { MIB } from "../../src/base/units.ts";
 import { Journal } from "../../src/journal/journal.ts";
 import { confOf } from "../../src/raft/core.ts";
-import { ProposalBudget } from "../../src/raft/proposal-budget.ts";
+import { FlowControl } from "../../src/raft/flow-control.ts";
 import { RaftNode } from "../../src/raft/raft-node.ts";
 import { Replica } from "../../src/raft/replica.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
@@ -55,7 +55,7 @@ async function open(
     clock,
     logger: SILENT_LOGGER,
     journal,
-    proposalBudget: new ProposalBudget(LANE),
+    flowControl: new FlowControl(LANE),
     listener: { failed: onFailure, replicaFailed: (_topicId, error) => onFailure(error) },
     transport: { send: () => false },
     members: { nodeOf: () => undefined },

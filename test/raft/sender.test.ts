@@ -14,7 +14,7 @@ import {
 } from "../../src/raft/core-messages.ts";
 import { describePayload } from "../../src/raft/entries.ts";
 import { EntryCache } from "../../src/raft/entry-cache.ts";
-import { ProposalBudget } from "../../src/raft/proposal-budget.ts";
+import { FlowControl } from "../../src/raft/flow-control.ts";
 import { DEFAULT_RAFT_LIMITS } from "../../src/raft/raft-node.ts";
 import { RaftSender, type SendingReplica } from "../../src/raft/sender.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
@@ -90,7 +90,7 @@ function setUp(options: { messageBytesMax?: number; holdMs?: number } = {}) {
     options: {
       journal,
       clock,
-      proposalBudget: new ProposalBudget({
+      flowControl: new FlowControl({
         bytesMax: 0,
         partitionBytesMax: 0,
         waitingBytesMax: 0,

@@ -194,7 +194,7 @@ test("draining waits for what is gathered", async () => {
 
 test("an entry takes so many bytes of commands and no more, but any single one", async () => {
   const { journal, machine, node, partition } = await startSole({ partitionBytesMax: 10 * MIB });
-  node.options.proposalBudget.window.bytes = 10 * MIB;
+  node.options.flowControl.window.bytes = 10 * MIB;
   const sizes = [MIB / 2, MIB / 2, 1, 3 * MIB, 1];
   const calls = sizes.map((bytes, at) => partition.propose("abcde".charAt(at), { bytes }));
   journal.flush();

@@ -3,7 +3,7 @@ import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { MIB } from "../../src/base/units.ts";
 import type { StoredEntry } from "../../src/journal/types.ts";
 import { confOf, type RaftCore } from "../../src/raft/core.ts";
-import { ProposalBudget } from "../../src/raft/proposal-budget.ts";
+import { FlowControl } from "../../src/raft/flow-control.ts";
 import { RaftNode } from "../../src/raft/raft-node.ts";
 import { Replica } from "../../src/raft/replica.ts";
 import type { ProposeOptions } from "../../src/raft/state-machine.ts";
@@ -49,7 +49,7 @@ export function openSole(options: SoleOptions = {}) {
     clock,
     logger: SILENT_LOGGER,
     buffers: poisoningPool(),
-    proposalBudget: new ProposalBudget(limits),
+    flowControl: new FlowControl(limits),
     listener: {
       partitionChanged: options.onChange ?? (() => {}),
       replicaFailed: (_topicId, error) => onFailure(error),

@@ -1,7 +1,7 @@
 import type { Clock, Logger } from "../../base/environment.ts";
 import { KIB } from "../../base/units.ts";
 import type { Journal } from "../../journal/journal.ts";
-import type { ProposalBudget, RateLimit } from "../../raft/proposal-budget.ts";
+import type { FlowControl, RateLimit } from "../../raft/flow-control.ts";
 import { FairRate } from "./fair-rate.ts";
 
 const TICK_MS = 20;
@@ -27,7 +27,7 @@ const RESUMED = "Checkpoints have caught up; appends are no longer slowed";
 
 interface ThrottleOptions {
   readonly journal: Pick<Journal, "usedBytes">;
-  readonly proposalBudget: ProposalBudget;
+  readonly flowControl: FlowControl;
   readonly clock: Clock;
   readonly logger: Pick<Logger, "info" | "warn">;
   /** The journal's size above which appends are slowed. At twice this size, leaders accept none. */
@@ -93,7 +93,7 @@ export class Throttle implements RateLimit {
   }
 
   #tick(elapsedMs: number): void {
-    const { clock, logger, proposalBudget, journalBytesMax } = this.#options;
+    const { clock, logger, flowControl, journalBytesMax } = this.#options;
     const room = this.#room;
     if (room === 1) {
       if (this.#hasWarned) logger.info(RESUMED);
@@ -111,13 +111,13 @@ export class Throttle implements RateLimit {
     if (room === 0) this.#stopAppends();
     else this.#warn(SLOWED);
     // Last: appends that wait may start at once.
-    proposalBudget.limitRate(this);
-    if (room > 0) proposalBudget.hold(false);
+    flowControl.limitRate(this);
+    if (room > 0) flowControl.hold(false);
   }
 
   #stopAppends(): void {
     this.#warn(STOPPED);
-    this.#options.proposalBudget.hold(true);
+    this.#options.flowControl.hold(true);
   }
 
   #lift(): void {
@@ -125,8 +125,8 @@ export class Throttle implements RateLimit {
     this.#cancel = undefined;
     this.#proposed.clear();
     this.#replicated.clear();
-    this.#options.proposalBudget.limitRate(undefined);
-    this.#options.proposalBudget.hold(false);
+    this.#options.flowControl.limitRate(undefined);
+    this.#options.flowControl.hold(false);
   }
 
   #warn(message: string): void {

@@ -150,7 +150,7 @@ test("Retention goes on while the journal is too long to take what compaction de
   const records = updates("a", 30).map(toBody);
   await node.topics.topic("compacted").produce({ records });
   await node.topics.topic("trimmed").produce({ records: texts("old") });
-  node.work.raft.options.proposalBudget.hold(true);
+  node.work.raft.options.flowControl.hold(true);
   await clock.advance(200 * SECOND_MS);
   assert.equal(node.topics.topic("trimmed").status().firstOffset, 1);
   assert.equal(node.topics.topic("compacted").compaction?.removedRecords, 0);

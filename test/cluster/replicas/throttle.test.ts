@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { Throttle } from "../../../src/cluster/replicas/throttle.ts";
-import { ProposalBudget } from "../../../src/raft/proposal-budget.ts";
+import { FlowControl } from "../../../src/raft/flow-control.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 
 const LIGHT = 0;
@@ -20,13 +20,13 @@ function setUp(usedMib: number) {
     waitingBytesMax: 1e9,
     waitingCountMax: 1e9,
   };
-  const proposalBudget = new ProposalBudget(limits);
-  proposalBudget.window.bytes = limits.bytesMax;
+  const flowControl = new FlowControl(limits);
+  flowControl.window.bytes = limits.bytesMax;
   const lines: string[] = [];
   const log = (message: string) => void lines.push(message);
   const throttle = new Throttle({
     journal,
-    proposalBudget,
+    flowControl,
     clock,
     logger: { info: log, warn: log },
     journalBytesMax: 100 * MIB,
@@ -34,7 +34,7 @@ function setUp(usedMib: number) {
     needsCheckpoint: (partitionId) => partitionId === UNSAVED,
   });
   throttle.poke();
-  const light = proposalBudget.forPartition(LIGHT);
+  const light = flowControl.forPartition(LIGHT);
   const admitsLight = () => {
     const waiter = { bytes: KIB, start: () => {} };
     const isAdmitted = light.request(waiter);
@@ -45,7 +45,7 @@ function setUp(usedMib: number) {
   const flood = () => {
     const admitted: number[] = [];
     for (let id = 1; id <= 10; id += 1) {
-      const partition = proposalBudget.forPartition(id);
+      const partition = flowControl.forPartition(id);
       for (let count = 0; count < 100; count += 1) {
         const start = () => admitted.push(id);
         if (partition.request({ bytes: BATCH_BYTES, start })) start();
@@ -53,7 +53,7 @@ function setUp(usedMib: number) {
     }
     return admitted;
   };
-  return { clock, journal, throttle, proposalBudget, lines, admitsLight, flood };
+  return { clock, journal, throttle, flowControl, lines, admitsLight, flood };
 }
 
 test("a short journal holds nothing back", () => {
@@ -105,19 +105,19 @@ test("at twice the limit nothing comes in until the journal is shorter, and each
 
 test("at three times the limit, a follower that needs a checkpoint accepts no entries", () => {
   const payloads = [new Uint8Array(KIB)];
-  assert.ok(setUp(299).proposalBudget.tryReplicate(UNSAVED, payloads));
-  assert.ok(!setUp(300).proposalBudget.tryReplicate(UNSAVED, payloads));
+  assert.ok(setUp(299).flowControl.tryReplicate(UNSAVED, payloads));
+  assert.ok(!setUp(300).flowControl.tryReplicate(UNSAVED, payloads));
 });
 
 test("a follower with nothing to save drops only the entries of a heavy topic", async () => {
-  const { proposalBudget, clock } = setUp(300);
+  const { flowControl, clock } = setUp(300);
   const large = [new Uint8Array(MIB)];
-  assert.ok(proposalBudget.tryReplicate(1, large));
-  assert.ok(!proposalBudget.tryReplicate(2, large));
-  assert.ok(proposalBudget.tryReplicate(2, []));
-  assert.ok(proposalBudget.tryReplicate(LIGHT, [new Uint8Array(KIB)]));
+  assert.ok(flowControl.tryReplicate(1, large));
+  assert.ok(!flowControl.tryReplicate(2, large));
+  assert.ok(flowControl.tryReplicate(2, []));
+  assert.ok(flowControl.tryReplicate(LIGHT, [new Uint8Array(KIB)]));
   await clock.advance(500);
-  assert.ok(proposalBudget.tryReplicate(2, large));
+  assert.ok(flowControl.tryReplicate(2, large));
 });
 
 test("a throttle that is closed lets all in", () => {

@@ -72,7 +72,7 @@ test("a topic can be deleted on a full disk, however many transactions have ende
 test("an abandoned transaction ends while all appends wait for the disk", async (t) => {
   const { cluster, node } = await begin(t);
   await open(cluster, "t", "default");
-  node.work.raft.options.proposalBudget.hold(true);
+  node.work.raft.options.flowControl.hold(true);
   await cluster.until(() => node.topics.topic("t").status().nextOffset === 1);
 });
 

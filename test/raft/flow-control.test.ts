@@ -4,11 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
-import {
-  type BudgetWaiter,
-  type PartitionBudget,
-  ProposalBudget,
-} from "../../src/raft/proposal-budget.ts";
+import { type BudgetWaiter, FlowControl, type PartitionFlow } from "../../src/raft/flow-control.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { isAtLeast } from "../support/tier.ts";
 
@@ -16,7 +12,7 @@ const LIMITS = { bytesMax: 100, partitionBytesMax: 40, waitingBytesMax: 60, wait
 
 /** Calls `start` when there is room: at once, or later. @returns who waits, in the second case */
 function request(
-  partition: PartitionBudget,
+  partition: PartitionFlow,
   bytes: number,
   start: () => void = () => {},
 ): BudgetWaiter | undefined {
@@ -27,7 +23,7 @@ function request(
 }
 
 test("within the limits a turn comes at once", () => {
-  const partition = new ProposalBudget(LIMITS).forPartition();
+  const partition = new FlowControl(LIMITS).forPartition();
   let started = 0;
   const start = () => {
     started += 1;
@@ -39,7 +35,7 @@ test("within the limits a turn comes at once", () => {
 });
 
 test("beyond a partition's limit turns wait, in order, also small ones behind a large one", () => {
-  const partition = new ProposalBudget(LIMITS).forPartition();
+  const partition = new FlowControl(LIMITS).forPartition();
   const started: string[] = [];
   request(partition, 40, () => started.push("first"));
   request(partition, 30, () => started.push("large"));
@@ -50,7 +46,7 @@ test("beyond a partition's limit turns wait, in order, also small ones behind a 
 });
 
 test("what is larger than a limit gets its turn alone", () => {
-  const partition = new ProposalBudget(LIMITS).forPartition();
+  const partition = new FlowControl(LIMITS).forPartition();
   const started: number[] = [];
   request(partition, 1, () => started.push(1));
   request(partition, 1_000, () => started.push(1_000));
@@ -64,7 +60,7 @@ test("what is larger than a limit gets its turn alone", () => {
 });
 
 test("beyond the limits of waiting one is refused with what waits", () => {
-  const partition = new ProposalBudget(LIMITS).forPartition();
+  const partition = new FlowControl(LIMITS).forPartition();
   request(partition, 40);
   request(partition, 50);
   assert.throws(
@@ -79,12 +75,12 @@ test("beyond the limits of waiting one is refused with what waits", () => {
 });
 
 test("nobody overtakes a partition that waits for the common limit", () => {
-  const proposalBudget = new ProposalBudget(LIMITS);
+  const flowControl = new FlowControl(LIMITS);
   const [a, b, c, d] = [
-    proposalBudget.forPartition(),
-    proposalBudget.forPartition(),
-    proposalBudget.forPartition(),
-    proposalBudget.forPartition(),
+    flowControl.forPartition(),
+    flowControl.forPartition(),
+    flowControl.forPartition(),
+    flowControl.forPartition(),
   ];
   const started: string[] = [];
   for (const partition of [a, b]) request(partition, 40);
@@ -96,7 +92,7 @@ test("nobody overtakes a partition that waits for the common limit", () => {
 });
 
 test("a turn that is withdrawn never comes, and those behind it move up", () => {
-  const partition = new ProposalBudget(LIMITS).forPartition();
+  const partition = new FlowControl(LIMITS).forPartition();
   const started: string[] = [];
   request(partition, 40);
   const turn = request(partition, 30, () => started.push("withdrawn"));
@@ -109,26 +105,26 @@ test("a turn that is withdrawn never comes, and those behind it move up", () => 
 });
 
 test("while it is held all wait, and then come in order", () => {
-  const proposalBudget = new ProposalBudget(LIMITS);
-  const partition = proposalBudget.forPartition();
+  const flowControl = new FlowControl(LIMITS);
+  const partition = flowControl.forPartition();
   const started: number[] = [];
   request(partition, 1, () => started.push(1));
-  proposalBudget.hold(true);
+  flowControl.hold(true);
   request(partition, 1, () => started.push(2));
   partition.leave(1);
   request(partition, 1, () => started.push(3));
   assert.deepEqual(started, [1]);
-  proposalBudget.hold(false);
+  flowControl.hold(false);
   assert.deepEqual(started, [1, 2, 3]);
 });
 
 test("thousands who leave as soon as they are started need no deep stack", () => {
-  const proposalBudget = new ProposalBudget({
+  const flowControl = new FlowControl({
     ...LIMITS,
     waitingCountMax: 100_000,
     waitingBytesMax: 1e9,
   });
-  const partition = proposalBudget.forPartition();
+  const partition = flowControl.forPartition();
   let started = 0;
   request(partition, 40);
   for (let count = 0; count < 15_000; count += 1) {
@@ -139,30 +135,28 @@ test("thousands who leave as soon as they are started need no deep stack", () =>
   }
   partition.leave(40);
   assert.equal(started, 15_000);
-  assert.equal(proposalBudget.inFlightBytes, 0);
+  assert.equal(flowControl.inFlightBytes, 0);
 });
 
 // Goal: limits hold and nobody is forgotten. Method: random requests, leaves and withdrawals on some partitions.
 for (const seed of seedsFromEnv(isAtLeast("release") ? 50 : 17)) {
   test(`limits hold, partitions are in order, and all get their turn (seed ${seed})`, () => {
     const random = makeRandom(seed);
-    const proposalBudget = new ProposalBudget({
+    const flowControl = new FlowControl({
       ...LIMITS,
       waitingCountMax: 1_000,
       waitingBytesMax: 1e6,
     });
     const partitions = [
-      proposalBudget.forPartition(),
-      proposalBudget.forPartition(),
-      proposalBudget.forPartition(),
+      flowControl.forPartition(),
+      flowControl.forPartition(),
+      flowControl.forPartition(),
     ];
-    const started: { partition: PartitionBudget; bytes: number }[] = [];
-    const asked = new Map<PartitionBudget, number[]>(
-      partitions.map((partition) => [partition, []]),
-    );
+    const started: { partition: PartitionFlow; bytes: number }[] = [];
+    const asked = new Map<PartitionFlow, number[]>(partitions.map((partition) => [partition, []]));
     let number = 0;
     for (let step = 0; step < 400; step += 1) {
-      const partition = partitions[integerFrom(random, 0, 2)] as PartitionBudget;
+      const partition = partitions[integerFrom(random, 0, 2)] as PartitionFlow;
       if (random() < 0.5) {
         const bytes = integerFrom(random, 1, 60);
         number += 1;
@@ -181,7 +175,7 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 50 : 17)) {
         done?.partition.leave(done.bytes);
       }
       const sum = (of: typeof started) => of.reduce((total, { bytes }) => total + bytes, 0);
-      assert.equal(proposalBudget.inFlightBytes, sum(started));
+      assert.equal(flowControl.inFlightBytes, sum(started));
       if (started.length > 1) assert.ok(sum(started) <= LIMITS.bytesMax);
       for (const each of partitions) {
         const mine = started.filter((one) => one.partition === each);
@@ -191,7 +185,7 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 50 : 17)) {
     for (let done = started.pop(); done !== undefined; done = started.pop()) {
       done.partition.leave(done.bytes);
     }
-    assert.equal(proposalBudget.waitingCount, 0, "somebody waits for ever");
-    assert.equal(proposalBudget.inFlightBytes, 0);
+    assert.equal(flowControl.waitingCount, 0, "somebody waits for ever");
+    assert.equal(flowControl.inFlightBytes, 0);
   });
 }

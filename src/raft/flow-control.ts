@@ -48,9 +48,9 @@ export interface RateLimit {
 /** What the active partitions of one topic share. */
 interface TopicAccount {
   readonly name: string;
-  readonly active: Set<PartitionBudget>;
+  readonly active: Set<PartitionFlow>;
   /** Those with waiting proposals, the next one first. */
-  readonly waiting: Set<PartitionBudget>;
+  readonly waiting: Set<PartitionFlow>;
   /** The bytes in flight in those that make progress, and in those that are stalled. */
   movingBytes: number;
   stalledBytes: number;
@@ -72,7 +72,7 @@ function windowBytesOf({ movingBytes, stalledBytes }: TopicAccount): number {
  * A partition's proposals start in order. One that is larger than a limit starts when no other one is in flight. Beyond the
  * limits proposals wait, and beyond the limits for waiting they are refused, so memory does not run out.
  */
-export class ProposalBudget {
+export class FlowControl {
   readonly limits: BudgetLimits;
   readonly window = new DrainWindow();
   /** In all partitions together, as the next three. */
@@ -86,13 +86,13 @@ export class ProposalBudget {
   readonly #topicOf: (partitionId: number) => string;
   /** The topics with partitions that have had proposals since the last tick. */
   readonly #topics = new Map<string, TopicAccount>();
-  readonly #followers = new Map<string, ProposalBudget>();
+  readonly #followers = new Map<string, FlowControl>();
   /** Topics with waiting proposals, the next one first. */
   readonly #waitingTopics = new Set<TopicAccount>();
   /** Set by {@link limitRate}. */
   rateLimit: RateLimit | undefined;
   /** Partitions whose next proposal the rate limit has refused. They rejoin the others at the next {@link limitRate}. */
-  readonly #slowedPartitions = new Set<PartitionBudget>();
+  readonly #slowedPartitions = new Set<PartitionFlow>();
   #isAdmitting = false;
   #admitsAgain = false;
 
@@ -121,14 +121,14 @@ export class ProposalBudget {
    * The budget for the entries that were sent to another node and are not in its journal yet. A majority does not wait for
    * its slowest follower, so the window of the proposals does not limit the queue there.
    */
-  forFollower(nodeId: string): ProposalBudget {
-    const budget = this.#followers.get(nodeId) ?? new ProposalBudget(ONLY_WINDOW, this.#topicOf);
+  forFollower(nodeId: string): FlowControl {
+    const budget = this.#followers.get(nodeId) ?? new FlowControl(ONLY_WINDOW, this.#topicOf);
     this.#followers.set(nodeId, budget);
     return budget;
   }
 
   /** Called by a partition that becomes active. */
-  join(partition: PartitionBudget): TopicAccount {
+  join(partition: PartitionFlow): TopicAccount {
     const name = partition.topicName;
     const topic = this.#topics.get(name) ?? {
       name,
@@ -175,12 +175,12 @@ export class ProposalBudget {
   }
 
   /** @param onDelay called after each tick in which the partition had bytes in flight, and finished none */
-  forPartition(partitionId = 0, onDelay = () => {}): PartitionBudget {
-    return new PartitionBudget(this, partitionId, this.#topicOf(partitionId), onDelay);
+  forPartition(partitionId = 0, onDelay = () => {}): PartitionFlow {
+    return new PartitionFlow(this, partitionId, this.#topicOf(partitionId), onDelay);
   }
 
   /** Called by partitions when there is no memory for a proposal now. @throws RATE_LIMITED when too many wait */
-  queue(partition: PartitionBudget, waiter: BudgetWaiter): void {
+  queue(partition: PartitionFlow, waiter: BudgetWaiter): void {
     const { bytes } = waiter;
     const { bytesMax, waitingBytesMax, waitingCountMax } = this.limits;
     const waitingCount = this.waitingCount;
@@ -207,7 +207,7 @@ export class ProposalBudget {
   }
 
   /** Called by partitions when a proposal does not wait any more. */
-  forget(partition: PartitionBudget, { bytes }: BudgetWaiter): void {
+  forget(partition: PartitionFlow, { bytes }: BudgetWaiter): void {
     this.waitingBytes -= bytes;
     this.waitingCount -= 1;
     if (partition.waiting.length > 0) return;
@@ -267,13 +267,13 @@ export class ProposalBudget {
     }
   }
 
-  #enqueue(partition: PartitionBudget): void {
+  #enqueue(partition: PartitionFlow): void {
     const topic = partition.activate();
     topic.waiting.add(partition);
     this.#waitingTopics.add(topic);
   }
 
-  #dequeue(partition: PartitionBudget): void {
+  #dequeue(partition: PartitionFlow): void {
     const topic = partition.activate();
     topic.waiting.delete(partition);
     if (topic.waiting.size === 0) this.#waitingTopics.delete(topic);
@@ -284,11 +284,11 @@ export class ProposalBudget {
   }
 }
 
-/** One partition's share of a {@link ProposalBudget}. */
-export class PartitionBudget {
-  /** Waiting proposals, in order. Used by the proposal budget. */
+/** One partition's share of a {@link FlowControl}. */
+export class PartitionFlow {
+  /** Waiting proposals, in order. Used by the flow control. */
   readonly waiting: BudgetWaiter[] = [];
-  readonly #proposalBudget: ProposalBudget;
+  readonly #flowControl: FlowControl;
   inFlightBytes = 0;
   readonly partitionId: number;
   readonly topicName: string;
@@ -300,24 +300,24 @@ export class PartitionBudget {
   #isStalled = false;
 
   constructor(
-    proposalBudget: ProposalBudget,
+    flowControl: FlowControl,
     partitionId: number,
     topicName: string,
     onDelay: () => void,
   ) {
     this.partitionId = partitionId;
     this.topicName = topicName;
-    this.#proposalBudget = proposalBudget;
+    this.#flowControl = flowControl;
     this.#onDelay = onDelay;
   }
 
   /** Makes the partition active, until a tick finds it without proposals. */
   activate(): TopicAccount {
-    this.#topic ??= this.#proposalBudget.join(this);
+    this.#topic ??= this.#flowControl.join(this);
     return this.#topic;
   }
 
-  /** Called by the proposal budget while the partition is active. */
+  /** Called by the flow control while the partition is active. */
   tick(): void {
     if (this.inFlightBytes > 0) {
       this.#busyTicks += 1;
@@ -333,12 +333,12 @@ export class PartitionBudget {
   stall(): void {
     if (this.#isStalled) return;
     this.#isStalled = true;
-    this.#proposalBudget.count(this.activate(), -this.inFlightBytes, this.inFlightBytes);
+    this.#flowControl.count(this.activate(), -this.inFlightBytes, this.inFlightBytes);
   }
 
   #resume(): void {
     if (this.#isStalled)
-      this.#proposalBudget.count(this.activate(), this.inFlightBytes, -this.inFlightBytes);
+      this.#flowControl.count(this.activate(), this.inFlightBytes, -this.inFlightBytes);
     this.#isStalled = false;
     this.#busyTicks = 0;
   }
@@ -350,7 +350,7 @@ export class PartitionBudget {
    */
   request(waiter: BudgetWaiter): boolean {
     const { bytes } = waiter;
-    const all = this.#proposalBudget;
+    const all = this.#flowControl;
     this.activate();
     if (
       !all.isBlocked &&
@@ -367,14 +367,14 @@ export class PartitionBudget {
   }
 
   fits(bytes: number): boolean {
-    const { partitionBytesMax } = this.#proposalBudget.limits;
+    const { partitionBytesMax } = this.#flowControl.limits;
     const hasMemory = this.inFlightBytes === 0 || this.inFlightBytes + bytes <= partitionBytesMax;
     return hasMemory && this.fitsWindow(bytes);
   }
 
   /** The last proposal may exceed the window. A stalled partition has a window of its own. */
   fitsWindow(bytes: number): boolean {
-    const all = this.#proposalBudget;
+    const all = this.#flowControl;
     const topic = this.#topic;
     if (this.inFlightBytes >= all.window.bytes) return false;
     return (
@@ -386,20 +386,20 @@ export class PartitionBudget {
 
   /** See {@link DrainWindow.committed}. */
   committed(latencyMs: number, isReplicated: boolean): void {
-    this.#proposalBudget.window.committed(latencyMs, isReplicated);
+    this.#flowControl.window.committed(latencyMs, isReplicated);
   }
 
   /** Takes memory at once, also beyond the limits. */
   enter(bytes: number): void {
     const stalledBytes = this.#isStalled ? bytes : 0;
     this.inFlightBytes += bytes;
-    this.#proposalBudget.count(this.activate(), bytes - stalledBytes, stalledBytes);
+    this.#flowControl.count(this.activate(), bytes - stalledBytes, stalledBytes);
   }
 
   /** Returns the memory of proposals that were written. */
   finish(bytes: number): void {
     this.#resume();
-    this.#proposalBudget.window.drained(bytes);
+    this.#flowControl.window.drained(bytes);
     this.leave(bytes);
   }
 
@@ -407,7 +407,7 @@ export class PartitionBudget {
   leave(bytes: number): void {
     this.enter(-bytes);
     if (this.inFlightBytes === 0) this.#resume();
-    this.#proposalBudget.admit();
+    this.#flowControl.admit();
   }
 
   /** Ends a wait: the waiter will not be started. */
@@ -415,7 +415,7 @@ export class PartitionBudget {
     const place = this.waiting.indexOf(waiter);
     if (place < 0) return;
     this.waiting.splice(place, 1);
-    this.#proposalBudget.forget(this, waiter);
-    this.#proposalBudget.admit();
+    this.#flowControl.forget(this, waiter);
+    this.#flowControl.admit();
   }
 }
