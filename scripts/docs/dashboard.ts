@@ -47,6 +47,10 @@ function byGroup(metric: string, combined: "max" | "sum" = "max"): Query {
   };
 }
 
+function rateByGroup(metric: string): Query {
+  return { expr: `topk(10, ${sum("topic, group", metric)})`, legend: "{{topic}} {{group}}" };
+}
+
 /** Servers before 0.5.0 count only topics, each of which has one partition. */
 function partitions(state: string): string {
   return `proglog_cluster_partitions_${state}{${OF}} or proglog_cluster_topics_${state}{${OF}}`;
@@ -134,6 +138,18 @@ const ROWS: readonly (readonly [string, readonly Panel[]])[] = [
         byGroup("proglog_group_oldest_open_age_seconds"),
       ),
       panel("Dead letters", "count", byGroup("proglog_group_aside_records", "sum")),
+      panel("Jobs done", "ops", rateByGroup("proglog_group_done_records_total")),
+      panel("Failed attempts", "ops", rateByGroup("proglog_group_failed_attempts_total")),
+      panel("Expired leases", "ops", rateByGroup("proglog_group_expired_attempts_total")),
+      panel("Waiting time before the first attempt", "s", byGroup("proglog_group_wait_seconds")),
+      panel("Live workers (groups with the fewest)", "count", {
+        expr: `bottomk(10, max by (topic, group) (proglog_group_workers{${OF}}))`,
+        legend: "{{topic}} {{group}}",
+      }),
+      panel("Overdue schedules", "count", {
+        expr: `topk(10, sum by (topic) (proglog_topic_overdue_schedules{${OF}}))`,
+        legend: "{{topic}}",
+      }),
     ],
   ],
   [

@@ -1,7 +1,7 @@
 /*
  * The client libraries and the CLI name the members of a consumer group `HOST.PID.RANDOM`, optionally followed by `-N`, so
- * that operators can tell which process holds or has failed a record. The server uses this only to isolate the
- * suspects of a crash.
+ * that operators can tell which process holds or has failed a record. The server uses this only to count workers, and to
+ * isolate the suspects of a crash.
  */
 
 /** The end of a long host name is kept, because that is where the names of containers differ. */
@@ -24,4 +24,14 @@ export function memberName({ host, pid }: MemberProcess, random: string): string
 export function processOfMember(name: string): MemberProcess | undefined {
   const [, host, pid] = MEMBER_NAME.exec(name) ?? [];
   return host === undefined ? undefined : { host, pid: Number(pid) };
+}
+
+/** Names the worker to which a member belongs: `HOST[PID]` if that is known. */
+export function workerOfMember(name: string): string {
+  const found = processOfMember(name);
+  return found ? `${found.host}[${found.pid}]` : name.replace(/([0-9a-f]{16})(?:-\d+)+$/, "$1");
+}
+
+export function countWorkers(members: readonly { readonly name: string }[]): number {
+  return new Set(members.map(({ name }) => workerOfMember(name))).size;
 }

@@ -26,7 +26,10 @@ export async function readGroupRows(
     const request = { topic: topic.name, pageSize: PAGE_MAX, includePartitions: true };
     let [pageToken, mayHaveKafkaGroups] = ["", false];
     do {
-      const page = await groups.listGroups({ ...request, pageToken }, options);
+      const page = await groups.listGroups(
+        { ...request, includeActivity: true, pageToken },
+        options,
+      );
       for (const group of page.groups) rows.push({ kind: "own", topic, group });
       mayHaveKafkaGroups ||= page.mayHaveKafkaGroups === true;
       pageToken = page.nextPageToken;

@@ -9,6 +9,7 @@ import { BlockedNotice } from "./blocked-notice.tsx";
 import { LAG_COLUMNS, LagCells } from "./group-cells.tsx";
 import { MoveDialog } from "./group-dialogs.tsx";
 import {
+  activityFigures,
   exactLagOf,
   figureOf,
   groupWarnings,
@@ -60,7 +61,7 @@ export function GroupPage(props: {
   const { value, error, refresh } = usePolled(
     (signal) =>
       groups.getGroup(
-        { topic, group, includePartitions: true },
+        { topic, group, includePartitions: true, includeActivity: true },
         { signal, timeoutMs: PARTITIONS_MS },
       ),
     EVERY_MS,
@@ -160,9 +161,17 @@ function Overview(props: {
           ]}
         />
       </div>
+      <section aria-label="Activity">
+        <Figures all={activityFigures(found)} />
+        {found.activity && (
+          <p class="soft note">
+            The leader began counting these outcomes {ago(found.activity.startTimeUnixUs)}.
+          </p>
+        )}
+      </section>
       <div class="columns">
         <LagChart latest={latest} readHistory={readHistory} />
-        <Members response={response} />
+        <Workers response={response} />
       </div>
       <p class="soft note">{retriesText(found.effectiveSettings)}</p>
       <DeadLetters found={found} onChange={onChange} />
@@ -178,6 +187,15 @@ function Warnings({ found }: { readonly found: Group }) {
           {mayDiffer(found)
             ? "This group is paused in some partitions, but may deliver jobs in others."
             : "This group is paused, and delivers no jobs until it is resumed."}
+        </p>
+      )}
+      {Boolean(found.activity?.overdueSchedules) && (
+        <p class="warning">
+          This topic has{" "}
+          <a href={placeOf("topics", found.topic, "groups", found.name, "schedules")}>
+            overdue schedules
+          </a>
+          . Start their program, or delete them.
         </p>
       )}
       {groupWarnings(found, Date.now()).map((warning) => (
@@ -232,27 +250,26 @@ function PartitionsPart({ found }: { readonly found: Group }) {
   );
 }
 
-function Members({ response: { members, group } }: { readonly response: GetGroupResponse }) {
+function Workers({ response: { members, group } }: { readonly response: GetGroupResponse }) {
   return (
-    <section class="card members" aria-label="Members">
-      <h2>Members</h2>
+    <section class="card members" aria-label="Workers">
+      <h2>Workers</h2>
       {members.length > 0 ? (
-        <Table columns={["Worker", "Members", "Running"]} isScrolled>
-          {workersOf(members).map(({ name, memberCount, inFlightRecords }) => (
+        <Table columns={["Worker", "Running"]} isScrolled>
+          {workersOf(members).map(({ name, inFlightRecords }) => (
             <tr key={name}>
               <th scope="row">{name}</th>
-              <td>{count(memberCount)}</td>
               <td>{count(inFlightRecords)}</td>
             </tr>
           ))}
         </Table>
       ) : (
         <p class="soft">
-          {group?.status?.activeMembers
-            ? "The topic's leader runs an older version, which does not list members."
-            : group?.incomplete
-              ? "The partitions that could be read have no members."
-              : "No member has received records yet."}
+          {group?.activity?.workers === undefined
+            ? "It is not known whether workers are connected."
+            : group.activity.workers > 0
+              ? "A worker is waiting, but has not sent its name."
+              : "No worker is connected."}
         </p>
       )}
     </section>
@@ -263,7 +280,6 @@ function Members({ response: { members, group } }: { readonly response: GetGroup
 function workersOf(members: readonly GroupMember[]) {
   const workers = [...Map.groupBy(members, ({ name }) => workerOf(name))].map(([name, own]) => ({
     name,
-    memberCount: own.length,
     inFlightRecords: own.reduce((sum, one) => sum + one.inFlightRecords, 0),
   }));
   return workers.sort(

@@ -5,7 +5,7 @@ import {
   type GroupStatus,
   ReachedLimit,
 } from "../gen/proglog/v1/group_service_pb.ts";
-import { ago, count, countDeadLetters, countRecords, UNKNOWN } from "./text.ts";
+import { age, ago, count, countDeadLetters, countRecords, orUnknown, UNKNOWN } from "./text.ts";
 import { sumText } from "./topic-state.ts";
 
 /** A busy group reaches some of its limits for a moment: that holds nobody up. */
@@ -84,6 +84,15 @@ export function lagParts(progress: Progress): (readonly [title: string, text: st
   ];
 }
 
+export function activityFigures({ activity }: Group): (readonly [title: string, text: string])[] {
+  return [
+    ["Done", orUnknown(activity?.doneRecords, count)],
+    ["Failed attempts", orUnknown(activity?.failedAttempts, count)],
+    ["Expired leases", orUnknown(activity?.expiredAttempts, count)],
+    ["Waiting time", orUnknown(activity?.waitMs, (ms) => (ms > 0n ? age(Number(ms)) : "none"))],
+  ];
+}
+
 /** The content of a badge. `accent` is green. */
 export interface Status {
   readonly text: string;
@@ -104,6 +113,9 @@ export function healthOf(group: Group): Status | undefined {
   if (isMost(...BLOCKED)) return { text: "blocked", tone: "bad" };
   if (isMost("retrying", ...BLOCKED)) return { text: "retrying", tone: "caution" };
   if (status.blockingAsideRecords) return { text: "keys blocked", tone: "caution" };
+  if (group.activity?.workers === 0 && status.lagRecords > 0n)
+    return { text: "no workers", tone: "caution" };
+  if (group.activity?.overdueSchedules) return { text: "schedule overdue", tone: "caution" };
   if (status.activeMembers > 0) {
     const isFree =
       status.jobCounts !== undefined && status.reachedLimit !== ReachedLimit.KEYS_BEHIND;

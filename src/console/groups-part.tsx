@@ -26,7 +26,7 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
   const { value, error } = usePolled(
     (signal) =>
       groups.listGroups(
-        { topic, pageSize: 1_000, includePartitions: true },
+        { includeActivity: true, topic, pageSize: 1_000, includePartitions: true },
         { signal, timeoutMs: PARTITIONS_MS },
       ),
     EVERY_MS,

@@ -48,8 +48,7 @@ export function SchedulesPart(props: Props) {
       )}
       {value?.length === 0 && isWhole && (
         <p class="card empty">
-          This topic has no stored schedules. Libraries store them from version 0.14.0 and feature
-          level 18.
+          This topic has no stored schedules. A schedule appears when its scheduler starts.
         </p>
       )}
       {shown.length > 0 && (

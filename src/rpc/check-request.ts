@@ -189,6 +189,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.SettleRequest": { ...IN_GROUP, member: MEMBER },
   "proglog.v1.FindReadyPartitionsRequest": {
     ...IN_GROUP,
+    member: { ...MEMBER, min: 0 },
     partitions: { min: 0, max: PARTITION_COUNT_MAX },
   },
   "proglog.v1.Settlement": { offsets: SETTLED_OFFSETS, reason: ANY },

@@ -102,7 +102,20 @@ function noTotalOrder({ name, partitionCount }: PartitionedTopic): ProglogError 
   );
 }
 
-interface GetRequest extends GroupRequest {
+interface ActivityRequest {
+  readonly includesActivity?: boolean;
+}
+
+async function describe(
+  groups: PartitionGroups,
+  name: string,
+  { includesActivity }: ActivityRequest,
+) {
+  const info = await groups.get(name);
+  return includesActivity ? { ...info, activity: await groups.activity(name) } : info;
+}
+
+interface GetRequest extends GroupRequest, ActivityRequest {
   readonly includesLagHistory: boolean;
 }
 
@@ -115,18 +128,18 @@ export const GET_GROUP = operation(
       ? node.view.histories.lag(node.topicOf(request).info.id, request.group)
       : undefined;
     const lagHistory = history && { intervalMs: HISTORY_INTERVAL_MS, history };
-    return { ...(await groups.get(request.group)), members, lagHistory };
+    return { ...(await describe(groups, request.group, request)), members, lagHistory };
   },
 );
 
 export const LIST_GROUPS = operation(
   withUse(FROM_LEADER, () => WHOLE_TOPIC),
-  async (node, request: TopicRequest & PageRequest, caller) => {
+  async (node, request: TopicRequest & PageRequest & ActivityRequest, caller) => {
     const groups = await confirmedGroups(node, request, caller);
     const groupsMax = Math.floor(PARTITION_STATUSES_MAX / (request.routedIn?.partitionCount ?? 1));
     const limit = Math.min(request.limit, groupsMax + 1);
     const names = groups.list(request.after, limit);
-    const found = await Promise.all(names.map((name) => groups.get(name)));
+    const found = await Promise.all(names.map((name) => describe(groups, name, request)));
     return { found, limit, hasKafkaGroups: groups.hasKafkaGroups };
   },
 );

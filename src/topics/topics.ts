@@ -10,6 +10,7 @@ import type { SummedRange } from "../storage/record-checksum.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
 import type { PartitionChanges } from "./changes.ts";
 import type { Waiting as DelayedRecord } from "./delays/schedule.ts";
+import type { GroupActivity } from "./groups/activity.ts";
 import type { Settlement } from "./groups/commands.ts";
 import type { DeadLetter } from "./groups/dead-letters/listing.ts";
 import type { Failure } from "./groups/failures.ts";
@@ -600,6 +601,8 @@ export interface KeyedRecords extends RecordSource {
 
 /** A group and how far it is. */
 export interface GroupInfo {
+  /** It is present only on request. */
+  readonly activity?: GroupActivity;
   readonly name: string;
   readonly createTimeUs: number;
   readonly settings: GroupSettings;
@@ -803,7 +806,10 @@ export interface PartitionGroups {
   settingsOf(group: string): EffectiveGroupSettings | undefined;
   /** Reads a record as a member would get it. @returns undefined if it was removed or is corrupt */
   readRecord(offset: number): Promise<StoredRecord | undefined>;
-  /** The members that the consumer group remembers, the one that was served last first. */
+  /** Notes that a worker has asked whether records are ready. @param member is empty if it has no name */
+  noteCaller(group: string, member: string): void;
+  activity(group: string): Promise<GroupActivity>;
+  /** The live members, those with the most records first. */
   members(group: string): readonly GroupMember[];
   /** @param offsets none: all. @returns how many are delivered again */
   retryAside(

@@ -83,7 +83,6 @@ test("failed jobs show their time and worker, and can be canceled or run at once
   const retrying = RegExp(String.raw`REASON\n0 +\S+Z +a +${failed} 1\n1 .*\n$`);
   assert.match((await run("queue retrying failing g")).stdout, retrying);
   assert.match((await run("group aside failing g")).stdout, RegExp(`REASON\n2 +${failed} 65\n$`));
-  assert.match((await run("group members failing g")).stdout, RegExp(` ${process.pid} +0 `));
 
   await run("queue cancel failing --offsets 0 --yes", 3);
   await run("queue cancel failing --group g --offsets 0 --yes");

@@ -14,6 +14,7 @@ import { type Lag, lagOf, oldestLaggingOf } from "../../topics/groups/lag.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
+import { countOverdue } from "../../topics/schedules/status.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ClusterStatus, ClusterView } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -481,6 +482,8 @@ interface GroupAges {
   readonly oldestOpen: number;
   /** The first one that counts in the lag. */
   readonly lag: number;
+  /** The first one that waits for its first delivery. It is undefined if that record is corrupt. */
+  readonly wait: number | undefined;
 }
 
 interface GroupNow extends Pick<LocalReplica, "entry"> {
@@ -488,6 +491,7 @@ interface GroupNow extends Pick<LocalReplica, "entry"> {
   readonly state: GroupState;
   readonly ages: GroupAges | undefined;
   readonly isStopped: boolean;
+  readonly workerCount: number | undefined;
 }
 
 const GROUPS = labelled<GroupNow>(["topic", "group"], {
@@ -503,12 +507,40 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
     "Age of the oldest record in the lag, as of the previous scrape. 0 if there is no lag.",
     ({ ages }) => ages?.lag,
   ),
+  proglog_group_wait_seconds: largest(
+    "How long the oldest record that is due has waited for its first delivery, as of the previous scrape. 0 if none waits.",
+    ({ ages }) => ages?.wait,
+  ),
+  proglog_group_workers: largest(
+    "Processes that hold a lease, wait for records, or have asked for records in the last 10 seconds. Use the maximum of all servers. It is a lower bound if some wait without a name, and is absent while a new leader has not had the time to hear from any.",
+    ({ workerCount }) => workerCount,
+  ),
+  proglog_group_done_records_total: counter(
+    "Records that workers have acknowledged while this server was the leader.",
+    ({ state }) => state.outcomes.done,
+  ),
+  proglog_group_failed_attempts_total: counter(
+    "Attempts that workers have reported as failed, including permanent failures.",
+    ({ state }) => state.outcomes.failed,
+  ),
+  proglog_group_expired_attempts_total: counter(
+    "Attempts whose lease has expired, usually because the worker crashed or froze.",
+    ({ state }) => state.outcomes.expired,
+  ),
+  proglog_group_dead_lettered_records_total: counter(
+    "Records that have become dead letters.",
+    ({ state }) => state.outcomes.deadLettered,
+  ),
+  proglog_group_running_records: gauge(
+    "Records that are leased to workers.",
+    ({ state }) => state.inFlight,
+  ),
   proglog_group_in_flight_records: gauge(
     "Records that members of the consumer group hold or that are waiting for redelivery.",
     ({ state }) => state.inFlight + state.waiting + state.packed.retriedCount,
   ),
   proglog_group_aside_records: gauge(
-    "Dead letters: records that the consumer group has set aside after too many failures and that have not been retried or skipped.",
+    "Dead letters: records that the consumer group has stopped retrying, and that have not been retried or skipped.",
     ({ state }) => state.aside,
   ),
   proglog_group_blocking_aside_records: gauge(
@@ -562,7 +594,23 @@ const ARCHIVES = labelled<ArchiveNow>(["topic"], {
   ),
 });
 
-export const TOPIC_METRICS = { ...TOPICS, ...ARCHIVES, ...GROUPS, ...KAFKA_GROUP_METRICS };
+const SCHEDULES = labelled<Pick<LocalReplica, "entry"> & { readonly overdueCount: number }>(
+  ["topic"],
+  {
+    proglog_topic_overdue_schedules: gauge(
+      "Schedules whose next occurrence was due more than a minute ago and has not been appended, in the partitions that this server leads. Absent if those have no schedule. It is also reported for idle topics.",
+      ({ overdueCount }) => overdueCount,
+    ),
+  },
+);
+
+export const TOPIC_METRICS = {
+  ...TOPICS,
+  ...SCHEDULES,
+  ...ARCHIVES,
+  ...GROUPS,
+  ...KAFKA_GROUP_METRICS,
+};
 
 async function agesOf(
   { machine, handle }: LocalReplica,
@@ -574,16 +622,18 @@ async function agesOf(
   const { lagRecords, oldestOpenOffset, oldestOpenTimeUs = nowUs } = status;
   const secondsSince = (timeUs: number) => Math.max(0, nowUs - timeUs) / 1e6;
   const oldestOpen = secondsSince(oldestOpenTimeUs);
+  const waitMs = await handle.groups.waitMs(state);
+  const wait = waitMs && waitMs / 1_000;
   const first = machine.state.skipHidden(oldestLaggingOf(state), "originals");
-  if (lagRecords === 0 || first >= machine.state.nextOffset) return { oldestOpen, lag: 0 };
-  if (oldestOpenOffset === first) return { oldestOpen, lag: oldestOpen };
+  if (lagRecords === 0 || first >= machine.state.nextOffset) return { oldestOpen, wait, lag: 0 };
+  if (oldestOpenOffset === first) return { oldestOpen, wait, lag: oldestOpen };
   const firstUs = await machine.reader.appendTimeAt(toOffset(first));
-  return { oldestOpen, lag: secondsSince(firstUs) };
+  return { oldestOpen, wait, lag: secondsSince(firstUs) };
 }
 
 const GROUPS_MAX = 200;
 
-const NO_AGES: GroupAges = { oldestOpen: 0, lag: 0 };
+const NO_AGES: GroupAges = { oldestOpen: 0, lag: 0, wait: 0 };
 
 /** The replicas of one topic on this server. */
 type Replicas = readonly [topic: string, partitions: readonly LocalReplica[]];
@@ -633,7 +683,33 @@ export class TopicMetrics implements MetricSource<number> {
     this.#sums.begin();
     const readings = shown.flatMap(([topic, all]) => this.#combine(TOPICS, all, { topic }));
     const archives = shown.flatMap(([topic, all]) => this.#readArchive(topic, all));
-    return [...readings, ...archives, ...this.#readGroups(shown), ...readKafkaGroups(shown)];
+    // A topic whose scheduler has stopped is not among the busiest, so these are chosen by their values.
+    const schedules = [
+      ...this.#readSchedules(topics.filter(isNamed)),
+      ...this.#readSchedules(topics.filter((one) => !isNamed(one))).slice(0, this.#othersMax),
+    ];
+    return [
+      ...readings,
+      ...archives,
+      ...schedules,
+      ...this.#readGroups(shown),
+      ...readKafkaGroups(shown),
+    ];
+  }
+
+  /** The topics with the most overdue schedules come first. */
+  #readSchedules(topics: readonly Replicas[]): readonly Reading<string, number>[] {
+    const nowUs = this.#clock.wallUs();
+    const readings = topics.flatMap(([topic, all]) => {
+      const parts = all
+        .filter(({ raft, machine }) => raft.isLeaderReady && machine.state.schedules.count > 0)
+        .map(({ entry, machine }) => ({
+          entry,
+          overdueCount: countOverdue(machine.state.schedules, nowUs),
+        }));
+      return this.#combine(SCHEDULES, parts, { topic });
+    });
+    return readings.sort((left, right) => right.value - left.value);
   }
 
   #readArchive(topic: string, all: readonly LocalReplica[]): readonly Reading<string, number>[] {
@@ -665,12 +741,13 @@ export class TopicMetrics implements MetricSource<number> {
     const look = (open: LocalReplica, group: Group): GroupNow => {
       const { name, state } = group;
       const isStopped = open.handle.groups.haltOf(group) === "aside";
+      const workerCount = open.handle.groups.workerCount(group);
       const { entry, machine, raft } = open;
       const lag = lagOf(state, machine.state);
       // Asking thousands of partitions for the ages of no records would keep them awake.
       const isDone = lag.lagRecords + state.inFlight + state.waiting + state.aside === 0;
       if (isDone && lag.blockedRecords !== undefined && partitionOf(entry) !== undefined)
-        return { entry, lag, state, isStopped, ages: NO_AGES };
+        return { entry, lag, state, isStopped, workerCount, ages: NO_AGES };
       const key = `${entry.id} ${name}`;
       const ages = before.get(key);
       // Another reading may come before the answer.
@@ -683,7 +760,7 @@ export class TopicMetrics implements MetricSource<number> {
           next.delete(key);
         },
       );
-      return { entry, lag, state, isStopped, ages };
+      return { entry, lag, state, isStopped, workerCount, ages };
     };
     return groups.slice(0, GROUPS_MAX).flatMap(({ labels, parts }) => {
       const all = parts.map(({ open, ...group }) => look(open, group));

@@ -22,6 +22,7 @@ import {
 import { CONSUME_BYTES_MAX, FORWARDED_JSON_BYTES_MAX } from "../../service/limits.ts";
 import type { TopicRequest } from "../../service/operation.ts";
 import { fieldError } from "../../service/request-errors.ts";
+import type { GroupActivity } from "../../topics/groups/activity.ts";
 import type { Settlement } from "../../topics/groups/commands.ts";
 import type { Halt } from "../../topics/groups/state.ts";
 import type { GroupInfo } from "../../topics/topics.ts";
@@ -89,6 +90,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
         (message) => ({
           ...toGroupRequest(message),
           includesLagHistory: message.includeLagHistory,
+          includesActivity: message.includeActivity,
         }),
         (info, request) => ({
           ...toResponse(info, request),
@@ -107,6 +109,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
         (message) => ({
           topic: message.topic,
           includesPartitions: message.includePartitions,
+          includesActivity: message.includeActivity,
           ...readPage(message, `groups ${message.topic}`),
         }),
         ({ found, limit, hasKafkaGroups }, { list, topic }) => {
@@ -238,6 +241,7 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
     topic,
     name,
     createTime: toTimestamp(createTimeUs),
+    ...(info.activity && { activity: toActivityMessage(info.activity) }),
     settings: GROUP_FIELDS.toMessage(settings),
     effectiveSettings: GROUP_FIELDS.toMessage(effectiveSettings),
     status: {
@@ -262,5 +266,19 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
       reachedLimit: halt === undefined ? ReachedLimit.UNSPECIFIED : REACHED_LIMITS[halt],
       ...(blockingOffset !== undefined && { blockingOffset: BigInt(blockingOffset) }),
     },
+  };
+}
+
+function toActivityMessage(activity: GroupActivity) {
+  const { startTimeUs, outcomes, workerCount, waitMs, overdueScheduleCount } = activity;
+  return {
+    startTimeUnixUs: BigInt(Math.floor(startTimeUs)),
+    doneRecords: BigInt(outcomes.done),
+    failedAttempts: BigInt(outcomes.failed),
+    expiredAttempts: BigInt(outcomes.expired),
+    deadLetteredRecords: BigInt(outcomes.deadLettered),
+    ...(workerCount !== undefined && { workers: workerCount }),
+    ...(waitMs !== undefined && { waitMs: BigInt(waitMs) }),
+    overdueSchedules: overdueScheduleCount,
   };
 }

@@ -1,6 +1,7 @@
 import { create, equals } from "@bufbuild/protobuf";
 import {
   type Group,
+  type GroupActivity,
   type GroupMember,
   GroupPartitionSchema,
   GroupSettingsSchema,
@@ -43,7 +44,35 @@ export function sumGroup(
   });
   const incomplete = groups.length < outcomes.length;
   const statuses = groups.flatMap(({ status }) => status ?? []);
-  return { ...first, topic, status: sumStatus(statuses, incomplete), partitions, incomplete };
+  const activity = incomplete ? undefined : groups.map((one) => one.activity).reduce(addActivity);
+  return {
+    ...first,
+    topic,
+    status: sumStatus(statuses, incomplete),
+    activity,
+    partitions,
+    incomplete,
+  };
+}
+
+function addActivity(left?: GroupActivity, right?: GroupActivity): GroupActivity | undefined {
+  if (left === undefined || right === undefined) return undefined;
+  return {
+    ...(left.startTimeUnixUs < right.startTimeUnixUs ? left : right),
+    doneRecords: left.doneRecords + right.doneRecords,
+    failedAttempts: left.failedAttempts + right.failedAttempts,
+    expiredAttempts: left.expiredAttempts + right.expiredAttempts,
+    deadLetteredRecords: left.deadLetteredRecords + right.deadLetteredRecords,
+    // A worker serves all partitions.
+    workers: exactMax(left.workers, right.workers),
+    waitMs: exactMax(left.waitMs, right.waitMs),
+    overdueSchedules: left.overdueSchedules + right.overdueSchedules,
+  };
+}
+
+function exactMax<T extends number | bigint>(left?: T, right?: T): T | undefined {
+  if (left === undefined || right === undefined) return undefined;
+  return left > right ? left : right;
 }
 
 function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): GroupStatus {

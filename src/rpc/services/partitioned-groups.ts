@@ -1,4 +1,5 @@
 import type { ProglogError } from "../../base/errors.ts";
+import { countWorkers } from "../../base/member-names.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type {
   CreateGroupResponse,
@@ -89,6 +90,7 @@ export async function getFromPartitions(call: Spanning<unknown, GetGroupResponse
   }
   const histories = outcomes.map((one) => (one.error ? undefined : one.value.lagHistory));
   const members = sumMembers(valuesOf(outcomes).flatMap(({ members }) => members));
+  if (group.activity && members.length > 0) group.activity.workers = countWorkers(members);
   return { group, members, lagHistory: sumHistory(histories) };
 }
 

@@ -18,6 +18,7 @@ export function findReadyPartitions(forwarding: ForwardingClient): Method {
     (message, call) => ({
       ...toTopicRequest(message),
       group: message.group,
+      member: message.member,
       partitions: message.partitions,
       waitMs: message.wait === undefined ? 0 : toMilliseconds(message.wait, "wait"),
       askServer: askWith(forwarding, call),
@@ -37,11 +38,12 @@ export function findReadyPartitions(forwarding: ForwardingClient): Method {
 
 function askWith(forwarding: ForwardingClient, context: RequestContext): AskServer {
   const { input, output } = METHOD;
-  return async (server, { topic, topicId, group, partitions, waitMs }, caller) => {
+  return async (server, { topic, topicId, group, member, partitions, waitMs }, caller) => {
     const request = create(input, {
       topic,
       topicId: BigInt(topicId),
       group,
+      member,
       partitions: [...partitions],
       wait: toDuration(waitMs),
     });

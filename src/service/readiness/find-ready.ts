@@ -12,6 +12,8 @@ import { type AskServer, PartitionSearch } from "./partition-search.ts";
 import { SharedPolls } from "./shared-polls.ts";
 
 export interface FindReadyRequest extends GroupRequest {
+  /** It is empty if the caller has no name. */
+  readonly member: string;
   /** An empty list selects all. */
   readonly partitions: readonly number[];
   readonly waitMs: number;
@@ -62,7 +64,7 @@ async function toQuery(
   request: FindReadyRequest,
   context: RequestContext,
 ): Promise<ReadinessQuery> {
-  const { group, topic, topicId = 0 } = request;
+  const { group, member, topic, topicId = 0 } = request;
   if (parsePartitionName(topic) !== undefined)
     throw fieldError("topic", "name the whole topic, and select partitions with `partitions`");
   const { id, partitionCount } = await findTopic(node, topic, topicId, context);
@@ -73,7 +75,7 @@ async function toQuery(
       ? allPartitions(partitionCount)
       : [...new Set(request.partitions)].sort((left, right) => left - right);
   const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
-  return { topic, topicId: id, partitionCount, group, partitions, waitMs };
+  return { topic, topicId: id, partitionCount, group, member, partitions, waitMs };
 }
 
 /** Finds the topic in the cluster metadata, which may be behind on this server. @throws TOPIC_NOT_FOUND, TOPIC_REPLACED */

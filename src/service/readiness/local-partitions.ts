@@ -12,6 +12,7 @@ export interface ReadinessQuery {
   readonly topicId: number;
   readonly partitionCount: number;
   readonly group: string;
+  readonly member: string;
   readonly partitions: readonly number[];
   readonly waitMs: number;
 }
@@ -51,13 +52,17 @@ export async function watchLocalPartitions(
 ): Promise<ReadinessReport> {
   const { group, partitions, topicId, waitMs } = query;
   const groupsOf = (topic: string) => node.topicOf({ topic, topicId }).groups;
-  const look = (): ReadinessReport => {
+  const look = (member?: string): ReadinessReport => {
     const ready: number[] = [];
     const unavailable: UnavailablePartition[] = [];
     for (const partition of partitions) {
       const topic = nameOf(query, partition);
       try {
-        if (groupsOf(topic).isReady(group)) ready.push(partition);
+        const groups = groupsOf(topic);
+        // One partition is enough to list the worker, so a call stores its name only once.
+        if (member !== undefined)
+          groups.noteCaller(group, partition === partitions[0] ? member : "");
+        if (groups.isReady(group)) ready.push(partition);
       } catch (thrown) {
         const error = server.errors.toProglogError(thrown, method, undefined, { topic });
         const route = node.view.routePartition({ topic }, "leader");
@@ -67,7 +72,7 @@ export async function watchLocalPartitions(
     }
     return { ready, unavailable };
   };
-  const report = look();
+  const report = look(query.member);
   if (waitMs === 0 || report.ready.length + report.unavailable.length > 0) return report;
   const events = partitions.map((partition) => {
     const groups = groupsOf(nameOf(query, partition));

@@ -2,6 +2,7 @@ import { type Abortable, AbortSource, onAbort } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { onDeadline } from "../../base/wait.ts";
 import type { LeaderPlace } from "../../cluster/cluster-view.ts";
+import { LIVE_MS } from "../../topics/groups/activity.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import { AttemptError, noQuorum, staleServer } from "../routing/errors.ts";
@@ -25,6 +26,9 @@ const IDLE_GRACE_MS = 2_000;
 /** One query waits at most this long, and its server counts as silent this long afterwards. */
 const QUERY_WAIT_MS_MAX = 10_000;
 const ANSWER_MS = 5_000;
+
+/** A call that ends sooner is followed by a Receive, which names the worker. */
+const FIRST_ANNOUNCEMENT_MS = 1_000;
 
 /** Errors that do not go away by waiting. */
 const FINAL_REASONS = ["GROUP_NOT_FOUND", "TOPIC_NOT_FOUND", "TOPIC_REPLACED"];
@@ -174,6 +178,16 @@ export class PartitionSearch {
   ): Promise<void> {
     const { clock } = this.#context.server;
     let watched = partitions;
+    // A shared poll names only the caller that began it, so each caller that keeps waiting reports that it is live.
+    const announce = () => {
+      const [first] = watched;
+      if (first === undefined) return;
+      const query = { ...this.#query, partitions: [first.partition], waitMs: 0 };
+      void this.#ask(leader, query, this.#context);
+      this.#after(LIVE_MS / 2, announce);
+    };
+    if (this.#query.member !== "" && !this.#context.origin.isForwarded)
+      this.#after(FIRST_ANNOUNCEMENT_MS, announce);
     for (let isFirst = true; watched.length > 0 && !this.#isOver; isFirst = false) {
       const leftMs = Math.ceil(this.#query.waitMs - this.#elapsedMs);
       if (!isFirst && (leftMs <= 0 || this.#ready.size > 0)) return;

@@ -30,6 +30,7 @@ import { LEVELS } from "../../base/features.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import type { Received, RecordRun, WaitingReader } from "../topics.ts";
+import { RecentCallers } from "./activity.ts";
 import type { GroupCommand } from "./commands.ts";
 import { planPacking } from "./dead-letters/planner.ts";
 import type { DeadLetterReporter } from "./dead-letters/reporter.ts";
@@ -74,6 +75,7 @@ const DELIVERING: Phase = { name: "delivering" };
 
 export class Dispatcher implements WaitingReader {
   readonly polls: PollQueue;
+  readonly callers: RecentCallers;
   readonly settling = new PendingSettlements();
   readonly responder: Responder;
   readonly readiness: Readiness;
@@ -101,6 +103,7 @@ export class Dispatcher implements WaitingReader {
     this.#groups = groups;
     this.#name = name;
     this.polls = new PollQueue(groups, name);
+    this.callers = new RecentCallers(groups.clock);
     this.#ahead = new ReadAhead(groups, name, this.#index);
     this.responder = new Responder(groups, name, this.#ahead, () => this.changed());
     this.#isolation = new Isolation(parsePartitionName(groups.topic)?.partition, () =>

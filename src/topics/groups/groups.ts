@@ -3,6 +3,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
+import { countWorkers } from "../../base/member-names.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
 import { Serial } from "../../base/serial.ts";
 import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
@@ -13,6 +14,7 @@ import { countJobs, needsLaneCounts } from "../jobs/blocking.ts";
 import type { JobChange } from "../jobs/commands.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
+import { countOverdue } from "../schedules/status.ts";
 import {
   type EffectiveGroupSettings,
   GROUP_SETTING_TABLE,
@@ -35,14 +37,16 @@ import type {
   SettleResult,
   StoredRecord,
 } from "../topics.ts";
+import { type GroupActivity, LIVE_MS } from "./activity.ts";
 import { OUTCOME_DONE, OUTCOME_POSTPONED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
 import { countBlocking, type DeadLetter, listDeadLetters } from "./dead-letters/listing.ts";
 import { type DeadLetterMemory, haltOf } from "./dead-letters/planner.ts";
 import { DeadLetterReporter } from "./dead-letters/reporter.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { parseFailure, SHORT_REASON_BYTES_MAX, shortReason } from "./failures.ts";
-import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf } from "./lag.ts";
+import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf, oldestUndeliveredOf } from "./lag.ts";
 import { type GroupBugListener, LedGroups, type OtherPartitions } from "./led-groups.ts";
+import { MEMBERS_MAX } from "./members.ts";
 import { awaitsRetry, type OpenRecord } from "./open-record.ts";
 import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
@@ -117,6 +121,8 @@ export class GroupsHandle implements PartitionGroups {
   readonly #topicsBefore: number;
   readonly #idBase: number;
   #limitsRevision = 0;
+  /** When this server last became the leader, and the consumer groups that it found then. */
+  #leadership = { term: -1, atMs: 0, timeUs: 0, inherited: new WeakSet<GroupState>() };
   /** The signals that end waiting polls, each with the function that removes its listener. */
   readonly #watched = new Map<AbortSignal, () => void>();
 
@@ -145,6 +151,7 @@ export class GroupsHandle implements PartitionGroups {
       this.#reporter.trimmed();
       queueMicrotask(() => this.#notifyAll());
     };
+    this.#noteLeadership();
   }
 
   attemptFailed(error: unknown): void {
@@ -351,6 +358,7 @@ export class GroupsHandle implements PartitionGroups {
         : Promise.reject(caller.reason);
     }
     const dispatcher = this.#dispatcherOf(group);
+    dispatcher.callers.add(member);
     this.#watch(draining);
     return new Promise<Received>((resolve, reject) => {
       const leave = caller.whenAborted(() => dispatcher.abort(poll, caller.reason));
@@ -369,6 +377,7 @@ export class GroupsHandle implements PartitionGroups {
           waitMs >= SETTLE_MS_MAX && settlements.every(({ outcome }) => outcome === OUTCOME_DONE),
         resolve: (received) => {
           leave();
+          dispatcher.callers.add(member);
           // A lease has started.
           if (received.delivered !== undefined) this.#ticker.update();
           resolve(received);
@@ -521,12 +530,55 @@ export class GroupsHandle implements PartitionGroups {
     return readRecord(this.#led.reader, offset);
   }
 
+  noteCaller(group: string, member: string): void {
+    this.#dispatcherOf(group).callers.add(member);
+  }
+
   members(group: string): readonly GroupMember[] {
     const { members } = this.#led.group(group).state;
-    return Array.from(members, ([name, { inFlight }]) => ({
+    const { callers, polls = [] } = this.#dispatchers.get(group) ?? {};
+    const names = new Set(callers?.names());
+    for (const { member } of polls) names.add(member);
+    for (const [name, { inFlight }] of members) if (inFlight > 0) names.add(name);
+    return Array.from(names, (name) => ({
       name,
-      inFlightRecords: inFlight,
-    })).reverse();
+      inFlightRecords: members.get(name)?.inFlight ?? 0,
+    }))
+      .sort((left, right) => right.inFlightRecords - left.inFlightRecords)
+      .slice(0, MEMBERS_MAX);
+  }
+
+  /** See `GroupActivity.workers` in group_service.proto. */
+  workerCount({ name, state }: Group): number | undefined {
+    const count = countWorkers(this.members(name));
+    if (count > 0) return count;
+    const dispatcher = this.#dispatchers.get(name);
+    if (dispatcher?.callers.hasAny || dispatcher?.readiness.isAwaited) return 1;
+    const { atMs, inherited } = this.#leadership;
+    return inherited.has(state) && this.#led.clock.monotonicMs() < atMs + LIVE_MS ? undefined : 0;
+  }
+
+  async activity(name: string): Promise<GroupActivity> {
+    const group = this.#led.group(name);
+    const { clock, replica } = this.#led;
+    return {
+      startTimeUs: Math.max(group.createTimeUs, this.#leadership.timeUs),
+      outcomes: group.state.outcomes,
+      workerCount: this.workerCount(group),
+      overdueScheduleCount: countOverdue(replica.state.schedules, clock.wallUs()),
+      waitMs: await this.waitMs(group.state),
+    };
+  }
+
+  /** See `GroupActivity.wait_ms` in group_service.proto. */
+  async waitMs(state: GroupState): Promise<number | undefined> {
+    const { clock, replica } = this.#led;
+    const offset = replica.state.skipHidden(oldestUndeliveredOf(state), "originals");
+    if (replica.state.countDeliverable(offset) === 0) return 0;
+    const timeUs = await this.#timeAt(offset);
+    return timeUs === undefined
+      ? undefined
+      : Math.max(0, Math.floor((clock.wallUs() - timeUs) / 1_000));
   }
 
   async retryAside(group: string, offsets: readonly number[], includesRetrying = false) {
@@ -612,8 +664,18 @@ export class GroupsHandle implements PartitionGroups {
 
   /** Reports that this server may have gained or lost the topic's leadership. */
   leaderChanged(): void {
+    this.#noteLeadership();
     if (this.#led.isLed) this.#ticker.update();
     else if (this.#dispatchers.size > 0) this.#endCalls(this.#led.notLeader());
+  }
+
+  /** The outcomes that this replica has applied as a follower, or replayed, were reported by earlier leaders. */
+  #noteLeadership(): void {
+    const { isLed, leaderClock, clock } = this.#led;
+    if (!isLed || leaderClock.term === this.#leadership.term) return;
+    const states = Array.from(this.#led.table.all(), ({ state }) => state);
+    for (const { outcomes } of states) outcomes.reset();
+    this.#leadership = { ...leaderClock, timeUs: clock.wallUs(), inherited: new WeakSet(states) };
   }
 
   /** Fails all calls, because the topic was deleted or the server stops. */

@@ -66,6 +66,10 @@ export class Readiness implements WaitingReader {
     return Math.min(state.soonestReadyMs(roundMs), this.#isolation.recheckMs(roundMs));
   }
 
+  get isAwaited(): boolean {
+    return this.#listeners.size > 0;
+  }
+
   /** See `PartitionGroups.whenReady`. */
   whenReady(listener: () => void): () => void {
     this.#listeners.add(listener);

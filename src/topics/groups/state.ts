@@ -1,5 +1,6 @@
 import type { JobLedger } from "../jobs/ledger.ts";
 import type { EffectiveGroupSettings } from "../settings.ts";
+import type { Outcomes } from "./activity.ts";
 import type { DeliverCommand, SettleCommand } from "./commands.ts";
 import type { PackedBytes, PackedLetters } from "./dead-letters/packed-letters.ts";
 import { packLetters, unpackLetters } from "./dead-letters/packing.ts";
@@ -92,6 +93,11 @@ export class GroupState {
 
   get passed(): PassedTally {
     return this.#data.passed;
+  }
+
+  /** They are not replicated, and a new leader resets them. */
+  get outcomes(): Outcomes {
+    return this.#data.outcomes;
   }
 
   get lastTrimmedLetters(): number {

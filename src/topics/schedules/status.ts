@@ -1,4 +1,9 @@
-import { type Occurrence, type StoredSchedule, unappendedTimesOf } from "./table.ts";
+import {
+  type Occurrence,
+  type ScheduleTable,
+  type StoredSchedule,
+  unappendedTimesOf,
+} from "./table.ts";
 
 const OVERDUE_US = 60_000_000;
 
@@ -19,4 +24,8 @@ export function statusOf(schedule: StoredSchedule, nowUs: number): ScheduleStatu
     nextRunUs,
     isOverdue: nextRunUs !== undefined && nowUs - nextRunUs > OVERDUE_US,
   };
+}
+
+export function countOverdue(table: ScheduleTable, nowUs: number): number {
+  return table.all().filter((schedule) => statusOf(schedule, nowUs).isOverdue).length;
 }

@@ -294,7 +294,7 @@ describe("the console", () => {
       .getByText('"billing" has stopped: it has reached its limit of 2 dead letters')
       .waitFor();
     await page.getByRole("link", { name: "billing" }).click();
-    await page.getByRole("region", { name: "Members" }).getByText("worker-1").waitFor();
+    await page.getByRole("region", { name: "Workers" }).getByText("worker-1").waitFor();
     await page.getByRole("figure").getByText("records 20,002").waitFor();
     await page.getByText("Delayed0").waitFor();
     const letter = page.getByRole("article", { name: "Dead letter 1" });

@@ -327,6 +327,7 @@ type Group struct {
 	Status            *GroupStatus           `protobuf:"bytes,6,opt,name=status,proto3" json:"status,omitempty"`
 	Partitions        []*GroupPartition      `protobuf:"bytes,9,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	Incomplete        bool                   `protobuf:"varint,10,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Activity          *GroupActivity         `protobuf:"bytes,11,opt,name=activity,proto3" json:"activity,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -417,6 +418,113 @@ func (x *Group) GetIncomplete() bool {
 	return false
 }
 
+func (x *Group) GetActivity() *GroupActivity {
+	if x != nil {
+		return x.Activity
+	}
+	return nil
+}
+
+type GroupActivity struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	StartTimeUnixUs     int64                  `protobuf:"varint,1,opt,name=start_time_unix_us,json=startTimeUnixUs,proto3" json:"start_time_unix_us,omitempty"`
+	DoneRecords         uint64                 `protobuf:"varint,2,opt,name=done_records,json=doneRecords,proto3" json:"done_records,omitempty"`
+	FailedAttempts      uint64                 `protobuf:"varint,3,opt,name=failed_attempts,json=failedAttempts,proto3" json:"failed_attempts,omitempty"`
+	ExpiredAttempts     uint64                 `protobuf:"varint,4,opt,name=expired_attempts,json=expiredAttempts,proto3" json:"expired_attempts,omitempty"`
+	DeadLetteredRecords uint64                 `protobuf:"varint,5,opt,name=dead_lettered_records,json=deadLetteredRecords,proto3" json:"dead_lettered_records,omitempty"`
+	Workers             *uint32                `protobuf:"varint,6,opt,name=workers,proto3,oneof" json:"workers,omitempty"`
+	WaitMs              *uint64                `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3,oneof" json:"wait_ms,omitempty"`
+	OverdueSchedules    uint32                 `protobuf:"varint,8,opt,name=overdue_schedules,json=overdueSchedules,proto3" json:"overdue_schedules,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *GroupActivity) Reset() {
+	*x = GroupActivity{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupActivity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupActivity) ProtoMessage() {}
+
+func (x *GroupActivity) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupActivity.ProtoReflect.Descriptor instead.
+func (*GroupActivity) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *GroupActivity) GetStartTimeUnixUs() int64 {
+	if x != nil {
+		return x.StartTimeUnixUs
+	}
+	return 0
+}
+
+func (x *GroupActivity) GetDoneRecords() uint64 {
+	if x != nil {
+		return x.DoneRecords
+	}
+	return 0
+}
+
+func (x *GroupActivity) GetFailedAttempts() uint64 {
+	if x != nil {
+		return x.FailedAttempts
+	}
+	return 0
+}
+
+func (x *GroupActivity) GetExpiredAttempts() uint64 {
+	if x != nil {
+		return x.ExpiredAttempts
+	}
+	return 0
+}
+
+func (x *GroupActivity) GetDeadLetteredRecords() uint64 {
+	if x != nil {
+		return x.DeadLetteredRecords
+	}
+	return 0
+}
+
+func (x *GroupActivity) GetWorkers() uint32 {
+	if x != nil && x.Workers != nil {
+		return *x.Workers
+	}
+	return 0
+}
+
+func (x *GroupActivity) GetWaitMs() uint64 {
+	if x != nil && x.WaitMs != nil {
+		return *x.WaitMs
+	}
+	return 0
+}
+
+func (x *GroupActivity) GetOverdueSchedules() uint32 {
+	if x != nil {
+		return x.OverdueSchedules
+	}
+	return 0
+}
+
 type GroupPartition struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Partition      uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -430,7 +538,7 @@ type GroupPartition struct {
 
 func (x *GroupPartition) Reset() {
 	*x = GroupPartition{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[1]
+	mi := &file_proglog_go_group_service_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +550,7 @@ func (x *GroupPartition) String() string {
 func (*GroupPartition) ProtoMessage() {}
 
 func (x *GroupPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[1]
+	mi := &file_proglog_go_group_service_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +563,7 @@ func (x *GroupPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartition.ProtoReflect.Descriptor instead.
 func (*GroupPartition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{1}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *GroupPartition) GetPartition() uint32 {
@@ -514,7 +622,7 @@ type GroupSettings struct {
 
 func (x *GroupSettings) Reset() {
 	*x = GroupSettings{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[2]
+	mi := &file_proglog_go_group_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +634,7 @@ func (x *GroupSettings) String() string {
 func (*GroupSettings) ProtoMessage() {}
 
 func (x *GroupSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[2]
+	mi := &file_proglog_go_group_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +647,7 @@ func (x *GroupSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSettings.ProtoReflect.Descriptor instead.
 func (*GroupSettings) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{2}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *GroupSettings) GetOrder() GroupOrder {
@@ -661,7 +769,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[3]
+	mi := &file_proglog_go_group_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +781,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[3]
+	mi := &file_proglog_go_group_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +794,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{3}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupStatus) GetPosition() uint64 {
@@ -848,7 +956,7 @@ type CreateGroupRequest struct {
 
 func (x *CreateGroupRequest) Reset() {
 	*x = CreateGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[4]
+	mi := &file_proglog_go_group_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -860,7 +968,7 @@ func (x *CreateGroupRequest) String() string {
 func (*CreateGroupRequest) ProtoMessage() {}
 
 func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[4]
+	mi := &file_proglog_go_group_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -873,7 +981,7 @@ func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupRequest.ProtoReflect.Descriptor instead.
 func (*CreateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{4}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CreateGroupRequest) GetTopic() string {
@@ -976,7 +1084,7 @@ type CreateGroupResponse struct {
 
 func (x *CreateGroupResponse) Reset() {
 	*x = CreateGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[5]
+	mi := &file_proglog_go_group_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -988,7 +1096,7 @@ func (x *CreateGroupResponse) String() string {
 func (*CreateGroupResponse) ProtoMessage() {}
 
 func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[5]
+	mi := &file_proglog_go_group_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1001,7 +1109,7 @@ func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupResponse.ProtoReflect.Descriptor instead.
 func (*CreateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CreateGroupResponse) GetGroup() *Group {
@@ -1017,13 +1125,14 @@ type GetGroupRequest struct {
 	Group             string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	IncludeLagHistory bool                   `protobuf:"varint,3,opt,name=include_lag_history,json=includeLagHistory,proto3" json:"include_lag_history,omitempty"`
 	IncludePartitions bool                   `protobuf:"varint,4,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	IncludeActivity   bool                   `protobuf:"varint,5,opt,name=include_activity,json=includeActivity,proto3" json:"include_activity,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetGroupRequest) Reset() {
 	*x = GetGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[6]
+	mi := &file_proglog_go_group_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1035,7 +1144,7 @@ func (x *GetGroupRequest) String() string {
 func (*GetGroupRequest) ProtoMessage() {}
 
 func (x *GetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[6]
+	mi := &file_proglog_go_group_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1048,7 +1157,7 @@ func (x *GetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetGroupRequest) GetTopic() string {
@@ -1079,6 +1188,13 @@ func (x *GetGroupRequest) GetIncludePartitions() bool {
 	return false
 }
 
+func (x *GetGroupRequest) GetIncludeActivity() bool {
+	if x != nil {
+		return x.IncludeActivity
+	}
+	return false
+}
+
 type GetGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1090,7 +1206,7 @@ type GetGroupResponse struct {
 
 func (x *GetGroupResponse) Reset() {
 	*x = GetGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[7]
+	mi := &file_proglog_go_group_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1218,7 @@ func (x *GetGroupResponse) String() string {
 func (*GetGroupResponse) ProtoMessage() {}
 
 func (x *GetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[7]
+	mi := &file_proglog_go_group_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1231,7 @@ func (x *GetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetGroupResponse) GetGroup() *Group {
@@ -1149,7 +1265,7 @@ type LagHistory struct {
 
 func (x *LagHistory) Reset() {
 	*x = LagHistory{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[8]
+	mi := &file_proglog_go_group_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1277,7 @@ func (x *LagHistory) String() string {
 func (*LagHistory) ProtoMessage() {}
 
 func (x *LagHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[8]
+	mi := &file_proglog_go_group_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1290,7 @@ func (x *LagHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LagHistory.ProtoReflect.Descriptor instead.
 func (*LagHistory) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LagHistory) GetInterval() *durationpb.Duration {
@@ -1200,7 +1316,7 @@ type LagSample struct {
 
 func (x *LagSample) Reset() {
 	*x = LagSample{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[9]
+	mi := &file_proglog_go_group_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1212,7 +1328,7 @@ func (x *LagSample) String() string {
 func (*LagSample) ProtoMessage() {}
 
 func (x *LagSample) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[9]
+	mi := &file_proglog_go_group_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1225,7 +1341,7 @@ func (x *LagSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LagSample.ProtoReflect.Descriptor instead.
 func (*LagSample) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LagSample) GetLagRecords() uint64 {
@@ -1245,7 +1361,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[10]
+	mi := &file_proglog_go_group_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1257,7 +1373,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[10]
+	mi := &file_proglog_go_group_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1270,7 +1386,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GroupMember) GetName() string {
@@ -1293,13 +1409,14 @@ type ListGroupsRequest struct {
 	PageSize          int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken         string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	IncludePartitions bool                   `protobuf:"varint,4,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	IncludeActivity   bool                   `protobuf:"varint,5,opt,name=include_activity,json=includeActivity,proto3" json:"include_activity,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[11]
+	mi := &file_proglog_go_group_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1428,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[11]
+	mi := &file_proglog_go_group_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1441,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListGroupsRequest) GetTopic() string {
@@ -1355,6 +1472,13 @@ func (x *ListGroupsRequest) GetIncludePartitions() bool {
 	return false
 }
 
+func (x *ListGroupsRequest) GetIncludeActivity() bool {
+	if x != nil {
+		return x.IncludeActivity
+	}
+	return false
+}
+
 type ListGroupsResponse struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Groups             []*Group               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
@@ -1366,7 +1490,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[12]
+	mi := &file_proglog_go_group_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1502,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[12]
+	mi := &file_proglog_go_group_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1515,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -1425,7 +1549,7 @@ type ListKafkaGroupsRequest struct {
 
 func (x *ListKafkaGroupsRequest) Reset() {
 	*x = ListKafkaGroupsRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[13]
+	mi := &file_proglog_go_group_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1561,7 @@ func (x *ListKafkaGroupsRequest) String() string {
 func (*ListKafkaGroupsRequest) ProtoMessage() {}
 
 func (x *ListKafkaGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[13]
+	mi := &file_proglog_go_group_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1574,7 @@ func (x *ListKafkaGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKafkaGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListKafkaGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListKafkaGroupsRequest) GetTopic() string {
@@ -1478,7 +1602,7 @@ type ListKafkaGroupsResponse struct {
 
 func (x *ListKafkaGroupsResponse) Reset() {
 	*x = ListKafkaGroupsResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[14]
+	mi := &file_proglog_go_group_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1614,7 @@ func (x *ListKafkaGroupsResponse) String() string {
 func (*ListKafkaGroupsResponse) ProtoMessage() {}
 
 func (x *ListKafkaGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[14]
+	mi := &file_proglog_go_group_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1627,7 @@ func (x *ListKafkaGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKafkaGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListKafkaGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListKafkaGroupsResponse) GetGroups() []*KafkaGroup {
@@ -1540,7 +1664,7 @@ type KafkaGroup struct {
 
 func (x *KafkaGroup) Reset() {
 	*x = KafkaGroup{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[15]
+	mi := &file_proglog_go_group_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1676,7 @@ func (x *KafkaGroup) String() string {
 func (*KafkaGroup) ProtoMessage() {}
 
 func (x *KafkaGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[15]
+	mi := &file_proglog_go_group_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1689,7 @@ func (x *KafkaGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaGroup.ProtoReflect.Descriptor instead.
 func (*KafkaGroup) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *KafkaGroup) GetName() string {
@@ -1616,7 +1740,7 @@ type GetKafkaGroupRequest struct {
 
 func (x *GetKafkaGroupRequest) Reset() {
 	*x = GetKafkaGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[16]
+	mi := &file_proglog_go_group_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1628,7 +1752,7 @@ func (x *GetKafkaGroupRequest) String() string {
 func (*GetKafkaGroupRequest) ProtoMessage() {}
 
 func (x *GetKafkaGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[16]
+	mi := &file_proglog_go_group_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1641,7 +1765,7 @@ func (x *GetKafkaGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKafkaGroupRequest.ProtoReflect.Descriptor instead.
 func (*GetKafkaGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetKafkaGroupRequest) GetTopic() string {
@@ -1693,7 +1817,7 @@ type GetKafkaGroupResponse struct {
 
 func (x *GetKafkaGroupResponse) Reset() {
 	*x = GetKafkaGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[17]
+	mi := &file_proglog_go_group_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +1829,7 @@ func (x *GetKafkaGroupResponse) String() string {
 func (*GetKafkaGroupResponse) ProtoMessage() {}
 
 func (x *GetKafkaGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[17]
+	mi := &file_proglog_go_group_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,7 +1842,7 @@ func (x *GetKafkaGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKafkaGroupResponse.ProtoReflect.Descriptor instead.
 func (*GetKafkaGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetKafkaGroupResponse) GetGroup() *KafkaGroup {
@@ -1773,7 +1897,7 @@ type KafkaGroupPartition struct {
 
 func (x *KafkaGroupPartition) Reset() {
 	*x = KafkaGroupPartition{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[18]
+	mi := &file_proglog_go_group_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1909,7 @@ func (x *KafkaGroupPartition) String() string {
 func (*KafkaGroupPartition) ProtoMessage() {}
 
 func (x *KafkaGroupPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[18]
+	mi := &file_proglog_go_group_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1922,7 @@ func (x *KafkaGroupPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaGroupPartition.ProtoReflect.Descriptor instead.
 func (*KafkaGroupPartition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KafkaGroupPartition) GetPartition() int32 {
@@ -1828,7 +1952,7 @@ type KafkaPartitionStatus struct {
 
 func (x *KafkaPartitionStatus) Reset() {
 	*x = KafkaPartitionStatus{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[19]
+	mi := &file_proglog_go_group_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +1964,7 @@ func (x *KafkaPartitionStatus) String() string {
 func (*KafkaPartitionStatus) ProtoMessage() {}
 
 func (x *KafkaPartitionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[19]
+	mi := &file_proglog_go_group_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +1977,7 @@ func (x *KafkaPartitionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaPartitionStatus.ProtoReflect.Descriptor instead.
 func (*KafkaPartitionStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KafkaPartitionStatus) GetFirstOffset() uint64 {
@@ -1904,7 +2028,7 @@ type KafkaMembership struct {
 
 func (x *KafkaMembership) Reset() {
 	*x = KafkaMembership{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[20]
+	mi := &file_proglog_go_group_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2040,7 @@ func (x *KafkaMembership) String() string {
 func (*KafkaMembership) ProtoMessage() {}
 
 func (x *KafkaMembership) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[20]
+	mi := &file_proglog_go_group_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2053,7 @@ func (x *KafkaMembership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaMembership.ProtoReflect.Descriptor instead.
 func (*KafkaMembership) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{20}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KafkaMembership) GetState() string {
@@ -1981,7 +2105,7 @@ type KafkaMember struct {
 
 func (x *KafkaMember) Reset() {
 	*x = KafkaMember{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[21]
+	mi := &file_proglog_go_group_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2117,7 @@ func (x *KafkaMember) String() string {
 func (*KafkaMember) ProtoMessage() {}
 
 func (x *KafkaMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[21]
+	mi := &file_proglog_go_group_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2130,7 @@ func (x *KafkaMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaMember.ProtoReflect.Descriptor instead.
 func (*KafkaMember) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{21}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *KafkaMember) GetMemberId() string {
@@ -2069,7 +2193,7 @@ type ResetKafkaOffsetsRequest struct {
 
 func (x *ResetKafkaOffsetsRequest) Reset() {
 	*x = ResetKafkaOffsetsRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[22]
+	mi := &file_proglog_go_group_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2205,7 @@ func (x *ResetKafkaOffsetsRequest) String() string {
 func (*ResetKafkaOffsetsRequest) ProtoMessage() {}
 
 func (x *ResetKafkaOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[22]
+	mi := &file_proglog_go_group_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2218,7 @@ func (x *ResetKafkaOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetKafkaOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ResetKafkaOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{22}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ResetKafkaOffsetsRequest) GetTopic() string {
@@ -2190,7 +2314,7 @@ type ResetKafkaOffsetsResponse struct {
 
 func (x *ResetKafkaOffsetsResponse) Reset() {
 	*x = ResetKafkaOffsetsResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[23]
+	mi := &file_proglog_go_group_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2202,7 +2326,7 @@ func (x *ResetKafkaOffsetsResponse) String() string {
 func (*ResetKafkaOffsetsResponse) ProtoMessage() {}
 
 func (x *ResetKafkaOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[23]
+	mi := &file_proglog_go_group_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2215,7 +2339,7 @@ func (x *ResetKafkaOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetKafkaOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ResetKafkaOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{23}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ResetKafkaOffsetsResponse) GetPartitions() []*MovedPartition {
@@ -2236,7 +2360,7 @@ type DeleteKafkaOffsetsRequest struct {
 
 func (x *DeleteKafkaOffsetsRequest) Reset() {
 	*x = DeleteKafkaOffsetsRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[24]
+	mi := &file_proglog_go_group_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2248,7 +2372,7 @@ func (x *DeleteKafkaOffsetsRequest) String() string {
 func (*DeleteKafkaOffsetsRequest) ProtoMessage() {}
 
 func (x *DeleteKafkaOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[24]
+	mi := &file_proglog_go_group_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2261,7 +2385,7 @@ func (x *DeleteKafkaOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKafkaOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteKafkaOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteKafkaOffsetsRequest) GetTopic() string {
@@ -2293,7 +2417,7 @@ type DeleteKafkaOffsetsResponse struct {
 
 func (x *DeleteKafkaOffsetsResponse) Reset() {
 	*x = DeleteKafkaOffsetsResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[25]
+	mi := &file_proglog_go_group_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2305,7 +2429,7 @@ func (x *DeleteKafkaOffsetsResponse) String() string {
 func (*DeleteKafkaOffsetsResponse) ProtoMessage() {}
 
 func (x *DeleteKafkaOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[25]
+	mi := &file_proglog_go_group_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2318,7 +2442,7 @@ func (x *DeleteKafkaOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKafkaOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteKafkaOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{25}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{26}
 }
 
 type UpdateGroupRequest struct {
@@ -2335,7 +2459,7 @@ type UpdateGroupRequest struct {
 
 func (x *UpdateGroupRequest) Reset() {
 	*x = UpdateGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[26]
+	mi := &file_proglog_go_group_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2471,7 @@ func (x *UpdateGroupRequest) String() string {
 func (*UpdateGroupRequest) ProtoMessage() {}
 
 func (x *UpdateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[26]
+	mi := &file_proglog_go_group_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2484,7 @@ func (x *UpdateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateGroupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{26}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UpdateGroupRequest) GetTopic() string {
@@ -2414,7 +2538,7 @@ type UpdateGroupResponse struct {
 
 func (x *UpdateGroupResponse) Reset() {
 	*x = UpdateGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[27]
+	mi := &file_proglog_go_group_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2426,7 +2550,7 @@ func (x *UpdateGroupResponse) String() string {
 func (*UpdateGroupResponse) ProtoMessage() {}
 
 func (x *UpdateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[27]
+	mi := &file_proglog_go_group_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2439,7 +2563,7 @@ func (x *UpdateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateGroupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{27}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UpdateGroupResponse) GetGroup() *Group {
@@ -2460,7 +2584,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[28]
+	mi := &file_proglog_go_group_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2596,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[28]
+	mi := &file_proglog_go_group_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2609,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{28}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteGroupRequest) GetTopic() string {
@@ -2517,7 +2641,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[29]
+	mi := &file_proglog_go_group_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2653,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[29]
+	mi := &file_proglog_go_group_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2666,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{29}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{30}
 }
 
 type Settlement struct {
@@ -2558,7 +2682,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[30]
+	mi := &file_proglog_go_group_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2570,7 +2694,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[30]
+	mi := &file_proglog_go_group_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2583,7 +2707,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{30}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Settlement) GetDeliveryId() uint64 {
@@ -2638,7 +2762,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[31]
+	mi := &file_proglog_go_group_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2650,7 +2774,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[31]
+	mi := &file_proglog_go_group_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2663,7 +2787,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{31}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReceiveRequest) GetTopic() string {
@@ -2739,7 +2863,7 @@ type ReceivedRecord struct {
 
 func (x *ReceivedRecord) Reset() {
 	*x = ReceivedRecord{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[32]
+	mi := &file_proglog_go_group_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2751,7 +2875,7 @@ func (x *ReceivedRecord) String() string {
 func (*ReceivedRecord) ProtoMessage() {}
 
 func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[32]
+	mi := &file_proglog_go_group_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2764,7 +2888,7 @@ func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedRecord.ProtoReflect.Descriptor instead.
 func (*ReceivedRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{32}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReceivedRecord) GetRecord() *ConsumedRecord {
@@ -2803,7 +2927,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[33]
+	mi := &file_proglog_go_group_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2815,7 +2939,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[33]
+	mi := &file_proglog_go_group_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2828,7 +2952,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{33}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReceiveResponse) GetRecords() []*ReceivedRecord {
@@ -2943,7 +3067,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[34]
+	mi := &file_proglog_go_group_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3079,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[34]
+	mi := &file_proglog_go_group_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3092,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{34}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -3024,7 +3148,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[35]
+	mi := &file_proglog_go_group_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3036,7 +3160,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[35]
+	mi := &file_proglog_go_group_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3049,7 +3173,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{35}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SettleResponse) GetLeaseEndsAfter() *durationpb.Duration {
@@ -3078,6 +3202,7 @@ type FindReadyPartitionsRequest struct {
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Partitions    []uint32               `protobuf:"varint,3,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	Member        string                 `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	Wait          *durationpb.Duration   `protobuf:"bytes,9,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3086,7 +3211,7 @@ type FindReadyPartitionsRequest struct {
 
 func (x *FindReadyPartitionsRequest) Reset() {
 	*x = FindReadyPartitionsRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[36]
+	mi := &file_proglog_go_group_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3098,7 +3223,7 @@ func (x *FindReadyPartitionsRequest) String() string {
 func (*FindReadyPartitionsRequest) ProtoMessage() {}
 
 func (x *FindReadyPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[36]
+	mi := &file_proglog_go_group_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3111,7 +3236,7 @@ func (x *FindReadyPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindReadyPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*FindReadyPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{36}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FindReadyPartitionsRequest) GetTopic() string {
@@ -3133,6 +3258,13 @@ func (x *FindReadyPartitionsRequest) GetPartitions() []uint32 {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *FindReadyPartitionsRequest) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
 }
 
 func (x *FindReadyPartitionsRequest) GetTopicId() uint64 {
@@ -3160,7 +3292,7 @@ type FindReadyPartitionsResponse struct {
 
 func (x *FindReadyPartitionsResponse) Reset() {
 	*x = FindReadyPartitionsResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[37]
+	mi := &file_proglog_go_group_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3304,7 @@ func (x *FindReadyPartitionsResponse) String() string {
 func (*FindReadyPartitionsResponse) ProtoMessage() {}
 
 func (x *FindReadyPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[37]
+	mi := &file_proglog_go_group_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3317,7 @@ func (x *FindReadyPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindReadyPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*FindReadyPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{37}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FindReadyPartitionsResponse) GetReadyPartitions() []uint32 {
@@ -3221,7 +3353,7 @@ type UnavailablePartition struct {
 
 func (x *UnavailablePartition) Reset() {
 	*x = UnavailablePartition{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[38]
+	mi := &file_proglog_go_group_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3233,7 +3365,7 @@ func (x *UnavailablePartition) String() string {
 func (*UnavailablePartition) ProtoMessage() {}
 
 func (x *UnavailablePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[38]
+	mi := &file_proglog_go_group_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3246,7 +3378,7 @@ func (x *UnavailablePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnavailablePartition.ProtoReflect.Descriptor instead.
 func (*UnavailablePartition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{38}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UnavailablePartition) GetPartition() uint32 {
@@ -3295,7 +3427,7 @@ type MoveGroupRequest struct {
 
 func (x *MoveGroupRequest) Reset() {
 	*x = MoveGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[39]
+	mi := &file_proglog_go_group_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3307,7 +3439,7 @@ func (x *MoveGroupRequest) String() string {
 func (*MoveGroupRequest) ProtoMessage() {}
 
 func (x *MoveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[39]
+	mi := &file_proglog_go_group_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3320,7 +3452,7 @@ func (x *MoveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveGroupRequest.ProtoReflect.Descriptor instead.
 func (*MoveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{39}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MoveGroupRequest) GetTopic() string {
@@ -3418,7 +3550,7 @@ type MoveGroupResponse struct {
 
 func (x *MoveGroupResponse) Reset() {
 	*x = MoveGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[40]
+	mi := &file_proglog_go_group_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3562,7 @@ func (x *MoveGroupResponse) String() string {
 func (*MoveGroupResponse) ProtoMessage() {}
 
 func (x *MoveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[40]
+	mi := &file_proglog_go_group_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3575,7 @@ func (x *MoveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveGroupResponse.ProtoReflect.Descriptor instead.
 func (*MoveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{40}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MoveGroupResponse) GetOffset() uint64 {
@@ -3477,7 +3609,7 @@ type MovedPartition struct {
 
 func (x *MovedPartition) Reset() {
 	*x = MovedPartition{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[41]
+	mi := &file_proglog_go_group_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3489,7 +3621,7 @@ func (x *MovedPartition) String() string {
 func (*MovedPartition) ProtoMessage() {}
 
 func (x *MovedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[41]
+	mi := &file_proglog_go_group_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3502,7 +3634,7 @@ func (x *MovedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovedPartition.ProtoReflect.Descriptor instead.
 func (*MovedPartition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{41}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MovedPartition) GetPartition() uint32 {
@@ -3536,7 +3668,7 @@ type AsideRecord struct {
 
 func (x *AsideRecord) Reset() {
 	*x = AsideRecord{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[42]
+	mi := &file_proglog_go_group_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3680,7 @@ func (x *AsideRecord) String() string {
 func (*AsideRecord) ProtoMessage() {}
 
 func (x *AsideRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[42]
+	mi := &file_proglog_go_group_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3693,7 @@ func (x *AsideRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideRecord.ProtoReflect.Descriptor instead.
 func (*AsideRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{42}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AsideRecord) GetOffset() uint64 {
@@ -3641,7 +3773,7 @@ type ListAsideRequest struct {
 
 func (x *ListAsideRequest) Reset() {
 	*x = ListAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[43]
+	mi := &file_proglog_go_group_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3785,7 @@ func (x *ListAsideRequest) String() string {
 func (*ListAsideRequest) ProtoMessage() {}
 
 func (x *ListAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[43]
+	mi := &file_proglog_go_group_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3798,7 @@ func (x *ListAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{43}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListAsideRequest) GetTopic() string {
@@ -3721,7 +3853,7 @@ type ListAsideResponse struct {
 
 func (x *ListAsideResponse) Reset() {
 	*x = ListAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[44]
+	mi := &file_proglog_go_group_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3733,7 +3865,7 @@ func (x *ListAsideResponse) String() string {
 func (*ListAsideResponse) ProtoMessage() {}
 
 func (x *ListAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[44]
+	mi := &file_proglog_go_group_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3746,7 +3878,7 @@ func (x *ListAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{44}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListAsideResponse) GetRecords() []*AsideRecord {
@@ -3776,7 +3908,7 @@ type RetryAsideRequest struct {
 
 func (x *RetryAsideRequest) Reset() {
 	*x = RetryAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[45]
+	mi := &file_proglog_go_group_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3788,7 +3920,7 @@ func (x *RetryAsideRequest) String() string {
 func (*RetryAsideRequest) ProtoMessage() {}
 
 func (x *RetryAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[45]
+	mi := &file_proglog_go_group_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3801,7 +3933,7 @@ func (x *RetryAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryAsideRequest.ProtoReflect.Descriptor instead.
 func (*RetryAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{45}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RetryAsideRequest) GetTopic() string {
@@ -3848,7 +3980,7 @@ type RetryAsideResponse struct {
 
 func (x *RetryAsideResponse) Reset() {
 	*x = RetryAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[46]
+	mi := &file_proglog_go_group_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +3992,7 @@ func (x *RetryAsideResponse) String() string {
 func (*RetryAsideResponse) ProtoMessage() {}
 
 func (x *RetryAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[46]
+	mi := &file_proglog_go_group_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4005,7 @@ func (x *RetryAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryAsideResponse.ProtoReflect.Descriptor instead.
 func (*RetryAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{46}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RetryAsideResponse) GetCount() uint32 {
@@ -3896,7 +4028,7 @@ type SkipAsideRequest struct {
 
 func (x *SkipAsideRequest) Reset() {
 	*x = SkipAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[47]
+	mi := &file_proglog_go_group_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3908,7 +4040,7 @@ func (x *SkipAsideRequest) String() string {
 func (*SkipAsideRequest) ProtoMessage() {}
 
 func (x *SkipAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[47]
+	mi := &file_proglog_go_group_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3921,7 +4053,7 @@ func (x *SkipAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipAsideRequest.ProtoReflect.Descriptor instead.
 func (*SkipAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{47}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SkipAsideRequest) GetTopic() string {
@@ -3968,7 +4100,7 @@ type SkipAsideResponse struct {
 
 func (x *SkipAsideResponse) Reset() {
 	*x = SkipAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[48]
+	mi := &file_proglog_go_group_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4112,7 @@ func (x *SkipAsideResponse) String() string {
 func (*SkipAsideResponse) ProtoMessage() {}
 
 func (x *SkipAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[48]
+	mi := &file_proglog_go_group_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4125,7 @@ func (x *SkipAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipAsideResponse.ProtoReflect.Descriptor instead.
 func (*SkipAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{48}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SkipAsideResponse) GetCount() uint32 {
@@ -4016,7 +4148,7 @@ type ListRetryingRequest struct {
 
 func (x *ListRetryingRequest) Reset() {
 	*x = ListRetryingRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[49]
+	mi := &file_proglog_go_group_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4160,7 @@ func (x *ListRetryingRequest) String() string {
 func (*ListRetryingRequest) ProtoMessage() {}
 
 func (x *ListRetryingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[49]
+	mi := &file_proglog_go_group_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4173,7 @@ func (x *ListRetryingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRetryingRequest.ProtoReflect.Descriptor instead.
 func (*ListRetryingRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{49}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListRetryingRequest) GetTopic() string {
@@ -4089,7 +4221,7 @@ type ListRetryingResponse struct {
 
 func (x *ListRetryingResponse) Reset() {
 	*x = ListRetryingResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[50]
+	mi := &file_proglog_go_group_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +4233,7 @@ func (x *ListRetryingResponse) String() string {
 func (*ListRetryingResponse) ProtoMessage() {}
 
 func (x *ListRetryingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[50]
+	mi := &file_proglog_go_group_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +4246,7 @@ func (x *ListRetryingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRetryingResponse.ProtoReflect.Descriptor instead.
 func (*ListRetryingResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{50}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListRetryingResponse) GetRecords() []*AsideRecord {
@@ -4143,7 +4275,7 @@ type DelayedRecord struct {
 
 func (x *DelayedRecord) Reset() {
 	*x = DelayedRecord{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[51]
+	mi := &file_proglog_go_group_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4155,7 +4287,7 @@ func (x *DelayedRecord) String() string {
 func (*DelayedRecord) ProtoMessage() {}
 
 func (x *DelayedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[51]
+	mi := &file_proglog_go_group_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4168,7 +4300,7 @@ func (x *DelayedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelayedRecord.ProtoReflect.Descriptor instead.
 func (*DelayedRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{51}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DelayedRecord) GetOffset() uint64 {
@@ -4216,7 +4348,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[52]
+	mi := &file_proglog_go_group_service_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4360,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[52]
+	mi := &file_proglog_go_group_service_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4373,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{52}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Schedule) GetName() string {
@@ -4318,7 +4450,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[53]
+	mi := &file_proglog_go_group_service_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4330,7 +4462,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[53]
+	mi := &file_proglog_go_group_service_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4343,7 +4475,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{53}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListSchedulesRequest) GetTopic() string {
@@ -4377,7 +4509,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[54]
+	mi := &file_proglog_go_group_service_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4389,7 +4521,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[54]
+	mi := &file_proglog_go_group_service_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4402,7 +4534,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{54}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*Schedule {
@@ -4434,7 +4566,7 @@ type RegisterScheduleRequest struct {
 
 func (x *RegisterScheduleRequest) Reset() {
 	*x = RegisterScheduleRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[55]
+	mi := &file_proglog_go_group_service_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4446,7 +4578,7 @@ func (x *RegisterScheduleRequest) String() string {
 func (*RegisterScheduleRequest) ProtoMessage() {}
 
 func (x *RegisterScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[55]
+	mi := &file_proglog_go_group_service_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4459,7 +4591,7 @@ func (x *RegisterScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterScheduleRequest.ProtoReflect.Descriptor instead.
 func (*RegisterScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{55}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RegisterScheduleRequest) GetTopic() string {
@@ -4524,7 +4656,7 @@ type RegisterScheduleResponse struct {
 
 func (x *RegisterScheduleResponse) Reset() {
 	*x = RegisterScheduleResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	mi := &file_proglog_go_group_service_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4536,7 +4668,7 @@ func (x *RegisterScheduleResponse) String() string {
 func (*RegisterScheduleResponse) ProtoMessage() {}
 
 func (x *RegisterScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[56]
+	mi := &file_proglog_go_group_service_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4549,7 +4681,7 @@ func (x *RegisterScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterScheduleResponse.ProtoReflect.Descriptor instead.
 func (*RegisterScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{56}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RegisterScheduleResponse) GetSchedule() *Schedule {
@@ -4597,7 +4729,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	mi := &file_proglog_go_group_service_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4609,7 +4741,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[57]
+	mi := &file_proglog_go_group_service_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4622,7 +4754,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{57}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DeleteScheduleRequest) GetTopic() string {
@@ -4648,7 +4780,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	mi := &file_proglog_go_group_service_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4660,7 +4792,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[58]
+	mi := &file_proglog_go_group_service_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4673,7 +4805,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{58}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DeleteScheduleResponse) GetDeleted() bool {
@@ -4695,7 +4827,7 @@ type ListDelayedRequest struct {
 
 func (x *ListDelayedRequest) Reset() {
 	*x = ListDelayedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[59]
+	mi := &file_proglog_go_group_service_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4707,7 +4839,7 @@ func (x *ListDelayedRequest) String() string {
 func (*ListDelayedRequest) ProtoMessage() {}
 
 func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[59]
+	mi := &file_proglog_go_group_service_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4720,7 +4852,7 @@ func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDelayedRequest.ProtoReflect.Descriptor instead.
 func (*ListDelayedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{59}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListDelayedRequest) GetTopic() string {
@@ -4761,7 +4893,7 @@ type ListDelayedResponse struct {
 
 func (x *ListDelayedResponse) Reset() {
 	*x = ListDelayedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[60]
+	mi := &file_proglog_go_group_service_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4773,7 +4905,7 @@ func (x *ListDelayedResponse) String() string {
 func (*ListDelayedResponse) ProtoMessage() {}
 
 func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[60]
+	mi := &file_proglog_go_group_service_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4786,7 +4918,7 @@ func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDelayedResponse.ProtoReflect.Descriptor instead.
 func (*ListDelayedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{60}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListDelayedResponse) GetRecords() []*DelayedRecord {
@@ -4814,7 +4946,7 @@ type CancelDelayedRequest struct {
 
 func (x *CancelDelayedRequest) Reset() {
 	*x = CancelDelayedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[61]
+	mi := &file_proglog_go_group_service_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4826,7 +4958,7 @@ func (x *CancelDelayedRequest) String() string {
 func (*CancelDelayedRequest) ProtoMessage() {}
 
 func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[61]
+	mi := &file_proglog_go_group_service_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4839,7 +4971,7 @@ func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDelayedRequest.ProtoReflect.Descriptor instead.
 func (*CancelDelayedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{61}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CancelDelayedRequest) GetTopic() string {
@@ -4872,7 +5004,7 @@ type CancelDelayedResponse struct {
 
 func (x *CancelDelayedResponse) Reset() {
 	*x = CancelDelayedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[62]
+	mi := &file_proglog_go_group_service_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4884,7 +5016,7 @@ func (x *CancelDelayedResponse) String() string {
 func (*CancelDelayedResponse) ProtoMessage() {}
 
 func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[62]
+	mi := &file_proglog_go_group_service_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4897,7 +5029,7 @@ func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDelayedResponse.ProtoReflect.Descriptor instead.
 func (*CancelDelayedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{62}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CancelDelayedResponse) GetCount() uint32 {
@@ -4931,7 +5063,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[63]
+	mi := &file_proglog_go_group_service_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4943,7 +5075,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[63]
+	mi := &file_proglog_go_group_service_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4956,7 +5088,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{63}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Job) GetOffset() uint64 {
@@ -5086,7 +5218,7 @@ type JobCounts struct {
 
 func (x *JobCounts) Reset() {
 	*x = JobCounts{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[64]
+	mi := &file_proglog_go_group_service_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5098,7 +5230,7 @@ func (x *JobCounts) String() string {
 func (*JobCounts) ProtoMessage() {}
 
 func (x *JobCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[64]
+	mi := &file_proglog_go_group_service_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5111,7 +5243,7 @@ func (x *JobCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCounts.ProtoReflect.Descriptor instead.
 func (*JobCounts) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{64}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *JobCounts) GetRunning() uint64 {
@@ -5178,7 +5310,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[65]
+	mi := &file_proglog_go_group_service_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5190,7 +5322,7 @@ func (x *GetJobRequest) String() string {
 func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[65]
+	mi := &file_proglog_go_group_service_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5203,7 +5335,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{65}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetJobRequest) GetTopic() string {
@@ -5264,7 +5396,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[66]
+	mi := &file_proglog_go_group_service_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5276,7 +5408,7 @@ func (x *GetJobResponse) String() string {
 func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[66]
+	mi := &file_proglog_go_group_service_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5289,7 +5421,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{66}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -5313,7 +5445,7 @@ type CancelJobRequest struct {
 
 func (x *CancelJobRequest) Reset() {
 	*x = CancelJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[67]
+	mi := &file_proglog_go_group_service_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5325,7 +5457,7 @@ func (x *CancelJobRequest) String() string {
 func (*CancelJobRequest) ProtoMessage() {}
 
 func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[67]
+	mi := &file_proglog_go_group_service_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5338,7 +5470,7 @@ func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{67}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CancelJobRequest) GetTopic() string {
@@ -5392,7 +5524,7 @@ type CancelJobResponse struct {
 
 func (x *CancelJobResponse) Reset() {
 	*x = CancelJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[68]
+	mi := &file_proglog_go_group_service_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5404,7 +5536,7 @@ func (x *CancelJobResponse) String() string {
 func (*CancelJobResponse) ProtoMessage() {}
 
 func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[68]
+	mi := &file_proglog_go_group_service_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5417,7 +5549,7 @@ func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{68}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CancelJobResponse) GetJob() *Job {
@@ -5447,7 +5579,7 @@ type RescheduleJobRequest struct {
 
 func (x *RescheduleJobRequest) Reset() {
 	*x = RescheduleJobRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[69]
+	mi := &file_proglog_go_group_service_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5459,7 +5591,7 @@ func (x *RescheduleJobRequest) String() string {
 func (*RescheduleJobRequest) ProtoMessage() {}
 
 func (x *RescheduleJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[69]
+	mi := &file_proglog_go_group_service_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5472,7 +5604,7 @@ func (x *RescheduleJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleJobRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleJobRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{69}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RescheduleJobRequest) GetTopic() string {
@@ -5574,7 +5706,7 @@ type RescheduleJobResponse struct {
 
 func (x *RescheduleJobResponse) Reset() {
 	*x = RescheduleJobResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[70]
+	mi := &file_proglog_go_group_service_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5586,7 +5718,7 @@ func (x *RescheduleJobResponse) String() string {
 func (*RescheduleJobResponse) ProtoMessage() {}
 
 func (x *RescheduleJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[70]
+	mi := &file_proglog_go_group_service_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5599,7 +5731,7 @@ func (x *RescheduleJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleJobResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleJobResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{70}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RescheduleJobResponse) GetJob() *Job {
@@ -5622,7 +5754,7 @@ type ListRunningRequest struct {
 
 func (x *ListRunningRequest) Reset() {
 	*x = ListRunningRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[71]
+	mi := &file_proglog_go_group_service_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5634,7 +5766,7 @@ func (x *ListRunningRequest) String() string {
 func (*ListRunningRequest) ProtoMessage() {}
 
 func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[71]
+	mi := &file_proglog_go_group_service_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5647,7 +5779,7 @@ func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunningRequest.ProtoReflect.Descriptor instead.
 func (*ListRunningRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{71}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ListRunningRequest) GetTopic() string {
@@ -5695,7 +5827,7 @@ type ListRunningResponse struct {
 
 func (x *ListRunningResponse) Reset() {
 	*x = ListRunningResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[72]
+	mi := &file_proglog_go_group_service_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5707,7 +5839,7 @@ func (x *ListRunningResponse) String() string {
 func (*ListRunningResponse) ProtoMessage() {}
 
 func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[72]
+	mi := &file_proglog_go_group_service_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5720,7 +5852,7 @@ func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunningResponse.ProtoReflect.Descriptor instead.
 func (*ListRunningResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{72}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ListRunningResponse) GetRecords() []*Job {
@@ -5750,7 +5882,7 @@ type ListBlockingRequest struct {
 
 func (x *ListBlockingRequest) Reset() {
 	*x = ListBlockingRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[73]
+	mi := &file_proglog_go_group_service_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5894,7 @@ func (x *ListBlockingRequest) String() string {
 func (*ListBlockingRequest) ProtoMessage() {}
 
 func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[73]
+	mi := &file_proglog_go_group_service_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5907,7 @@ func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlockingRequest.ProtoReflect.Descriptor instead.
 func (*ListBlockingRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{73}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListBlockingRequest) GetTopic() string {
@@ -5823,7 +5955,7 @@ type ListBlockingResponse struct {
 
 func (x *ListBlockingResponse) Reset() {
 	*x = ListBlockingResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[74]
+	mi := &file_proglog_go_group_service_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5835,7 +5967,7 @@ func (x *ListBlockingResponse) String() string {
 func (*ListBlockingResponse) ProtoMessage() {}
 
 func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[74]
+	mi := &file_proglog_go_group_service_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5848,7 +5980,7 @@ func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlockingResponse.ProtoReflect.Descriptor instead.
 func (*ListBlockingResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{74}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListBlockingResponse) GetRecords() []*Job {
@@ -5870,7 +6002,7 @@ var File_proglog_go_group_service_proto protoreflect.FileDescriptor
 const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1eproglog_go/group_service.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17proglog_go/record.proto\"\xfc\x02\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17proglog_go/record.proto\"\xb3\x03\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12;\n" +
@@ -5885,7 +6017,21 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\n" +
 	" \x01(\bR\n" +
-	"incomplete\"\xb8\x01\n" +
+	"incomplete\x125\n" +
+	"\bactivity\x18\v \x01(\v2\x19.proglog_go.GroupActivityR\bactivity\"\xe9\x02\n" +
+	"\rGroupActivity\x12+\n" +
+	"\x12start_time_unix_us\x18\x01 \x01(\x03R\x0fstartTimeUnixUs\x12!\n" +
+	"\fdone_records\x18\x02 \x01(\x04R\vdoneRecords\x12'\n" +
+	"\x0ffailed_attempts\x18\x03 \x01(\x04R\x0efailedAttempts\x12)\n" +
+	"\x10expired_attempts\x18\x04 \x01(\x04R\x0fexpiredAttempts\x122\n" +
+	"\x15dead_lettered_records\x18\x05 \x01(\x04R\x13deadLetteredRecords\x12\x1d\n" +
+	"\aworkers\x18\x06 \x01(\rH\x00R\aworkers\x88\x01\x01\x12\x1c\n" +
+	"\await_ms\x18\a \x01(\x04H\x01R\x06waitMs\x88\x01\x01\x12+\n" +
+	"\x11overdue_schedules\x18\b \x01(\rR\x10overdueSchedulesB\n" +
+	"\n" +
+	"\b_workersB\n" +
+	"\n" +
+	"\b_wait_ms\"\xb8\x01\n" +
 	"\x0eGroupPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.GroupStatusR\x06status\x12\x14\n" +
@@ -5957,12 +6103,13 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x12include_partitions\x18\b \x01(\bR\x11includePartitionsB\a\n" +
 	"\x05start\">\n" +
 	"\x13CreateGroupResponse\x12'\n" +
-	"\x05group\x18\x01 \x01(\v2\x11.proglog_go.GroupR\x05group\"\x9c\x01\n" +
+	"\x05group\x18\x01 \x01(\v2\x11.proglog_go.GroupR\x05group\"\xc7\x01\n" +
 	"\x0fGetGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12.\n" +
 	"\x13include_lag_history\x18\x03 \x01(\bR\x11includeLagHistory\x12-\n" +
-	"\x12include_partitions\x18\x04 \x01(\bR\x11includePartitions\"\xa7\x01\n" +
+	"\x12include_partitions\x18\x04 \x01(\bR\x11includePartitions\x12)\n" +
+	"\x10include_activity\x18\x05 \x01(\bR\x0fincludeActivity\"\xa7\x01\n" +
 	"\x10GetGroupResponse\x12'\n" +
 	"\x05group\x18\x01 \x01(\v2\x11.proglog_go.GroupR\x05group\x121\n" +
 	"\amembers\x18\x02 \x03(\v2\x17.proglog_go.GroupMemberR\amembers\x127\n" +
@@ -5978,13 +6125,14 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\f_lag_records\"M\n" +
 	"\vGroupMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\x11in_flight_records\x18\x02 \x01(\rR\x0finFlightRecords\"\x94\x01\n" +
+	"\x11in_flight_records\x18\x02 \x01(\rR\x0finFlightRecords\"\xbf\x01\n" +
 	"\x11ListGroupsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12-\n" +
-	"\x12include_partitions\x18\x04 \x01(\bR\x11includePartitions\"\xb9\x01\n" +
+	"\x12include_partitions\x18\x04 \x01(\bR\x11includePartitions\x12)\n" +
+	"\x10include_activity\x18\x05 \x01(\bR\x0fincludeActivity\"\xb9\x01\n" +
 	"\x12ListGroupsResponse\x12)\n" +
 	"\x06groups\x18\x01 \x03(\v2\x11.proglog_go.GroupR\x06groups\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x126\n" +
@@ -6144,13 +6292,14 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x10lease_ends_after\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x0eleaseEndsAfter\x12!\n" +
 	"\flost_offsets\x18\x02 \x03(\x04R\vlostOffsets\x12\x1d\n" +
 	"\n" +
-	"lost_count\x18\x03 \x01(\rR\tlostCount\"\xb2\x01\n" +
+	"lost_count\x18\x03 \x01(\rR\tlostCount\"\xca\x01\n" +
 	"\x1aFindReadyPartitionsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\rR\n" +
-	"partitions\x12\x19\n" +
+	"partitions\x12\x16\n" +
+	"\x06member\x18\x04 \x01(\tR\x06member\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12-\n" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xca\x01\n" +
 	"\x1bFindReadyPartitionsResponse\x12)\n" +
@@ -6474,7 +6623,7 @@ func file_proglog_go_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
+var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_proglog_go_group_service_proto_goTypes = []any{
 	(GroupOrder)(0),                     // 0: proglog_go.GroupOrder
 	(Outcome)(0),                        // 1: proglog_go.Outcome
@@ -6482,212 +6631,214 @@ var file_proglog_go_group_service_proto_goTypes = []any{
 	(JobState)(0),                       // 3: proglog_go.JobState
 	(UnknownCause)(0),                   // 4: proglog_go.UnknownCause
 	(*Group)(nil),                       // 5: proglog_go.Group
-	(*GroupPartition)(nil),              // 6: proglog_go.GroupPartition
-	(*GroupSettings)(nil),               // 7: proglog_go.GroupSettings
-	(*GroupStatus)(nil),                 // 8: proglog_go.GroupStatus
-	(*CreateGroupRequest)(nil),          // 9: proglog_go.CreateGroupRequest
-	(*CreateGroupResponse)(nil),         // 10: proglog_go.CreateGroupResponse
-	(*GetGroupRequest)(nil),             // 11: proglog_go.GetGroupRequest
-	(*GetGroupResponse)(nil),            // 12: proglog_go.GetGroupResponse
-	(*LagHistory)(nil),                  // 13: proglog_go.LagHistory
-	(*LagSample)(nil),                   // 14: proglog_go.LagSample
-	(*GroupMember)(nil),                 // 15: proglog_go.GroupMember
-	(*ListGroupsRequest)(nil),           // 16: proglog_go.ListGroupsRequest
-	(*ListGroupsResponse)(nil),          // 17: proglog_go.ListGroupsResponse
-	(*ListKafkaGroupsRequest)(nil),      // 18: proglog_go.ListKafkaGroupsRequest
-	(*ListKafkaGroupsResponse)(nil),     // 19: proglog_go.ListKafkaGroupsResponse
-	(*KafkaGroup)(nil),                  // 20: proglog_go.KafkaGroup
-	(*GetKafkaGroupRequest)(nil),        // 21: proglog_go.GetKafkaGroupRequest
-	(*GetKafkaGroupResponse)(nil),       // 22: proglog_go.GetKafkaGroupResponse
-	(*KafkaGroupPartition)(nil),         // 23: proglog_go.KafkaGroupPartition
-	(*KafkaPartitionStatus)(nil),        // 24: proglog_go.KafkaPartitionStatus
-	(*KafkaMembership)(nil),             // 25: proglog_go.KafkaMembership
-	(*KafkaMember)(nil),                 // 26: proglog_go.KafkaMember
-	(*ResetKafkaOffsetsRequest)(nil),    // 27: proglog_go.ResetKafkaOffsetsRequest
-	(*ResetKafkaOffsetsResponse)(nil),   // 28: proglog_go.ResetKafkaOffsetsResponse
-	(*DeleteKafkaOffsetsRequest)(nil),   // 29: proglog_go.DeleteKafkaOffsetsRequest
-	(*DeleteKafkaOffsetsResponse)(nil),  // 30: proglog_go.DeleteKafkaOffsetsResponse
-	(*UpdateGroupRequest)(nil),          // 31: proglog_go.UpdateGroupRequest
-	(*UpdateGroupResponse)(nil),         // 32: proglog_go.UpdateGroupResponse
-	(*DeleteGroupRequest)(nil),          // 33: proglog_go.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),         // 34: proglog_go.DeleteGroupResponse
-	(*Settlement)(nil),                  // 35: proglog_go.Settlement
-	(*ReceiveRequest)(nil),              // 36: proglog_go.ReceiveRequest
-	(*ReceivedRecord)(nil),              // 37: proglog_go.ReceivedRecord
-	(*ReceiveResponse)(nil),             // 38: proglog_go.ReceiveResponse
-	(*SettleRequest)(nil),               // 39: proglog_go.SettleRequest
-	(*SettleResponse)(nil),              // 40: proglog_go.SettleResponse
-	(*FindReadyPartitionsRequest)(nil),  // 41: proglog_go.FindReadyPartitionsRequest
-	(*FindReadyPartitionsResponse)(nil), // 42: proglog_go.FindReadyPartitionsResponse
-	(*UnavailablePartition)(nil),        // 43: proglog_go.UnavailablePartition
-	(*MoveGroupRequest)(nil),            // 44: proglog_go.MoveGroupRequest
-	(*MoveGroupResponse)(nil),           // 45: proglog_go.MoveGroupResponse
-	(*MovedPartition)(nil),              // 46: proglog_go.MovedPartition
-	(*AsideRecord)(nil),                 // 47: proglog_go.AsideRecord
-	(*ListAsideRequest)(nil),            // 48: proglog_go.ListAsideRequest
-	(*ListAsideResponse)(nil),           // 49: proglog_go.ListAsideResponse
-	(*RetryAsideRequest)(nil),           // 50: proglog_go.RetryAsideRequest
-	(*RetryAsideResponse)(nil),          // 51: proglog_go.RetryAsideResponse
-	(*SkipAsideRequest)(nil),            // 52: proglog_go.SkipAsideRequest
-	(*SkipAsideResponse)(nil),           // 53: proglog_go.SkipAsideResponse
-	(*ListRetryingRequest)(nil),         // 54: proglog_go.ListRetryingRequest
-	(*ListRetryingResponse)(nil),        // 55: proglog_go.ListRetryingResponse
-	(*DelayedRecord)(nil),               // 56: proglog_go.DelayedRecord
-	(*Schedule)(nil),                    // 57: proglog_go.Schedule
-	(*ListSchedulesRequest)(nil),        // 58: proglog_go.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),       // 59: proglog_go.ListSchedulesResponse
-	(*RegisterScheduleRequest)(nil),     // 60: proglog_go.RegisterScheduleRequest
-	(*RegisterScheduleResponse)(nil),    // 61: proglog_go.RegisterScheduleResponse
-	(*DeleteScheduleRequest)(nil),       // 62: proglog_go.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil),      // 63: proglog_go.DeleteScheduleResponse
-	(*ListDelayedRequest)(nil),          // 64: proglog_go.ListDelayedRequest
-	(*ListDelayedResponse)(nil),         // 65: proglog_go.ListDelayedResponse
-	(*CancelDelayedRequest)(nil),        // 66: proglog_go.CancelDelayedRequest
-	(*CancelDelayedResponse)(nil),       // 67: proglog_go.CancelDelayedResponse
-	(*Job)(nil),                         // 68: proglog_go.Job
-	(*JobCounts)(nil),                   // 69: proglog_go.JobCounts
-	(*GetJobRequest)(nil),               // 70: proglog_go.GetJobRequest
-	(*GetJobResponse)(nil),              // 71: proglog_go.GetJobResponse
-	(*CancelJobRequest)(nil),            // 72: proglog_go.CancelJobRequest
-	(*CancelJobResponse)(nil),           // 73: proglog_go.CancelJobResponse
-	(*RescheduleJobRequest)(nil),        // 74: proglog_go.RescheduleJobRequest
-	(*RescheduleJobResponse)(nil),       // 75: proglog_go.RescheduleJobResponse
-	(*ListRunningRequest)(nil),          // 76: proglog_go.ListRunningRequest
-	(*ListRunningResponse)(nil),         // 77: proglog_go.ListRunningResponse
-	(*ListBlockingRequest)(nil),         // 78: proglog_go.ListBlockingRequest
-	(*ListBlockingResponse)(nil),        // 79: proglog_go.ListBlockingResponse
-	(*timestamppb.Timestamp)(nil),       // 80: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 81: google.protobuf.Duration
-	(*fieldmaskpb.FieldMask)(nil),       // 82: google.protobuf.FieldMask
-	(*ConsumedRecord)(nil),              // 83: proglog_go.ConsumedRecord
-	(*LeaderHint)(nil),                  // 84: proglog_go.LeaderHint
+	(*GroupActivity)(nil),               // 6: proglog_go.GroupActivity
+	(*GroupPartition)(nil),              // 7: proglog_go.GroupPartition
+	(*GroupSettings)(nil),               // 8: proglog_go.GroupSettings
+	(*GroupStatus)(nil),                 // 9: proglog_go.GroupStatus
+	(*CreateGroupRequest)(nil),          // 10: proglog_go.CreateGroupRequest
+	(*CreateGroupResponse)(nil),         // 11: proglog_go.CreateGroupResponse
+	(*GetGroupRequest)(nil),             // 12: proglog_go.GetGroupRequest
+	(*GetGroupResponse)(nil),            // 13: proglog_go.GetGroupResponse
+	(*LagHistory)(nil),                  // 14: proglog_go.LagHistory
+	(*LagSample)(nil),                   // 15: proglog_go.LagSample
+	(*GroupMember)(nil),                 // 16: proglog_go.GroupMember
+	(*ListGroupsRequest)(nil),           // 17: proglog_go.ListGroupsRequest
+	(*ListGroupsResponse)(nil),          // 18: proglog_go.ListGroupsResponse
+	(*ListKafkaGroupsRequest)(nil),      // 19: proglog_go.ListKafkaGroupsRequest
+	(*ListKafkaGroupsResponse)(nil),     // 20: proglog_go.ListKafkaGroupsResponse
+	(*KafkaGroup)(nil),                  // 21: proglog_go.KafkaGroup
+	(*GetKafkaGroupRequest)(nil),        // 22: proglog_go.GetKafkaGroupRequest
+	(*GetKafkaGroupResponse)(nil),       // 23: proglog_go.GetKafkaGroupResponse
+	(*KafkaGroupPartition)(nil),         // 24: proglog_go.KafkaGroupPartition
+	(*KafkaPartitionStatus)(nil),        // 25: proglog_go.KafkaPartitionStatus
+	(*KafkaMembership)(nil),             // 26: proglog_go.KafkaMembership
+	(*KafkaMember)(nil),                 // 27: proglog_go.KafkaMember
+	(*ResetKafkaOffsetsRequest)(nil),    // 28: proglog_go.ResetKafkaOffsetsRequest
+	(*ResetKafkaOffsetsResponse)(nil),   // 29: proglog_go.ResetKafkaOffsetsResponse
+	(*DeleteKafkaOffsetsRequest)(nil),   // 30: proglog_go.DeleteKafkaOffsetsRequest
+	(*DeleteKafkaOffsetsResponse)(nil),  // 31: proglog_go.DeleteKafkaOffsetsResponse
+	(*UpdateGroupRequest)(nil),          // 32: proglog_go.UpdateGroupRequest
+	(*UpdateGroupResponse)(nil),         // 33: proglog_go.UpdateGroupResponse
+	(*DeleteGroupRequest)(nil),          // 34: proglog_go.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),         // 35: proglog_go.DeleteGroupResponse
+	(*Settlement)(nil),                  // 36: proglog_go.Settlement
+	(*ReceiveRequest)(nil),              // 37: proglog_go.ReceiveRequest
+	(*ReceivedRecord)(nil),              // 38: proglog_go.ReceivedRecord
+	(*ReceiveResponse)(nil),             // 39: proglog_go.ReceiveResponse
+	(*SettleRequest)(nil),               // 40: proglog_go.SettleRequest
+	(*SettleResponse)(nil),              // 41: proglog_go.SettleResponse
+	(*FindReadyPartitionsRequest)(nil),  // 42: proglog_go.FindReadyPartitionsRequest
+	(*FindReadyPartitionsResponse)(nil), // 43: proglog_go.FindReadyPartitionsResponse
+	(*UnavailablePartition)(nil),        // 44: proglog_go.UnavailablePartition
+	(*MoveGroupRequest)(nil),            // 45: proglog_go.MoveGroupRequest
+	(*MoveGroupResponse)(nil),           // 46: proglog_go.MoveGroupResponse
+	(*MovedPartition)(nil),              // 47: proglog_go.MovedPartition
+	(*AsideRecord)(nil),                 // 48: proglog_go.AsideRecord
+	(*ListAsideRequest)(nil),            // 49: proglog_go.ListAsideRequest
+	(*ListAsideResponse)(nil),           // 50: proglog_go.ListAsideResponse
+	(*RetryAsideRequest)(nil),           // 51: proglog_go.RetryAsideRequest
+	(*RetryAsideResponse)(nil),          // 52: proglog_go.RetryAsideResponse
+	(*SkipAsideRequest)(nil),            // 53: proglog_go.SkipAsideRequest
+	(*SkipAsideResponse)(nil),           // 54: proglog_go.SkipAsideResponse
+	(*ListRetryingRequest)(nil),         // 55: proglog_go.ListRetryingRequest
+	(*ListRetryingResponse)(nil),        // 56: proglog_go.ListRetryingResponse
+	(*DelayedRecord)(nil),               // 57: proglog_go.DelayedRecord
+	(*Schedule)(nil),                    // 58: proglog_go.Schedule
+	(*ListSchedulesRequest)(nil),        // 59: proglog_go.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),       // 60: proglog_go.ListSchedulesResponse
+	(*RegisterScheduleRequest)(nil),     // 61: proglog_go.RegisterScheduleRequest
+	(*RegisterScheduleResponse)(nil),    // 62: proglog_go.RegisterScheduleResponse
+	(*DeleteScheduleRequest)(nil),       // 63: proglog_go.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),      // 64: proglog_go.DeleteScheduleResponse
+	(*ListDelayedRequest)(nil),          // 65: proglog_go.ListDelayedRequest
+	(*ListDelayedResponse)(nil),         // 66: proglog_go.ListDelayedResponse
+	(*CancelDelayedRequest)(nil),        // 67: proglog_go.CancelDelayedRequest
+	(*CancelDelayedResponse)(nil),       // 68: proglog_go.CancelDelayedResponse
+	(*Job)(nil),                         // 69: proglog_go.Job
+	(*JobCounts)(nil),                   // 70: proglog_go.JobCounts
+	(*GetJobRequest)(nil),               // 71: proglog_go.GetJobRequest
+	(*GetJobResponse)(nil),              // 72: proglog_go.GetJobResponse
+	(*CancelJobRequest)(nil),            // 73: proglog_go.CancelJobRequest
+	(*CancelJobResponse)(nil),           // 74: proglog_go.CancelJobResponse
+	(*RescheduleJobRequest)(nil),        // 75: proglog_go.RescheduleJobRequest
+	(*RescheduleJobResponse)(nil),       // 76: proglog_go.RescheduleJobResponse
+	(*ListRunningRequest)(nil),          // 77: proglog_go.ListRunningRequest
+	(*ListRunningResponse)(nil),         // 78: proglog_go.ListRunningResponse
+	(*ListBlockingRequest)(nil),         // 79: proglog_go.ListBlockingRequest
+	(*ListBlockingResponse)(nil),        // 80: proglog_go.ListBlockingResponse
+	(*timestamppb.Timestamp)(nil),       // 81: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 82: google.protobuf.Duration
+	(*fieldmaskpb.FieldMask)(nil),       // 83: google.protobuf.FieldMask
+	(*ConsumedRecord)(nil),              // 84: proglog_go.ConsumedRecord
+	(*LeaderHint)(nil),                  // 85: proglog_go.LeaderHint
 }
 var file_proglog_go_group_service_proto_depIdxs = []int32{
-	80, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
-	7,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
-	7,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
-	8,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
-	6,  // 4: proglog_go.Group.partitions:type_name -> proglog_go.GroupPartition
-	8,  // 5: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
-	0,  // 6: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
-	81, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
-	81, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
-	81, // 9: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
-	81, // 10: proglog_go.GroupSettings.dead_letter_hold:type_name -> google.protobuf.Duration
-	2,  // 11: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
-	69, // 12: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
-	7,  // 13: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	5,  // 14: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
-	5,  // 15: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
-	15, // 16: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
-	13, // 17: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	81, // 18: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
-	14, // 19: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
-	5,  // 20: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
-	20, // 21: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
-	20, // 22: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
-	23, // 23: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
-	25, // 24: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
-	13, // 25: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	24, // 26: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
-	26, // 27: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
-	46, // 28: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
-	46, // 29: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
-	7,  // 30: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	82, // 31: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
-	5,  // 32: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
-	1,  // 33: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	81, // 34: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
-	35, // 35: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	81, // 36: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	83, // 37: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
-	37, // 38: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	81, // 39: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	81, // 40: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	81, // 41: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
-	35, // 42: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	81, // 43: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	81, // 44: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
-	43, // 45: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	84, // 46: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
-	46, // 47: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	83, // 48: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
-	47, // 49: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
-	47, // 50: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	83, // 51: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
-	57, // 52: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
-	57, // 53: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
-	56, // 54: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	83, // 55: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
-	3,  // 56: proglog_go.Job.state:type_name -> proglog_go.JobState
-	4,  // 57: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
-	3,  // 58: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
-	81, // 59: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
-	68, // 60: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
-	68, // 61: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
-	81, // 62: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
-	68, // 63: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
-	68, // 64: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
-	68, // 65: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
-	9,  // 66: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	11, // 67: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	16, // 68: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	18, // 69: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	21, // 70: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
-	27, // 71: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
-	29, // 72: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
-	31, // 73: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	33, // 74: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	36, // 75: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	39, // 76: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	41, // 77: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	44, // 78: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	48, // 79: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	50, // 80: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	52, // 81: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	54, // 82: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	58, // 83: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
-	60, // 84: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
-	62, // 85: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
-	64, // 86: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	66, // 87: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	70, // 88: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
-	72, // 89: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
-	74, // 90: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
-	76, // 91: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
-	78, // 92: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
-	10, // 93: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	12, // 94: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	17, // 95: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	19, // 96: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	22, // 97: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
-	28, // 98: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
-	30, // 99: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
-	32, // 100: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	34, // 101: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	38, // 102: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	40, // 103: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	42, // 104: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	45, // 105: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	49, // 106: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	51, // 107: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	53, // 108: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	55, // 109: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	59, // 110: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
-	61, // 111: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
-	63, // 112: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
-	65, // 113: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	67, // 114: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	71, // 115: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
-	73, // 116: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
-	75, // 117: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
-	77, // 118: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
-	79, // 119: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
-	93, // [93:120] is the sub-list for method output_type
-	66, // [66:93] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	81, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
+	8,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
+	8,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
+	9,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
+	7,  // 4: proglog_go.Group.partitions:type_name -> proglog_go.GroupPartition
+	6,  // 5: proglog_go.Group.activity:type_name -> proglog_go.GroupActivity
+	9,  // 6: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
+	0,  // 7: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
+	82, // 8: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
+	82, // 9: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
+	82, // 10: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
+	82, // 11: proglog_go.GroupSettings.dead_letter_hold:type_name -> google.protobuf.Duration
+	2,  // 12: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
+	70, // 13: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
+	8,  // 14: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	5,  // 15: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
+	5,  // 16: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
+	16, // 17: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
+	14, // 18: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	82, // 19: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	15, // 20: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
+	5,  // 21: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
+	21, // 22: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
+	21, // 23: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
+	24, // 24: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
+	26, // 25: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
+	14, // 26: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	25, // 27: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
+	27, // 28: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
+	47, // 29: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
+	47, // 30: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
+	8,  // 31: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	83, // 32: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	5,  // 33: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
+	1,  // 34: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
+	82, // 35: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	36, // 36: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
+	82, // 37: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	84, // 38: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	38, // 39: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
+	82, // 40: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	82, // 41: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	82, // 42: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
+	36, // 43: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
+	82, // 44: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	82, // 45: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	44, // 46: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
+	85, // 47: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	47, // 48: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
+	84, // 49: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	48, // 50: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
+	48, // 51: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
+	84, // 52: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	58, // 53: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
+	58, // 54: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
+	57, // 55: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	84, // 56: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
+	3,  // 57: proglog_go.Job.state:type_name -> proglog_go.JobState
+	4,  // 58: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
+	3,  // 59: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
+	82, // 60: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
+	69, // 61: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
+	69, // 62: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
+	82, // 63: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
+	69, // 64: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
+	69, // 65: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
+	69, // 66: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
+	10, // 67: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	12, // 68: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	17, // 69: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	19, // 70: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	22, // 71: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	28, // 72: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	30, // 73: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	32, // 74: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	34, // 75: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	37, // 76: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	40, // 77: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	42, // 78: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	45, // 79: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	49, // 80: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	51, // 81: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	53, // 82: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	55, // 83: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	59, // 84: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
+	61, // 85: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
+	63, // 86: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
+	65, // 87: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	67, // 88: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	71, // 89: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
+	73, // 90: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
+	75, // 91: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
+	77, // 92: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
+	79, // 93: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
+	11, // 94: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	13, // 95: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	18, // 96: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	20, // 97: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	23, // 98: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	29, // 99: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	31, // 100: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	33, // 101: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	35, // 102: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	39, // 103: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	41, // 104: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	43, // 105: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	46, // 106: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	50, // 107: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	52, // 108: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	54, // 109: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	56, // 110: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	60, // 111: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
+	62, // 112: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
+	64, // 113: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
+	66, // 114: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	68, // 115: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	72, // 116: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
+	74, // 117: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
+	76, // 118: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
+	78, // 119: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
+	80, // 120: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
+	94, // [94:121] is the sub-list for method output_type
+	67, // [67:94] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }
@@ -6696,34 +6847,35 @@ func file_proglog_go_group_service_proto_init() {
 		return
 	}
 	file_proglog_go_record_proto_init()
-	file_proglog_go_group_service_proto_msgTypes[2].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[4].OneofWrappers = []any{
+	file_proglog_go_group_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[5].OneofWrappers = []any{
 		(*CreateGroupRequest_Offset)(nil),
 		(*CreateGroupRequest_LastRecords)(nil),
 		(*CreateGroupRequest_AppendTimeUnixUs)(nil),
 	}
-	file_proglog_go_group_service_proto_msgTypes[9].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[12].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[19].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[22].OneofWrappers = []any{
+	file_proglog_go_group_service_proto_msgTypes[10].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[13].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[20].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[23].OneofWrappers = []any{
 		(*ResetKafkaOffsetsRequest_Offset)(nil),
 		(*ResetKafkaOffsetsRequest_LastRecords)(nil),
 		(*ResetKafkaOffsetsRequest_AppendTimeUnixUs)(nil),
 	}
-	file_proglog_go_group_service_proto_msgTypes[39].OneofWrappers = []any{
+	file_proglog_go_group_service_proto_msgTypes[40].OneofWrappers = []any{
 		(*MoveGroupRequest_Offset)(nil),
 		(*MoveGroupRequest_LastRecords)(nil),
 		(*MoveGroupRequest_AppendTimeUnixUs)(nil),
 	}
-	file_proglog_go_group_service_proto_msgTypes[42].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[51].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[43].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[52].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[56].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[63].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[65].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[67].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[69].OneofWrappers = []any{
+	file_proglog_go_group_service_proto_msgTypes[53].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[57].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[64].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[66].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[68].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[70].OneofWrappers = []any{
 		(*RescheduleJobRequest_Delay)(nil),
 		(*RescheduleJobRequest_NotBeforeUnixUs)(nil),
 	}
@@ -6733,7 +6885,7 @@ func file_proglog_go_group_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_group_service_proto_rawDesc), len(file_proglog_go_group_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   75,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

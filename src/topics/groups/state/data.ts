@@ -1,5 +1,6 @@
 import { JobLedger } from "../../jobs/ledger.ts";
 import type { EffectiveGroupSettings } from "../../settings.ts";
+import { Outcomes } from "../activity.ts";
 import { firstFrom, type SinglePicks } from "../commands.ts";
 import type { PackedLetters } from "../dead-letters/packed-letters.ts";
 import { type FailureContext, Reasons } from "../failures.ts";
@@ -75,6 +76,7 @@ export class GroupData {
   readonly reasons = new Reasons();
   /** It is not replicated, so no command may depend on it. */
   readonly passed = new PassedTally(this.lanes);
+  readonly outcomes = new Outcomes();
   /** Retention has removed the records below this offset. */
   firstKept = 0;
   /** The member that has the current fencing token. It is empty if the next delivery needs a new token. */

@@ -29,6 +29,7 @@ export function endLeases(data: GroupData): void {
     for (const record of records) {
       // It may have come back already, together with an earlier record of its lane.
       if (record.status !== IN_FLIGHT) continue;
+      data.outcomes.expired += 1;
       const decision = areSuspects
         ? decideSuspectRetry(data, record, data.suspects.of(record))
         : decideRetry(data, record, LEASE_EXPIRY);
@@ -79,6 +80,7 @@ export function setAside(data: GroupData, record: OpenRecord, reason: string): v
   data.suspects.clear(record);
   storeReason(data, record, reason, true);
   data.setStatus(record, ASIDE);
+  data.outcomes.deadLettered += 1;
   takeBackBehind(data, record);
   if (data.settings.continuesPastAside === 1) data.lanes.leave(record);
   if (record.within !== undefined) data.lastLetter = record;

@@ -62,6 +62,7 @@ function settleAll(
 /** Finishes records that are done, and adds those that come too late to `lost`. This is the hot path. */
 function finishAll(data: GroupData, { deliveryId, offsets }: Settlement, lost: number[]): void {
   const { records = [], singles = NO_SINGLES } = data.leases.get(deliveryId) ?? {};
+  const lostBefore = lost.length;
   let atSingle = 0;
   let at = 0;
   let count = 0;
@@ -97,6 +98,7 @@ function finishAll(data: GroupData, { deliveryId, offsets }: Settlement, lost: n
     } else data.finish(record);
   }
   data.leaveDelivery(deliveryId, count);
+  data.outcomes.done += offsets.length - (lost.length - lostBefore);
 }
 
 function remember(data: GroupData, name: string, isReceive: boolean, settled: SettledCall): void {
@@ -123,12 +125,16 @@ function settleOne(data: GroupData, offset: number, settlement: Settlement): boo
   const isEarly = first !== undefined && first !== record;
   if (outcome === OUTCOME_SET_ASIDE) {
     if (isEarly) return false;
+    if (isHeld) data.outcomes.failed += 1;
     if (record.status !== ASIDE) setAside(data, record, reason);
   } else if (isHeld) {
     // An early record was not attempted, so it has not failed. The attempt of an expired one is already counted.
     const hasFailed = outcome === OUTCOME_FAILED && !isEarly;
     const otherCause = outcome === OUTCOME_POSTPONED ? "postponed" : "released";
-    if (hasFailed) data.suspects.clear(record);
+    if (hasFailed) {
+      data.suspects.clear(record);
+      data.outcomes.failed += 1;
+    }
     const cause = hasFailed ? "failed" : otherCause;
     takeBack(data, record, decideRetry(data, record, { cause, delayMs, reason }));
   }

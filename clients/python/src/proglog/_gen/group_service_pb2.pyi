@@ -88,7 +88,7 @@ UNKNOWN_CAUSE_ABORTED: UnknownCause
 UNKNOWN_CAUSE_UNCOMMITTED: UnknownCause
 
 class Group(_message.Message):
-    __slots__ = ("topic", "name", "create_time", "settings", "effective_settings", "status", "partitions", "incomplete")
+    __slots__ = ("topic", "name", "create_time", "settings", "effective_settings", "status", "partitions", "incomplete", "activity")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CREATE_TIME_FIELD_NUMBER: _ClassVar[int]
@@ -97,6 +97,7 @@ class Group(_message.Message):
     STATUS_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    ACTIVITY_FIELD_NUMBER: _ClassVar[int]
     topic: str
     name: str
     create_time: _timestamp_pb2.Timestamp
@@ -105,7 +106,28 @@ class Group(_message.Message):
     status: GroupStatus
     partitions: _containers.RepeatedCompositeFieldContainer[GroupPartition]
     incomplete: bool
-    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., incomplete: bool = ...) -> None: ...
+    activity: GroupActivity
+    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., incomplete: bool = ..., activity: _Optional[_Union[GroupActivity, _Mapping]] = ...) -> None: ...
+
+class GroupActivity(_message.Message):
+    __slots__ = ("start_time_unix_us", "done_records", "failed_attempts", "expired_attempts", "dead_lettered_records", "workers", "wait_ms", "overdue_schedules")
+    START_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    DONE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTERED_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    OVERDUE_SCHEDULES_FIELD_NUMBER: _ClassVar[int]
+    start_time_unix_us: int
+    done_records: int
+    failed_attempts: int
+    expired_attempts: int
+    dead_lettered_records: int
+    workers: int
+    wait_ms: int
+    overdue_schedules: int
+    def __init__(self, start_time_unix_us: _Optional[int] = ..., done_records: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., expired_attempts: _Optional[int] = ..., dead_lettered_records: _Optional[int] = ..., workers: _Optional[int] = ..., wait_ms: _Optional[int] = ..., overdue_schedules: _Optional[int] = ...) -> None: ...
 
 class GroupPartition(_message.Message):
     __slots__ = ("partition", "status", "error", "missing", "settings_differ")
@@ -222,16 +244,18 @@ class CreateGroupResponse(_message.Message):
     def __init__(self, group: _Optional[_Union[Group, _Mapping]] = ...) -> None: ...
 
 class GetGroupRequest(_message.Message):
-    __slots__ = ("topic", "group", "include_lag_history", "include_partitions")
+    __slots__ = ("topic", "group", "include_lag_history", "include_partitions", "include_activity")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_LAG_HISTORY_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_ACTIVITY_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     include_lag_history: bool
     include_partitions: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., include_lag_history: bool = ..., include_partitions: bool = ...) -> None: ...
+    include_activity: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., include_lag_history: bool = ..., include_partitions: bool = ..., include_activity: bool = ...) -> None: ...
 
 class GetGroupResponse(_message.Message):
     __slots__ = ("group", "members", "lag_history")
@@ -266,16 +290,18 @@ class GroupMember(_message.Message):
     def __init__(self, name: _Optional[str] = ..., in_flight_records: _Optional[int] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
-    __slots__ = ("topic", "page_size", "page_token", "include_partitions")
+    __slots__ = ("topic", "page_size", "page_token", "include_partitions", "include_activity")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_ACTIVITY_FIELD_NUMBER: _ClassVar[int]
     topic: str
     page_size: int
     page_token: str
     include_partitions: bool
-    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_partitions: bool = ...) -> None: ...
+    include_activity: bool
+    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_partitions: bool = ..., include_activity: bool = ...) -> None: ...
 
 class ListGroupsResponse(_message.Message):
     __slots__ = ("groups", "next_page_token", "may_have_kafka_groups")
@@ -578,18 +604,20 @@ class SettleResponse(_message.Message):
     def __init__(self, lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ...) -> None: ...
 
 class FindReadyPartitionsRequest(_message.Message):
-    __slots__ = ("topic", "group", "partitions", "topic_id", "wait")
+    __slots__ = ("topic", "group", "partitions", "member", "topic_id", "wait")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     WAIT_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     partitions: _containers.RepeatedScalarFieldContainer[int]
+    member: str
     topic_id: int
     wait: _duration_pb2.Duration
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., member: _Optional[str] = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class FindReadyPartitionsResponse(_message.Message):
     __slots__ = ("ready_partitions", "unavailable_partitions", "partition_count")
