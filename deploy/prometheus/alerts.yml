@@ -126,40 +126,61 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has {{ $value }} dead-lettered records."
-          description: "List the records and their failure reasons with `proglog group aside`. Then redeliver them with `proglog group retry`, or skip them with `proglog group skip`. `proglog doctor` says whether they block keys."
+          description: "List the records and their failure reasons with `proglog queue dead-letters {{ $labels.topic }} {{ $labels.group }}`. Then redeliver them with `proglog queue retry {{ $labels.topic }} {{ $labels.group }}`, or cancel single ones with `proglog job cancel`. `proglog doctor` says whether they block keys."
       - alert: ProglogGroupStopped
         expr: proglog_group_aside_records >= proglog_group_aside_records_max or (proglog_group_aside_records and proglog_group_stopped_partitions > 0)
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has stopped delivering because it has reached its limit of dead-lettered records ({{ $value }})."
-          description: "List the records and their failure reasons with `proglog group aside`. Redeliver them with `proglog group retry`, or skip them with `proglog group skip`. In a partitioned topic, the limit applies to each partition. Workers older than 0.14.0 have exited, so restart those."
+          description: "List the records and their failure reasons with `proglog queue dead-letters {{ $labels.topic }} {{ $labels.group }}`. Redeliver them with `proglog queue retry {{ $labels.topic }} {{ $labels.group }}`, or cancel single ones with `proglog job cancel`. In a partitioned topic, the limit applies to each partition."
       - alert: ProglogGroupDiscards
         expr: increase(proglog_group_discarded_aside_records_total[1h]) > 0
         labels: { severity: critical }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has discarded its oldest dead letters for lack of memory."
-          description: "Find out why so many records fail with `proglog group aside`, and retry or skip them. To keep more, raise `--memory-limit`."
+          description: "Find out why so many records fail with `proglog queue dead-letters {{ $labels.topic }} {{ $labels.group }}`, and retry or cancel them. To keep more, raise `--memory-limit`."
+      - alert: ProglogGroupFailing
+        expr: sum by (job, topic, group) (rate(proglog_group_failed_attempts_total[15m]) + rate(proglog_group_expired_attempts_total[15m])) > sum by (job, topic, group) (rate(proglog_group_done_records_total[15m]))
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "Most attempts of consumer group {{ $labels.group }} of topic {{ $labels.topic }} fail."
+          description: "To see the reasons, run `proglog queue retrying {{ $labels.topic }} {{ $labels.group }}`. Expired leases mean that workers crash or freeze."
+      - alert: ProglogGroupNoWorkers
+        expr: max by (job, topic, group) (proglog_group_workers) == 0 and sum by (job, topic, group) (proglog_group_lag_records) > 0 unless sum by (job, topic, group) (proglog_group_paused_partitions + rate(proglog_group_done_records_total[5m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has jobs, but no worker."
+          description: "Start its workers, or check their logs. To see whether they have connected, run `proglog queue workers {{ $labels.topic }} {{ $labels.group }}`."
+      - alert: ProglogScheduleOverdue
+        expr: proglog_topic_overdue_schedules > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Topic {{ $labels.topic }} has {{ $value }} overdue schedules."
+          description: "List them with `proglog schedule list {{ $labels.topic }}`. Start the program that runs them, or remove them with `proglog schedule delete`."
       - alert: ProglogGroupBehind
         expr: (proglog_group_lag_seconds > 900 or (proglog_group_oldest_open_age_seconds > 900 unless proglog_group_aside_records > 0)) unless proglog_group_paused_partitions > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} is {{ $value | humanizeDuration }} behind."
-          description: "Run `proglog group get`. If no records are in flight, no worker is running. If one record is holding up the group, the output identifies it. Otherwise, add workers or make them faster."
+          description: "Run `proglog queue get {{ $labels.topic }} {{ $labels.group }}`, which says what is holding up the jobs. If nothing is, add workers or make them faster."
       - alert: ProglogGroupPaused
         expr: proglog_group_lag_seconds > 900 and proglog_group_paused_partitions > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} is paused, and {{ $value | humanizeDuration }} behind."
-          description: "If the pause is no longer needed, resume the consumer group with `proglog group update`. Retention continues during a pause."
+          description: "If the pause is no longer needed, run `proglog queue resume {{ $labels.topic }} {{ $labels.group }}`. Retention continues during a pause."
       - alert: ProglogGroupOvertaken
         expr: increase(proglog_group_overtaken_records_total[1h]) > 0
         labels: { severity: critical }
         annotations:
           summary: "Retention has removed records that consumer group {{ $labels.group }} of topic {{ $labels.topic }} had not processed."
-          description: "Increase the topic's retention with `proglog topic update`, or make retention wait for the consumer group with `proglog group update`. Then find out why its workers are behind."
+          description: "Increase the topic's retention with `proglog topic update`, or make retention wait for the consumer group with `proglog queue update`. Then find out why its workers are behind."
       - alert: ProglogTransactionOpen
         expr: (proglog_transactions_oldest_open_age_seconds * ignoring (topic, owner) group_right proglog_transactions_oldest_open_info or ignoring (topic, owner) proglog_transactions_oldest_open_age_seconds) > 300
         for: 1m

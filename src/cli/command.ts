@@ -92,6 +92,7 @@ export function commandInput(args: Given, flags: Given) {
   /** The flag's value; the last one when it was given several times. */
   const value = (flag: string) => flags.get(flag)?.at(-1);
   return {
+    args,
     flags,
     value,
     values: (flag: string) => flags.get(flag) ?? [],
@@ -105,6 +106,16 @@ export function commandInput(args: Given, flags: Given) {
     optionalArgument: (name: string) => args.get(name)?.[0],
     repeatedArgument: (name: string) => args.get(name) ?? [],
   };
+}
+
+/** Returns the input with further flags, for a command that is another spelling of a more general one. */
+export function withFlags(
+  input: CommandInput,
+  added: Readonly<Record<string, string>>,
+): CommandInput {
+  const flags = new Map(input.flags);
+  for (const [name, value] of Object.entries(added)) flags.set(name, [value]);
+  return commandInput(input.args, flags);
 }
 
 /** The value of a flag or an argument. @throws {UsageError} naming it */

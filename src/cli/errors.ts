@@ -13,6 +13,7 @@ import {
 } from "../platform/platform-errors.ts";
 import { SettingError } from "../server/load-settings.ts";
 import { type Failure, failureOf } from "./client/failure.ts";
+import { type NamedQueue, queueRemedy } from "./queue-remedies.ts";
 
 /** The command line is wrong. Exit code 2. */
 export class UsageError extends Error {
@@ -87,6 +88,7 @@ export const EXIT_MEANINGS: readonly (readonly [number, string])[] = [
 export function endingOf(
   thrown: unknown,
   words: readonly string[] = [],
+  input?: NamedQueue,
 ): { readonly exitCode: number; readonly lines: readonly string[] } {
   if (thrown instanceof OutputClosedError) return { exitCode: EXIT.fine, lines: [] };
   if (thrown instanceof InterruptedError) return { exitCode: EXIT.interrupted, lines: [] };
@@ -105,10 +107,10 @@ export function endingOf(
   }
   if (thrown instanceof ConnectError) {
     const failure = failureOf(thrown);
-    const lines =
-      failure.reason === "GROUP_NOT_FOUND" && words[0] === "group"
-        ? [failure.message, "To list the topic's consumer groups, run: proglog group list TOPIC"]
-        : withFix(failure.message, failure.reason, failure.metadata);
+    const remedy = input && queueRemedy(failure.reason, words, input);
+    const lines = remedy
+      ? [failure.message, ...remedy]
+      : withFix(failure.message, failure.reason, failure.metadata);
     return { exitCode: exitCodeOf(failure), lines };
   }
   const code = platformCode(thrown);
@@ -239,11 +241,11 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
   CONDITION_EXPIRED:
     "Read the keys again with proglog latest, and retry if the append still applies. If this happens often, enlarge the conflict window: proglog topic update TOPIC --conflict-window-records N.",
   GROUP_NOT_FOUND:
-    "Create the consumer group first: proglog group create TOPIC GROUP. Consuming does not create it.",
+    "Create the queue first: proglog queue create TOPIC GROUP. Consuming does not create it.",
   GROUP_LIMIT:
     "Delete a consumer group that you no longer need. In a cluster that was upgraded from 0.4.0 or earlier, the limits rise when you run: proglog cluster upgrade",
   GROUP_ASIDE_FULL:
-    "List the dead letters with proglog group dead-letters, then resolve them with proglog group retry or proglog group skip.",
+    "List the dead letters with proglog queue dead-letters, then resolve them with proglog queue retry or proglog job cancel.",
   TOPIC_REPLACED:
     "The topic was deleted and created again, so its offsets now refer to different records. Discard any saved offsets and start over.",
   PRODUCER_UNKNOWN:

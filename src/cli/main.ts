@@ -1,6 +1,14 @@
 import { exitProcess, QUOTAS } from "../platform/thread-pool.ts";
 import { versionInfo } from "../server/version.ts";
-import { type Command, commandInput, OUTPUT_FLAG, parseCommandLine, wordsOf } from "./command.ts";
+import {
+  type Command,
+  type CommandInput,
+  commandInput,
+  OUTPUT_FLAG,
+  parseCommandLine,
+  type Request,
+  wordsOf,
+} from "./command.ts";
 import { ACCESS_COMMANDS } from "./commands/access.ts";
 import { archiveVerifyCommand } from "./commands/archive-verify.ts";
 import { backupCommand } from "./commands/backup.ts";
@@ -17,7 +25,6 @@ import { logInspectCommand } from "./commands/log-inspect.ts";
 import { logRepairCommand, logVerifyCommand } from "./commands/log-verify.ts";
 import { produceCommand } from "./commands/produce.ts";
 import { QUEUE_COMMANDS } from "./commands/queue.ts";
-import { QUEUE_PAUSE_COMMANDS } from "./commands/queue-pause.ts";
 import { restoreCommand } from "./commands/restore.ts";
 import { SCHEDULE_COMMANDS } from "./commands/schedule.ts";
 import { configShowCommand, logLevelCommand, serveCommand } from "./commands/serve.ts";
@@ -62,7 +69,6 @@ export const COMMANDS: readonly Command[] = [
   ...GROUP_COMMANDS,
   ...QUEUE_COMMANDS,
   ...JOB_COMMANDS,
-  ...QUEUE_PAUSE_COMMANDS,
   ...SCHEDULE_COMMANDS,
   ...TRANSACTION_COMMANDS,
   backupCommand,
@@ -108,15 +114,21 @@ export async function main(
   };
   process.on("SIGINT", onSignal);
   process.on("SIGTERM", onSignal);
+  let input: CommandInput | undefined;
   try {
-    await run(args, context);
+    if (args[0] === COMPLETE_WORD) await complete(args.slice(1), COMMANDS, context);
+    else {
+      const request = parseCommandLine(args, COMMANDS);
+      if (request.kind === "run") input = request.input;
+      await run(request, args, context);
+    }
     await context.stdout.flush();
     return context.exitCode;
   } catch (thrown) {
     observer.onError?.(thrown);
     // What was printed before the failure is valid. An error of this flush is less important.
     await context.stdout.flush().catch(() => {});
-    const { exitCode, lines } = endingOf(thrown, wordsOf(args, COMMANDS));
+    const { exitCode, lines } = endingOf(thrown, wordsOf(args, COMMANDS), input);
     if (lines.length > 0) context.say(lines.join("\n"));
     return exitCode;
   } finally {
@@ -135,9 +147,11 @@ function exitAfterSecondSignal(context: CommandContext): void {
   void QUOTAS.log.run("", async () => context.say(message)).then(exit);
 }
 
-async function run(args: readonly string[], context: CommandContext): Promise<void> {
-  if (args[0] === COMPLETE_WORD) return await complete(args.slice(1), COMMANDS, context);
-  const request = parseCommandLine(args, COMMANDS);
+async function run(
+  request: Request,
+  args: readonly string[],
+  context: CommandContext,
+): Promise<void> {
   if (request.kind === "run") {
     context.isJson = request.input.value("output") === "json";
     await request.command.run(request.input, context);

@@ -92,11 +92,14 @@ export async function getTopic(
   }
 }
 
-/** The consumer groups of a partitioned topic. */
+/** The consumer groups of a topic with any number of partitions. */
 export async function listGroups(server: ServerConnection, topic: string): Promise<Group[]> {
   const options = partitionsOptions(server);
   return await itemsOf("groups", (page) =>
-    server.groups.listGroups({ topic, includePartitions: true, ...page }, options),
+    server.groups.listGroups(
+      { topic, includePartitions: true, includeActivity: true, ...page },
+      options,
+    ),
   );
 }
 

@@ -16,7 +16,7 @@ const IDEMPOTENCY_KEY =
   /^(?<name>[^~:]+)(?:~(?<partition>\d{1,4}))?:(?<offset>\d{1,16}):(?<time>\d{1,18})$/;
 
 export function printJobId({ partition, offset }: JobId): string {
-  return partition === undefined ? `${offset}` : `${partition}-${offset}`;
+  return `${partition ?? 0}-${offset}`;
 }
 
 /** Reads the position of a record, a job ID, or an idempotency key of this topic. */

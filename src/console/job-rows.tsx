@@ -93,6 +93,7 @@ export function JobRows(props: Props) {
 function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: Job }) {
   const [isOpen, setOpen] = useState(false);
   const { offset, partition } = job;
+  const id = { partition, offset: job.record ? readableOffsetOf(job.record) : offset };
   const record = job.record?.record;
   const name = `${item} ${offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
   return (
@@ -100,7 +101,7 @@ function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: 
       <div class="line">
         <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
           <code>
-            <span class="soft">{printJobId(job)}</span>{" "}
+            <span class="soft">{printJobId(id)}</span>{" "}
             {record !== undefined && (
               <>
                 <b>
@@ -118,7 +119,7 @@ function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: 
         <JobDetails topic={topic} name={name} job={job}>
           <dt>Job</dt>
           <dd>
-            <a href={jobPlace(topic, group, job)}>State and actions</a>
+            <a href={jobPlace(topic, group, id)}>State and actions</a>
           </dd>
           {(job.blocksKey || job.blockedRecords !== undefined) && (
             <BlockedLink topic={topic} job={job} />

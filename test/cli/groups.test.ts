@@ -64,7 +64,7 @@ test("members print what is left, each record once, and a group goes on where it
   assert.equal(code, 3);
   assert.match(
     stderr,
-    /Cannot use consumer group "g" of topic "printed": the consumer group does not exist\n.*proglog group create/,
+    /Cannot use consumer group "g" of topic "printed": the consumer group does not exist\n.*proglog queue create printed g /s,
   );
 });
 
@@ -229,7 +229,7 @@ test("a command that manages a missing group does not advise to create it", asyn
   assert.equal(code, 3);
   assert.match(
     stderr,
-    /the consumer group does not exist\n +To list the topic's consumer groups, run: proglog group list TOPIC\n$/,
+    /the consumer group does not exist\n +To list the topic's consumer groups, run: proglog group list default\n$/,
   );
 });
 

@@ -11,8 +11,8 @@ test("a job is inspected, canceled, retried and awaited", async () => {
   await run("group create mail g --max-attempts 1");
   await run("produce mail --key ann -m a -m b -m c");
   await run("consume mail --group g --exec false", 1);
-  assert.match((await run("job get mail g 1")).stdout, /^blocked by +0 \(dead letter\)$/m);
-  assert.match((await run("job list mail g --blocking")).stdout, /^0 +ann +2 +dead letter/m);
+  assert.match((await run("job get mail g 1")).stdout, /^blocked by +0-0 \(dead letter\)$/m);
+  assert.match((await run("job list mail g --blocking")).stdout, /^0-0 +ann +2 +dead letter/m);
   await run("job get mail g 0 --wait", 1);
   await run("job cancel mail g 0-1 --yes");
   await run("job reschedule mail g 1", 4);

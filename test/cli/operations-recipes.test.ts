@@ -79,10 +79,10 @@ proglog group create orders billing --max-attempts 1
 proglog consume orders --group billing --exec 'grep -q good' || true
 `;
 
-test("records that a group has set aside", async () => {
+test("dead letters", async () => {
   const end = "proglog consume orders --group billing --format 'again %v\\n'";
   const printed = await follow(`${FAILING}${recipe("operations/consumer-groups", "groups")}${end}`);
-  assert.match(printed, /^1 +1 +\S+ +\S+ +exit code 1$/m);
+  assert.match(printed, /^0-1 +bad +1 +\S+ +\S+ +exit code 1$/m);
   assert.match(printed, /^bad$/m);
   assert.deepEqual(printed.match(/^again .*$/gm), ["again worse"]);
 });

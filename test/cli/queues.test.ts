@@ -69,7 +69,7 @@ test("delayed jobs are listed and canceled, and a partial result is an error", a
   const { stderr } = await run("queue cancel later --partition 1 --offsets 0,1 --yes", 3);
   assert.match(stderr, /Canceled 1 of 2 jobs/);
   const { stdout } = await run("queue delayed later");
-  assert.match(stdout, /^PARTITION +OFFSET +DUE +KEY +VALUE\n1 +2 +\S+Z +- +c\\u001b\S+d\n$/);
+  assert.match(stdout, /^JOB +DUE +KEY +VALUE\n1-2 +\S+Z +- +c\\u001b\S+d\n$/);
   assert.equal(JSON.parse((await run("queue delayed later -o json")).stdout).offset, "2");
 });
 
@@ -80,7 +80,7 @@ test("failed jobs show their time and worker, and can be canceled or run at once
   const consume = "consume failing --group g --dead-letter-on 65 --exec".split(" ");
   await run([...consume, "exit $(cat)"], 1);
   const failed = String.raw`\d +\S+Z +\S+\[${process.pid}\] +exit code`;
-  const retrying = RegExp(String.raw`REASON\n0 +\S+Z +a +${failed} 1\n1 .*\n$`);
+  const retrying = RegExp(String.raw`REASON\n0-0 +\S+Z +a +${failed} 1\n0-1 .*\n$`);
   assert.match((await run("queue retrying failing g")).stdout, retrying);
   assert.match((await run("group aside failing g")).stdout, RegExp(`REASON\n2 +${failed} 65\n$`));
 

@@ -244,7 +244,7 @@ for (const partitions of [1, 2]) {
     await run(suggested(/queue resume .*/));
     await worker.until(() => worker.stderr.includes("Waiting until the group continues"));
     assert.match(worker.stderr, /blocks? the key "a\\nb"/);
-    await run(`${suggested(/group skip .*/)} --yes`);
+    await run(`${suggested(/job cancel .*/)} --yes`);
     await worker.ended;
     assert.equal(requests.map(({ body }) => body).join(), "bad,good");
   });

@@ -57,7 +57,7 @@ test("every alert is about metrics that exist, and says what to do", () => {
     }
   }
   const names = new Set(COMMANDS.map(({ words }) => words.join(" ")));
-  for (const [, command = ""] of ALERTS.matchAll(/`proglog ([a-z ]+)`/g)) {
+  for (const [, command = ""] of ALERTS.matchAll(/`proglog ([a-z][a-z -]*?)(?:`| \{\{| --)/g)) {
     assert.ok(names.has(command), `There is no command ${command}`);
   }
 });

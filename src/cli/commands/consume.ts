@@ -36,7 +36,7 @@ import { serverCommand } from "../server-connection.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
-  "PROGLOG_TOPIC, PROGLOG_PARTITION, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT, PROGLOG_IDEMPOTENCY_KEY (which identifies the record, and is the same on every attempt) and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
+  "PROGLOG_TOPIC, PROGLOG_JOB (the ID for `proglog job`), PROGLOG_PARTITION, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT, PROGLOG_IDEMPOTENCY_KEY (which identifies the record, and is the same on every attempt) and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
 
 /** Written at once: smaller pieces cost calls, larger ones delay the reader of a pipe. */
 const FLUSH_BYTES = 256 * 1024;
@@ -103,7 +103,7 @@ export const consumeCommand = serverCommand({
     "With --key, -N and --count count only the records that have the key. The key can be at most 1,024 bytes. The first reads by key in a large topic are slower, because the server has to scan the topic once. In a topic that is partitioned by client, all partitions are searched.",
     "--offset N assumes that you are resuming an earlier read. In a compacted topic, the command fails with exit code 3 if tombstones at or after N may have been removed, because you would miss those deletions. Add --anew to read from there anyway. Compaction leaves gaps in the offsets, so the first record printed may come after N.",
     "A consumer group keeps its own position, which you set with `proglog group create` or `proglog group move`. A record is acknowledged once it has been written to standard output, once the --exec command exits with code 0, or once the --post request gets a status from 200 to 299. Otherwise it is delivered again, to this member or another one. Without --follow, the command exits as soon as no record is ready for delivery.",
-    "When a record has failed as many times as the group's `--max-attempts`, it is dead-lettered, and its key is blocked until you run `group retry` or `group skip`. By default, that takes only 15 seconds. To outlast an outage, create the group with `proglog queue create`, or set its --retry-for.",
+    "When a record has failed as many times as the group's `--max-attempts`, it is dead-lettered, and its key is blocked until you run `job retry` or `job cancel`. By default, that takes only 15 seconds. To outlast an outage, create the group with `proglog queue create`, or set its --retry-for.",
     "Records written to a pipe are acknowledged even if the next program never reads them. To take only a few records, use --count instead of head.",
     `The --exec command receives the value on standard input, with no line feed added and without --format applied. Its environment contains ${RECORD_VARIABLES}. It can run for as long as it needs, because the lease is renewed automatically. At --time-limit, its process group gets SIGTERM, and SIGKILL ${printDuration(KILL_MS)} later; the record fails once those processes have ended.`,
     "--post sends the value as the body, with an Idempotency-Key header that is the same on every attempt. It respects Retry-After, and does not follow redirects. docs/reference/http.md lists the headers and the effect of each response.",

@@ -348,7 +348,7 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
   ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",
-    "List the dead letters with proglog group dead-letters, then run proglog group retry or proglog group skip. If an internal check failed, report the bug with the error in the leader's log instead.",
+    "List the dead letters with proglog queue dead-letters, then run proglog queue retry or proglog job cancel. If an internal check failed, report the bug with the error in the leader's log instead.",
   ],
 };
 /** When there are fewer servers than the replication factor. */

@@ -25,6 +25,7 @@ import {
   START_PLACES,
   type StartPlace,
 } from "../consume/selection.ts";
+import type { CommandContext } from "../context.ts";
 import { UsageError } from "../errors.ts";
 import { addressOf, layoutIn, readPartition } from "../partitions.ts";
 import { countRecords, plural, protoJson, protoLines } from "../results.ts";
@@ -63,7 +64,7 @@ const OFFSETS_FLAG = flag("--offsets N,...", "Offsets of the dead letters.", {
 export const PARTITION_FLAG = flag("--partition N", "Only this partition of a partitioned topic.");
 
 /** Those that `group update` can change. What it is not given stays as it is: no default applies. */
-const CHANGEABLE_FLAGS = GROUP_SETTINGS.flags
+export const CHANGEABLE_FLAGS = GROUP_SETTINGS.flags
   .filter(({ name }) => name !== "order")
   .map(({ fallback: _, ...flag }) => flag);
 const CHANGEABLE_NAMES = CHANGEABLE_FLAGS.map(({ name }) => name);
@@ -174,7 +175,11 @@ export const GROUP_COMMANDS: readonly Command[] = [
       "For a partitioned topic, the totals are followed by one row for each partition. The members that hold records are listed last.",
     ],
     async call(server, input, context) {
-      const { group = create(GroupSchema), members } = await getWithMembers(server, input);
+      const { group = create(GroupSchema), members } = await getWithMembers(
+        server,
+        input,
+        !context.isJson,
+      );
       for (const warning of warningsOf(group)) context.say(warning);
       context.print(protoJson(GroupSchema, group), describeGroup(group));
       const busy = members.filter(({ inFlightRecords }) => inFlightRecords > 0);
@@ -184,7 +189,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
   }),
   groupCommand({
     words: ["group", "members"],
-    summary: "List a consumer group's members, with their hosts and processes.",
+    summary: "List a consumer group's live members, with their hosts and processes.",
     examples: {
       "proglog group members orders billing": "Show how many records each member holds.",
       "proglog group members orders billing -o json | jq -r .name": "Print only their IDs.",
@@ -192,13 +197,9 @@ export const GROUP_COMMANDS: readonly Command[] = [
     arguments: ARGUMENTS,
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
-      "A member is listed once it has received a record, and may still be listed after it has stopped. The host and the process are part of the ID that the member chooses, so they are unknown for browsers.",
+      "A member is listed while it holds a lease or waits for records, and for 10 seconds after it has asked for records. The host and the process are part of the ID that the member chooses, so they are unknown for browsers.",
     ],
-    async call(server, input, context) {
-      const { group = create(GroupSchema), members } = await getWithMembers(server, input);
-      for (const warning of warningsOf(group)) context.say(warning);
-      context.print(protoLines(GroupMemberSchema, members), memberTable(members));
-    },
+    call: listMembers,
   }),
   groupCommand({
     words: ["group", "update"],
@@ -218,31 +219,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       }),
       OUTPUT_FLAG,
     ],
-    async call(server, input, context) {
-      const { groups } = server;
-      const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
-      const settings = GROUP_SETTINGS.read(input);
-      const retryForMs = readRetryFor(input);
-      const has = (name: string) =>
-        input.has(name) || (name === "max-attempts" && retryForMs !== undefined);
-      const { changed, paths } = readChanges({ ...input, has }, CHANGEABLE_NAMES);
-      const isDelayChanged = changed.includes("retry-delay");
-      if (retryForMs !== undefined) {
-        const base = isDelayChanged ? settings : (await getGroup(server, topic, group)).settings;
-        settings.maxAttempts = attemptsToLast(retryForMs, firstDelayMsOf(base));
-      }
-      const request = { topic, group, settings, updateMask: { paths } };
-      const answer = await groups.updateGroup(request).catch((thrown: unknown) => {
-        layoutIn(thrown);
-        // Servers before 0.5.0 refuse this field.
-        return groups.updateGroup({ ...request, includePartitions: true });
-      });
-      context.say(`Updated consumer group ${group} of topic ${topic}: ${changed.join(", ")}`);
-      if (isDelayChanged || changed.includes("max-attempts")) {
-        context.say(describeRetries(answer.group));
-      }
-      context.print(protoJson(GroupSchema, answer.group));
-    },
+    call: updateGroup,
   }),
   groupCommand({
     words: ["group", "move"],
@@ -290,7 +267,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
   groupCommand({
     words: ["group", "aside"],
     aliases: ["dead-letters"],
-    summary: "List a consumer group's dead letters (records set aside) and why they failed.",
+    summary: "List a consumer group's dead letters and why they failed.",
     examples: {
       "proglog group aside orders billing":
         "Show when, on which worker and why each dead letter failed.",
@@ -305,7 +282,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
     ],
     async call(server, input, context) {
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      await printJobs(context, AsideRecordSchema, FAILURE_COLUMNS, (page) =>
+      await printJobs(context, AsideRecordSchema, FAILURE_COLUMNS, undefined, (page) =>
         server.groups.listAside({ topic, group, includePartitions: true, ...page }),
       );
     },
@@ -324,15 +301,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       flag("--include-retrying", "Also deliver the records that await a retry now."),
       PARTITION_FLAG,
     ],
-    async call(server, input, context) {
-      const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      const offsets = readOffsets(input.values("offsets"));
-      const includeRetrying = input.has("include-retrying");
-      const { count } = await server.groups.retryAside({ topic, group, offsets, includeRetrying });
-      context.say(
-        `Consumer group ${group} will retry ${countRecords(count)}${notAside(offsets, count)}`,
-      );
-    },
+    call: retryDeadLetters,
   }),
   groupCommand({
     words: ["group", "skip"],
@@ -379,16 +348,80 @@ export const GROUP_COMMANDS: readonly Command[] = [
     },
     arguments: ARGUMENTS,
     flags: [YES_FLAG],
-    async call(server, input, context) {
-      const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
-      const lag = printLag(await getGroup(server, topic, group));
-      const what = `Delete consumer group ${group} of topic ${topic}, which has a lag of ${lag}`;
-      await context.confirm(what, input.has("yes"));
-      await server.groups.deleteGroup({ topic, group });
-      context.say(`Deleted consumer group ${group} of topic ${topic}`);
-    },
+    call: deleteGroup,
   }),
 ];
+
+async function listMembers(
+  server: ServerConnection,
+  input: CommandInput,
+  context: CommandContext,
+): Promise<void> {
+  const { group = create(GroupSchema), members } = await getWithMembers(server, input);
+  for (const warning of warningsOf(group)) context.say(warning);
+  context.print(protoLines(GroupMemberSchema, members), memberTable(members));
+}
+
+/** @param titleOf names a changed setting in the report */
+export async function updateGroup(
+  server: ServerConnection,
+  input: CommandInput,
+  context: CommandContext,
+  titleOf = (setting: string) => setting,
+): Promise<void> {
+  const { groups } = server;
+  const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
+  const settings = GROUP_SETTINGS.read(input);
+  const retryForMs = readRetryFor(input);
+  const has = (name: string) =>
+    input.has(name) || (name === "max-attempts" && retryForMs !== undefined);
+  const { changed, paths } = readChanges({ ...input, has }, CHANGEABLE_NAMES);
+  const isDelayChanged = changed.includes("retry-delay");
+  if (retryForMs !== undefined) {
+    const base = isDelayChanged ? settings : (await getGroup(server, topic, group)).settings;
+    settings.maxAttempts = attemptsToLast(retryForMs, firstDelayMsOf(base));
+  }
+  const request = { topic, group, settings, updateMask: { paths } };
+  const answer = await groups.updateGroup(request).catch((thrown: unknown) => {
+    layoutIn(thrown);
+    // Servers before 0.5.0 refuse this field.
+    return groups.updateGroup({ ...request, includePartitions: true });
+  });
+  context.say(
+    `Updated consumer group ${group} of topic ${topic}: ${changed.map(titleOf).join(", ")}`,
+  );
+  if (isDelayChanged || changed.includes("max-attempts")) {
+    context.say(describeRetries(answer.group));
+  }
+  context.print(protoJson(GroupSchema, answer.group));
+}
+
+export async function retryDeadLetters(
+  server: ServerConnection,
+  input: CommandInput,
+  context: CommandContext,
+): Promise<void> {
+  const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
+  const offsets = readOffsets(input.values("offsets"));
+  const includeRetrying = input.has("include-retrying");
+  const { count } = await server.groups.retryAside({ topic, group, offsets, includeRetrying });
+  context.say(
+    `Consumer group ${group} will retry ${countRecords(count)}${notAside(offsets, count)}`,
+  );
+}
+
+export async function deleteGroup(
+  server: ServerConnection,
+  input: CommandInput,
+  context: CommandContext,
+): Promise<void> {
+  const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
+  const lag = printLag(await getGroup(server, topic, group));
+  const what = `Delete consumer group ${group} of topic ${topic}, which has a lag of ${lag}`;
+  await context.confirm(what, input.has("yes"));
+  await server.groups.deleteGroup({ topic, group });
+  context.say(`Deleted consumer group ${group} of topic ${topic}`);
+}
 
 export function readOffsets(values: readonly string[]): bigint[] {
   return values
@@ -401,7 +434,7 @@ export function readOffsets(values: readonly string[]): bigint[] {
     });
 }
 
-/** Says that some of the offsets that the user gave were not set aside. */
+/** Says that some of the offsets that the user gave are not dead letters. */
 function notAside(offsets: readonly bigint[], count: number): string {
   const given = new Set(offsets).size;
   return given <= count ? "" : `; ignored ${plural(given - count, "offset")} with no dead letter`;
@@ -418,9 +451,13 @@ export async function getGroup({ groups }: ServerConnection, topic: string, name
   return group ?? create(GroupSchema);
 }
 
-async function getWithMembers(server: ServerConnection, input: CommandInput) {
+export async function getWithMembers(
+  server: ServerConnection,
+  input: CommandInput,
+  includeActivity = false,
+) {
   const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-  return await server.groups.getGroup({ topic, group, includePartitions: true });
+  return await server.groups.getGroup({ topic, group, includePartitions: true, includeActivity });
 }
 
 const HELD_UP =
@@ -478,7 +515,7 @@ async function resolvePlace(server: ServerConnection, topic: string, place: Star
 /** The most offsets that a request may have. */
 const SKIPPED_AT_ONCE = 10_000;
 
-async function skip(
+export async function skip(
   server: ServerConnection,
   topic: string,
   group: string,

@@ -1,6 +1,7 @@
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
+import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { type Job, JobSchema, JobState } from "../../gen/proglog/v1/group_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import {
@@ -10,10 +11,12 @@ import {
   flag,
   OUTPUT_FLAG,
   readValue,
+  withFlags,
   YES_FLAG,
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
+import { printJobId } from "../job-id.ts";
 import { addressOf, readPartition } from "../partitions.ts";
 import { protoJson } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
@@ -25,16 +28,15 @@ import {
   RUNNING_COLUMNS,
 } from "../status/job-reports.ts";
 import { PARTITION_FLAG, readAddress } from "./group.ts";
-import { readDue } from "./produce.ts";
-import { GROUP_ARGUMENT, TOPIC_ARGUMENT } from "./queue.ts";
+import { produceOne, readDue } from "./produce.ts";
+import { QUEUE_ARGUMENTS, TOPIC_ARGUMENT } from "./queue-arguments.ts";
 
 const JOB_ARGUMENTS = [
-  TOPIC_ARGUMENT,
-  GROUP_ARGUMENT,
-  { name: "JOB", help: "Offset of the job, or the ID that a client library has given it." },
+  ...QUEUE_ARGUMENTS,
+  { name: "JOB", help: "ID of the job, which is PARTITION-OFFSET, or only its offset." },
 ];
 const JOB_FLAGS = [
-  flag("--partition N", "Partition of the offset. Required for a partitioned topic."),
+  flag("--partition N", "Partition of the job, if JOB is only an offset."),
   OUTPUT_FLAG,
 ];
 const ALL_GROUPS_FLAG = flag(
@@ -49,11 +51,45 @@ const POLL_MS_MAX = 15_000;
 
 export const JOB_COMMANDS: readonly Command[] = [
   serverCommand({
+    words: ["job", "add"],
+    summary: "Append one job, and print its ID.",
+    examples: {
+      "proglog job add orders 'send invoice' --key order-17":
+        "Run the job after the earlier ones of its key.",
+      "proglog job add orders 'send reminder' --delay 3d --id reminder-17":
+        "Run the job in three days, and ignore a repetition of the command.",
+    },
+    arguments: [
+      TOPIC_ARGUMENT,
+      { name: "VALUE", help: "Value of the job, such as a JSON object." },
+    ],
+    flags: [
+      flag("-k, --key TEXT", "Key of the job. Jobs with the same key run in order."),
+      flag("-H, --header NAME=VALUE", "Header to set.", { isRepeatable: true }),
+      flag(
+        "--id TEXT",
+        "Record ID. If a recent job has this ID and the same key, nothing is appended.",
+      ),
+      flag("--delay DURATION", "Run the job this long from now."),
+      flag("--not-before TIME", "Run the job at this time."),
+      flag("--partition N", "Partition of the job. By default, its key selects one."),
+      OUTPUT_FLAG,
+    ],
+    details: ["Every queue of the topic gets the job. To append many jobs, use `proglog produce`."],
+    async call(server, input, context) {
+      const message = withFlags(input, { message: input.argument("VALUE") });
+      const { partition, offset, isDuplicate } = await produceOne(server, message, context);
+      const job = printJobId(partition, offset);
+      if (isDuplicate) context.say(`Nothing was appended, because job ${job} has the same --id`);
+      context.print(JSON.stringify({ job, duplicate: isDuplicate }), `${job}\n`);
+    },
+  }),
+  serverCommand({
     words: ["job", "get"],
     summary: "Show the state of one job, or wait for its end.",
     examples: {
-      "proglog job get orders mailer 17": "Show whether the job has run, or what it waits for.",
-      "proglog job get orders mailer 17 --wait": "Wait until the job has ended.",
+      "proglog job get orders mailer 0-17": "Show whether the job has run, or what it waits for.",
+      "proglog job get orders mailer 0-17 --wait": "Wait until the job has ended.",
     },
     arguments: JOB_ARGUMENTS,
     flags: [
@@ -73,7 +109,7 @@ export const JOB_COMMANDS: readonly Command[] = [
       while (input.has("wait") && !job.ended) {
         job = await jobOf(server.groups.getJob({ ...request, wait: durationFromMs(pollMs) }));
       }
-      context.print(protoJson(JobSchema, job), describeJob(job));
+      context.print(protoJson(JobSchema, job), describeJob(job, request.topic));
       if (!input.has("wait") || job.state === JobState.DONE) return;
       await context.stdout.flush();
       throw new CommandError(`The job has ended in the state ${printJobState(job)}`);
@@ -83,8 +119,8 @@ export const JOB_COMMANDS: readonly Command[] = [
     words: ["job", "cancel"],
     summary: "Cancel a job that is neither running nor finished.",
     examples: {
-      "proglog job cancel orders mailer 17": "Cancel the job, after confirmation.",
-      "proglog job cancel orders mailer 17 --yes": "Cancel it without confirmation.",
+      "proglog job cancel orders mailer 0-17": "Cancel the job, after confirmation.",
+      "proglog job cancel orders mailer 0-17 --yes": "Cancel it without confirmation.",
     },
     arguments: JOB_ARGUMENTS,
     flags: [ALL_GROUPS_FLAG, ...JOB_FLAGS, YES_FLAG],
@@ -93,7 +129,7 @@ export const JOB_COMMANDS: readonly Command[] = [
     ],
     async call(server, input, context) {
       const request = { ...(await readJob(server, input)), allGroups: input.has("all-groups") };
-      const what = `job ${request.offset} of topic ${request.topic}`;
+      const what = nameOf(request);
       await context.confirm(`Cancel ${what}`, input.has("yes"));
       const job = await jobOf(server.groups.cancelJob(request));
       if (job.state === JobState.CANCELED) return report(context, job, `Canceled ${what}`);
@@ -106,8 +142,8 @@ export const JOB_COMMANDS: readonly Command[] = [
     words: ["job", "reschedule"],
     summary: "Run a waiting job or a dead letter now, or at another time.",
     examples: {
-      "proglog job reschedule orders mailer 17": "Run the job as soon as its key allows.",
-      "proglog job reschedule orders mailer 17 --delay 1h": "Run it in an hour.",
+      "proglog job reschedule orders mailer 0-17": "Run the job as soon as its key allows.",
+      "proglog job reschedule orders mailer 0-17 --delay 1h": "Run it in an hour.",
     },
     arguments: JOB_ARGUMENTS,
     flags: [
@@ -119,13 +155,21 @@ export const JOB_COMMANDS: readonly Command[] = [
     details: [
       "A job that is still delayed holds up no others. Any other job keeps its place in the order of its key, so the later jobs of that key wait for it.",
     ],
-    async call(server, input, context) {
-      const due = readDue(input);
-      const request = { ...(await readJob(server, input)), allGroups: input.has("all-groups") };
-      const job = await jobOf(server.groups.rescheduleJob({ ...request, ...(due && { due }) }));
-      const what = `job ${request.offset} of topic ${request.topic}`;
-      report(context, job, `Rescheduled ${what}. Its state is ${printJobState(job)}`);
+    call: reschedule,
+  }),
+  serverCommand({
+    words: ["job", "retry"],
+    summary: "Run a dead letter or a retrying job now.",
+    examples: {
+      "proglog job retry orders mailer 0-17": "Run the job as soon as its key allows.",
+      "proglog job retry orders mailer 0-17 -o json": "Also print its new state.",
     },
+    arguments: JOB_ARGUMENTS,
+    flags: [ALL_GROUPS_FLAG, ...JOB_FLAGS],
+    details: [
+      "This is `job reschedule` without a time. To retry all dead letters, use `proglog queue retry`.",
+    ],
+    call: reschedule,
   }),
   serverCommand({
     words: ["job", "list"],
@@ -134,24 +178,46 @@ export const JOB_COMMANDS: readonly Command[] = [
       "proglog job list orders mailer": "Show each running job with its worker and its lease.",
       "proglog job list orders mailer --blocking": "Show which keys are blocked, and why.",
     },
-    arguments: [TOPIC_ARGUMENT, GROUP_ARGUMENT],
+    arguments: QUEUE_ARGUMENTS,
     flags: [
       flag("--blocking", "List the dead letters and retrying jobs behind which other jobs wait."),
       PARTITION_FLAG,
       OUTPUT_FLAG,
     ],
-    details: ["To list all dead letters, run `proglog group dead-letters TOPIC GROUP`."],
+    details: [
+      "For other jobs, use `proglog queue dead-letters`, `queue retrying` or `queue delayed`.",
+    ],
     async call(server, input, context) {
       const topic = await readAddress(server, input);
       const request = { topic, group: input.argument("GROUP"), includeRecords: true };
       const isBlocking = input.has("blocking");
       const method = isBlocking ? "listBlocking" : "listRunning";
-      await printJobs(context, JobSchema, isBlocking ? BLOCKING_COLUMNS : RUNNING_COLUMNS, (page) =>
-        server.groups[method]({ ...request, ...page }).catch(namingVersion),
+      await printJobs(
+        context,
+        JobSchema,
+        isBlocking ? BLOCKING_COLUMNS : RUNNING_COLUMNS,
+        topic,
+        (page) => server.groups[method]({ ...request, ...page }).catch(namingVersion),
       );
     },
   }),
 ];
+
+async function reschedule(
+  server: ServerConnection,
+  input: CommandInput,
+  context: CommandContext,
+): Promise<void> {
+  const due = readDue(input);
+  const request = { ...(await readJob(server, input)), allGroups: input.has("all-groups") };
+  const job = await jobOf(server.groups.rescheduleJob({ ...request, ...(due && { due }) }));
+  const what = nameOf(request);
+  report(context, job, `Rescheduled ${what}. Its state is ${printJobState(job)}`);
+}
+
+function nameOf({ topic, offset }: { readonly topic: string; readonly offset: bigint }): string {
+  return `job ${printJobId(parsePartitionName(topic)?.partition, offset)} of topic ${topicOfName(topic)}`;
+}
 
 async function readJob(server: ServerConnection, input: CommandInput) {
   const text = input.argument("JOB");
@@ -172,7 +238,7 @@ async function readJob(server: ServerConnection, input: CommandInput) {
   // For a topic that has grown, the server would assume partition 0, which may have another job at this offset.
   if (partition !== undefined || address === topic) return { ...job, topic: address };
   throw new UsageError(
-    `Cannot find job ${text} without --partition: topic ${topic} is partitioned`,
+    `Cannot find job ${text} without --partition: topic ${topic} is partitioned. Use the job's ID, which is PARTITION-OFFSET`,
   );
 }
 

@@ -153,10 +153,24 @@ export const produceCommand = serverCommand({
     const flags = readFlags(input);
     if (flags.messages.length === 0) await checkInput(flags.path);
     if (flags.newParser !== undefined) await checkContent(flags, flags.newParser, context);
-    await produce(server, context, flags);
+    context.say((await produce(server, context, flags)).describe());
     if (context.interrupted.aborted) throw new InterruptedError();
   },
 });
+
+/** Appends the one `--message` of the input. @returns its position, or that of the record whose ID it repeats */
+export async function produceOne(
+  server: ServerConnection,
+  input: CommandInput,
+  context: CommandContext,
+) {
+  const { writer } = await produce(server, context, readFlags(input));
+  for (const { partition, firstOffset, duplicates } of writer.summaries) {
+    const offset = duplicates?.offset ?? firstOffset;
+    if (offset !== undefined) return { partition, offset, isDuplicate: duplicates !== undefined };
+  }
+  throw new InterruptedError();
+}
 
 type ProduceFlags = ReturnType<typeof readFlags>;
 
@@ -283,11 +297,7 @@ class RecordTooLargeError extends LineError {
  * Appends what the flags say, in batches.
  * @throws {CommandError}
  */
-async function produce(
-  server: ServerConnection,
-  context: CommandContext,
-  flags: ProduceFlags,
-): Promise<void> {
+async function produce(server: ServerConnection, context: CommandContext, flags: ProduceFlags) {
   const { topic, path, messages, isJson, keySeparator, headers, unchanged } = flags;
   let input: Input | undefined;
   const target = await openTarget(server, context, flags, () => input?.close());
@@ -463,7 +473,7 @@ async function produce(
   }
   if (keylessCount > 0) context.say(`The key was empty in ${countRecords(keylessCount)}`);
   if (copied.notice !== undefined) context.say(copied.notice);
-  context.say(target.describe());
+  return target;
 }
 
 function isBlank(bytes: Uint8Array, start: number, end: number): boolean {

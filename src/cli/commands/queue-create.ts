@@ -71,7 +71,7 @@ export const QUEUE_CREATE: Command = serverCommand({
   ],
   details: [
     "The command creates only what is missing, so any number of processes can run it at every start. It never changes an existing topic or group, but warns if they differ from the flags, or if the group's retries are shorter.",
-    `The group starts at the oldest record, with --retry-delay ${printDuration(QUEUE_RETRY_DELAY_MS)} and --max-open-records ${QUEUE_OPEN_RECORDS_MAX}. With --retention, it also has that --dead-letter-hold, and --holds-retention on, which needs the permission \`manage\`. Manage it with the \`proglog group\` commands.`,
+    `The group starts at the oldest record, with --retry-delay ${printDuration(QUEUE_RETRY_DELAY_MS)} and --max-open-records ${QUEUE_OPEN_RECORDS_MAX}. With --retention, it also has that --dead-letter-hold, and --holds-retention on, which needs the permission \`manage\`. To change it later, use \`proglog queue update\`.`,
   ],
   async call(server, input, context) {
     const [topic, name] = [input.argument("TOPIC"), input.argument("GROUP")];

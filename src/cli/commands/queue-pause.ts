@@ -1,5 +1,6 @@
 import type { Command } from "../command.ts";
 import { serverCommand } from "../server-connection.ts";
+import { QUEUE_ARGUMENTS } from "./queue-arguments.ts";
 
 export const QUEUE_PAUSE_COMMANDS: readonly Command[] = [
   pauseCommand(true, {
@@ -29,10 +30,7 @@ function pauseCommand(
 ): Command {
   return serverCommand({
     ...help,
-    arguments: [
-      { name: "TOPIC", help: "Topic that holds the jobs." },
-      { name: "GROUP", help: "Consumer group that processes them." },
-    ],
+    arguments: QUEUE_ARGUMENTS,
     flags: [],
     async call({ groups }, input, context) {
       const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];

@@ -5,15 +5,32 @@ import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { plural } from "../results.ts";
 import { serverCommand } from "../server-connection.ts";
-import { DELAYED_COLUMNS, printJobs, RETRYING_COLUMNS } from "../status/job-reports.ts";
-import { PARTITION_FLAG, readAddress, readOffsets } from "./group.ts";
+import { printCommand } from "../shell-command.ts";
+import {
+  DEAD_LETTER_COLUMNS,
+  DELAYED_COLUMNS,
+  printJobs,
+  RETRYING_COLUMNS,
+} from "../status/job-reports.ts";
+import {
+  deleteGroup,
+  PARTITION_FLAG,
+  readAddress,
+  readOffsets,
+  retryDeadLetters,
+  skip,
+} from "./group.ts";
+import { QUEUE_ARGUMENTS, TOPIC_ARGUMENT } from "./queue-arguments.ts";
 import { QUEUE_CREATE } from "./queue-create.ts";
-
-export const TOPIC_ARGUMENT = { name: "TOPIC", help: "Topic that holds the jobs." };
-export const GROUP_ARGUMENT = { name: "GROUP", help: "Consumer group that processes them." };
+import { QUEUE_PAUSE_COMMANDS } from "./queue-pause.ts";
+import { QUEUE_STATUS_COMMANDS } from "./queue-status.ts";
+import { QUEUE_UPDATE } from "./queue-update.ts";
 
 export const QUEUE_COMMANDS: readonly Command[] = [
   QUEUE_CREATE,
+  ...QUEUE_STATUS_COMMANDS,
+  QUEUE_UPDATE,
+  ...QUEUE_PAUSE_COMMANDS,
   serverCommand({
     words: ["queue", "delayed"],
     summary: "List the jobs that were appended with a delay and are not due yet.",
@@ -25,7 +42,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     async call(server, input, context) {
       const request = { topic: await readAddress(server, input), includeRecords: true };
-      await printJobs(context, DelayedRecordSchema, DELAYED_COLUMNS, (page) =>
+      await printJobs(context, DelayedRecordSchema, DELAYED_COLUMNS, request.topic, (page) =>
         server.groups.listDelayed({ ...request, ...page }).catch(namingVersion),
       );
     },
@@ -37,22 +54,75 @@ export const QUEUE_COMMANDS: readonly Command[] = [
       "proglog queue retrying orders mailer": "Show why each job failed, and when it runs again.",
       "proglog queue retrying orders mailer -o json": "Print the complete records and reasons.",
     },
-    arguments: [TOPIC_ARGUMENT, GROUP_ARGUMENT],
+    arguments: QUEUE_ARGUMENTS,
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
-      "Later jobs with the same keys wait too, but are not listed. To run the jobs now, use `proglog group retry --include-retrying`.",
+      "Later jobs with the same keys wait too, but are not listed. To run the jobs now, use `proglog queue retry --include-retrying`.",
     ],
     async call(server, input, context) {
       const topic = await readAddress(server, input);
       const request = { topic, group: input.argument("GROUP"), includeRecords: true };
-      await printJobs(context, AsideRecordSchema, RETRYING_COLUMNS, (page) =>
+      await printJobs(context, AsideRecordSchema, RETRYING_COLUMNS, topic, (page) =>
         server.groups.listRetrying({ ...request, ...page }).catch(namingVersion),
       );
     },
   }),
   serverCommand({
+    words: ["queue", "dead-letters"],
+    summary: "List the jobs that the queue has stopped retrying, and why they failed.",
+    examples: {
+      "proglog queue dead-letters orders mailer":
+        "Show when, on which worker and why each one failed.",
+      "proglog queue dead-letters orders mailer -o json": "Print the complete records and reasons.",
+    },
+    arguments: QUEUE_ARGUMENTS,
+    flags: [PARTITION_FLAG, OUTPUT_FLAG],
+    async call(server, input, context) {
+      const topic = await readAddress(server, input);
+      const request = { topic, group: input.argument("GROUP"), includeRecords: true };
+      await printJobs(context, AsideRecordSchema, DEAD_LETTER_COLUMNS, topic, (page) =>
+        server.groups.listAside({ ...request, includePartitions: true, ...page }),
+      );
+    },
+  }),
+  serverCommand({
+    words: ["queue", "retry"],
+    summary: "Run all dead letters of a queue again.",
+    examples: {
+      "proglog queue retry orders mailer": "Give each dead letter a new set of attempts.",
+      "proglog queue retry orders mailer --include-retrying":
+        "After an outage, run all failed jobs now.",
+    },
+    arguments: QUEUE_ARGUMENTS,
+    flags: [
+      flag("--include-retrying", "Also run the jobs that await a retry now."),
+      PARTITION_FLAG,
+    ],
+    details: ["To retry one job, use `proglog job retry`."],
+    call: retryDeadLetters,
+  }),
+  serverCommand({
+    words: ["queue", "cancel-dead-letters"],
+    summary: "Cancel all dead letters of a queue, which unblocks their keys.",
+    examples: {
+      "proglog queue cancel-dead-letters orders mailer": "Cancel them, after confirmation.",
+      "proglog queue cancel-dead-letters orders mailer --yes": "Cancel them without confirmation.",
+    },
+    arguments: QUEUE_ARGUMENTS,
+    flags: [PARTITION_FLAG, YES_FLAG],
+    async call(server, input, context) {
+      const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
+      const letters = await server.listAside(topic, group);
+      await context.confirm(
+        `Cancel ${plural(letters.length, "dead letter")} of consumer group ${group} of topic ${topic}`,
+        input.has("yes"),
+      );
+      context.say(`Canceled ${plural(await skip(server, topic, group, letters), "dead letter")}`);
+    },
+  }),
+  serverCommand({
     words: ["queue", "cancel"],
-    summary: "Cancel jobs that are delayed or await another attempt.",
+    summary: "Cancel several delayed or retrying jobs by their offsets.",
     examples: {
       "proglog queue cancel orders --offsets 17":
         "Cancel a delayed job for all consumer groups, after confirmation.",
@@ -61,9 +131,13 @@ export const QUEUE_COMMANDS: readonly Command[] = [
     },
     arguments: [TOPIC_ARGUMENT],
     flags: [
-      flag("--offsets N,...", "Offsets that `queue delayed` or `queue retrying` has listed.", {
-        isRepeatable: true,
-      }),
+      flag(
+        "--offsets N,...",
+        "Offsets that `queue delayed` or `queue retrying` has printed with -o json.",
+        {
+          isRepeatable: true,
+        },
+      ),
       flag(
         "--group NAME",
         "Cancel jobs that await a retry in this consumer group, or are its dead letters, instead of delayed jobs.",
@@ -78,7 +152,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
       const offsets = [...new Set(readOffsets(input.values("offsets")))];
       if (offsets.length === 0) {
         throw new UsageError(
-          "Cannot cancel without --offsets. To list the jobs, run `proglog queue delayed` or `proglog queue retrying`",
+          "Cannot cancel without --offsets. To cancel one job in any state, use `proglog job cancel`",
         );
       }
       const [topic, group] = [await readAddress(server, input), input.value("group")];
@@ -94,6 +168,24 @@ export const QUEUE_COMMANDS: readonly Command[] = [
           ? "A job cannot be canceled if it is due or was canceled already. For one that awaits a retry, add --group"
           : "A job cannot be canceled if it is running, is done or has not been tried. For a delayed one, omit --group";
       throw new CommandError(`Canceled ${count} of ${jobs}. ${why}`, { exitCode: EXIT.notFound });
+    },
+  }),
+  serverCommand({
+    words: ["queue", "delete"],
+    summary: "Delete a queue's consumer group, with its progress and dead letters.",
+    examples: {
+      "proglog queue delete orders mailer": "Delete the queue, after confirmation.",
+      "proglog queue delete orders mailer --yes": "Delete it without confirmation.",
+    },
+    arguments: QUEUE_ARGUMENTS,
+    flags: [YES_FLAG],
+    details: ["The topic stays, because other queues and readers may use it."],
+    async call(server, input, context) {
+      await deleteGroup(server, input, context);
+      const command = printCommand("topic delete", [input.argument("TOPIC")]);
+      context.say(
+        `The topic keeps its jobs, so a new queue would run all of them again. If nothing else uses the topic, run: ${command}`,
+      );
     },
   }),
 ];

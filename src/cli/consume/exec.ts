@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { onAbort } from "../../base/abortable.ts";
 import type { StandardStreams } from "../context.ts";
+import { printJobId } from "../job-id.ts";
 import { printTime } from "../time.ts";
 import type { Handler, Job, JobFailure } from "./handler.ts";
 
@@ -103,6 +104,7 @@ function variablesOf(job: Job): NodeJS.ProcessEnv {
   return {
     ...inherited,
     PROGLOG_TOPIC: job.topic,
+    PROGLOG_JOB: printJobId(job.partition, record.offset, record.headers()),
     PROGLOG_PARTITION: String(job.partition),
     PROGLOG_OFFSET: String(record.offset),
     PROGLOG_TIME: printTime(record.appendTimeUs),

@@ -1,6 +1,7 @@
 import { isUtf8 } from "node:buffer";
 import type { Clock } from "../../base/environment.ts";
 import { GroupOrder, type GroupSettings } from "../../gen/proglog/v1/group_service_pb.ts";
+import { printJobId } from "../job-id.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printCommand } from "../shell-command.ts";
 import type { Job } from "./handler.ts";
@@ -50,12 +51,12 @@ export function deadLetterNotice(
   const isOrdered = isTotal || (settings?.order !== GroupOrder.NONE && record.key.length > 0);
   if (!isOrdered || settings?.continuePastAside) return notice;
   const blocked = isTotal ? "all later records" : `the key ${printKey(record.key)}`;
-  const [args, flags] = [[topic, group], { partition, offsets: record.offset }];
+  const job = [topic, group, printJobId(partition, record.offset, record.headers())];
   return [
     `${notice}, and ${settings ? "blocks" : "may block"} ${blocked} until you run one of:`,
-    printCommand("group retry", args, flags),
-    printCommand("group skip", args, flags),
-    printCommand("group update", args, { "continue-past-aside": "on" }),
+    printCommand("job retry", job),
+    printCommand("job cancel", job),
+    printCommand("queue update", [topic, group], { "after-dead-letter": "continue" }),
   ].join("\n  ");
 }
 

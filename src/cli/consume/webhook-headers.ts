@@ -1,4 +1,5 @@
 import { isUtf8 } from "node:buffer";
+import { printJobId } from "../job-id.ts";
 import { plural } from "../results.ts";
 import { printTime } from "../time.ts";
 import type { Job } from "./handler.ts";
@@ -99,6 +100,7 @@ function ownHeaders(job: Job): Record<string, string> {
     "user-agent": "proglog",
     "idempotency-key": job.idempotencyKey,
     "proglog-topic": job.topic,
+    "proglog-job": printJobId(job.partition, record.offset, record.headers()),
     "proglog-partition": String(job.partition),
     "proglog-offset": String(record.offset),
     "proglog-time": printTime(record.appendTimeUs),

@@ -2,6 +2,7 @@ import { forEachOf } from "../../base/for-each.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { AsideRecord, Group } from "../../gen/proglog/v1/group_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
+import { printJobId } from "../job-id.ts";
 import { listGroups } from "../partitions.ts";
 import { countRecords, plural } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";
@@ -10,11 +11,13 @@ import { preview } from "./job-reports.ts";
 import { listVisibleTopics } from "./partition-checks.ts";
 
 const CHECK = "dead letters";
+/** Workers may be absent for this long, for example during a deployment. */
+const UNATTENDED_MS = 5 * 60_000;
 const ASKED_AT_ONCE = 16;
 /** An example is chosen among this many dead letters. */
 const PAGE_SIZE = 100;
 
-/** For `doctor`: finds the pauses and dead letters that need an operator. It reads keys with the caller's own permissions. */
+/** For `doctor`: finds the queues and schedules that need an operator. It reads keys with the caller's own permissions. */
 export async function examineGroups(server: ServerConnection): Promise<Diagnosis[]> {
   const found: Diagnosis[] = [];
   const topics = await listVisibleTopics(server);
@@ -22,7 +25,19 @@ export async function examineGroups(server: ServerConnection): Promise<Diagnosis
     const { retentionAge, retentionBytes } = topic.effectiveSettings ?? topic.settings ?? {};
     const hasRetention = Boolean(retentionAge?.seconds || retentionBytes);
     try {
-      for (const group of await listGroups(server, topic.name)) {
+      const groups = await listGroups(server, topic.name);
+      const overdueCount = groups[0]?.activity?.overdueSchedules;
+      if (overdueCount) {
+        const what = `topic ${topic.name} has ${plural(overdueCount, "overdue schedule")}`;
+        found.push(
+          warning(
+            "schedules",
+            what,
+            `Start their program, or delete them. To list them, run proglog schedule list ${topic.name}.`,
+          ),
+        );
+      }
+      for (const group of groups) {
         found.push(...(await examineGroup(server, group, hasRetention)));
       }
     } catch (thrown) {
@@ -46,12 +61,17 @@ async function examineGroup(
   const { topic, name, status, effectiveSettings } = group;
   if (status === undefined) return [];
   const subject = `consumer group ${name} of topic ${topic}`;
-  const list = `proglog group dead-letters ${topic} ${name}`;
-  const resolve = `List the dead letters with ${list}, and retry or skip them.`;
+  const list = `proglog queue dead-letters ${topic} ${name}`;
+  const resolve = `List the dead letters with ${list}, and retry or cancel them.`;
   const found: Diagnosis[] = [];
   if (effectiveSettings?.paused) {
     const resume = `To deliver its records again, run proglog queue resume ${topic} ${name}.`;
     found.push(warning("pauses", `${subject} is paused`, resume));
+  }
+  const { workers, waitMs = 0n } = group.activity ?? {};
+  if (workers === 0 && waitMs > UNATTENDED_MS && !effectiveSettings?.paused) {
+    const fix = `Start a worker, or check its log. For details, run proglog queue get ${topic} ${name}.`;
+    found.push(warning("workers", `${subject} has waiting jobs and no worker`, fix));
   }
   const { asideRecords, blockingAsideRecords, discardedAsideRecords, blockedRecords } = status;
   if (blockingAsideRecords) {
@@ -62,16 +82,15 @@ async function examineGroup(
     const waiting = blockedRecords
       ? `; ${countRecords(blockedRecords)} of the group cannot be delivered yet`
       : "";
-    const place = `${partition === undefined ? "" : ` --partition ${partition}`} --offsets ${letter?.offset}`;
     const remedy =
       letter === undefined
         ? resolve
-        : `Run proglog group retry ${topic} ${name}${place}, or group skip. To see all, run ${list}.`;
+        : `Run proglog job retry ${topic} ${name} ${printJobId(partition, letter.offset, letter.record?.record?.headers)}, or job cancel. To see all, run ${list}.`;
     found.push(
       warning(
         CHECK,
         `${subject} has ${plural(blockingAsideRecords, "key")} blocked by dead letters${example}${waiting}`,
-        `${remedy} To let keys continue out of order, run proglog group update ${topic} ${name} --continue-past-aside on.`,
+        `${remedy} To let keys continue out of order, run proglog queue update ${topic} ${name} --after-dead-letter continue.`,
       ),
     );
   }

@@ -17,13 +17,13 @@ const NOTHING = "nothing";
 const LIMITS: Readonly<Record<ReachedLimit, string>> = {
   [ReachedLimit.UNSPECIFIED]: NOTHING,
   [ReachedLimit.OPEN_RECORDS]: "max-open-records",
-  [ReachedLimit.ASIDE_RECORDS]: "max-aside-records",
+  [ReachedLimit.ASIDE_RECORDS]: "max-dead-letters",
   [ReachedLimit.KEYS_BEHIND]: "max-keys-behind",
 };
 
 const FAILURE = "a failed internal check (a bug in proglog); the server log has the cause";
 const AT_LEAST = "at least ";
-const STATUS_COLUMNS = ["LAG", "BLOCKED", "IN FLIGHT", "WAITING", "ASIDE", "OLDEST"];
+const STATUS_COLUMNS = ["LAG", "BLOCKED", "IN FLIGHT", "WAITING", "DEAD LETTERS", "OLDEST"];
 
 type Progress = Pick<Group, "status"> & { readonly incomplete?: boolean };
 
@@ -95,7 +95,6 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
   const oldest = [...(hasOffsets ? [`offset ${status.oldestOpenOffset}`] : []), ...appended];
   const bound = group.incomplete ? AT_LEAST : "";
   const count = (records: number | bigint) => `${bound}${countRecords(records)}`;
-  const holdUp = holdUpOf(status, group.effectiveSettings?.paused);
   const blocked =
     blockedRecords === undefined ? "unknown" : `${countRecords(blockedRecords)} of the lag`;
   return [
@@ -108,14 +107,41 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
     ["oldest open", oldest.join(", ") || (group.incomplete ? "unknown" : "none")],
     ["in flight", `${count(status.inFlightRecords)} of ${bound}${plural(activeMembers, "member")}`],
     ["waiting", count(status.waitingRecords)],
-    ["set aside", count(status.asideRecords)],
+    ["dead letters", count(status.asideRecords)],
     ...(discarded > 0n
-      ? [["discarded", `${count(discarded)} set aside, for lack of memory`] as const]
+      ? [["discarded", `${count(discarded)} of the dead letters, for lack of memory`] as const]
       : []),
-    ["keys behind", bound === "" ? status.keysBehind : `${bound}${status.keysBehind}`],
-    ["overtaken", `${count(status.overtakenRecords)} removed by retention`],
-    ["held up by", holdUp === NOTHING && group.incomplete ? "unknown" : holdUp],
+    ["blocked keys", bound === "" ? status.keysBehind : `${bound}${status.keysBehind}`],
+    ["lost to retention", count(status.overtakenRecords)],
+    ...describeActivity(group),
+    ["held up by", printHoldUp(group)],
   ];
+}
+
+export function describeActivity(group: Group): (readonly [string, Cell])[] {
+  const { activity } = group;
+  const outcomes =
+    activity &&
+    [
+      `${activity.doneRecords} done`,
+      `${activity.failedAttempts} failed`,
+      `${activity.expiredAttempts} expired in the last ${printRoughly(Math.max(0, Date.now() - Number(activity.startTimeUnixUs) / 1_000))}`,
+    ].join(", ");
+  return [
+    ["workers", activity?.workers ?? "unknown"],
+    ["waiting time", printWait(group)],
+    ["attempts", outcomes ?? "unknown"],
+    ["overdue schedules", activity?.overdueSchedules ?? "unknown"],
+  ];
+}
+
+export function printWait({ activity }: Group): string {
+  return activity?.waitMs === undefined ? "unknown" : printRoughly(Number(activity.waitMs));
+}
+
+export function printHoldUp({ status, effectiveSettings, incomplete }: Group): string {
+  const holdUp = status && holdUpOf(status, effectiveSettings?.paused);
+  return holdUp === undefined || (holdUp === NOTHING && incomplete) ? "unknown" : holdUp;
 }
 
 function holdUpOf(status: GroupStatus, isPaused = false): string {

@@ -1,5 +1,6 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
-import { processOfMember } from "../../base/member-names.ts";
+import { workerOfMember } from "../../base/member-names.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
 import {
   type AsideRecord,
   type DelayedRecord,
@@ -8,6 +9,7 @@ import {
   UnknownCause,
 } from "../../gen/proglog/v1/group_service_pb.ts";
 import type { CommandContext } from "../context.ts";
+import { printJobId } from "../job-id.ts";
 import { visibleBytes } from "../output.ts";
 import { columns as aligned, type Cell, protoLines, table } from "../results.ts";
 import { itemsOf } from "../server-connection.ts";
@@ -19,7 +21,7 @@ const PREVIEW_LENGTH_MAX = 60;
 
 type Listed = Pick<AsideRecord, "partition" | "offset" | "record" | "dueTimeUnixUs">;
 
-/** The columns that follow the offset, by their titles. */
+/** The columns that follow the job's ID or position, by their titles. */
 type Columns<T> = Readonly<Record<string, (job: T) => Cell>>;
 
 const WAITING_COLUMNS = {
@@ -35,12 +37,14 @@ export const DELAYED_COLUMNS: Columns<DelayedRecord> = {
 export const FAILURE_COLUMNS = {
   ATTEMPTS: ({ attempts }) => attempts,
   FAILED: ({ failTimeUnixUs }) => printSecond(failTimeUnixUs),
-  WORKER({ member }) {
-    const worker = processOfMember(member);
-    return worker === undefined ? member || undefined : `${worker.host}[${worker.pid}]`;
-  },
+  WORKER: ({ member }) => workerOfMember(member) || undefined,
   REASON: ({ reason }) => reason.trim().split("\n", 1)[0]?.replaceAll(/\s+/g, " "),
 } satisfies Columns<Pick<AsideRecord, "attempts" | "failTimeUnixUs" | "member" | "reason">>;
+
+export const DEAD_LETTER_COLUMNS: Columns<AsideRecord> = {
+  KEY: WAITING_COLUMNS.KEY,
+  ...FAILURE_COLUMNS,
+};
 
 export const RETRYING_COLUMNS: Columns<AsideRecord> = { ...WAITING_COLUMNS, ...FAILURE_COLUMNS };
 
@@ -69,16 +73,17 @@ function wordsOf(constants: Readonly<Record<string, number>>, value: number): st
   return constant.toLowerCase().replaceAll("_", " ");
 }
 
-export function describeJob(job: Job): string {
+export function describeJob(job: Job, address: string): string {
   const { offset, originalOffset, blockingOffset: blocker, blockingState } = job;
+  const partition = parsePartitionName(address)?.partition;
   const fields = {
+    job: printJobId(partition, originalOffset ?? offset),
     state: printJobState(job),
-    partition: job.partition,
-    offset,
-    "original offset": originalOffset === offset ? undefined : originalOffset,
     due: WAITING_COLUMNS.DUE(job),
     "blocked by":
-      blocker === undefined ? undefined : `${blocker} (${wordsOf(JobState, blockingState)})`,
+      blocker === undefined
+        ? undefined
+        : `${printJobId(partition, blocker)} (${wordsOf(JobState, blockingState)})`,
     "failed attempts": job.attempts || undefined,
     worker: FAILURE_COLUMNS.WORKER(job),
     "lease ends": printSecond(job.leaseEndTimeUnixUs),
@@ -88,16 +93,22 @@ export function describeJob(job: Job): string {
   return aligned(Object.entries(fields).filter(([, value]) => value !== undefined));
 }
 
-/** Prints all pages of a list, and holds the records of only one page in memory. */
+/**
+ * Prints all pages of a list, and holds the records of only one page in memory.
+ * @param address the listed topic or partition. Without it, rows have their positions instead of job IDs
+ */
 export async function printJobs<D extends DescMessage, T extends MessageShape<D> & Listed>(
   context: CommandContext,
   schema: D,
   columns: Columns<T>,
+  address: string | undefined,
   ask: (page: { pageToken: string }) => Promise<{ records: T[]; nextPageToken: string }>,
 ): Promise<void> {
+  const named = parsePartitionName(address ?? "")?.partition;
+  const idOf = ({ partition, offset, record }: T) =>
+    printJobId(partition ?? named, offset, record?.record?.headers);
   const rowOf = (job: T) => [
-    job.partition,
-    job.offset,
+    ...(address === undefined ? [job.partition, job.offset] : [idOf(job)]),
     ...Object.values(columns).map((cellOf) => cellOf(job)),
   ];
   const rows = await itemsOf("rows", async (page) => {
@@ -107,8 +118,11 @@ export async function printJobs<D extends DescMessage, T extends MessageShape<D>
     await context.stdout.flush();
     return { rows: [], nextPageToken };
   });
-  const from = rows[0]?.[0] === undefined ? 1 : 0;
-  const head = ["PARTITION", "OFFSET", ...Object.keys(columns)].slice(from);
+  const from = address === undefined && rows[0]?.[0] === undefined ? 1 : 0;
+  const head = [
+    ...(address === undefined ? ["PARTITION", "OFFSET"] : ["JOB"]),
+    ...Object.keys(columns),
+  ].slice(from);
   const shown = rows.map((row) => row.slice(from));
   context.print("", table(head, shown));
 }

@@ -105,7 +105,7 @@ for (const continuePastAside of [true, false]) {
     assert.equal(await work(server, Outcome.SET_ASIDE), COUNT);
     report("fail");
     await restart("data");
-    assert.match(await run(server, "group", "get", "jobs", "g"), RegExp(`set aside +${COUNT} `));
+    assert.match(await run(server, "group", "get", "jobs", "g"), RegExp(`dead letters +${COUNT} `));
     report("restart after kill -9");
     const blockedCount = continuePastAside ? 0 : LATER_COUNT;
     await append(server, LATER_COUNT, "bad");

@@ -39,7 +39,7 @@ export class DeadLetterReporter {
     this.#of(state).blockingOffset = offset;
     const { topic } = this.#led;
     const fields = { topic, group: name, offset, blockedKeyCount: countBlocking(state) };
-    const remedy = `Run proglog group retry ${topic} ${name} --offsets ${offset}, or group skip. To let keys continue, run group update with --continue-past-aside on`;
+    const remedy = `Run proglog job retry ${topic} ${name} ${offset}, or job cancel. To let keys continue, run queue update with --after-dead-letter continue`;
     void this.#keyAt(offset, state).then((key) => {
       this.#logger.warn("A dead letter blocks the later records of its key", {
         ...fields,

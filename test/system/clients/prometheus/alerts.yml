@@ -5,6 +5,22 @@ tests:
   - name: all is wrong
     interval: 1m
     input_series:
+      - series: 'proglog_group_failed_attempts_total{instance="a", topic="t", group="failing"}'
+        values: 0+5x180
+      - series: 'proglog_group_expired_attempts_total{instance="a", topic="t", group="failing"}'
+        values: 0x180
+      - series: 'proglog_group_done_records_total{instance="a", topic="t", group="failing"}'
+        values: 0+1x180
+      - series: 'proglog_group_workers{instance="a", topic="t", group="alone"}'
+        values: 0x180
+      - series: 'proglog_group_lag_records{instance="a", topic="t", group="alone"}'
+        values: 3x180
+      - series: 'proglog_group_paused_partitions{instance="a", topic="t", group="alone"}'
+        values: 0x180
+      - series: 'proglog_group_done_records_total{instance="a", topic="t", group="alone"}'
+        values: 9x180
+      - series: 'proglog_topic_overdue_schedules{instance="a", topic="t"}'
+        values: 1x180
       - series: 'proglog_cluster_topics_leaderless{instance="a"}'
         values: 2x180
       - series: 'proglog_cluster_has_leader{instance="a"}'
@@ -153,6 +169,10 @@ tests:
             value: 2
           - labels: '{alertname="ProglogGroupDiscards"}'
             value: 1
+          - labels: '{alertname="ProglogGroupFailing"}'
+            value: 1
+          - labels: '{alertname="ProglogGroupNoWorkers"}'
+            value: 1
           - labels: '{alertname="ProglogGroupOvertaken"}'
             value: 1
           - labels: '{alertname="ProglogGroupPaused"}'
@@ -168,6 +188,8 @@ tests:
           - labels: '{alertname="ProglogRecordsDamaged"}'
             value: 1
           - labels: '{alertname="ProglogRecordsLost"}'
+            value: 1
+          - labels: '{alertname="ProglogScheduleOverdue"}'
             value: 1
           - labels: '{alertname="ProglogServerDown"}'
             value: 1
@@ -228,6 +250,24 @@ tests:
   - name: all is well
     interval: 1m
     input_series:
+      - series: 'proglog_group_failed_attempts_total{instance="a", topic="t", group="periodic"}'
+        values: 0+1x180
+      - series: 'proglog_group_expired_attempts_total{instance="a", topic="t", group="periodic"}'
+        values: 0x180
+      - series: 'proglog_group_done_records_total{instance="a", topic="t", group="periodic"}'
+        values: 0+5x180
+      - series: 'proglog_group_workers{instance="a", topic="t", group="periodic"}'
+        values: 0x180
+      - series: 'proglog_group_lag_records{instance="a", topic="t", group="periodic"}'
+        values: 3x180
+      - series: 'proglog_group_paused_partitions{instance="a", topic="t", group="periodic"}'
+        values: 0x180
+      - series: 'proglog_group_workers{instance="a", topic="t", group="empty"}'
+        values: 0x180
+      - series: 'proglog_group_lag_records{instance="a", topic="t", group="empty"}'
+        values: 0x180
+      - series: 'proglog_topic_overdue_schedules{instance="a", topic="t"}'
+        values: 0x180
       - series: 'proglog_archive_lag_seconds{instance="a"}'
         values: 12x180
       - series: 'proglog_transactions_oldest_open_age_seconds{instance="a"}'

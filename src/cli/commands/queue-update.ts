@@ -1,0 +1,64 @@
+import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
+import { printDuration } from "../../base/units.ts";
+import { AFTER_DEAD_LETTER } from "../../client-core/queue-settings.ts";
+import { choice, duration } from "../../server/setting-types.ts";
+import { type Command, flag, OUTPUT_FLAG, withFlags } from "../command.ts";
+import { RETRY_FOR_FLAG } from "../retries.ts";
+import { serverCommand } from "../server-connection.ts";
+import { CHANGEABLE_FLAGS, updateGroup } from "./group.ts";
+import { QUEUE_ARGUMENTS } from "./queue-arguments.ts";
+
+const POLICY = choice(...AFTER_DEAD_LETTER);
+const POLICY_SETTING = "continue-past-aside";
+
+export const QUEUE_UPDATE: Command = serverCommand({
+  words: ["queue", "update"],
+  summary: "Change the settings of a queue while it runs.",
+  examples: {
+    "proglog queue update orders mailer --retry-for 3d": "Retry a failed job for three days.",
+    "proglog queue update orders mailer --after-dead-letter continue":
+      "Let the keys of dead letters continue, including those that are blocked now.",
+  },
+  arguments: QUEUE_ARGUMENTS,
+  flags: [
+    flag(
+      "--after-dead-letter continue|block",
+      "Whether the later jobs of a dead letter's key run, or wait until it is retried or canceled.",
+      { type: POLICY },
+    ),
+    RETRY_FOR_FLAG,
+    flag(
+      "--retention DURATION",
+      "Remove finished jobs that are older than this, as with `queue create`. It applies to the whole topic, and waits only for the consumer groups that hold retention. 0 keeps all jobs.",
+    ),
+    ...CHANGEABLE_FLAGS.filter(({ name }) => name !== POLICY_SETTING),
+    flag("--reset SETTING", "Restore a setting to the default of a consumer group.", {
+      isRepeatable: true,
+      type: choice(...CHANGEABLE_FLAGS.map(({ name }) => name)),
+    }),
+    OUTPUT_FLAG,
+  ],
+  async call(server, input, context) {
+    const policy = input.read("after-dead-letter", POLICY);
+    const retentionMs = input.read("retention", duration(TOPIC_SETTINGS.retentionAgeMs));
+    const settings: Record<string, string> = {};
+    if (policy !== undefined) settings[POLICY_SETTING] = policy === "continue" ? "on" : "off";
+    if (retentionMs !== undefined && !input.has("dead-letter-hold"))
+      settings["dead-letter-hold"] = printDuration(retentionMs);
+    if (retentionMs && !input.has("holds-retention")) settings["holds-retention"] = "on";
+    // The group changes first, so that a shorter retention cannot remove its unfinished jobs.
+    await updateGroup(server, withFlags(input, settings), context, (name) =>
+      name === POLICY_SETTING ? "after-dead-letter" : name,
+    );
+    if (retentionMs === undefined) return;
+    const topic = input.argument("TOPIC");
+    const request = {
+      topic,
+      settings: { retentionAge: durationFromMs(retentionMs) },
+      updateMask: { paths: ["retention_age"] },
+    };
+    await server.topics.updateTopic(request);
+    context.say(`Updated the retention of topic ${topic}`);
+  },
+});
