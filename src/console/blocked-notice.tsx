@@ -39,8 +39,8 @@ export function BlockedNotice({ found }: { readonly found: Group }) {
           </code>
         </span>
       ))}
-      . Retry or skip the dead letter of each <a href={place("blocked")}>blocked key</a>, or turn on{" "}
-      <a href={place("settings")}>continue-past-aside</a> to let all keys continue.
+      . Retry or cancel the dead letter of each <a href={place("blocked")}>blocked key</a>, or turn
+      on <a href={place("settings")}>continue-past-aside</a> to let all keys continue.
     </p>
   );
 }

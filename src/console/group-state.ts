@@ -213,7 +213,9 @@ function warningsOf(
     );
   } else if (reachedLimit === ReachedLimit.ASIDE_RECORDS) {
     const what = `it has reached its limit of ${countDeadLetters(asideRecords)}`;
-    warnings.push(`${subject} has stopped${where}: ${what}. Retry or skip some of them.${blocker}`);
+    warnings.push(
+      `${subject} has stopped${where}: ${what}. Retry or cancel some of them.${blocker}`,
+    );
   } else if (reachedLimit === ReachedLimit.OPEN_RECORDS && isHeldUp) {
     warnings.push(`${subject} cannot advance${where}: it has too many pending records.${blocker}`);
   } else if (reachedLimit === ReachedLimit.KEYS_BEHIND && isHeldUp) {

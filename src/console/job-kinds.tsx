@@ -22,7 +22,7 @@ export function DeadLetters({ found, onChange }: OfGroup) {
         title: "Dead letters",
         item: "Dead letter",
         none: "This group has no dead letters.",
-        late: "already retried, skipped or removed",
+        late: "already retried, canceled or removed",
         hasReasons: true,
         list: (request, options) =>
           groups.listAside({ ...request, group, includePartitions: true }, options),
@@ -34,10 +34,10 @@ export function DeadLetters({ found, onChange }: OfGroup) {
             change: (topic, offsets) => groups.retryAside({ topic, group, offsets }),
           },
           {
-            verb: "Skip",
-            done: "Skipped",
+            verb: "Cancel",
+            done: "Canceled",
             warning:
-              "The group does not process skipped records, and continues with the later records of their keys.",
+              "The group does not process canceled records, and continues with the later records of their keys.",
             ...cancellation(groups, group, (topic, offsets) =>
               groups.skipAside({ topic, group, offsets }),
             ),
@@ -123,8 +123,8 @@ export function BlockedKeys({ found, onChange }: OfGroup) {
         title: "Blocked keys",
         item: "Blocking job",
         none: "None of the jobs that the group has scanned waits for a dead letter or a retry.",
-        note: "Each row is the job for which the later jobs of its key wait. Retry or skip it to let the key continue.",
-        late: "already delivered, skipped or removed",
+        note: "Each row is the job for which the later jobs of its key wait. Retry or cancel it to let the key continue.",
+        late: "already delivered, canceled or removed",
         hasReasons: false,
         list: (request, options) => groups.listBlocking({ ...request, group }, options),
         actions: [
@@ -134,10 +134,10 @@ export function BlockedKeys({ found, onChange }: OfGroup) {
             change: (topic, offsets) => groups.retryAside({ ...both, topic, offsets }),
           },
           {
-            verb: "Skip",
-            done: "Skipped",
+            verb: "Cancel",
+            done: "Canceled",
             warning:
-              "The group does not run skipped jobs, even if they have attempts left. It continues with the later jobs of their keys.",
+              "The group does not run canceled jobs, even if they have attempts left. It continues with the later jobs of their keys.",
             ...cancellation(groups, group, (topic, offsets) =>
               groups.skipAside({ ...both, topic, offsets }),
             ),

@@ -49,7 +49,7 @@ test("a group names its partitions that are unknown or have stopped, and its lag
   assert.deepEqual(groupWarnings(group, NOW_MS), [
     'The state of consumer group "billing" in partition 1 is unknown, so its totals are incomplete.',
     'Consumer group "billing" does not exist in partition 2. Repeat its creation or deletion.',
-    'Consumer group "billing" has stopped in partition 0: it has reached its limit of 5 dead letters. Retry or skip some of them. The blocking record is at offset 9.',
+    'Consumer group "billing" has stopped in partition 0: it has reached its limit of 5 dead letters. Retry or cancel some of them. The blocking record is at offset 9.',
   ]);
 });
 
@@ -103,7 +103,7 @@ test("a group that works has no warnings, also when it is busy", () => {
 test("a group that is held up names the record, and one that retention has overtaken what it missed", () => {
   const full = { reachedLimit: ReachedLimit.ASIDE_RECORDS, asideRecords: 1_000 };
   assert.deepEqual(warnings({ ...full, blockingOffset: 17n, overtakenRecords: 1n }), [
-    'Consumer group "billing" has stopped: it has reached its limit of 1,000 dead letters. Retry or skip some of them. The blocking record is at offset 17.',
+    'Consumer group "billing" has stopped: it has reached its limit of 1,000 dead letters. Retry or cancel some of them. The blocking record is at offset 17.',
     'Retention removed 1 record that consumer group "billing" had not processed.',
   ]);
   const oldestOpenTimeUnixUs = BigInt(NOW_MS - 3_600_000) * 1_000n;

@@ -42,6 +42,7 @@ import {
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
+import { eventually } from "../../support/eventually.ts";
 import { FakeRegistry, serialized } from "../../support/fake-registry.ts";
 import { withChromium } from "./browser/chromium.ts";
 
@@ -294,15 +295,20 @@ describe("the console", () => {
       .getByText('"billing" has stopped: it has reached its limit of 2 dead letters')
       .waitFor();
     await page.getByRole("link", { name: "billing" }).click();
-    await page.getByRole("region", { name: "Workers" }).getByText("worker-1").waitFor();
+    const { groups } = server.clients();
+    await eventually("a worker that asks for jobs is listed", async () => {
+      await groups.findReadyPartitions({ topic: "orders", group: "billing", member: "worker-2" });
+      return await page.getByRole("region", { name: "Workers" }).getByText("worker-2").isVisible();
+    });
+    await page.getByText("Failed attempts2").waitFor();
     await page.getByRole("figure").getByText("records 20,002").waitFor();
     await page.getByText("Delayed0").waitFor();
     const letter = page.getByRole("article", { name: "Dead letter 1" });
     await letter.getByRole("button", { expanded: false }).click();
     await letter.getByRole("region").waitFor();
     assert.match(await renderedText(letter), /The card was declined.*order-1.*"item": "pear"/s);
-    await letter.getByRole("button", { name: "Skip" }).click();
-    await button("Skip 1 dead letter").click();
+    await letter.getByRole("button", { name: "Cancel" }).click();
+    await button("Cancel 1 dead letter").click();
     await button("Retry all 1").click();
     await page.getByText("This group has no dead letters.").waitFor();
     const dialog = page.getByRole("dialog");
@@ -726,8 +732,8 @@ describe("the console", () => {
       page.getByRole("article", { name: `Dead letter 0 of partition ${partition}` });
     await letter(37).getByRole("button", { expanded: false }).click();
     await examine("partitioned-group");
-    await letter(37).getByRole("button", { name: "Skip" }).click();
-    await button("Skip 1 dead letter").click();
+    await letter(37).getByRole("button", { name: "Cancel" }).click();
+    await button("Cancel 1 dead letter").click();
     await letter(37).waitFor({ state: "detached" });
     await letter(2).waitFor();
     await page.getByRole("link", { name: "Partitions" }).click();
@@ -832,11 +838,11 @@ describe("the console", () => {
       .getByText(/Last failure20\d\d-.*Workerweb-1, process 4242/)
       .waitFor();
     await article("Dead letter 1").getByText("at send (mail.ts:1)").waitFor();
-    await article(TIMEOUT).getByRole("button", { name: "Skip 4" }).click();
+    await article(TIMEOUT).getByRole("button", { name: "Cancel 4" }).click();
     await failMail(9, Outcome.SET_ASIDE, TIMEOUT);
     await page.getByText("Retry all 7").waitFor();
-    await dialogButton("Skip 4 dead letters").click();
-    await page.getByText("Skipped 4 dead letters.").waitFor();
+    await dialogButton("Cancel 4 dead letters").click();
+    await page.getByText("Canceled 4 dead letters.").waitFor();
     await page.getByRole("searchbox").fill("USER5@");
     await button("1 Error: <b> is not an address").waitFor();
     await button("Retry 1 found").click();
