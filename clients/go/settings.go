@@ -151,6 +151,12 @@ type GroupSettings struct {
 	DecodeGrace *time.Duration
 	// DeadLetterHold is how long a dead letter that blocks no key holds retention. Zero means no limit.
 	DeadLetterHold *time.Duration
+	// MaxConcurrency is how many jobs may run at once, in all workers together. Zero means no limit.
+	MaxConcurrency *int
+	// MaxRate is how many jobs may start in any RatePeriod, in all workers together. Zero means no limit.
+	MaxRate *int
+	// RatePeriod is from one second, which is the default, to one hour.
+	RatePeriod *time.Duration
 	// Order is OrderPerKey by default. It cannot be changed later.
 	Order Order
 }
@@ -170,6 +176,9 @@ func (s GroupSettings) encode() (*pb.GroupSettings, *Error) {
 		MaxExpiries:       unsigned[uint32](s.MaxExpiries, "MaxExpiries", &err),
 		DecodeGrace:       duration(s.DecodeGrace, "DecodeGrace", &err),
 		DeadLetterHold:    duration(s.DeadLetterHold, "DeadLetterHold", &err),
+		MaxConcurrency:    unsigned[uint32](s.MaxConcurrency, "MaxConcurrency", &err),
+		MaxRate:           unsigned[uint32](s.MaxRate, "MaxRate", &err),
+		RatePeriod:        duration(s.RatePeriod, "RatePeriod", &err),
 	}
 	encoded.Order = pb.GroupOrder(s.Order)
 	return encoded, err
@@ -192,6 +201,9 @@ func decodeGroupSettings(s *pb.GroupSettings) GroupSettings {
 		MaxExpiries:             signed[int](s.MaxExpiries),
 		DecodeGrace:             durationOf(s.DecodeGrace),
 		DeadLetterHold:          durationOf(s.DeadLetterHold),
+		MaxConcurrency:          signed[int](s.MaxConcurrency),
+		MaxRate:                 signed[int](s.MaxRate),
+		RatePeriod:              durationOf(s.RatePeriod),
 		Order:                   Order(s.Order),
 	}
 }

@@ -10,7 +10,7 @@ import type { Codec } from "./codec.ts";
 import { ProglogError } from "./errors.ts";
 
 /** The highest level that this version supports. A released level never gets another feature. */
-export const FEATURE_LEVEL = 19;
+export const FEATURE_LEVEL = 20;
 
 /** The level of each feature, and its description in `docs/reference/compatibility.md`. */
 export const FEATURES = {
@@ -106,6 +106,7 @@ export const FEATURES = {
     "A transaction that has begun can exceed the limits of a partition, and changes of jobs have a memory budget.",
   ],
   externalAddress: [19, "Servers know each other's external addresses."],
+  groupQuotas: [20, "The group settings `max-concurrency`, `max-rate` and `rate-period`."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

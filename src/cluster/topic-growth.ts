@@ -1,7 +1,9 @@
 import { ProglogError } from "../base/errors.ts";
 import { LEVELS, needLevel } from "../base/features.ts";
 import { PARTITION_COUNT_MAX, topicOfName } from "../base/partitions.ts";
+import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
 import { isReserved } from "../metadata/topic-commands.ts";
+import { hasQuota, indivisibleLimit } from "../topics/groups/quota.ts";
 import { ORDER_TOTAL } from "../topics/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import type { LocalNode } from "./local-node.ts";
@@ -47,7 +49,21 @@ export function checkGrowth(
       "a key could then have records in several partitions, and requests with a key would have to name one. To accept this, set partitioning to client",
     );
   }
-  for (const { name, settings } of first.machine.state.groups.all()) {
+  for (const { name, settings, state } of first.machine.state.groups.all()) {
+    const limit = indivisibleLimit(settings, partitionCount);
+    if (limit !== undefined) {
+      throw invalid(
+        "partitions",
+        `its consumer group "${name}" has a ${GROUP_SETTINGS[limit].field} of ${settings[limit]}, and each partition needs a share. Raise that limit first`,
+      );
+    }
+    const limited = hasQuota(settings) ? [state, ...first.handle.groups.led.otherStates(name)] : [];
+    if (limited.some((one) => one.settings.paused === 0 || one.inFlight > 0)) {
+      throw invalid(
+        "partitions",
+        `its consumer group "${name}" could exceed its concurrency or rate while they are divided again. Pause that group, and wait until its running jobs have ended`,
+      );
+    }
     if (settings.order !== ORDER_TOTAL) continue;
     throw invalid(
       "partitions",

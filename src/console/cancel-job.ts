@@ -7,7 +7,7 @@ import type { Change } from "./jobs.ts";
  * Returns the changes of a list's Cancel or Skip button. A single job goes through CancelJob, which frees its record ID for
  * a replacement.
  * @param group is undefined for delayed jobs, which are canceled for all consumer groups
- * @param change cancels several jobs, or one where CancelJob is unavailable. It leaves their IDs in use.
+ * @param change cancels several jobs, or one where CancelJob is unavailable. Servers before 0.17.0 leave their IDs in use.
  */
 export function cancellation(
   groups: Pick<Client<typeof GroupService>, "cancelJob" | "listGroups">,

@@ -116,6 +116,9 @@ export function healthOf(group: Group): Status | undefined {
   if (group.activity?.workers === 0 && status.lagRecords > 0n)
     return { text: "no workers", tone: "caution" };
   if (group.activity?.overdueSchedules) return { text: "schedule overdue", tone: "caution" };
+  if (status.reachedLimit === ReachedLimit.RATE) return { text: "at rate limit", tone: "" };
+  if (status.reachedLimit === ReachedLimit.CONCURRENCY)
+    return { text: "at concurrency limit", tone: "" };
   if (status.activeMembers > 0) {
     const isFree =
       status.jobCounts !== undefined && status.reachedLimit !== ReachedLimit.KEYS_BEHIND;

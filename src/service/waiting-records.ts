@@ -125,10 +125,13 @@ export const RETRY_DEAD_LETTERS = operation(TO_LEADER, async (node, request: Dea
   return await groups.retryAside(request.group, offsets, request.includesRetrying);
 });
 
-export const SKIP_DEAD_LETTERS = operation(TO_LEADER, async (node, request: DeadLetterRequest) => {
-  const { groups } = node.topicOf(request);
-  return await groups.skipAside(request.group, requiredOffsets(request), request.includesRetrying);
-});
+export const SKIP_DEAD_LETTERS = operation(
+  TO_LEADER,
+  async (node, request: DeadLetterRequest, caller) => {
+    const { jobs } = node.topicOf(request);
+    return await jobs.skip({ ...request, offsets: requiredOffsets(request) }, caller);
+  },
+);
 
 export const CANCEL_DELAYED = operation(
   TO_LEADER,
@@ -137,7 +140,7 @@ export const CANCEL_DELAYED = operation(
     const offsets = requiredOffsets(request);
     // A former leader must not report that a record which it lacks is no longer waiting.
     await topic.confirm({ caller });
-    return await topic.delays.cancel(offsets);
+    return await topic.jobs.cancelDelayed(offsets, caller);
   },
 );
 

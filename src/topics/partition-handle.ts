@@ -185,6 +185,11 @@ export class PartitionHandle implements Partition {
       idBase,
       onBug: options.onGroupBug,
       otherPartitions: options.otherPartitions,
+      layout: () => ({
+        index: this.partition?.index ?? 0,
+        partitionCount: this.partition?.topic.partitionCount ?? 1,
+        growthTimeUs: this.#entry.generations?.at(-1)?.createTimeUs,
+      }),
       logger: options.logger,
       deadLetterMemory: options.deadLetterMemory,
     });

@@ -229,7 +229,21 @@ export function effectiveGroupSettings(settings: GroupSettings): EffectiveGroupS
 /** The setting `asideMax` below feature level 18. From that level on, `SharedLimits` replaces this default. */
 export const OLD_ASIDE_MAX = { fallback: 1_000, max: 10_000 } as const;
 
-/** The settings of a group that feature level 18 has added. */
+export function levelOfGroupSetting(name: GroupSettingName): number {
+  const rule: SettingDefinition = GROUP_SETTINGS[name];
+  return rule.level ?? LEVELS.keys;
+}
+
+/** The feature level of a command or a state with these settings of a group. */
+export function levelOfGroupSettings(
+  settings: GroupSettings,
+  cleared: readonly GroupSettingName[] = [],
+): number {
+  const given = GROUP_SETTING_TABLE.names.filter((name) => settings[name] !== undefined);
+  return Math.max(LEVELS.keys, ...[...given, ...cleared].map(levelOfGroupSetting));
+}
+
+/** The settings of a group that need feature level 18 or higher. */
 export const QUEUE_SETTING_NAMES = GROUP_SETTING_TABLE.names.filter(
   (name) => "level" in GROUP_SETTINGS[name],
 );

@@ -23,6 +23,7 @@ import type {
   JobCaller,
   JobCounts,
   RescheduleCall,
+  SkipCall,
 } from "./jobs/job.ts";
 import type { PartitionOfTopic } from "./partitioning.ts";
 import type { Schedules } from "./schedules/schedules.ts";
@@ -646,6 +647,7 @@ export interface GroupProgress extends Lag {
   readonly isFailed: boolean;
   /** Why no new records are delivered. */
   readonly halt: Halt | undefined;
+  readonly reachedQuota?: QuotaLimit | undefined;
   /** The record that has to be settled, retried or skipped first. */
   readonly blockingOffset: number | undefined;
 }
@@ -739,11 +741,17 @@ export interface PartitionDelays {
   cancel(offsets: readonly number[]): Promise<number>;
 }
 
+/** The settings of a consumer group that limit all of its members together. */
+export type QuotaLimit = "concurrencyMax" | "rateMax";
+
 /** The records of one topic as jobs. The methods of `GroupService` with the same names state the rules and the errors. */
 export interface PartitionJobs {
   /** Waits up to `waitMs` for the end of the job. */
   get(job: JobAddress, waitMs: number, caller: JobCaller, draining: AbortSignal): Promise<Job>;
   cancel(call: CancelCall, caller: JobCaller): Promise<Job>;
+  /** As {@link PartitionGroups.skipAside} and {@link PartitionDelays.cancel}, but these also free the record IDs. */
+  skip(call: SkipCall, caller: JobCaller): Promise<number>;
+  cancelDelayed(offsets: readonly number[], caller: JobCaller): Promise<number>;
   reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job>;
   listRunning(group: string, fromOffset: number, limit: number): readonly Job[];
   listBlocking(group: string, fromOffset: number, limit: number): Promise<readonly Job[]>;

@@ -92,6 +92,9 @@ test("a consumer group takes every setting, shows its lag, and can be moved", as
     maxExpiries: 6,
     decodeGrace: 7_000,
     deadLetterHold: 8_000,
+    maxConcurrency: 9,
+    maxRate: 10,
+    ratePeriod: 11_000,
   };
   assert.equal(Object.keys(settings).length, GroupSettingsSchema.fields.length);
   await (await log.createTopic("lag")).appendAll(["a", "b", "c"]);

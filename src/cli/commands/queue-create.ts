@@ -20,6 +20,7 @@ import {
 import { choice, duration } from "../../server/setting-types.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
+import { UsageError } from "../errors.ts";
 import { getTopic } from "../partitions.ts";
 import { plural, protoJson } from "../results.ts";
 import {
@@ -34,6 +35,7 @@ import { GROUP_SETTINGS, TOPIC_SETTINGS } from "../settings.ts";
 import { getGroup } from "./group.ts";
 
 const POLICY = choice(...AFTER_DEAD_LETTER);
+const LIMIT_FLAGS = ["max-concurrency", "max-rate", "rate-period"];
 
 export const QUEUE_CREATE: Command = serverCommand({
   words: ["queue", "create"],
@@ -55,7 +57,7 @@ export const QUEUE_CREATE: Command = serverCommand({
       { type: POLICY, fallback: "block" },
     ),
     { ...RETRY_FOR_FLAG, fallback: printDuration(DAY_MS) },
-    ...GROUP_SETTINGS.flags.filter(({ name }) => name === "lease"),
+    ...GROUP_SETTINGS.flags.filter(({ name }) => name === "lease" || LIMIT_FLAGS.includes(name)),
     ...GROUP_SETTINGS.flags
       .filter(({ name }) => name === "decode-grace")
       .map((one) => ({
@@ -112,6 +114,7 @@ export const QUEUE_CREATE: Command = serverCommand({
     const warn = (text: string | undefined) => text && context.say(`Warning: ${text}`);
     const kept = group.effectiveSettings ?? create(GroupSettingsSchema);
     warn(groupWarning(topic, name, { ...compared(settings), retryForMs }, compared(kept)));
+    warn(limitWarning(topic, name, settings, kept));
     if (retentionMs !== undefined) {
       // A worker may be allowed to see only its group.
       const info = await getTopic(server, { topic }).catch(ignoring(Code.PermissionDenied));
@@ -130,6 +133,13 @@ function readFlags(input: CommandInput) {
   const retentionMs = input.read("retention", duration(TOPIC_DEFINITIONS.retentionAgeMs));
   const policy = input.read("after-dead-letter", POLICY);
   const [topicSettings, settings] = [TOPIC_SETTINGS.read(input), GROUP_SETTINGS.read(input)];
+  // The server would refuse the group only after the topic has been created.
+  const { partitions = 1 } = topicSettings;
+  if ([settings.maxConcurrency, settings.maxRate].some((limit) => limit && limit < partitions)) {
+    throw new UsageError(
+      `--max-concurrency and --max-rate are divided among the partitions, so they must be at least ${partitions}`,
+    );
+  }
   settings.retryDelay = durationFromMs(QUEUE_RETRY_DELAY_MS);
   settings.maxAttempts = attemptsToLast(retryForMs, QUEUE_RETRY_DELAY_MS);
   settings.maxOpenRecords = QUEUE_OPEN_RECORDS_MAX;
@@ -140,6 +150,20 @@ function readFlags(input: CommandInput) {
     settings.deadLetterHold = durationFromMs(retentionMs);
   }
   return { retryForMs, retentionMs, settings, topicSettings };
+}
+
+/** Returns a warning if an existing group has other limits than the flags. */
+function limitWarning(topic: string, group: string, wanted: GroupSettings, found: GroupSettings) {
+  const valuesOf = ({ maxConcurrency, maxRate, ratePeriod }: GroupSettings) => [
+    maxConcurrency,
+    maxRate,
+    ratePeriod && printDuration(durationMs(ratePeriod)),
+  ];
+  const flags = valuesOf(wanted).flatMap((value, at) =>
+    value === undefined || value === valuesOf(found)[at] ? [] : `--${LIMIT_FLAGS[at]} ${value}`,
+  );
+  if (flags.length === 0) return undefined;
+  return `the group ${group} of topic ${topic} exists, and has other limits. To change that, run: proglog queue update ${topic} ${group} ${flags.join(" ")}`;
 }
 
 function compared(settings: GroupSettings) {

@@ -17,7 +17,11 @@ import { runPartitions } from "../../client-core/group-scheduler.ts";
 import { GroupStops } from "../../client-core/group-stops.ts";
 import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
-import { Outcome, type ReceivedRecord } from "../../gen/proglog/v1/group_service_pb.ts";
+import {
+  Outcome,
+  ReachedLimit,
+  type ReceivedRecord,
+} from "../../gen/proglog/v1/group_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
@@ -39,6 +43,9 @@ const WAIT_MS = 20_000;
 
 /** How often a worker that receives nothing checks whether its group is paused. */
 const PAUSE_CHECK_MS = 10_000;
+
+/** Without `--follow`, how long a worker waits before it asks again for records that a group's limits hold back. */
+const LIMIT_WAIT_MS = 100;
 
 /** The records that a member holds. */
 interface Lease {
@@ -115,9 +122,16 @@ class GroupWorker {
     });
     try {
       const { topic } = this.#what;
-      await this.#reportingPauses(topic, this.#runMembers()).catch((thrown: unknown) => {
+      await this.#reportingPauses(
+        topic,
+        this.#pastLimits(topic, () => this.#runMembers()),
+      ).catch((thrown: unknown) => {
         if (failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
-        return this.#reportingPauses(partitionName(topic, 0), this.#runPartitions());
+        const first = partitionName(topic, 0);
+        return this.#reportingPauses(
+          first,
+          this.#pastLimits(first, () => this.#runPartitions()),
+        );
       });
     } finally {
       this.#finished.abort();
@@ -129,6 +143,27 @@ class GroupWorker {
     throw new CommandError(
       `The ${this.#what.handling?.handler.noun} failed ${times}. A failed record is retried, and dead-lettered after its last attempt`,
     );
+  }
+
+  /** Repeats `work` while the group's concurrency or rate holds records back, which a member cannot tell from an empty group. */
+  async #pastLimits(name: string, work: () => Promise<void>): Promise<void> {
+    const { topic, group } = this.#what;
+    const options = { ...this.#server.callOptions, signal: this.#stopped };
+    // A limit may have ended between the last Receive and the status, so a second round decides.
+    for (let idleCount = 0; idleCount < 2; ) {
+      const countBefore = this.#count;
+      await work();
+      const settings = this.#recordsMax() > 0 ? await this.#settingsOf(name) : undefined;
+      if (!settings?.maxConcurrency && !settings?.maxRate) return;
+      const found = await this.#server.groups.getGroup(
+        { topic, group, includePartitions: true },
+        options,
+      );
+      const limit = found.group?.status?.reachedLimit;
+      const isHeld = limit === ReachedLimit.CONCURRENCY || limit === ReachedLimit.RATE;
+      idleCount = isHeld || this.#count > countBefore ? 0 : idleCount + 1;
+      if (isHeld) await pause(this.#clock, LIMIT_WAIT_MS, this.#stopped);
+    }
   }
 
   /** Waits for `work`. To a member, a paused group looks like an empty one. @param name of the topic or a partition */

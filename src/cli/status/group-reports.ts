@@ -19,6 +19,8 @@ const LIMITS: Readonly<Record<ReachedLimit, string>> = {
   [ReachedLimit.OPEN_RECORDS]: "max-open-records",
   [ReachedLimit.ASIDE_RECORDS]: "max-dead-letters",
   [ReachedLimit.KEYS_BEHIND]: "max-keys-behind",
+  [ReachedLimit.CONCURRENCY]: "max-concurrency",
+  [ReachedLimit.RATE]: "max-rate",
 };
 
 const FAILURE = "a failed internal check (a bug in proglog); the server log has the cause";

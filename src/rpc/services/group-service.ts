@@ -25,7 +25,7 @@ import { fieldError } from "../../service/request-errors.ts";
 import type { GroupActivity } from "../../topics/groups/activity.ts";
 import type { Settlement } from "../../topics/groups/commands.ts";
 import type { Halt } from "../../topics/groups/state.ts";
-import type { GroupInfo } from "../../topics/topics.ts";
+import type { GroupInfo, QuotaLimit } from "../../topics/topics.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
 import {
   pageOf,
@@ -232,11 +232,14 @@ const REACHED_LIMITS = {
   aside: ReachedLimit.ASIDE_RECORDS,
   open: ReachedLimit.OPEN_RECORDS,
   keys: ReachedLimit.KEYS_BEHIND,
-} as const satisfies Record<Halt, ReachedLimit>;
+  concurrencyMax: ReachedLimit.CONCURRENCY,
+  rateMax: ReachedLimit.RATE,
+} as const satisfies Record<Halt | QuotaLimit, ReachedLimit>;
 
 function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof GroupSchema> {
   const { name, createTimeUs, settings, effectiveSettings, status } = info;
   const { halt, blockedRecords, blockingOffset, oldestOpenTimeUs } = status;
+  const limit = halt ?? status.reachedQuota;
   return {
     topic,
     name,
@@ -263,7 +266,7 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
       heldBackRecords: BigInt(status.heldBackRecords),
       failed: status.isFailed,
       moving: halt === "moving",
-      reachedLimit: halt === undefined ? ReachedLimit.UNSPECIFIED : REACHED_LIMITS[halt],
+      reachedLimit: limit === undefined ? ReachedLimit.UNSPECIFIED : REACHED_LIMITS[limit],
       ...(blockingOffset !== undefined && { blockingOffset: BigInt(blockingOffset) }),
     },
   };

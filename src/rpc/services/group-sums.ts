@@ -19,6 +19,16 @@ import type { PartitionOutcome } from "../../service/routing/all-partitions.ts";
 
 const MEMBERS_MAX = 1_000;
 
+/** A limit that needs attention in one partition must not be hidden by an ordinary one in another. */
+const SEVERITY: Readonly<Record<ReachedLimit, number>> = {
+  [ReachedLimit.UNSPECIFIED]: 0,
+  [ReachedLimit.CONCURRENCY]: 1,
+  [ReachedLimit.RATE]: 1,
+  [ReachedLimit.OPEN_RECORDS]: 2,
+  [ReachedLimit.KEYS_BEHIND]: 2,
+  [ReachedLimit.ASIDE_RECORDS]: 3,
+};
+
 /** Returns undefined if no partition has reported the consumer group. */
 export function sumGroup(
   topic: string,
@@ -89,11 +99,7 @@ function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): Gro
     sum.heldBackRecords += status.heldBackRecords;
     sum.moving ||= status.moving;
     sum.failed ||= status.failed;
-    // Only this limit stops a partition until somebody acts, so it must not be hidden by another one.
-    if (
-      sum.reachedLimit === ReachedLimit.UNSPECIFIED ||
-      status.reachedLimit === ReachedLimit.ASIDE_RECORDS
-    )
+    if ((SEVERITY[status.reachedLimit] ?? 1) > (SEVERITY[sum.reachedLimit] ?? 1))
       sum.reachedLimit = status.reachedLimit;
     const timeUs = status.oldestOpenTimeUnixUs;
     if (timeUs !== undefined && timeUs <= (sum.oldestOpenTimeUnixUs ?? timeUs))

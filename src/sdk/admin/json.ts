@@ -101,6 +101,9 @@ export const GROUP_FIELDS: Fields<GroupSettings> = {
   maxExpiries: [COUNT],
   decodeGrace: [DURATION],
   deadLetterHold: [DURATION],
+  maxConcurrency: [COUNT],
+  maxRate: [COUNT],
+  ratePeriod: [DURATION],
 };
 
 export const LIMIT_FIELDS: Fields<Limits> = {
@@ -118,6 +121,8 @@ const LIMITS: Json = {
   "open-records": "maxOpenRecords",
   "aside-records": "maxDeadLetters",
   "keys-behind": "maxBlockedKeys",
+  concurrency: "maxConcurrency",
+  rate: "maxRate",
 };
 
 /** @param others options that are not fields. A field that is null is left out. @throws {TypeError} */

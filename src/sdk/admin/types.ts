@@ -31,6 +31,12 @@ export interface GroupSettings {
   readonly decodeGrace?: Duration;
   /** How long a dead letter that blocks no key holds retention. Defaults to 0, which means no limit. */
   readonly deadLetterHold?: Duration;
+  /** How many jobs may run at once, in all workers together. Defaults to 0, which means no limit. */
+  readonly maxConcurrency?: number;
+  /** How many jobs may start in any `ratePeriod`, in all workers together. Defaults to 0, which means no limit. */
+  readonly maxRate?: number;
+  /** From 1 second, which is the default, to 1 hour. */
+  readonly ratePeriod?: Duration;
 }
 
 /** Settings as the server reports them, with durations in milliseconds and sizes in bytes. */
@@ -177,6 +183,8 @@ export interface GroupProgress {
     | "maxOpenRecords"
     | "maxDeadLetters"
     | "maxBlockedKeys"
+    | "maxConcurrency"
+    | "maxRate"
     | (string & {})
     | undefined;
   /** The offset of the record that keeps the group at that limit. */

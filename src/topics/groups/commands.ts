@@ -15,7 +15,12 @@ import {
 import { type Decoded, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
 import { LEVELS } from "../../base/features.ts";
 import { JOB_CHANGE, type JobChange } from "../jobs/commands.ts";
-import { GROUP_SETTING_TABLE, type GroupSettingName, type GroupSettings } from "../settings.ts";
+import {
+  GROUP_SETTING_TABLE,
+  type GroupSettingName,
+  type GroupSettings,
+  levelOfGroupSettings,
+} from "../settings.ts";
 import type { PackedBytes } from "./dead-letters/packed-letters.ts";
 import type { Lane } from "./lane.ts";
 
@@ -233,10 +238,16 @@ export function levelOfGroupCommand(command: GroupCommand): number {
 function levelOfFields(change: GroupChange): number {
   switch (change.kind) {
     case "create-group":
-      if (change.mayOversubscribe) return LEVELS.manyGroups;
-      return change.idBase === undefined ? 0 : LEVELS.idBase;
+      return Math.max(
+        levelOfGroupSettings(change.settings),
+        change.mayOversubscribe ? LEVELS.manyGroups : 0,
+        change.idBase === undefined ? 0 : LEVELS.idBase,
+      );
     case "update-group":
-      return change.mayOversubscribe ? LEVELS.manyGroups : 0;
+      return Math.max(
+        levelOfGroupSettings(change.changes, change.cleared),
+        change.mayOversubscribe ? LEVELS.manyGroups : 0,
+      );
     case "settle":
       return change.settlements.some(({ outcome }) => outcome === OUTCOME_POSTPONED)
         ? LEVELS.recordOptions

@@ -14,7 +14,7 @@
  *   idle        No timer is set. Waiting and gathering also end here when the last poll leaves.
  *   delivering  `#run` picks records, proposes a delivery, responds, and repeats. At most one delivery is in flight, so
  *               each is picked from a state that includes the previous one. New polls wait for the next round.
- *   waiting     Polls wait for an append, for the end of a retry delay, or for their own deadlines.
+ *   waiting     Polls wait for an append, for the end of a retry delay, for the quota, or for their own deadlines.
  *   gathering   Records arrive fast, and are batched for some milliseconds (`gathering.ts`). `notify` does not end it.
  *   failed      An invariant is broken (`invariants.ts`). Every Receive fails until the dispatcher is replaced, which
  *               happens when the leader changes, or the consumer group is moved or deleted.
@@ -42,9 +42,10 @@ import { LaneIndex } from "./lane-index.ts";
 import { laneReader } from "./lane-reader.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { PendingSettlements } from "./pending-settlements.ts";
-import { type PickedDelivery, Picker } from "./picker.ts";
+import { type PickedDelivery, Picker, type WaitingMember } from "./picker.ts";
 import type { Poll } from "./poll.ts";
 import { PollQueue } from "./poll-queue.ts";
+import { hasQuota, Quota } from "./quota.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { Readiness } from "./readiness.ts";
 import { NOTHING_RECEIVED } from "./received.ts";
@@ -79,6 +80,7 @@ export class Dispatcher implements WaitingReader {
   readonly settling = new PendingSettlements();
   readonly responder: Responder;
   readonly readiness: Readiness;
+  readonly quota: Quota;
   readonly #groups: LedGroups;
   readonly #name: string;
   readonly #gathering: Gathering;
@@ -95,10 +97,12 @@ export class Dispatcher implements WaitingReader {
   #isDirty = false;
   /** When the last round began, by the groups' clock. */
   #roundMs = 0;
+  /** The quota had no room in the last round. */
+  #isOverQuota = false;
   /** When optional deliveries may resume, by the monotonic clock. */
   #optionalFromMs = 0;
 
-  constructor(groups: LedGroups, name: string, reporter: DeadLetterReporter) {
+  constructor(groups: LedGroups, name: string, reporter: DeadLetterReporter, ledSinceMs: number) {
     this.#reporter = reporter;
     this.#groups = groups;
     this.#name = name;
@@ -109,7 +113,8 @@ export class Dispatcher implements WaitingReader {
     this.#isolation = new Isolation(parsePartitionName(groups.topic)?.partition, () =>
       groups.otherStates(name),
     );
-    this.readiness = new Readiness(groups, name, this.#isolation);
+    this.quota = new Quota(groups, ledSinceMs);
+    this.readiness = new Readiness(groups, name, this.#isolation, this.quota);
     this.#gathering = new Gathering(groups.clock, groups.appends);
     this.#scanner = new Scanner(groups, this.#ahead);
   }
@@ -183,6 +188,11 @@ export class Dispatcher implements WaitingReader {
     this.#ahead.clear();
     this.readiness.wakeAll();
     this.#idleIfEmpty();
+  }
+
+  /** See `Responder.readAgain`. */
+  readAgain(call: WaitingMember, state: GroupState): Promise<Received> {
+    return this.quota.pace(state, this.responder.readAgain(call, state), true);
   }
 
   /** @throws INTERNAL in the phase "failed" */
@@ -270,7 +280,9 @@ export class Dispatcher implements WaitingReader {
     const { state } = this.#groups.group(this.#name);
     for (const poll of this.polls) poll.memory?.release();
     // A record that was ready in the last round, and was not delivered, waits for its lane and not for a time.
-    const readyInMs = this.readiness.nextRoundMs(state, this.#roundMs) - nowMs;
+    const readyInMs = this.#isOverQuota
+      ? this.quota.waitMs(state)
+      : this.readiness.nextRoundMs(state, this.#roundMs) - nowMs;
     const delayMs = Math.min(readyInMs, this.polls.dueMs - clock.monotonicMs(), WAIT_MS_MAX);
     const cancelTimer = this.#after(delayMs, () => this.notify());
     let unsubscribe = () => {};
@@ -281,6 +293,7 @@ export class Dispatcher implements WaitingReader {
     // The phase comes first, because a closed topic calls `fail` from within `whenAppended`.
     this.#enter({ name: "waiting", cancel });
     if (state.halt !== undefined || !this.#groups.isCurrent(this.#name, state)) return;
+    if (this.#isOverQuota) return;
     unsubscribe = replica.reader.waiting.whenAppended(this.#scanner.seenOffset, this);
   }
 
@@ -354,12 +367,14 @@ export class Dispatcher implements WaitingReader {
       };
       throw this.#groups.refusal("GROUP_ASIDE_FULL", { group: this.#name, ...metadata });
     }
-    if (halt === "moving" || halt === "paused" || !this.#groups.isCurrent(this.#name, state)) {
+    this.#isOverQuota = this.quota.room(state) === 0;
+    const isWithheld = halt === "paused" || (halt !== "moving" && this.#isOverQuota);
+    if (halt === "moving" || isWithheld || !this.#groups.isCurrent(this.#name, state)) {
       this.polls.settleAll();
       for (const poll of this.polls) if (poll.triesOnce) this.giveUp(poll);
       const isAtEnd = this.#groups.replica.state.countDeliverable(state.position) === 0;
       const isSettled = state.isQuiet && isAtEnd && !this.#isHeldBack(state.position);
-      this.polls.expire(halt === "paused" && isSettled);
+      this.polls.expire(isWithheld && isSettled);
       return false;
     }
     if (this.#shouldLeaveBehind(state)) {
@@ -452,6 +467,8 @@ export class Dispatcher implements WaitingReader {
     if (indexed?.state !== state || indexed.revision !== state.revision) this.#index.clear();
     if (this.#index.size > 2 * state.behind + INDEX_SLACK) this.#pruneIndex(state);
     this.#indexed = { state, revision: state.revision };
+    // A further record would wait in its worker, where it would occupy a slot and start at an unknown time.
+    if (hasQuota(state.settings)) for (const poll of this.polls) poll.recordsMax = 1;
     return new Picker(
       state,
       this.#index,
@@ -459,6 +476,7 @@ export class Dispatcher implements WaitingReader {
       nowMs,
       state.members.withRoom(this.polls),
       this.#isolation.begin(state, nowMs),
+      this.quota.room(state),
     );
   }
 
@@ -495,7 +513,7 @@ export class Dispatcher implements WaitingReader {
       if (poll.sequence < received) this.polls.supersede(poll);
       else {
         this.polls.remove(poll);
-        void this.#respond(poll, this.responder.readAgain(poll, state));
+        void this.#respond(poll, this.readAgain(poll, state));
       }
     }
   }
@@ -523,6 +541,7 @@ export class Dispatcher implements WaitingReader {
     }
 
     this.#gathering.delivering(picked.hasHotKey);
+    this.quota.count(state, recordCount);
     const delivered = await this.#propose(picked);
     this.#gathering.delivered();
     if (delivered !== undefined) this.#indexed = { state, revision: state.revision };
@@ -537,9 +556,15 @@ export class Dispatcher implements WaitingReader {
       const own = delivered?.[at];
       deliveredCount += (own?.offsets.length ?? 0) + (own?.withheldCount ?? 0);
       if (own === undefined || own.offsets.length === 0) unserved.push(poll);
-      else void this.#respond(poll, this.#read(poll, state, own, stored), check);
+      else
+        void this.#respond(
+          poll,
+          this.quota.pace(state, this.#read(poll, state, own, stored)),
+          check,
+        );
     }
     this.polls.putBack(unserved);
+    this.quota.count(state, recipients.length - unserved.length - recordCount);
     // The picks were stale, or a lane was not free after all. The index has assumed otherwise.
     if (delivered === undefined || deliveredCount < recordCount) this.#index.clear();
 

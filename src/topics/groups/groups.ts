@@ -20,6 +20,7 @@ import {
   GROUP_SETTING_TABLE,
   type GroupSettingName,
   type GroupSettings,
+  levelOfGroupSetting,
   OLD_ASIDE_MAX,
   QUEUE_SETTING_NAMES,
 } from "../settings.ts";
@@ -45,11 +46,17 @@ import { DeadLetterReporter } from "./dead-letters/reporter.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { parseFailure, SHORT_REASON_BYTES_MAX, shortReason } from "./failures.ts";
 import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf, oldestUndeliveredOf } from "./lag.ts";
-import { type GroupBugListener, LedGroups, type OtherPartitions } from "./led-groups.ts";
+import {
+  type GroupBugListener,
+  type Layout,
+  LedGroups,
+  type OtherPartitions,
+} from "./led-groups.ts";
 import { MEMBERS_MAX } from "./members.ts";
 import { awaitsRetry, type OpenRecord } from "./open-record.ts";
 import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
+import { checkDivisible, hasQuota } from "./quota.ts";
 import { NOTHING_RECEIVED, readRecord } from "./received.ts";
 import { POSTPONED_MS_MIN } from "./retry-rules.ts";
 import type { GroupState, Halt, HeldRecords, Settled } from "./state.ts";
@@ -100,6 +107,7 @@ interface GroupsHandleOptions {
   readonly idBase: number;
   readonly onBug: GroupBugListener;
   readonly otherPartitions: OtherPartitions;
+  readonly layout: () => Layout;
   readonly logger: Logger;
   readonly deadLetterMemory: DeadLetterMemory;
 }
@@ -140,6 +148,7 @@ export class GroupsHandle implements PartitionGroups {
       onBug,
       options.deadLetterMemory,
       options.otherPartitions,
+      options.layout,
     );
     this.#reporter = new DeadLetterReporter(this.#led, options.logger);
     this.#ticker = new Ticker(this.#led, () => {
@@ -184,7 +193,7 @@ export class GroupsHandle implements PartitionGroups {
     return await this.#describe(outcome.group);
   }
 
-  /** Checks settings. Below feature level 18, it omits that level's settings, which must have their defaults. */
+  /** Checks settings. It omits those above the feature level, which must have their defaults. */
   #toStored(settings: GroupSettings): GroupSettings {
     const { attemptsMax = 0 } = GROUP_SETTING_TABLE.check(settings);
     if (attemptsMax > OLD_ATTEMPTS_MAX) {
@@ -194,7 +203,7 @@ export class GroupsHandle implements PartitionGroups {
         `retry a record for more than ${OLD_ATTEMPTS_MAX} attempts`,
       );
     }
-    if (this.#led.hasLevel(LEVELS.queues)) return settings;
+    checkDivisible(settings, this.#led.layout().partitionCount);
     if ((settings.asideMax ?? 0) > OLD_ASIDE_MAX.max) {
       needLevel(
         this.#led.hasLevel,
@@ -202,12 +211,22 @@ export class GroupsHandle implements PartitionGroups {
         `keep more than ${OLD_ASIDE_MAX.max} dead letters`,
       );
     }
-    for (const name of QUEUE_SETTING_NAMES) {
+    const unknown = this.#unknownSettings();
+    for (const name of unknown) {
       const { field, fallback } = GROUP_SETTINGS[name];
       if ((settings[name] ?? fallback) === fallback) continue;
-      needLevel(this.#led.hasLevel, LEVELS.queues, `set "${field}" for a consumer group`);
+      needLevel(
+        this.#led.hasLevel,
+        levelOfGroupSetting(name),
+        `set "${field}" for a consumer group`,
+      );
     }
-    return GROUP_SETTING_TABLE.change(settings, {}, QUEUE_SETTING_NAMES);
+    return GROUP_SETTING_TABLE.change(settings, {}, unknown);
+  }
+
+  /** The settings that another server of the cluster may not be able to read. */
+  #unknownSettings(): GroupSettingName[] {
+    return QUEUE_SETTING_NAMES.filter((name) => !this.#led.hasLevel(levelOfGroupSetting(name)));
   }
 
   /** Reports that an append of these records was just proposed. */
@@ -244,8 +263,8 @@ export class GroupsHandle implements PartitionGroups {
     reset: readonly GroupSettingName[],
   ): Promise<GroupInfo> {
     const changes = this.#toStored(given);
-    const knowsAll = this.#led.hasLevel(LEVELS.queues);
-    const cleared = reset.filter((name) => knowsAll || !QUEUE_SETTING_NAMES.includes(name));
+    const unknown = this.#unknownSettings();
+    const cleared = reset.filter((name) => !unknown.includes(name));
     const mayOversubscribe = this.#led.hasLevel(LEVELS.manyGroups);
     const command = { kind: "update-group", group, changes, cleared, mayOversubscribe } as const;
     const outcome = await this.#led.propose(command, "group-changed");
@@ -284,7 +303,7 @@ export class GroupsHandle implements PartitionGroups {
       // The retry gets the records of the first response that the member still holds.
       const { state } = this.#led.group(group);
       const received = this.#isRepeated(call)
-        ? await this.#dispatcherOf(group).responder.readAgain(call, state)
+        ? await this.#dispatcherOf(group).readAgain(call, state)
         : NOTHING_RECEIVED;
       return this.#toResult(settled, received, startMs);
     }
@@ -642,7 +661,8 @@ export class GroupsHandle implements PartitionGroups {
     const known = this.#dispatchers.get(group);
     if (known !== undefined) return known;
     this.#led.group(group);
-    const made = new Dispatcher(this.#led, group, this.#reporter);
+    this.#noteLeadership();
+    const made = new Dispatcher(this.#led, group, this.#reporter, this.#leadership.atMs);
     this.#dispatchers.set(group, made);
     return made;
   }
@@ -700,6 +720,7 @@ export class GroupsHandle implements PartitionGroups {
     const oldest = topic.skipHidden(oldestOpenOf(state), "originals");
     const halt = this.haltOf(group);
     const lag = lagOf(state, topic);
+    const isLimited = hasQuota(settings) && this.#led.isLed && this.#led.isCurrent(name, state);
     const progress = {
       position: state.position,
       ...lag,
@@ -717,6 +738,7 @@ export class GroupsHandle implements PartitionGroups {
       heldBackRecords: this.#led.replica.state.heldBackRecords,
       isFailed: this.isFailed(name),
       halt,
+      reachedQuota: isLimited ? this.#dispatcherOf(name).quota.reachedLimit(state) : undefined,
       blockingOffset: blockingOffsetOf(state, halt),
     };
     const hasOpen = oldest < topic.stableOffset || topic.countDeliverable(oldest) > 0;

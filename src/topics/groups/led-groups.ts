@@ -27,6 +27,14 @@ export type GroupBugListener = (group: string, error: InvariantError) => void;
 /** Returns the consumer groups in this server's replicas of the topic's other partitions. */
 export type OtherPartitions = () => readonly GroupTable[];
 
+/** The place of a partition in its topic. */
+export interface Layout {
+  readonly index: number;
+  readonly partitionCount: number;
+  /** When partitions were last added. */
+  readonly growthTimeUs: number | undefined;
+}
+
 /** Gives the leader's code access to the consumer groups of one topic: their state, their clock, and Raft. */
 export class LedGroups {
   readonly topic: string;
@@ -36,6 +44,7 @@ export class LedGroups {
   readonly clock: Clock;
   readonly hasLevel: HasLevel;
   readonly deadLetterMemory: DeadLetterMemory;
+  readonly layout: () => Layout;
   readonly appends = new AppendTally();
   /** The dispatchers whose members wait for records. Only they are told about an append. */
   readonly awaitingAppend = new Set<{ appending(records: RecordSpans): void }>();
@@ -52,7 +61,9 @@ export class LedGroups {
     onBug: GroupBugListener,
     deadLetterMemory: DeadLetterMemory,
     otherPartitions: OtherPartitions,
+    layout: () => Layout,
   ) {
+    this.layout = layout;
     this.#otherPartitions = otherPartitions;
     this.topic = topic;
     this.replica = replica;

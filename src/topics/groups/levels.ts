@@ -1,6 +1,6 @@
 import { LEVELS } from "../../base/features.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
-import { OLD_ASIDE_MAX, QUEUE_SETTING_NAMES } from "../settings.ts";
+import { levelOfGroupSettings, OLD_ASIDE_MAX } from "../settings.ts";
 import { WAITING } from "./open-record.ts";
 import { levelOfSections } from "./state-sections.ts";
 import type { Group, GroupTable } from "./table.ts";
@@ -15,15 +15,13 @@ export function levelOfGroups(groups: GroupTable): number {
 }
 
 function levelOfGroup({ settings, state }: Group): number {
-  const hasQueueSetting =
-    QUEUE_SETTING_NAMES.some((name) => name in settings) ||
-    (settings.asideMax ?? 0) > OLD_ASIDE_MAX.max;
   const hasFailure = state
     .openRecords()
     .some(({ status, reason }) => status === WAITING && reason !== "");
   return Math.max(
     hasFailure || state.settings.attemptsMax > OLD_ATTEMPTS_MAX ? LEVELS.jobs : 0,
-    hasQueueSetting ? LEVELS.queues : 0,
+    levelOfGroupSettings(settings),
+    (settings.asideMax ?? 0) > OLD_ASIDE_MAX.max ? LEVELS.queues : 0,
     state.hasQueueRules ? levelOfSections(state.save().sections) : 0,
   );
 }

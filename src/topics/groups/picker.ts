@@ -151,7 +151,10 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   /** The last attempt of an overdue record is in flight or picked: see {@link #mayGo}. */
   #hasOverdue = false;
 
-  /** @param nowMs the time by the groups' clock */
+  /**
+   * @param nowMs the time by the groups' clock
+   * @param countMax the limit on the records of all members together
+   */
   constructor(
     state: GroupState,
     index: LaneIndex,
@@ -159,6 +162,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     nowMs: number,
     waiting: readonly M[],
     selectSuspects?: SuspectSelector,
+    countMax = Number.POSITIVE_INFINITY,
   ) {
     this.#state = state;
     this.#revision = state.revision;
@@ -169,9 +173,9 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     this.to = state.position;
     this.#singles = index.picked;
     this.#singles.clear();
-    this.#room = state.settings.openMax - state.openCount + settling.count;
+    this.#room = Math.min(state.settings.openMax - state.openCount + settling.count, countMax);
     this.#keysRoom = state.settings.keysBehindMax - state.limitedBehind;
-    this.#flightMax = state.settings.openMax - state.inFlight + settling.count;
+    this.#flightMax = Math.min(state.settings.openMax - state.inFlight + settling.count, countMax);
     if (selectSuspects !== undefined) this.#pickSuspects(selectSuspects);
     if (state.waiting > 0) {
       this.#pickRecords(state.readyUnordered);

@@ -3,6 +3,7 @@ import type { WaitingReader } from "../topics.ts";
 import { planPacking } from "./dead-letters/planner.ts";
 import type { Isolation } from "./isolation.ts";
 import type { LedGroups } from "./led-groups.ts";
+import type { Quota } from "./quota.ts";
 import type { Scanner } from "./scanner.ts";
 import type { GroupState } from "./state.ts";
 
@@ -30,6 +31,7 @@ export class Readiness implements WaitingReader {
   readonly #groups: LedGroups;
   readonly #name: string;
   readonly #isolation: Isolation;
+  readonly #quota: Quota;
   readonly #listeners = new Set<() => void>();
   /** Undefined if the state has changed since. */
   #emptyRound: EmptyRound | undefined;
@@ -37,7 +39,8 @@ export class Readiness implements WaitingReader {
   #cancel = () => {};
   #closed: ProglogError | undefined;
 
-  constructor(groups: LedGroups, name: string, isolation: Isolation) {
+  constructor(groups: LedGroups, name: string, isolation: Isolation, quota: Quota) {
+    this.#quota = quota;
     this.#isolation = isolation;
     this.#groups = groups;
     this.#name = name;
@@ -53,6 +56,7 @@ export class Readiness implements WaitingReader {
     if (halt === "moving" || halt === "paused") return false;
     if (!this.#groups.isCurrent(this.#name, state)) return false;
     if (planPacking(this.#groups, group) !== undefined) return true;
+    if (this.#quota.room(state) === 0) return false;
     const round = this.#emptyRound;
     if (round !== undefined && round.rescanMs <= this.#groups.nowMs) return true;
     const seenOffset = Math.max(state.position, round?.seenOffset ?? 0);
@@ -102,6 +106,8 @@ export class Readiness implements WaitingReader {
     const state = this.#groups.table.get(this.#name)?.state;
     const round = this.#emptyRound;
     if (state?.inFlight !== round?.inFlight || state?.halt !== round?.halt) this.changed();
+    // A lease that began after that round may have ended, which frees a slot.
+    else if (state?.settings.concurrencyMax) this.wake();
   }
 
   /** Checks again, but only after members that are already waiting have had their round. */
@@ -126,13 +132,15 @@ export class Readiness implements WaitingReader {
     const { clock, isLed, nowMs, replica, table } = this.#groups;
     const state = table.get(this.#name)?.state;
     const isGone = !isLed || state === undefined || this.#closed !== undefined;
+    // It is read first, because the quota may get room at any moment.
+    const quotaInMs = isGone ? 0 : this.#quota.waitMs(state);
     if (isGone || this.isReady) {
       this.wakeAll();
       return;
     }
     this.#cancel();
     const { atMs = nowMs, rescanMs = Number.POSITIVE_INFINITY } = this.#emptyRound ?? {};
-    const retryInMs = Math.min(this.nextRoundMs(state, atMs), rescanMs) - nowMs;
+    const retryInMs = quotaInMs || Math.min(this.nextRoundMs(state, atMs), rescanMs) - nowMs;
     const delayMs = retryInMs > 0 ? Math.min(Math.ceil(retryInMs), TIMER_MS_MAX) : TIMER_MS_MAX;
     const cancelTimer = clock.schedule(delayMs, () => this.#check());
     const unsubscribe = replica.reader.waiting.whenAppended(replica.state.stableOffset, this);

@@ -66,3 +66,9 @@ export interface JobCaller extends Abortable {
   /** Runs a read of records when the caller has the memory for it. */
   reserving<T>(read: () => Promise<T>): Promise<T>;
 }
+
+export interface SkipCall {
+  readonly group: string;
+  readonly offsets: readonly number[];
+  readonly includesRetrying: boolean;
+}

@@ -21,8 +21,17 @@ import { IN_FLIGHT } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { PartitionJobs, StoredRecord } from "../topics.ts";
 import { listBlocking } from "./blocking.ts";
+import { cancelDelayedJobs, skipJobs } from "./bulk-cancellation.ts";
 import type { JobEffects } from "./commands.ts";
-import type { CancelCall, Job, JobAddress, JobCaller, JobState, RescheduleCall } from "./job.ts";
+import type {
+  CancelCall,
+  Job,
+  JobAddress,
+  JobCaller,
+  JobState,
+  RescheduleCall,
+  SkipCall,
+} from "./job.ts";
 import { hasEnded } from "./job.ts";
 import { type JobPlace, locate, readJobRecord } from "./locator.ts";
 import { jobAt, openJob } from "./status.ts";
@@ -97,13 +106,21 @@ export class JobsHandle implements PartitionJobs {
       const effects = { forgetsIdAt: originalOffset ?? offset, requestHash: undefined };
       if (state === "canceled") {
         this.#checkScope(call, found.place);
-        // SkipAside and CancelDelayed leave the ID in use.
+        // A SkipAside or CancelDelayed that was interrupted, or served by an older version, has left the ID in use.
         await this.#delays.forgetId(effects.forgetsIdAt);
       }
       if (UNCHANGEABLE.includes(state)) return found.job;
       const isChanged = await this.#change(call, found, undefined, effects);
       if (isChanged) return { offset, originalOffset, state: "canceled" };
     }
+  }
+
+  skip(call: SkipCall, caller: JobCaller): Promise<number> {
+    return skipJobs(this.#groups, this.#delays, call, caller);
+  }
+
+  cancelDelayed(offsets: readonly number[], caller: JobCaller): Promise<number> {
+    return cancelDelayedJobs(this.#led, this.#delays, offsets, caller);
   }
 
   async reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job> {

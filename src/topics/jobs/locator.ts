@@ -84,6 +84,29 @@ export async function readJobRecord(
   return { ...record, bytes: record.bytes.subarray(copy.start) };
 }
 
+/** Returns the offset that the append of a job returned. It is unknown if the job is a copy that cannot be read. */
+export async function appendedOffsetOf(
+  replica: PartitionMachine,
+  offset: number,
+): Promise<number | undefined> {
+  if (replica.state.delays.copies.nextFrom(offset) !== offset) return offset;
+  const record = await readRecord(replica.uncommitted, offset);
+  const copy: FoundCopy = { originalOffset: 0, start: 0 };
+  return record && findCopy(record.bytes, 0, record.bytes.length, copy)
+    ? copy.originalOffset
+    : undefined;
+}
+
+/** Whether the record is a delayed one that was canceled before it was due. */
+export async function hasCancellation(
+  replica: PartitionMachine,
+  offset: number,
+  caller: Abortable,
+): Promise<boolean> {
+  if (replica.state.delays.originals.nextFrom(offset) !== offset) return false;
+  return (await findCopyOf(replica, offset, caller))?.copy?.isEmpty === true;
+}
+
 async function readOne(
   { uncommitted }: PartitionMachine,
   offset: number,

@@ -52,6 +52,28 @@ test("failures in share groups", async (t) => {
     },
   );
 
+  await t.test("the group's concurrency and rate apply to share consumers", async () => {
+    await fill("limited", ["a", "b", "c", "d"]);
+    const group = { topic: "limited", group: "limited" };
+    await call("GroupService/CreateGroup", {
+      ...group,
+      settings: { maxConcurrency: 1, lease: "3600s" },
+    });
+    const [{ member: first }, { member: second }] = [
+      await start("limited"),
+      await start("limited", "second"),
+    ];
+    assert.deepEqual([await first.fetch(), await second.fetch()], [["0#1"], []]);
+    const fetched = second.fetch({}, LONG_WAIT);
+    await first.acknowledge({ 0: "accept" });
+    assert.deepEqual(await fetched, ["1#1"]);
+    const update = (settings: object) => call("GroupService/UpdateGroup", { ...group, settings });
+    await update({ maxConcurrency: 0, maxRate: 1, ratePeriod: "3600s" });
+    assert.deepEqual(await first.fetch(), []);
+    await update({ maxRate: 10, ratePeriod: "1s" });
+    assert.deepEqual(await first.fetch({}, LONG_WAIT), ["2#1"]);
+  });
+
   await t.test("a pause and the changes of single jobs apply to share consumers", async () => {
     await fill("changed", ["a", "a", "a", "a", "a"]);
     const { member } = await start("changed");

@@ -84,6 +84,80 @@ test("below feature level 18, the new settings can only have their defaults", as
   assert.deepEqual((await groups.update("g", { paused: 0 }, ["expiriesMax"])).settings, {});
 });
 
+test("below feature level 20, a group has no concurrency and no rate", async (t) => {
+  const { groups } = await startQueue(t);
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.groupQuotas - 1);
+  for (const settings of [{ concurrencyMax: 1 }, { rateMax: 1 }, { ratePeriodMs: 2_000 }]) {
+    await assert.rejects(groups.update("g", settings, []), { reason: "FEATURE_LEVEL_LOW" });
+    await assert.rejects(groups.create("h", 0, settings), { reason: "FEATURE_LEVEL_LOW" });
+  }
+  const { settings } = await groups.update("g", { paused: 1, rateMax: 0 }, ["concurrencyMax"]);
+  assert.deepEqual(settings, { paused: 1 });
+});
+
+test("the concurrency bounds early deliveries, and a retry or an expiry frees its slot", async (t) => {
+  const queue = await startQueue(t, { concurrencyMax: 2, leaseMs: 5_000 });
+  const { groups, clock, append, poll, receive, settle } = queue;
+  const status = async () => {
+    await clock.advance(20);
+    const { inFlightRecords, reachedQuota } = (await groups.get("g")).status;
+    return [inFlightRecords, reachedQuota, groups.isReady("g")];
+  };
+  const [first, , third] = [poll(60_000), poll(60_000), poll(60_000)];
+  await clock.advance(20);
+  for (const key of "ab") await append(key);
+  assert.deepEqual(await status(), [2, undefined, false]);
+  for (const key of "cdef") await append(key);
+  assert.deepEqual(await status(), [2, "concurrencyMax", false]);
+  await settle(await first, OUTCOME_FAILED, 60_000);
+  assert.deepEqual((await third).delivered?.offsets, [2]);
+
+  const woken = t.mock.fn();
+  groups.whenReady("g", woken);
+  await clock.advance(5_100);
+  assert.equal(woken.mock.callCount(), 1);
+  await groups.update("g", {}, ["concurrencyMax"]);
+  assert.ok(((await receive()).delivered?.offsets.length ?? 0) > 1);
+});
+
+test("a rate wakes waiting members, and a change applies to them at once", async (t) => {
+  const queue = await startQueue(t, { rateMax: 1, ratePeriodMs: 10_000 });
+  const { groups, clock, append, poll, receive, settle } = queue;
+  await append("abcd");
+  await settle(await receive(), OUTCOME_DONE);
+  const woken = t.mock.fn();
+  groups.whenReady("g", woken);
+  await clock.advance(10_000);
+  const { delivered, allSettled } = await receive();
+  assert.deepEqual([delivered, allSettled, woken.mock.callCount()], [undefined, false, 0]);
+  assert.equal((await groups.get("g")).status.reachedQuota, "rateMax");
+  await clock.advance(1_000);
+  assert.equal(woken.mock.callCount(), 1);
+  assert.equal((await groups.get("g")).status.reachedQuota, undefined);
+  assert.deepEqual((await receive()).delivered?.offsets, [1]);
+  const waiting = poll(60_000);
+  await groups.update("g", { rateMax: 100 }, []);
+  await clock.advance(200);
+  assert.deepEqual((await waiting).delivered?.offsets, [2]);
+});
+
+test("a repeated response waits for the rate, and counts again", async (t) => {
+  const { groups, clock, append, receive } = await startQueue(t, { rateMax: 1 });
+  await append("abc");
+  const limits = { recordsMax: 1, bytesMax: 1_000, waitMs: 0 };
+  const call = { group: "g", member: "other", sequence: 1, settlements: [], ...limits };
+  const ask = () => groups.receive(call, new AbortSource(), new AbortController().signal);
+  await ask();
+  await clock.advance(2_000);
+  assert.deepEqual((await receive()).delivered?.offsets, [1]);
+  const answered = t.mock.fn();
+  void ask().then(answered);
+  await clock.advance(950);
+  assert.equal(answered.mock.callCount(), 0);
+  await clock.advance(950);
+  assert.deepEqual([answered.mock.callCount(), groups.isReady("g")], [1, false]);
+});
+
 test("a postponed record is listed with its reason, and returns without the rest of its key", async (t) => {
   const { groups, clock, append, receive, settle } = await startQueue(t);
   await append("aaa");

@@ -141,6 +141,8 @@ const (
 	ReachedLimit_REACHED_LIMIT_OPEN_RECORDS  ReachedLimit = 1
 	ReachedLimit_REACHED_LIMIT_ASIDE_RECORDS ReachedLimit = 2
 	ReachedLimit_REACHED_LIMIT_KEYS_BEHIND   ReachedLimit = 3
+	ReachedLimit_REACHED_LIMIT_CONCURRENCY   ReachedLimit = 4
+	ReachedLimit_REACHED_LIMIT_RATE          ReachedLimit = 5
 )
 
 // Enum value maps for ReachedLimit.
@@ -150,12 +152,16 @@ var (
 		1: "REACHED_LIMIT_OPEN_RECORDS",
 		2: "REACHED_LIMIT_ASIDE_RECORDS",
 		3: "REACHED_LIMIT_KEYS_BEHIND",
+		4: "REACHED_LIMIT_CONCURRENCY",
+		5: "REACHED_LIMIT_RATE",
 	}
 	ReachedLimit_value = map[string]int32{
 		"REACHED_LIMIT_UNSPECIFIED":   0,
 		"REACHED_LIMIT_OPEN_RECORDS":  1,
 		"REACHED_LIMIT_ASIDE_RECORDS": 2,
 		"REACHED_LIMIT_KEYS_BEHIND":   3,
+		"REACHED_LIMIT_CONCURRENCY":   4,
+		"REACHED_LIMIT_RATE":          5,
 	}
 )
 
@@ -616,6 +622,9 @@ type GroupSettings struct {
 	MaxExpiries       *uint32                `protobuf:"varint,11,opt,name=max_expiries,json=maxExpiries,proto3,oneof" json:"max_expiries,omitempty"`
 	DecodeGrace       *durationpb.Duration   `protobuf:"bytes,12,opt,name=decode_grace,json=decodeGrace,proto3" json:"decode_grace,omitempty"`
 	DeadLetterHold    *durationpb.Duration   `protobuf:"bytes,13,opt,name=dead_letter_hold,json=deadLetterHold,proto3" json:"dead_letter_hold,omitempty"`
+	MaxConcurrency    *uint32                `protobuf:"varint,14,opt,name=max_concurrency,json=maxConcurrency,proto3,oneof" json:"max_concurrency,omitempty"`
+	MaxRate           *uint32                `protobuf:"varint,15,opt,name=max_rate,json=maxRate,proto3,oneof" json:"max_rate,omitempty"`
+	RatePeriod        *durationpb.Duration   `protobuf:"bytes,16,opt,name=rate_period,json=ratePeriod,proto3" json:"rate_period,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -737,6 +746,27 @@ func (x *GroupSettings) GetDecodeGrace() *durationpb.Duration {
 func (x *GroupSettings) GetDeadLetterHold() *durationpb.Duration {
 	if x != nil {
 		return x.DeadLetterHold
+	}
+	return nil
+}
+
+func (x *GroupSettings) GetMaxConcurrency() uint32 {
+	if x != nil && x.MaxConcurrency != nil {
+		return *x.MaxConcurrency
+	}
+	return 0
+}
+
+func (x *GroupSettings) GetMaxRate() uint32 {
+	if x != nil && x.MaxRate != nil {
+		return *x.MaxRate
+	}
+	return 0
+}
+
+func (x *GroupSettings) GetRatePeriod() *durationpb.Duration {
+	if x != nil {
+		return x.RatePeriod
 	}
 	return nil
 }
@@ -6037,7 +6067,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.GroupStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x18\n" +
 	"\amissing\x18\x04 \x01(\bR\amissing\x12'\n" +
-	"\x0fsettings_differ\x18\x05 \x01(\bR\x0esettingsDiffer\"\xa2\x06\n" +
+	"\x0fsettings_differ\x18\x05 \x01(\bR\x0esettingsDiffer\"\xcd\a\n" +
 	"\rGroupSettings\x12,\n" +
 	"\x05order\x18\x01 \x01(\x0e2\x16.proglog_go.GroupOrderR\x05order\x12/\n" +
 	"\x05lease\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12&\n" +
@@ -6053,7 +6083,11 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	" \x01(\bH\x06R\x06paused\x88\x01\x01\x12&\n" +
 	"\fmax_expiries\x18\v \x01(\rH\aR\vmaxExpiries\x88\x01\x01\x12<\n" +
 	"\fdecode_grace\x18\f \x01(\v2\x19.google.protobuf.DurationR\vdecodeGrace\x12C\n" +
-	"\x10dead_letter_hold\x18\r \x01(\v2\x19.google.protobuf.DurationR\x0edeadLetterHoldB\x0f\n" +
+	"\x10dead_letter_hold\x18\r \x01(\v2\x19.google.protobuf.DurationR\x0edeadLetterHold\x12,\n" +
+	"\x0fmax_concurrency\x18\x0e \x01(\rH\bR\x0emaxConcurrency\x88\x01\x01\x12\x1e\n" +
+	"\bmax_rate\x18\x0f \x01(\rH\tR\amaxRate\x88\x01\x01\x12:\n" +
+	"\vrate_period\x18\x10 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"ratePeriodB\x0f\n" +
 	"\r_max_attemptsB\x13\n" +
 	"\x11_max_open_recordsB\x14\n" +
 	"\x12_max_aside_recordsB\x12\n" +
@@ -6061,7 +6095,9 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x14_continue_past_asideB\x12\n" +
 	"\x10_holds_retentionB\t\n" +
 	"\a_pausedB\x0f\n" +
-	"\r_max_expiries\"\xe6\a\n" +
+	"\r_max_expiriesB\x12\n" +
+	"\x10_max_concurrencyB\v\n" +
+	"\t_max_rate\"\xe6\a\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -6554,12 +6590,14 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x10OUTCOME_RELEASED\x10\x02\x12\x12\n" +
 	"\x0eOUTCOME_FAILED\x10\x03\x12\x15\n" +
 	"\x11OUTCOME_SET_ASIDE\x10\x04\x12\x13\n" +
-	"\x0fOUTCOME_RENEWED\x10\x05*\x8d\x01\n" +
+	"\x0fOUTCOME_RENEWED\x10\x05*\xc4\x01\n" +
 	"\fReachedLimit\x12\x1d\n" +
 	"\x19REACHED_LIMIT_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aREACHED_LIMIT_OPEN_RECORDS\x10\x01\x12\x1f\n" +
 	"\x1bREACHED_LIMIT_ASIDE_RECORDS\x10\x02\x12\x1d\n" +
-	"\x19REACHED_LIMIT_KEYS_BEHIND\x10\x03*\xf6\x01\n" +
+	"\x19REACHED_LIMIT_KEYS_BEHIND\x10\x03\x12\x1d\n" +
+	"\x19REACHED_LIMIT_CONCURRENCY\x10\x04\x12\x16\n" +
+	"\x12REACHED_LIMIT_RATE\x10\x05*\xf6\x01\n" +
 	"\bJobState\x12\x19\n" +
 	"\x15JOB_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11JOB_STATE_DELAYED\x10\x01\x12\x14\n" +
@@ -6725,120 +6763,121 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	82, // 9: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
 	82, // 10: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
 	82, // 11: proglog_go.GroupSettings.dead_letter_hold:type_name -> google.protobuf.Duration
-	2,  // 12: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
-	70, // 13: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
-	8,  // 14: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	5,  // 15: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
-	5,  // 16: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
-	16, // 17: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
-	14, // 18: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	82, // 19: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
-	15, // 20: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
-	5,  // 21: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
-	21, // 22: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
-	21, // 23: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
-	24, // 24: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
-	26, // 25: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
-	14, // 26: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	25, // 27: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
-	27, // 28: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
-	47, // 29: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
-	47, // 30: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
-	8,  // 31: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	83, // 32: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
-	5,  // 33: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
-	1,  // 34: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	82, // 35: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
-	36, // 36: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	82, // 37: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	84, // 38: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
-	38, // 39: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	82, // 40: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	82, // 41: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	82, // 42: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
-	36, // 43: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	82, // 44: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	82, // 45: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
-	44, // 46: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	85, // 47: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
-	47, // 48: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	84, // 49: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
-	48, // 50: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
-	48, // 51: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	84, // 52: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
-	58, // 53: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
-	58, // 54: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
-	57, // 55: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	84, // 56: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
-	3,  // 57: proglog_go.Job.state:type_name -> proglog_go.JobState
-	4,  // 58: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
-	3,  // 59: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
-	82, // 60: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
-	69, // 61: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
-	69, // 62: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
-	82, // 63: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
-	69, // 64: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
-	69, // 65: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
-	69, // 66: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
-	10, // 67: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	12, // 68: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	17, // 69: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	19, // 70: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	22, // 71: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
-	28, // 72: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
-	30, // 73: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
-	32, // 74: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	34, // 75: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	37, // 76: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	40, // 77: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	42, // 78: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	45, // 79: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	49, // 80: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	51, // 81: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	53, // 82: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	55, // 83: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	59, // 84: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
-	61, // 85: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
-	63, // 86: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
-	65, // 87: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	67, // 88: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	71, // 89: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
-	73, // 90: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
-	75, // 91: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
-	77, // 92: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
-	79, // 93: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
-	11, // 94: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	13, // 95: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	18, // 96: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	20, // 97: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	23, // 98: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
-	29, // 99: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
-	31, // 100: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
-	33, // 101: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	35, // 102: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	39, // 103: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	41, // 104: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	43, // 105: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	46, // 106: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	50, // 107: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	52, // 108: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	54, // 109: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	56, // 110: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	60, // 111: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
-	62, // 112: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
-	64, // 113: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
-	66, // 114: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	68, // 115: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	72, // 116: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
-	74, // 117: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
-	76, // 118: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
-	78, // 119: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
-	80, // 120: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
-	94, // [94:121] is the sub-list for method output_type
-	67, // [67:94] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	82, // 12: proglog_go.GroupSettings.rate_period:type_name -> google.protobuf.Duration
+	2,  // 13: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
+	70, // 14: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
+	8,  // 15: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	5,  // 16: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
+	5,  // 17: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
+	16, // 18: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
+	14, // 19: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	82, // 20: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	15, // 21: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
+	5,  // 22: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
+	21, // 23: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
+	21, // 24: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
+	24, // 25: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
+	26, // 26: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
+	14, // 27: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	25, // 28: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
+	27, // 29: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
+	47, // 30: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
+	47, // 31: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
+	8,  // 32: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	83, // 33: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	5,  // 34: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
+	1,  // 35: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
+	82, // 36: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	36, // 37: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
+	82, // 38: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	84, // 39: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	38, // 40: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
+	82, // 41: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	82, // 42: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	82, // 43: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
+	36, // 44: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
+	82, // 45: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	82, // 46: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	44, // 47: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
+	85, // 48: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	47, // 49: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
+	84, // 50: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	48, // 51: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
+	48, // 52: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
+	84, // 53: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	58, // 54: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
+	58, // 55: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
+	57, // 56: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	84, // 57: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
+	3,  // 58: proglog_go.Job.state:type_name -> proglog_go.JobState
+	4,  // 59: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
+	3,  // 60: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
+	82, // 61: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
+	69, // 62: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
+	69, // 63: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
+	82, // 64: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
+	69, // 65: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
+	69, // 66: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
+	69, // 67: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
+	10, // 68: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	12, // 69: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	17, // 70: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	19, // 71: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	22, // 72: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	28, // 73: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	30, // 74: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	32, // 75: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	34, // 76: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	37, // 77: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	40, // 78: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	42, // 79: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	45, // 80: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	49, // 81: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	51, // 82: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	53, // 83: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	55, // 84: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	59, // 85: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
+	61, // 86: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
+	63, // 87: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
+	65, // 88: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	67, // 89: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	71, // 90: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
+	73, // 91: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
+	75, // 92: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
+	77, // 93: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
+	79, // 94: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
+	11, // 95: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	13, // 96: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	18, // 97: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	20, // 98: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	23, // 99: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	29, // 100: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	31, // 101: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	33, // 102: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	35, // 103: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	39, // 104: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	41, // 105: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	43, // 106: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	46, // 107: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	50, // 108: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	52, // 109: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	54, // 110: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	56, // 111: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	60, // 112: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
+	62, // 113: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
+	64, // 114: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
+	66, // 115: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	68, // 116: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	72, // 117: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
+	74, // 118: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
+	76, // 119: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
+	78, // 120: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
+	80, // 121: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
+	95, // [95:122] is the sub-list for method output_type
+	68, // [68:95] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }

@@ -72,6 +72,9 @@ class GroupSettings(TypedDict, total=False):
     max_expiries: int | None
     decode_grace: Duration | None
     dead_letter_hold: Duration | None
+    max_concurrency: int | None
+    max_rate: int | None
+    rate_period: Duration | None
 
 
 @dataclass(frozen=True)

@@ -56,6 +56,9 @@ export const GROUP_FIELDS = {
     maxExpiries: [COUNT],
     decodeGrace: [DURATION],
     deadLetterHold: [DURATION],
+    maxConcurrency: [COUNT],
+    maxRate: [COUNT],
+    ratePeriod: [DURATION],
 };
 export const LIMIT_FIELDS = {
     callsPerSecond: [QUOTA],
@@ -70,6 +73,8 @@ const LIMITS = {
     "open-records": "maxOpenRecords",
     "aside-records": "maxDeadLetters",
     "keys-behind": "maxBlockedKeys",
+    concurrency: "maxConcurrency",
+    rate: "maxRate",
 };
 /** @param others options that are not fields. A field that is null is left out. @throws {TypeError} */
 export function encodeFields(fields, options, others = {}) {

@@ -30,6 +30,12 @@ export interface GroupSettings {
     readonly decodeGrace?: Duration;
     /** How long a dead letter that blocks no key holds retention. Defaults to 0, which means no limit. */
     readonly deadLetterHold?: Duration;
+    /** How many jobs may run at once, in all workers together. Defaults to 0, which means no limit. */
+    readonly maxConcurrency?: number;
+    /** How many jobs may start in any `ratePeriod`, in all workers together. Defaults to 0, which means no limit. */
+    readonly maxRate?: number;
+    /** From 1 second, which is the default, to 1 hour. */
+    readonly ratePeriod?: Duration;
 }
 /** Settings as the server reports them, with durations in milliseconds and sizes in bytes. */
 export type Reported<Settings> = {
@@ -161,7 +167,7 @@ export interface GroupProgress {
     /** True if the server has stopped the group because an internal check failed. */
     readonly isFailed: boolean;
     /** The setting whose limit keeps the group from delivering new records, if any. */
-    readonly reachedLimit: "maxOpenRecords" | "maxDeadLetters" | "maxBlockedKeys" | (string & {}) | undefined;
+    readonly reachedLimit: "maxOpenRecords" | "maxDeadLetters" | "maxBlockedKeys" | "maxConcurrency" | "maxRate" | (string & {}) | undefined;
     /** The offset of the record that keeps the group at that limit. */
     readonly blockingOffset: number | undefined;
 }

@@ -32,6 +32,8 @@ class ReachedLimit(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REACHED_LIMIT_OPEN_RECORDS: _ClassVar[ReachedLimit]
     REACHED_LIMIT_ASIDE_RECORDS: _ClassVar[ReachedLimit]
     REACHED_LIMIT_KEYS_BEHIND: _ClassVar[ReachedLimit]
+    REACHED_LIMIT_CONCURRENCY: _ClassVar[ReachedLimit]
+    REACHED_LIMIT_RATE: _ClassVar[ReachedLimit]
 
 class JobState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -69,6 +71,8 @@ REACHED_LIMIT_UNSPECIFIED: ReachedLimit
 REACHED_LIMIT_OPEN_RECORDS: ReachedLimit
 REACHED_LIMIT_ASIDE_RECORDS: ReachedLimit
 REACHED_LIMIT_KEYS_BEHIND: ReachedLimit
+REACHED_LIMIT_CONCURRENCY: ReachedLimit
+REACHED_LIMIT_RATE: ReachedLimit
 JOB_STATE_UNSPECIFIED: JobState
 JOB_STATE_DELAYED: JobState
 JOB_STATE_QUEUED: JobState
@@ -144,7 +148,7 @@ class GroupPartition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., error: _Optional[str] = ..., missing: bool = ..., settings_differ: bool = ...) -> None: ...
 
 class GroupSettings(_message.Message):
-    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention", "paused", "max_expiries", "decode_grace", "dead_letter_hold")
+    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention", "paused", "max_expiries", "decode_grace", "dead_letter_hold", "max_concurrency", "max_rate", "rate_period")
     ORDER_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -158,6 +162,9 @@ class GroupSettings(_message.Message):
     MAX_EXPIRIES_FIELD_NUMBER: _ClassVar[int]
     DECODE_GRACE_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_HOLD_FIELD_NUMBER: _ClassVar[int]
+    MAX_CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
+    MAX_RATE_FIELD_NUMBER: _ClassVar[int]
+    RATE_PERIOD_FIELD_NUMBER: _ClassVar[int]
     order: GroupOrder
     lease: _duration_pb2.Duration
     max_attempts: int
@@ -171,7 +178,10 @@ class GroupSettings(_message.Message):
     max_expiries: int
     decode_grace: _duration_pb2.Duration
     dead_letter_hold: _duration_pb2.Duration
-    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ..., paused: bool = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    max_concurrency: int
+    max_rate: int
+    rate_period: _duration_pb2.Duration
+    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ..., paused: bool = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_concurrency: _Optional[int] = ..., max_rate: _Optional[int] = ..., rate_period: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
     __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocked_records", "failed", "delayed_records", "held_back_records", "blocking_aside_records", "discarded_aside_records", "job_counts")

@@ -73,6 +73,9 @@ const GROUP_CHOICES: Choices<GroupSettingName> = {
   expiriesMax: [1, 100],
   decodeGraceMs: [0, 1_000],
   deadLetterHoldMs: [0, 86_400_000],
+  concurrencyMax: [0, 0, 2, 20],
+  rateMax: [0, 0, 200],
+  ratePeriodMs: [1_000, 2_000],
 };
 
 /** The other configs are only stored, or take effect through a setting above. */

@@ -1,0 +1,178 @@
+/*
+ * Enforces one partition's share of a consumer group's concurrency and rate, on the leader (ADR 27). Such a group delivers
+ * one record per call, so that each response starts one handler.
+ *
+ * The concurrency bounds the records in flight, which are replicated. The rate has two token buckets, which are not:
+ *
+ *     picks       paces the deliveries, so that a record is leased only when it can start.
+ *     responses   enforces the rate. It delays responses that a slow commit or a retried call has brought too close together.
+ *
+ * In one period, `responses` yields fewer than 1 + (BURST + RESPONSE_SPEED) * share tokens, so at most `share` jobs start.
+ * The remaining 2% allow for responses that take different times to arrive. A new leader starts with empty buckets, and
+ * therefore never has more tokens than its predecessor had left.
+ */
+import { ProglogError } from "../../base/errors.ts";
+import { pause } from "../../base/pause.ts";
+import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
+import type { GroupSettings } from "../settings.ts";
+import type { QuotaLimit, Received } from "../topics.ts";
+import type { LedGroups } from "./led-groups.ts";
+import type { GroupState } from "./state.ts";
+import { type Refill, TokenBucket } from "./token-bucket.ts";
+
+/** Fractions of the rate. Picks are slower than responses, so that delayed responses catch up. */
+const PICK_SPEED = 0.945;
+const RESPONSE_SPEED = 0.95;
+const BURST = 0.03;
+
+/** Picks can make up for at least this much time, which a commit or a worker's next call may take. */
+const CATCH_UP_MS = 100;
+
+/** A response must arrive before its call times out. If it cannot wait for its token, later responses wait longer. */
+const RESPONSE_DELAY_MS_MAX = 5_000;
+
+const LIMIT_NAMES: readonly QuotaLimit[] = ["concurrencyMax", "rateMax"];
+
+export function hasQuota({ concurrencyMax = 0, rateMax = 0 }: GroupSettings): boolean {
+  return concurrencyMax > 0 || rateMax > 0;
+}
+
+/** Returns a limit that would leave one of the partitions without a share. */
+export function indivisibleLimit(
+  settings: GroupSettings,
+  partitionCount: number,
+): QuotaLimit | undefined {
+  return LIMIT_NAMES.find((name) => (settings[name] || partitionCount) < partitionCount);
+}
+
+/** @throws SETTING_INVALID for an {@link indivisibleLimit} */
+export function checkDivisible(settings: GroupSettings, partitionCount: number): void {
+  const name = indivisibleLimit(settings, partitionCount);
+  if (name === undefined) return;
+  const { field } = GROUP_SETTINGS[name];
+  const advice = name === "rateMax" ? " with a longer rate_period" : "";
+  throw new ProglogError(
+    "SETTING_INVALID",
+    `Cannot set ${field} to ${settings[name]}: it is divided among the topic's ${partitionCount} partitions. ` +
+      `Use at least ${partitionCount}${advice}, or a topic with fewer partitions`,
+    { metadata: { field: `settings.${field}`, partitionCount } },
+  );
+}
+
+interface Buckets {
+  readonly partitionCount: number;
+  readonly periodMs: number;
+  readonly picks: TokenBucket;
+  readonly responses: TokenBucket;
+}
+
+export class Quota {
+  readonly #groups: LedGroups;
+  readonly #ledSinceMs: number;
+  #buckets: Buckets | undefined;
+
+  /** @param ledSinceMs when this server became the leader, by the monotonic clock */
+  constructor(groups: LedGroups, ledSinceMs: number) {
+    this.#ledSinceMs = ledSinceMs;
+    this.#groups = groups;
+  }
+
+  /** Returns how many records may be delivered now. No delivery may be in flight. */
+  room(state: GroupState): number {
+    const rate = this.#rateOf(state);
+    const tokens = rate?.picks.tokens(rate.ofPicks, rate.nowMs) ?? Number.POSITIVE_INFINITY;
+    return Math.max(0, Math.min(this.#freeSlots(state), Math.floor(tokens)));
+  }
+
+  /** Returns the time until there is room. It is infinite if a running job must end first. */
+  waitMs(state: GroupState): number {
+    if (this.#freeSlots(state) <= 0) return Number.POSITIVE_INFINITY;
+    const rate = this.#rateOf(state);
+    return rate?.picks.waitMs(rate.ofPicks, rate.nowMs) ?? 0;
+  }
+
+  /** Counts picked records. A negative count stands for those that were not delivered after all. */
+  count(state: GroupState, recordCount: number): void {
+    const rate = recordCount === 0 ? undefined : this.#rateOf(state);
+    rate?.picks.take(recordCount, rate.ofPicks, rate.nowMs);
+  }
+
+  /** Delays a response until the rate allows its jobs to start. A repeated response counts again, because they start only now. */
+  pace(state: GroupState, reading: Promise<Received>, isRepeated = false): Promise<Received> {
+    if (state.settings.rateMax === 0) return reading;
+    return reading.then(async (received) => {
+      const rate = this.#rateOf(state);
+      if (rate === undefined || received.delivered === undefined) return received;
+      const { responses, ofResponses, nowMs } = rate;
+      const delayMs = Math.min(
+        responses.waitMs(ofResponses, nowMs),
+        (received.delivered.leaseEndMs - this.#groups.nowMs) / 2,
+        RESPONSE_DELAY_MS_MAX,
+      );
+      // A response has more than one record only if they were delivered before the rate was set.
+      responses.take(1, ofResponses, nowMs);
+      if (isRepeated) this.count(state, 1);
+      if (delayMs > 0) await pause(this.#groups.clock, Math.ceil(delayMs));
+      return received;
+    });
+  }
+
+  /** Returns the limit that holds back jobs which could otherwise start. */
+  reachedLimit(state: GroupState): QuotaLimit | undefined {
+    const { nowMs, replica } = this.#groups;
+    const [dueRetry] = state.timers.due(nowMs);
+    const readyCount = state.lanes.ready.size + state.readyUnordered.size;
+    if (!dueRetry && readyCount + replica.state.countDeliverable(state.position) === 0)
+      return undefined;
+    if (this.#freeSlots(state) <= 0) return "concurrencyMax";
+    const rate = this.#rateOf(state);
+    return rate?.picks.isDepleted(rate.ofPicks, rate.nowMs) ? "rateMax" : undefined;
+  }
+
+  #freeSlots({ inFlight, settings: { concurrencyMax } }: GroupState): number {
+    if (concurrencyMax === 0) return Number.POSITIVE_INFINITY;
+    return this.#shareOf(concurrencyMax) - inFlight;
+  }
+
+  /** The shares of all partitions add up to the limit. */
+  #shareOf(limit: number): number {
+    const { index, partitionCount } = this.#groups.layout();
+    return Math.floor(limit / partitionCount) + Number(index < limit % partitionCount);
+  }
+
+  #rateOf(state: GroupState) {
+    const { rateMax, ratePeriodMs } = state.settings;
+    if (rateMax === 0) return undefined;
+    const share = this.#shareOf(rateMax);
+    const refill = (speed: number, burst: number): Refill => ({
+      perMs: (speed * share) / ratePeriodMs,
+      capacity: 1 + burst * share,
+    });
+    const nowMs = this.#groups.clock.monotonicMs();
+    return {
+      ...this.#bucketsOf(state, nowMs),
+      ofPicks: refill(PICK_SPEED, Math.max(BURST, CATCH_UP_MS / ratePeriodMs)),
+      ofResponses: refill(RESPONSE_SPEED, BURST),
+      nowMs,
+    };
+  }
+
+  #bucketsOf({ revision, settings }: GroupState, nowMs: number): Buckets {
+    const { partitionCount, growthTimeUs } = this.#groups.layout();
+    const periodMs = settings.ratePeriodMs;
+    const old = this.#buckets;
+    if (old?.partitionCount === partitionCount && old.periodMs === periodMs) return old;
+    // The previous leader may still send the responses that it has delayed.
+    let emptyMs = old === undefined ? this.#ledSinceMs + CATCH_UP_MS : nowMs;
+    // A consumer group that has never delivered a record starts with full buckets.
+    if (old === undefined && revision === 0) emptyMs = nowMs - 2 * periodMs;
+    if (growthTimeUs !== undefined) {
+      // No period may have starts under both the old and the new shares.
+      const ageMs = Math.max(0, this.#groups.clock.wallUs() - growthTimeUs) / 1_000;
+      emptyMs = Math.max(emptyMs, nowMs - ageMs + periodMs);
+    }
+    const [picks, responses] = [new TokenBucket(emptyMs), new TokenBucket(emptyMs)];
+    this.#buckets = { partitionCount, periodMs, picks, responses };
+    return this.#buckets;
+  }
+}

@@ -1,0 +1,40 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { sharedServer } from "./support/shared-server.ts";
+
+const { run, file } = sharedServer();
+
+test("consume without --follow waits for the records that a rate holds back", async () => {
+  for (const count of [1, 2]) {
+    await run(`queue create slow-${count} g --partitions ${count} --max-rate 10`);
+    await run(`produce slow-${count} --key k`, 0, "a\nb\nc\nd\n");
+    assert.equal((await run(`consume slow-${count} --group g`)).stdout, "a\nb\nc\nd\n");
+  }
+});
+
+test("queue create changes no limit, and its warning has the command that does", async () => {
+  const create = "queue create kept g --max-concurrency 3 --max-rate 5 --rate-period 1m";
+  await run("queue create kept g");
+  const [command = ""] = /(?<=run: proglog ).*/.exec((await run(create)).stderr) ?? [];
+  await run(command);
+  assert.doesNotMatch((await run(create)).stderr, /Warning/);
+});
+
+test("queue create creates nothing if a partition would have no share", async () => {
+  const { stderr } = await run("queue create wide g --partitions 4 --max-concurrency 2", 2);
+  assert.match(stderr, /at least 4/);
+  await run("topic get wide", 3);
+});
+
+test("a rate holds records back after a restore too, and the status says so", async () => {
+  await run("queue create saved g --max-rate 1 --rate-period 1h");
+  await run("produce saved", 0, "a\nb\n");
+  await run("consume saved --group g --count 1");
+  const archive = `${file("archive", "")}.d`;
+  await run(["backup", archive, "saved"]);
+  await run("topic delete saved --yes");
+  await run(["restore", archive, "saved"]);
+  assert.match((await run("group get saved g")).stdout, /^held up by +max-rate$/m);
+});
