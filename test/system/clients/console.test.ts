@@ -830,7 +830,12 @@ describe("the console", () => {
 
   test("dead letters are grouped and searched, and only those that were selected are changed", async () => {
     await visit("#/topics/shop.mails/groups/mailer");
-    await page.getByRole("row", { name: "web-1, process 4242 3 0" }).waitFor();
+    const { groups } = server.clients();
+    await eventually("the members of a process are one worker", async () => {
+      for (const number of [0, 1])
+        await groups.receive({ ...MAILER, member: `web-1.4242.0123456789abcdef-${number}` });
+      return await page.getByRole("row", { name: "web-1, process 4242 0" }).isVisible();
+    });
     await button(`4 ${TIMEOUT}`).click();
     await examine("group");
     await button(/user-1/).click();
