@@ -122,7 +122,8 @@ test("a queue can be given the options of queue create, and be deleted", async (
   await run("queue create changed g --partitions 2");
   assert.doesNotMatch((await run(`queue update changed g ${flags}`)).stderr, /aside/);
   assert.doesNotMatch((await run(`queue create changed g ${flags}`)).stderr, /Warning/);
-  await run("queue update changed g --retention 0");
+  await run("queue update changed g --retention 0 --continue-past-aside off");
+  await run(`queue update changed g ${flags} --continue-past-aside off`, 2);
   await follow((await run("queue delete changed g --yes")).stderr);
   await run("topic get changed", 3);
 });

@@ -4,6 +4,7 @@ import { printDuration } from "../../base/units.ts";
 import { AFTER_DEAD_LETTER } from "../../client-core/queue-settings.ts";
 import { choice, duration } from "../../server/setting-types.ts";
 import { type Command, flag, OUTPUT_FLAG, withFlags } from "../command.ts";
+import { UsageError } from "../errors.ts";
 import { RETRY_FOR_FLAG } from "../retries.ts";
 import { serverCommand } from "../server-connection.ts";
 import { CHANGEABLE_FLAGS, updateGroup } from "./group.ts";
@@ -32,7 +33,7 @@ export const QUEUE_UPDATE: Command = serverCommand({
       "--retention DURATION",
       "Remove finished jobs that are older than this, as with `queue create`. It applies to the whole topic, and waits only for the consumer groups that hold retention. 0 keeps all jobs.",
     ),
-    ...CHANGEABLE_FLAGS.filter(({ name }) => name !== POLICY_SETTING),
+    ...CHANGEABLE_FLAGS,
     flag("--reset SETTING", "Restore a setting to the default of a consumer group.", {
       isRepeatable: true,
       type: choice(...CHANGEABLE_FLAGS.map(({ name }) => name)),
@@ -42,6 +43,10 @@ export const QUEUE_UPDATE: Command = serverCommand({
   async call(server, input, context) {
     const policy = input.read("after-dead-letter", POLICY);
     const retentionMs = input.read("retention", duration(TOPIC_SETTINGS.retentionAgeMs));
+    if (policy !== undefined && input.has(POLICY_SETTING))
+      throw new UsageError(
+        `Cannot use --after-dead-letter with --${POLICY_SETTING}: specify only one`,
+      );
     const settings: Record<string, string> = {};
     if (policy !== undefined) settings[POLICY_SETTING] = policy === "continue" ? "on" : "off";
     if (retentionMs !== undefined && !input.has("dead-letter-hold"))
