@@ -192,7 +192,7 @@ export interface GroupProgress {
 }
 
 export interface GroupDetails extends GroupInfo {
-  /** The members that have received records, most recent first. Some of them may have stopped. */
+  /** The members that hold a lease, wait for records, or have asked for records in the last 10 seconds. */
   readonly members: readonly { readonly name: string; readonly inFlightRecords: number }[];
 }
 
