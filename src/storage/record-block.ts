@@ -14,7 +14,7 @@ import {
 import type { Generations } from "../base/generations.ts";
 import { KIB, MIB, type Offset } from "../base/units.ts";
 import { decompressOwnZstd } from "../platform/codecs/decompress.ts";
-import { compressZstd } from "../platform/codecs/zstd.ts";
+import { compressZstd, withoutEmptyFrame } from "../platform/codecs/zstd.ts";
 import { crc32 } from "../platform/crc32.ts";
 import { encodeBatch, encodeRemoved, encodeRun, type FrameBatch } from "./frame.ts";
 
@@ -281,13 +281,15 @@ function mayBeCompressed(count: number, contentBytes: number): boolean {
 
 /**
  * The content of a compressed block, which is valid until the next decompression. Only a standard frame is accepted, so
- * that all replicas decode a restored block alike.
+ * that all replicas decode a restored block alike. Releases up to 0.16.4 sometimes wrote an empty frame after it.
  */
 function decompressedContent(
   bytes: Uint8Array,
   { contentStart, contentBytes }: BlockHeader,
 ): Uint8Array {
-  const content = decompressOwnZstd(bytes.subarray(contentStart), contentBytes);
+  const frames = bytes.subarray(contentStart);
+  const decode = (frame: Uint8Array | undefined) => frame && decompressOwnZstd(frame, contentBytes);
+  const content = decode(frames) ?? decode(withoutEmptyFrame(frames));
   if (content?.length === contentBytes) return content;
   throw new MalformedBytesError(
     `A compressed block must contain one standard zstd frame that decompresses to ${contentBytes} bytes`,
@@ -310,6 +312,12 @@ export function decompressBlock(bytes: Uint8Array): Uint8Array {
   const header = checkedBlockHeader(bytes);
   const head = beginBlock(VERSION_PLAIN, header).bytes;
   return withChecksum(concat([head, decompressedContent(bytes, header)]));
+}
+
+/** Returns the block in a form that every release can decode: see {@link decompressedContent}. @throws as {@link decodeBlock} */
+export function withSingleFrame(bytes: Uint8Array): Uint8Array {
+  if (!isCompressedBlock(bytes) || withoutEmptyFrame(bytes) === undefined) return bytes;
+  return compressBlock(decompressBlock(bytes));
 }
 
 /**

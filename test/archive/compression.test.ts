@@ -10,6 +10,7 @@ import { concat } from "../../src/base/bytes.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { compressZstd } from "../../src/platform/codecs/zstd.ts";
+import { Replica } from "../../src/raft/replica.ts";
 import { isCompressedBlock } from "../../src/storage/record-block.ts";
 import { compressedBy } from "../support/compressed-blocks.ts";
 import { start, WEEK_MS } from "./backed-up-topic.ts";
@@ -141,14 +142,41 @@ test("a head that lists compressed blocks has format 5, also if another writer h
   assert.deepEqual(await lost.restored(timeUs), content);
 });
 
+test("a block that an earlier release has ended with an empty frame is verified and restored", async (t) => {
+  const { append, backUp, restored, source, store, verify } = await start(t, ON);
+  const emptyFrame = zstdCompressSync(new Uint8Array(0));
+  const hasEmptyFrame = (bytes: Uint8Array) => Buffer.from(bytes).includes(emptyFrame);
+  const read = source.read.bind(source);
+  t.mock.method(source, "read", async (...args: Parameters<typeof read>) => {
+    const result = await read(...args);
+    const block = compressedBy(result.block, (bytes) => concat([compressZstd(bytes), emptyFrame]));
+    return { ...result, block };
+  });
+  await append(2, TEXT);
+  const { content, timeUs } = await backUp();
+  assert.ok([...store.objects.values()].some(hasEmptyFrame));
+  await verify();
+  const propose = t.mock.method(Replica.prototype, "propose");
+  assert.deepEqual(await restored(timeUs), content);
+  const blocks = propose.mock.calls.flatMap(
+    (call) => (call.arguments[0] as { block?: Uint8Array }).block ?? [],
+  );
+  assert.deepEqual(
+    [...new Set(blocks.map(hasEmptyFrame))],
+    [false],
+    "older replicas would refuse the frame",
+  );
+});
+
 test("a leader refuses compressed data that is not standard, or that the cluster cannot store", async (t) => {
   const { node, source, append } = await start(t, ON);
   await append(2, TEXT);
   const { backups } = node.topics;
   const { block } = await source.read(0, 2);
   const restore = (bytes: Uint8Array) => backups.restore("default", 0, "source", bytes, {});
-  const emptyFrame = zstdCompressSync(new Uint8Array(0));
-  const twoFrames = compressedBy(block, (content) => concat([compressZstd(content), emptyFrame]));
+  const twoFrames = compressedBy(block, (content) =>
+    concat([compressZstd(content.subarray(0, 9)), compressZstd(content.subarray(9))]),
+  );
   await assert.rejects(restore(twoFrames), { reason: "FIELD_INVALID", message: /standard/ });
 
   const { state, topicsMade } = await source.capture();

@@ -1,6 +1,7 @@
 // @runtimes bun node
 
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { constants, gzipSync, zstdCompressSync } from "node:zlib";
 import {
@@ -160,4 +161,12 @@ test("gzip is judged alike on the thread pool", async () => {
   assert.equal(await judge(GZIP), true);
   for (const [what, [input]] of Object.entries(NOT_STANDARD.gzip))
     assert.equal(await judge(input), false, what);
+});
+
+test("compressZstd writes one frame, whatever the size of the result", () => {
+  const noise = createHash("shake256", { outputLength: 3_000 }).digest();
+  for (let size = 1; size <= noise.length; size += 1) {
+    const frame = compressZstd(noise.subarray(0, size));
+    assert.equal(decompressStandard("zstd", frame, size)?.bytes.length, size);
+  }
 });

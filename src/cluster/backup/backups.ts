@@ -29,6 +29,7 @@ import {
   compressBlock,
   decodeBlock,
   encodeBlock,
+  withSingleFrame,
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
@@ -188,9 +189,10 @@ export class ClusterBackups implements TopicBackups {
     topic: string,
     topicId: number,
     source: string,
-    block: Uint8Array,
+    archived: Uint8Array,
     waiting: Waiting,
   ): Promise<RestoreProgress> {
+    const block = reading("block", () => withSingleFrame(archived));
     const decoded = reading("block", () => decodeBlock(block));
     needLevelOfBlock(this.#node.hasLevel, decoded);
     const usesRuns = this.#node.hasLevel(LEVELS.sparseCopy);
