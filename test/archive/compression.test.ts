@@ -155,7 +155,7 @@ test("a block that an earlier release has ended with an empty frame is verified 
   await append(2, TEXT);
   const { content, timeUs } = await backUp();
   assert.ok([...store.objects.values()].some(hasEmptyFrame));
-  await verify();
+  assert.equal((await verify()).condition, "ok");
   const propose = t.mock.method(Replica.prototype, "propose");
   assert.deepEqual(await restored(timeUs), content);
   const blocks = propose.mock.calls.flatMap(
