@@ -127,12 +127,19 @@ function spdxPackage(name: string, version: string, license: string, url: string
 export function licenceTexts({ packages }: SpdxDocument): string {
   const texts = packages.flatMap(({ name, versionInfo, packageFileName, licenseDeclared }) => {
     if (!packageFileName) return [];
-    const files = existsSync(packageFileName) ? readdirSync(packageFileName) : [];
-    const file = files.find((entry) => /^licen[cs]e/i.test(entry));
-    const text = file === undefined ? "" : readFileSync(join(packageFileName, file), "utf8");
+    const text = licenceIn(packageFileName);
     return [`${"-".repeat(78)}\n${name} ${versionInfo}: ${licenseDeclared}\n\n${text.trim()}\n`];
   });
   return texts.join("\n");
+}
+
+/** Some packages have their licence only at the end of their README. */
+function licenceIn(dir: string): string {
+  const read = (name: RegExp) => {
+    const file = (existsSync(dir) ? readdirSync(dir) : []).find((entry) => name.test(entry));
+    return file === undefined ? undefined : readFileSync(join(dir, file), "utf8");
+  };
+  return read(/^licen[cs]e/i) ?? read(/^readme/i)?.split(/^#+ licen[cs]e$/im)[1] ?? "";
 }
 
 /** The section of this version in the changelog. */

@@ -279,3 +279,10 @@ function describeDenial(cause: unknown): string {
   if (cause instanceof Error && "path" in cause) return describePlatformError(cause);
   return `Cannot use the data directory: ${stateOf(cause)}`;
 }
+
+/** Removes connection strings from a message that quotes a misplaced argument. */
+export function withoutConnectionStrings(message: string, args: readonly string[]): string {
+  return args
+    .flatMap((arg) => /(?<=postgres[\w+]*:\/\/|\bpassword=).{2,}/is.exec(arg) ?? [])
+    .reduce((text, secret) => text.replaceAll(secret, "..."), message);
+}

@@ -25,6 +25,7 @@ import { logInspectCommand } from "./commands/log-inspect.ts";
 import { logRepairCommand, logVerifyCommand } from "./commands/log-verify.ts";
 import { produceCommand } from "./commands/produce.ts";
 import { QUEUE_COMMANDS } from "./commands/queue.ts";
+import { relayCommand } from "./commands/relay.ts";
 import { restoreCommand } from "./commands/restore.ts";
 import { SCHEDULE_COMMANDS } from "./commands/schedule.ts";
 import { configShowCommand, logLevelCommand, serveCommand } from "./commands/serve.ts";
@@ -32,7 +33,7 @@ import { topCommand } from "./commands/top.ts";
 import { TOPIC_COMMANDS } from "./commands/topic.ts";
 import { TRANSACTION_COMMANDS } from "./commands/transaction.ts";
 import { CommandContext, type CommandObserver, type StandardStreams } from "./context.ts";
-import { EXIT, endingOf } from "./errors.ts";
+import { EXIT, endingOf, withoutConnectionStrings } from "./errors.ts";
 import { helpText } from "./help.ts";
 import { followLauncher } from "./launched.ts";
 import { columns } from "./results.ts";
@@ -70,6 +71,7 @@ export const COMMANDS: readonly Command[] = [
   ...QUEUE_COMMANDS,
   ...JOB_COMMANDS,
   ...SCHEDULE_COMMANDS,
+  relayCommand,
   ...TRANSACTION_COMMANDS,
   backupCommand,
   restoreCommand,
@@ -129,7 +131,7 @@ export async function main(
     // What was printed before the failure is valid. An error of this flush is less important.
     await context.stdout.flush().catch(() => {});
     const { exitCode, lines } = endingOf(thrown, wordsOf(args, COMMANDS), input);
-    if (lines.length > 0) context.say(lines.join("\n"));
+    if (lines.length > 0) context.say(withoutConnectionStrings(lines.join("\n"), args));
     return exitCode;
   } finally {
     process.off("SIGINT", onSignal);

@@ -1,10 +1,9 @@
 /** Debezium copies a table of a real PostgreSQL and its changes, with the recipe of the guide. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { appendFileSync, chownSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { appendFileSync } from "node:fs";
+import { dirname } from "node:path";
 import { freePort } from "../../../../support/free-port.ts";
+import { Postgres } from "../../../../support/postgres.ts";
 import { runBuildStep } from "../../support/test-client.ts";
 import { installJars } from "../install.ts";
 import { addConnector, CLI, workerConfig } from "./connect-suite.ts";
@@ -13,9 +12,6 @@ import { recipeSuite } from "./recipe-suite.ts";
 import { readLines } from "./records.ts";
 
 const CONNECTOR = "io.debezium:debezium-connector-postgres:3.7.1.Final";
-
-/** PostgreSQL does not run as root, so root starts it as `nobody`. */
-const NOBODY = 65_534;
 
 export const DEBEZIUM_SUITE = recipeSuite(
   "debezium",
@@ -67,17 +63,6 @@ function summarize(value: string): string {
 }
 
 async function withPostgres(use: (port: number) => Promise<void>): Promise<void> {
-  const bin = execFileSync("pg_config", ["--bindir"], { encoding: "utf8" }).trim();
-  const [dir, port] = [mkdtempSync(join(tmpdir(), "proglog-postgres-")), await freePort()];
-  const user = process.getuid?.() === 0 ? { uid: NOBODY, gid: NOBODY } : undefined;
-  if (user !== undefined) chownSync(dir, user.uid, user.gid);
-  const control = (...args: string[]) =>
-    execFileSync(join(bin, "pg_ctl"), [...args, "-D", dir], { ...user, cwd: dir, stdio: "pipe" });
-  try {
-    control("init", "-o", "--username=postgres --auth=trust --encoding=UTF8 --no-locale --no-sync");
-    control("start", "-l", "log", "-o", `-h 127.0.0.1 -p ${port} -k '' -c wal_level=logical`);
-    await use(port).finally(() => control("stop", "-m", "immediate"));
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  const postgres = await Postgres.start("wal_level=logical");
+  await use(postgres.port).finally(() => postgres.close());
 }

@@ -1,0 +1,158 @@
+import { ConnectError } from "@connectrpc/connect";
+import { partitionName, partitionOfId, partitionOfKey } from "../../base/partitions.ts";
+import type { Reason } from "../../base/reasons.ts";
+import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
+import { type Failure, failureOf } from "../client/failure.ts";
+import { withFix } from "../errors.ts";
+import type { ServerConnection } from "../server-connection.ts";
+import type { Outbox, Row } from "./outbox.ts";
+import type { Outcomes } from "./outcomes.ts";
+import { bytesOf, recordsOf } from "./records.ts";
+
+/** A batch can be refused for these reasons although some of its rows are acceptable. */
+const ROW_REASONS: readonly (Reason | undefined)[] = [
+  "RECORD_TOO_LARGE",
+  "RECORD_INVALID",
+  "FIELD_INVALID",
+  "MESSAGE_INVALID",
+  "BATCH_TOO_LARGE",
+  "REQUEST_TOO_LARGE",
+  "DELAY_TOO_LONG",
+  "DELAYED_RECORDS_FULL",
+  "ACCESS_DENIED",
+];
+
+export interface Destination {
+  readonly topic: string;
+  /** The name by which requests address the partition. */
+  readonly name: string;
+  /** Undefined until the server has said that the topic is partitioned. */
+  readonly layout: PartitionLayout | undefined;
+}
+
+interface Producer {
+  readonly id: string;
+  readonly epoch: bigint;
+  sequence: bigint;
+}
+
+/**
+ * Appends rows for one session. Record IDs remove repeats, but a partition remembers only the latest ones. The producer
+ * therefore fences requests that could arrive much later: those of an earlier relay, and those that timed out.
+ */
+export class Appender {
+  readonly #server: ServerConnection;
+  readonly #outbox: Outbox;
+  readonly #options: ServerConnection["callOptions"];
+  readonly #layouts = new Map<string, PartitionLayout>();
+  readonly #producers = new Map<string, Producer>();
+
+  constructor(server: ServerConnection, outbox: Outbox, options: ServerConnection["callOptions"]) {
+    this.#server = server;
+    this.#outbox = outbox;
+    this.#options = options;
+  }
+
+  destinationOf({ topic, key, recordId }: Row): Destination {
+    const layout = this.#layouts.get(topic);
+    if (layout === undefined) return { topic, name: topic, layout };
+    const count = layout.partitionCount;
+    const partition = key ? partitionOfKey(bytesOf(key), count) : partitionOfId(recordId, count);
+    return { topic, name: partitionName(topic, partition ?? 0), layout };
+  }
+
+  /**
+   * Makes one attempt, of which a partition may have only one at a time. Rows that get no outcome must be read again.
+   * Without rows, it only checks that the partition is available.
+   *
+   * @returns why the partition is unavailable, if it is
+   */
+  async append(
+    to: Destination,
+    rows: readonly Row[],
+    outcomes: Outcomes,
+  ): Promise<string | undefined> {
+    let producer = this.#producers.get(to.name);
+    try {
+      producer ??= await this.#open(to);
+      await this.#send(to, producer, rows, outcomes);
+      return undefined;
+    } catch (thrown) {
+      if (!(thrown instanceof ConnectError)) throw thrown;
+      this.#producers.delete(to.name);
+      const failure = failureOf(thrown);
+      if (this.#updateLayout(to, failure) || failure.reason === "PRODUCER_UNKNOWN") return;
+      if (failure.reason !== "TOPIC_NOT_FOUND") return this.#describe(thrown);
+      if (producer === undefined) for (const row of rows) outcomes.hold(row, refusalOf(failure));
+      return undefined;
+    }
+  }
+
+  /** Whether any server accepts this caller's requests. */
+  isServing(timeoutMs: number): Promise<boolean> {
+    return this.#server.access.whoAmI({}, { ...this.#options, timeoutMs }).then(
+      () => true,
+      () => false,
+    );
+  }
+
+  async #open({ name }: Destination): Promise<Producer> {
+    const id = this.#outbox.producerId;
+    const request = { topic: name, producerId: id };
+    const { epoch } = await this.#server.log.openProducer(request, this.#options);
+    // If the lock is still held now, every successor opens a later epoch.
+    await this.#outbox.confirmLock();
+    const producer = { id, epoch, sequence: 0n };
+    this.#producers.set(name, producer);
+    return producer;
+  }
+
+  /** Halves a refused batch until it has found the rows that are at fault. */
+  async #send(
+    to: Destination,
+    producer: Producer,
+    candidates: readonly Row[],
+    outcomes: Outcomes,
+  ): Promise<void> {
+    const rows = candidates.filter((row) => !outcomes.holdIfBlocked(row));
+    const [first] = rows;
+    if (first === undefined) return;
+    try {
+      const head = { topic: to.name, topicId: BigInt(to.layout?.topicId ?? 0), producer };
+      await this.#server.log.produce({ ...head, ...recordsOf(rows) }, this.#options);
+      producer.sequence += 1n;
+      for (const row of rows) outcomes.append(row);
+    } catch (thrown) {
+      const failure = failureOf(thrown);
+      if (failure.mayBeDone || !ROW_REASONS.includes(failure.reason)) throw thrown;
+      if (rows.length === 1) return outcomes.hold(first, refusalOf(failure));
+      const half = rows.length >> 1;
+      await this.#send(to, producer, rows.slice(0, half), outcomes);
+      await this.#send(to, producer, rows.slice(half), outcomes);
+    }
+  }
+
+  /** @returns true if the topic does not have the partitions that `to` assumed */
+  #updateLayout({ topic, layout }: Destination, { reason, metadata }: Failure): boolean {
+    if (reason === "PARTITION_REQUIRED") {
+      this.#layouts.set(topic, layoutOf(metadata));
+      return true;
+    }
+    const isGone = reason === "TOPIC_NOT_FOUND" || reason === "TOPIC_REPLACED";
+    if (layout === undefined || !isGone) return false;
+    this.#layouts.delete(topic);
+    return true;
+  }
+
+  #describe(error: ConnectError): string {
+    const named = this.#server.naming(error);
+    return named === error ? error.rawMessage : named.message;
+  }
+}
+
+function refusalOf({ message: original, reason, metadata }: Failure): string {
+  const message = original.replace("record 0", "the row");
+  // The advice for these reasons is about command lines and versions.
+  if (reason?.endsWith("_INVALID")) return message;
+  return withFix(message, reason, metadata).join(". ");
+}

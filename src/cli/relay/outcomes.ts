@@ -1,0 +1,33 @@
+import type { FailedRow, Row, RowIdentity } from "./outbox.ts";
+
+/** What has become of some rows, until it is written to the table. It retains none of their contents. */
+export class Outcomes {
+  readonly appended: RowIdentity[] = [];
+  readonly held: FailedRow[] = [];
+  /** The held rows that had no error before. */
+  readonly newlyFailed: FailedRow[] = [];
+  /** A row that had an error was appended, so held rows may be able to follow it. */
+  hasRecovered = false;
+  readonly #heldKeys = new Set<string>();
+
+  append({ id, recordId, error }: Row): void {
+    this.appended.push({ id, recordId });
+    this.hasRecovered ||= error !== null;
+  }
+
+  /** Only the first held row of a key gets the error. */
+  hold(row: Row, error: string): void {
+    if (this.holdIfBlocked(row)) return;
+    const failed = { id: row.id, recordId: row.recordId, error };
+    this.held.push(failed);
+    if (row.error === null) this.newlyFailed.push(failed);
+    this.#heldKeys.add(row.orderKey);
+  }
+
+  /** Holds the row if an earlier row of its key is held. */
+  holdIfBlocked({ id, recordId, isBlocked, orderKey }: Row): boolean {
+    if (!isBlocked && !this.#heldKeys.has(orderKey)) return false;
+    this.held.push({ id, recordId, error: null });
+    return true;
+  }
+}

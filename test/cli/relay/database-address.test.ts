@@ -1,0 +1,44 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { readDatabaseAddress } from "../../../src/cli/relay/database-address.ts";
+import { runCli } from "../../support/in-process/cli.ts";
+
+test("the URL takes precedence over the variables, which fill in the rest", () => {
+  const env = { PGHOST: "other", PGPORT: "6000", PGPASSWORD: "x", PGSSLMODE: "require" };
+  const read = (url: string) => {
+    const { user, password, host, port, dbname, sslmode } = readDatabaseAddress(url, env);
+    return [user, password, host, port, dbname, sslmode].join();
+  };
+  assert.equal(read("postgres://"), ",x,other,6000,,require");
+  assert.equal(read("postgresql://a:b%2F@c@[::1]:7/d?sslmode=disable"), "a,b/@c,::1,7,d,disable");
+  assert.equal(read("postgres://a@/d?host=/run&password=b+c"), "a,b+c,/run,6000,d,require");
+  assert.equal(read("postgres://%2FRun/d"), ",x,/Run,6000,d,require");
+  assert.throws(() => readDatabaseAddress("postgres://", { PGSSLCRL: "x" }), /not supported/);
+});
+
+test("a wrong command line is refused without quoting the password", async () => {
+  const url = "postgres://app:hunter2@127.0.0.1:1/shop";
+  for (const args of [
+    [url],
+    ["relay"],
+    ["relay", "run", url],
+    ["relay", "user=app", "password=hunter2"],
+    ["relay", `--url=${url}`],
+    ["relay", "--table", url],
+    ["relay", url, `--server=${url}`],
+    ["relay", url, "--table", 'a"; DROP TABLE b'],
+    ["relay", url, "--timeout", "0s"],
+    ["relay", "user=app password=hunter2"],
+    ["relay", "postgres://localhost:1/hunter2@127.0.0.1/shop"],
+    ["relay", "postgres://localhost:hunter2"],
+    ["relay", url.replace("@", "%@")],
+    ["relay", `${url}?password=a&hunter2`],
+    ["relay", `${url}?sslmode=verify`],
+    ["relay", `${url}?sslmode=verify-ca`],
+    ["relay", `${url}?channel_binding=require`],
+  ]) {
+    const { code, stderr } = await runCli(args);
+    assert.equal(code, 2, `${args}: ${stderr}`);
+    assert.doesNotMatch(stderr, /hunter2/);
+  }
+});
