@@ -4,6 +4,8 @@
  */
 
 const LAUNCHER_VARIABLE = "PROGLOG_LAUNCHER_PID";
+/** Without an underscore after PROGLOG, older versions do not take it for a misspelled setting. */
+const OWNER_VARIABLE = "PROGLOGTEST_OWNER_PID";
 const POLL_MS = 50;
 
 /**
@@ -26,4 +28,25 @@ export function followLauncher(): number {
     if (process.ppid !== launcherPid) process.kill(process.pid, "SIGKILL");
   }, POLL_MS).unref();
   return DUPLICATE_SIGNAL_MS;
+}
+
+/** If a library's test helper started this process, stops it when the test is gone. A killed test cannot do that itself. */
+export function followTest(): void {
+  const ownerPid = Number(process.env[OWNER_VARIABLE]);
+  delete process.env[OWNER_VARIABLE];
+  // The test may not be the parent, and is not visible from a container.
+  if (!(ownerPid > 0 && exists(ownerPid))) return;
+  const timer = setInterval(() => {
+    if (exists(ownerPid)) return;
+    clearInterval(timer);
+    process.kill(process.pid, "SIGTERM");
+  }, POLL_MS).unref();
+}
+
+function exists(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "EPERM";
+  }
 }

@@ -35,7 +35,7 @@ import { TRANSACTION_COMMANDS } from "./commands/transaction.ts";
 import { CommandContext, type CommandObserver, type StandardStreams } from "./context.ts";
 import { EXIT, endingOf, withoutConnectionStrings } from "./errors.ts";
 import { helpText } from "./help.ts";
-import { followLauncher } from "./launched.ts";
+import { followLauncher, followTest } from "./launched.ts";
 import { columns } from "./results.ts";
 
 /** Also what `--version` does. */
@@ -101,6 +101,7 @@ export async function main(
   observer: CommandObserver = {},
 ): Promise<number> {
   const duplicateSignalMs = followLauncher();
+  followTest();
   const interrupt = new AbortController();
   const context = new CommandContext(env, streams, interrupt.signal, observer);
   let interruptTimeMs = 0;

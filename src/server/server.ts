@@ -1,4 +1,4 @@
-import { mkdir } from "node:fs/promises";
+import { mkdir, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { openStore } from "../archive/target.ts";
 import { onAbort } from "../base/abortable.ts";
@@ -339,7 +339,10 @@ export class Server {
       openRaftCore(this.#logger, this.#onFailure, settings["log-level"] === "debug");
     // A server that cannot replicate must fail before it becomes a member. A single server does not need the core.
     const core = settings.join.length > 0 ? await openCore() : openCore;
-    await mkdir(dataDir, { recursive: true, mode: DATA_DIR_MODE });
+    const created = await mkdir(dataDir, { recursive: true, mode: DATA_DIR_MODE });
+    // The default directory is often in a repository, and holds the administrator's token.
+    if (created !== undefined)
+      await writeFile(resolve(dataDir, ".gitignore"), "*\n", { mode: 0o600 });
     return await Node.open({
       dataDir,
       fs: this.#fs,
