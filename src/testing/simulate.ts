@@ -2,7 +2,7 @@
  * A simulated cluster for testing programs that use proglog. See docs/guides/testing.md for examples.
  *
  * Servers, clients, disks, clocks and the network are simulated in the test's own thread. Time advances only when
- * everything is waiting, and then jumps to the next event, so minutes pass in milliseconds. All randomness is derived
+ * everything is waiting, and then jumps to the next event. All randomness is derived
  * from a seed: the same seed produces the same run.
  */
 
@@ -10,11 +10,13 @@ import { connect } from "proglog";
 import { ByteWriter } from "../base/bytes.ts";
 import { warnUnknown } from "../base/option-names.ts";
 import { pause } from "../base/pause.ts";
+import type { Node } from "../cluster/node.ts";
 import { ERROR_INFO_REASON_TAG } from "../gen/fields.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
 import type { Platform } from "../sdk/transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "../sdk/types.ts";
+import { lagOf } from "../topics/groups/lag.ts";
 import { openSimulatedServer, seededCore } from "./open-server.ts";
 import { PassingCore } from "./passing-core.ts";
 import { integerFrom, makeRandom, SeededRandom } from "./random.ts";
@@ -24,6 +26,7 @@ import { isRunning, Machine } from "./sim-machine.ts";
 import { SimNetwork } from "./sim-network.ts";
 import { SimPort } from "./sim-port.ts";
 import type { SimulatedLog, SimulatedServer, Simulation, SimulationOptions } from "./simulation.ts";
+import { SkippingClock } from "./skipping-clock.ts";
 
 export type { SimulatedLog, SimulatedServer, Simulation, SimulationOptions };
 
@@ -37,6 +40,9 @@ const IDLE_MS_MAX = 600_000;
 const TIMEOUT_MS = 600_000;
 
 const POLL_MS = 20;
+
+/** The calls that a client repeats while it waits. */
+const WAITING_CALL = /\/(?:Receive|FindReadyPartitions|GetJob|Check)$/;
 
 /** Between two faults. */
 const PAUSE_MS = [200, 3_000] as const;
@@ -99,6 +105,11 @@ async function loadClient(): Promise<void> {
   const signal = AbortSignal.abort();
   await topic.group("none").run(() => {}, { signal });
   await topic
+    .group("none")
+    .job("0-0")
+    .status({ signal })
+    .catch(() => {});
+  await topic
     .read({ follow: true, signal })
     .next()
     .catch(() => {});
@@ -127,6 +138,10 @@ class SimulatedCluster implements Simulation {
   readonly servers: readonly SimulatedServer[];
   readonly #machines: readonly Machine[];
   readonly #clock = new SimClock();
+  readonly #testClock = new SkippingClock(this.#clock);
+  /** The latest node of each machine. */
+  readonly #nodes = new Map<string, Node>();
+  readonly #disconnected = new Set<string>();
   readonly #network: SimNetwork;
   readonly #random: () => number;
   readonly #clients: SimulatedLog[] = [];
@@ -156,7 +171,11 @@ class SimulatedCluster implements Simulation {
         this.#failure ??= new Error(`The simulation found a bug in proglog: ${text}`);
       },
       makeCore: () => new PassingCore(core),
-      openServer: openSimulatedServer,
+      openServer: async (parts) => {
+        const server = await openSimulatedServer(parts);
+        this.#nodes.set(name, server.node);
+        return server;
+      },
       networkOf: (port) => port,
       join: names.length === 1 ? [] : names.map((one) => `${one}:7420`),
       bootstrapExpect: names.length === 1 ? 0 : names.length,
@@ -180,7 +199,7 @@ class SimulatedCluster implements Simulation {
   }
 
   get passedMs(): number {
-    return this.#clock.monotonicMs();
+    return this.#testClock.monotonicMs();
   }
 
   /** Starts the servers, and lets time pass until the test has ended. */
@@ -198,15 +217,34 @@ class SimulatedCluster implements Simulation {
         await Promise.allSettled(this.#outside);
         await settle();
       }
+      if (this.#testClock.isQuiet) this.#skipIdleTime();
       this.#clock.next();
       if (this.#failure !== undefined) throw this.#failure;
-      if (this.#clock.monotonicMs() - this.#busyUntilMs > IDLE_MS_MAX) {
+      if (this.#testClock.monotonicMs() - this.#busyUntilMs > IDLE_MS_MAX) {
         throw new Error(
           "The test made no progress for 10 minutes of simulated time: check for a promise that never resolves",
         );
       }
     }
     return await result;
+  }
+
+  #skipIdleTime(): void {
+    const states = this.#machines
+      .filter(isRunning)
+      .flatMap(({ name }) => this.#nodes.get(name)?.work.replicas.list() ?? [])
+      .map(({ machine }) => machine.state);
+    const dueInMs =
+      Math.min(...states.map(({ delays }) => delays.waiting.soonestMs)) - this.now().getTime();
+    const isBusy =
+      this.#disconnected.size > 0 ||
+      !this.#machines.every(isRunning) ||
+      states.some((topic) =>
+        [...topic.groups.all()].some(({ state }) => lagOf(state, topic).lagRecords > 0),
+      );
+    // A test that waits for a delayed job is not stuck.
+    if (Number.isFinite(dueInMs)) this.#touch(dueInMs);
+    this.#testClock.skip(isBusy ? 0 : dueInMs);
   }
 
   connect(options: Parameters<Simulation["connect"]>[0] = {}): SimulatedLog {
@@ -221,9 +259,10 @@ class SimulatedCluster implements Simulation {
       (url, init) => {
         // Others are repeated for ever by readers and members that wait.
         if (/\/Produce(?:Stream)?$/.test(url)) this.#touch(0);
+        if (!WAITING_CALL.test(url)) this.#testClock.noteActivity();
         return simFetch(http, url, init);
       },
-      this.#clock,
+      this.#testClock,
       // Seeds `seed` and `seed + 1` belong to the faults and to the network.
       new SeededRandom(this.seed + 2 + this.#clients.length),
     );
@@ -232,8 +271,13 @@ class SimulatedCluster implements Simulation {
       loseAnswer: () => {
         http.lossCount += 1;
       },
-      disconnect: () => this.#network.partition([[name], servers]),
+      disconnect: () => {
+        this.#disconnected.add(name);
+        this.#network.partition([[name], servers]);
+      },
       reconnect: () => {
+        this.#disconnected.delete(name);
+        this.#testClock.noteActivity();
         for (const server of servers) {
           this.#network.join(name, server);
           this.#network.join(server, name);
@@ -311,11 +355,12 @@ class SimulatedCluster implements Simulation {
   }
 
   #touch(forMs: number): void {
-    this.#busyUntilMs = Math.max(this.#busyUntilMs, this.#clock.monotonicMs() + forMs);
+    this.#busyUntilMs = Math.max(this.#busyUntilMs, this.#testClock.monotonicMs() + forMs);
   }
 
   #wait(ms: number): Promise<void> {
-    return pause(this.#clock, ms);
+    this.#testClock.noteActivity();
+    return pause(this.#testClock, ms);
   }
 }
 

@@ -166,3 +166,23 @@ test("bad input gets an error that says what to write", async () => {
     await assert.rejects(simulation.leader("nothing"), /"nothing": the topic does not exist/);
   });
 });
+
+test("days without work are skipped, and jobs, retries and sleeps keep their times", async () => {
+  const minutes = await simulate({}, async (simulation) => {
+    const mails = await simulation
+      .connect()
+      .createQueue("mails", "g", { afterDeadLetter: "continue" });
+    const startMs = simulation.now().getTime();
+    const seen: number[] = [];
+    const note = () => seen.push(Math.floor((simulation.now().getTime() - startMs) / 60_000));
+    void mails.group("g").run((_, { retryAfter }) => {
+      if (note() === 2) retryAfter("1m");
+    });
+    void simulation.sleep(86_400_000).then(note);
+    const job = mails.group("g").job(await mails.append("remind", { delay: "3d" }));
+    await simulation.sleep(4 * 86_400_000).then(note);
+    assert.equal((await job.status()).state, "done");
+    return seen;
+  });
+  assert.deepEqual(minutes, [1_440, 4_320, 4_321, 5_760]);
+});
