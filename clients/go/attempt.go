@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -87,6 +88,30 @@ func (w *worker) outcomes(err, cause error, count int) []outcome {
 	return results
 }
 
+// handlerContext notes whether a handler can have seen its end.
+type handlerContext struct {
+	context.Context
+	isWatched atomic.Bool
+}
+
+func (c *handlerContext) Done() <-chan struct{} {
+	c.isWatched.Store(true)
+	return c.Context.Done()
+}
+
+func (c *handlerContext) Err() error {
+	c.isWatched.Store(true)
+	return c.Context.Err()
+}
+
+// interruption returns why the result of the handler does not count, or nil.
+func (c *handlerContext) interruption() error {
+	if cause := context.Cause(c.Context); cause != ErrLeaseLost || c.isWatched.Load() {
+		return cause
+	}
+	return nil
+}
+
 // attempt runs the handler in a goroutine of its own, so that it can be abandoned, and so that neither a panic nor
 // runtime.Goexit ends the member.
 func (w *worker) attempt(ctx context.Context, deliveries []Delivery) []outcome {
@@ -101,14 +126,15 @@ func (w *worker) attempt(ctx context.Context, deliveries []Delivery) []outcome {
 	done := make(chan []outcome, 1)
 	go func() {
 		var results []outcome
+		watched := &handlerContext{Context: ctx}
 		defer func() {
 			if results == nil {
-				results = w.outcomes(newPanicError(recover()), context.Cause(ctx), count)
+				results = w.outcomes(newPanicError(recover()), watched.interruption(), count)
 			}
 			done <- results
 		}()
-		err := w.handle(ctx, deliveries)
-		results = w.outcomes(err, context.Cause(ctx), count)
+		err := w.handle(watched, deliveries)
+		results = w.outcomes(err, watched.interruption(), count)
 	}()
 	var abandon <-chan time.Time
 	for interrupted := w.handling.Done(); ; {

@@ -26,6 +26,9 @@ type Delivery struct {
 	Tx *Tx `json:"-" xml:"-"`
 }
 
+// IsLastAttempt reports whether a failure of this attempt makes the record a dead letter.
+func (d Delivery) IsLastAttempt() bool { return d.MaxAttempts > 0 && d.Attempt >= d.MaxAttempts }
+
 // IdempotencyKey identifies the record. It is the same on every attempt, and differs for every other record of any
 // partition or topic. Store it with the result of the work, so that a repeated delivery has no effect.
 func (d Delivery) IdempotencyKey() string {
@@ -38,6 +41,7 @@ func (d Delivery) IdempotencyKey() string {
 // ctx has the values of the context of [Group.Run], but does not end with it. If it ends, the handler should stop,
 // and its result is ignored. The [context.Cause] is [ErrTimeLimit], [ErrClosed] at the deadline of a shutdown,
 // or [ErrLeaseLost] when another member may have received the record, for example after a long network outage.
+// In that last case, the result of a handler that has never checked ctx is still sent, and the server decides.
 type Handler func(ctx context.Context, delivery Delivery) error
 
 type retryAfter time.Duration

@@ -16,13 +16,20 @@ import (
 
 const jobPollTime = 20 * time.Second
 
-// JobID identifies a job within its topic, in a form for a database or a URL. All libraries and the CLI accept it. One
-// job can have several IDs.
+// JobID identifies a job within its topic, in a form for a database or a URL. All libraries and the CLI accept it. It
+// may end with a time, with which a recreated topic refuses it. To compare jobs, use [JobIdentity].
 type JobID string
 
 // JobRef is a [JobID], the result of an append, a record or an item of a listing.
 type JobRef interface {
 	JobID() JobID
+}
+
+// JobIdentity returns the partition and the offset that the job's append returned, such as "0-17". It is the same for
+// the result of an append, a duplicate of it, the record in a handler and an item of a listing.
+func JobIdentity(job JobRef) JobID {
+	parts := strings.Split(string(job.JobID()), "-")
+	return JobID(strings.Join(parts[:min(len(parts), 2)], "-"))
 }
 
 // JobID returns id.
@@ -37,13 +44,24 @@ func (a Appended) JobID() JobID {
 }
 
 // JobID identifies the record as a job.
-func (r *StoredRecord) JobID() JobID { return newJobID(r.Partition, r.Offset, r.Time) }
+func (r *StoredRecord) JobID() JobID {
+	// A record that a program has built may lack its OriginalOffset.
+	if r.NotBefore.IsZero() {
+		return newJobID(r.Partition, r.Offset, r.Time)
+	}
+	return newJobID(r.Partition, r.OriginalOffset, r.Time)
+}
 
 // JobID identifies the delayed job.
 func (d DelayedInfo) JobID() JobID { return newJobID(d.Partition, d.Offset, time.Time{}) }
 
 // JobID identifies the failed job.
-func (d DeadLetterInfo) JobID() JobID { return newJobID(d.Partition, d.Offset, time.Time{}) }
+func (d DeadLetterInfo) JobID() JobID {
+	if d.Record != nil {
+		return JobIdentity(d.Record)
+	}
+	return newJobID(d.Partition, d.Offset, time.Time{})
+}
 
 func newJobID(partition int, offset int64, appended time.Time) JobID {
 	if appended.IsZero() {
@@ -193,7 +211,17 @@ func (j *JobHandle) send(ctx context.Context, retries *retrier, c *call, topic *
 	if err != nil {
 		return JobStatus{}, err
 	}
-	return jobStatus(c.response.(interface{ GetJob() *pb.Job }).GetJob()), nil
+	job := c.response.(interface{ GetJob() *pb.Job }).GetJob()
+	if job.BlockingOffset != nil && c.wait == 0 {
+		// That is the offset of its delivery, which differs if the blocking job was delayed.
+		var blocking pb.GetJobResponse
+		request := &pb.GetJobRequest{Topic: *topic, Group: j.group, Offset: job.BlockingOffset}
+		if err := retries.do(ctx, newCall("GroupService/GetJob", request, &blocking)); err != nil {
+			return JobStatus{}, err
+		}
+		job.BlockingOffset = cmp.Or(blocking.Job.OriginalOffset, job.BlockingOffset)
+	}
+	return jobStatus(job), nil
 }
 
 func jobStatus(job *pb.Job) JobStatus {

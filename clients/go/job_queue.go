@@ -166,7 +166,7 @@ func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
 	if len(flags) > 0 {
 		g.topic.client.logger.Warn("proglog: the consumer group already exists and keeps its settings",
 			"topic", g.topic.name, "group", g.name, "kept", strings.Join(facts, ", "),
-			"remedy", fmt.Sprintf("proglog group update %s %s %s", g.topic.name, g.name, strings.Join(flags, " ")))
+			"remedy", fmt.Sprintf("proglog queue update %s %s %s", g.topic.name, g.name, strings.Join(flags, " ")))
 	}
 }
 

@@ -24,7 +24,6 @@ type member struct {
 	topic, id         string
 	partition         int
 	receives, settles uint64
-	isAnswered        bool
 	// unanswered is the last Receive, as long as it has no response. It may have settled records, and leased others.
 	unanswered *pb.ReceiveRequest
 
@@ -89,7 +88,8 @@ func (m *member) receive(count int, wait time.Duration) (*lease, *Error) {
 			return l, err
 		}
 		// The server has applied the settlements.
-		m.isAnswered, m.unanswered, m.waiting = true, nil, nil
+		m.unanswered, m.waiting = nil, nil
+		m.worker.isAnswered.Store(true)
 		m.noteStop(err)
 		if !sleep(m.worker.ctx, stoppedPollTime) {
 			return nil, nil
@@ -99,7 +99,7 @@ func (m *member) receive(count int, wait time.Duration) (*lease, *Error) {
 
 func (m *member) receiveOnce(count int, wait time.Duration) (*lease, *Error) {
 	// The first response shows that the server is the right one.
-	if !m.isAnswered {
+	if !m.worker.isAnswered.Load() {
 		wait = 0
 	}
 	m.receives++
@@ -117,7 +117,8 @@ func (m *member) receiveOnce(count int, wait time.Duration) (*lease, *Error) {
 		}
 		return nil, err
 	}
-	m.isAnswered, m.unanswered, m.waiting = true, nil, nil
+	m.unanswered, m.waiting = nil, nil
+	m.worker.isAnswered.Store(true)
 	m.noteLost(response.LostCount)
 	if len(response.Records) == 0 {
 		return nil, nil
@@ -191,6 +192,7 @@ func (m *member) try(ctx context.Context, c *call) *Error {
 }
 
 // keep releases the records that have waited too long. Until ctx ends, it then reports outcomes and renews the lease.
+// A handler may outlast its lease, so the renewals continue until the server refuses one.
 func (m *member) keep(ctx context.Context, l *lease, lose func()) {
 	expiry := time.AfterFunc(time.Until(l.end), lose)
 	defer expiry.Stop()
@@ -223,7 +225,7 @@ func (m *member) keep(ctx context.Context, l *lease, lose func()) {
 		renewal := []*pb.Settlement{{DeliveryId: l.id, Offsets: open, Outcome: pb.Outcome_OUTCOME_RENEWED}}
 		c, response := m.settleCall(renewal, callEnd())
 		if m.try(ctx, c) != nil {
-			due.Reset(max(min(time.Until(l.end)/4, time.Second), renewDelayMin))
+			due.Reset(max(min(time.Until(l.end).Abs()/4, time.Second), renewDelayMin))
 			continue
 		}
 		if response.LostCount > 0 {

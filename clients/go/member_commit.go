@@ -37,11 +37,11 @@ func (m *member) process(
 	}
 	ofDone := slices.Repeat([]outcome{released}, len(done))
 	switch {
-	case len(done) == 0 || ctx.Err() != nil:
+	case len(done) == 0 || m.worker.handling.Err() != nil:
 	case len(done) == len(received):
 		result := m.commit(tx, l, done, earlier)
 		return result.forAll(len(done)), result.kind == pb.Outcome_OUTCOME_DONE
-	default:
+	case ctx.Err() == nil:
 		// The records that are done run again, because the outputs may stem from one that has failed. If they were
 		// released instead, the server would not count a failure behind them, and would deliver the same batch forever.
 		ofDone, isCommitted = m.process(ctx, l, done, earlier)

@@ -83,12 +83,9 @@ func (m *member) blockageArgs(l *lease, received *pb.ReceivedRecord) []any {
 	} else if len(key) > loggedKeyBytesMax {
 		blocked += "..."
 	}
-	names, place := m.worker.topic.name+" "+m.worker.name, fmt.Sprint("--offsets ", received.Record.GetOffset())
-	if m.topic != m.worker.topic.name {
-		place = fmt.Sprintf("--partition %d %s", m.partition, place)
-	}
-	return []any{"blocks", blocked, "remedy", fmt.Sprintf("Run `proglog group retry %s %s`, or the same with `skip`. "+
-		"To continue after dead letters, run `proglog group update %s --continue-past-aside on`", names, place, names)}
+	names, place := m.worker.topic.name+" "+m.worker.name, JobIdentity(decodeRecord(received.Record, m.partition))
+	return []any{"blocks", blocked, "remedy", fmt.Sprintf("Run `proglog job retry %s %s`, or the same with `cancel`. "+
+		"To continue after dead letters, run `proglog queue update %s --after-dead-letter continue`", names, place, names)}
 }
 
 // noteStop logs once for all members that the group has stopped in this partition.
@@ -97,6 +94,6 @@ func (m *member) noteStop(err *Error) {
 	if _, isKnown := w.stops.LoadOrStore(m.topic, true); !isKnown {
 		w.client.logger.ErrorContext(w.values, "proglog: the worker waits until dead letters are retried or skipped",
 			"topic", w.topic.name, "group", w.name, "partition", m.partition, "error", err,
-			"remedy", "proglog group dead-letters "+w.topic.name+" "+w.name)
+			"remedy", "proglog queue dead-letters "+w.topic.name+" "+w.name)
 	}
 }

@@ -13,7 +13,7 @@ import (
 func (m *member) work(l *lease, size *deliverySize, before func()) {
 	w := m.worker
 	leased, lose := context.WithCancelCause(w.values)
-	keeping, stopKeeping := context.WithCancel(leased)
+	keeping, stopKeeping := context.WithCancel(w.values)
 	if time.Until(l.end) <= 0 {
 		lose(ErrLeaseLost)
 	}
@@ -40,8 +40,7 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 			break
 		}
 	}
-	// A renewal also fails if a commit has settled the last record.
-	if leased.Err() == nil || len(l.batch) == 0 && l.committedEnd > 0 {
+	if leased.Err() == nil || len(l.batch) == 0 {
 		m.settle(l, l.batch, released)
 		m.release(l)
 	} else if context.Cause(leased) == ErrLeaseLost {
@@ -67,8 +66,9 @@ func (m *member) finishBatch(leased, handling context.Context, l *lease) {
 		m.mu.Unlock()
 		results, isCommitted := m.process(handling, l, part, l.done)
 		m.mu.Lock()
-		// The worker itself gives up if a commit finds the lease lost, for example.
-		if leased.Err() != nil && !isCommitted || !slices.ContainsFunc(results, outcome.isOfHandler) {
+		// The worker itself gives up if a commit finds the lease lost, for example. Other outcomes are sent however late
+		// they are, because only the server knows whether they still count.
+		if !slices.ContainsFunc(results, outcome.isOfHandler) {
 			return
 		}
 		if at := slices.IndexFunc(results, func(one outcome) bool { return one.isShared }); at >= 0 {

@@ -2,6 +2,7 @@ package proglog
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -17,17 +18,23 @@ const (
 	missingTimeMax = 30 * time.Second
 	// A leader that responds late is taken to be busy, until that has lasted this long.
 	busyTimeMax = 2 * time.Second
+	// wholeTopic stands in place of a partition for the topic itself, as long as it has no partitions.
+	wholeTopic = -1
 )
 
-// scheduler lets a worker take part in a consumer group of a partitioned topic:
+// scheduler is the loop of a worker:
 //
 //  1. FindReadyPartitions queues a turn for each partition that may have records. It is called when the worker is idle,
 //     and otherwise every refreshTime, so that a busy partition does not hide the others.
 //  2. A turn waits for the rate limit and for one of the worker's slots. It then receives and works until a Receive is
 //     empty, the rate limit is reached, or turnTime has passed and another partition waits.
 //  3. A full delivery queues another turn. So one partition can occupy all slots, and several share them in rotation.
+//     Two in a row queue two turns, so that a backlog fills n slots in log n round trips.
 //  4. A Receive without a response after stallTime gives up its slot, so that a partition without a leader holds up no
 //     other.
+//
+// A topic without partitions needs neither 1 nor 4. Instead, one Receive at a time waits for records, which saves a round
+// trip. Either way, an idle worker has one call in flight.
 type scheduler struct {
 	*worker
 	// slots holds a token for each turn that works. Go serves blocked senders in order.
@@ -35,6 +42,8 @@ type scheduler struct {
 	idle  chan struct{}
 	size  *deliverySize
 	turns sync.WaitGroup
+	// hasWaiter is true while a Receive waits for records of the whole topic.
+	hasWaiter, isPartitioned atomic.Bool
 
 	mu          sync.Mutex
 	partitions  map[int]*scheduled
@@ -42,7 +51,10 @@ type scheduler struct {
 }
 
 type scheduled struct {
-	isQueued bool
+	// isDouble makes the queued turn queue another one when it begins.
+	isQueued, isDouble bool
+	// wasFull is true if its last Receive got all the records that it asked for.
+	wasFull bool
 	// receiving counts its calls of Receive in flight.
 	receiving int
 	// spare holds the members that are not in use.
@@ -50,12 +62,17 @@ type scheduled struct {
 	memberCount int
 }
 
-func runPartitions(w *worker, layout *layout, concurrency int) {
+func runTurns(w *worker, concurrency int) {
 	s := &scheduler{
 		worker: w, slots: make(chan struct{}, concurrency), idle: make(chan struct{}, 1),
 		partitions: map[int]*scheduled{}, size: newDeliverySize(w.batchSize),
 	}
-	defer s.turns.Wait()
+	s.queue(wholeTopic, true)
+	s.turns.Wait()
+}
+
+func (s *scheduler) poll(layout *layout) {
+	w := s.worker
 	type outage struct {
 		since      time.Time
 		isReported bool
@@ -64,7 +81,9 @@ func runPartitions(w *worker, layout *layout, concurrency int) {
 	// The first response names the unavailable partitions at once.
 	for wait := time.Duration(0); w.ctx.Err() == nil; wait = pollTime {
 		var response pb.FindReadyPartitionsResponse
-		request := &pb.FindReadyPartitionsRequest{Topic: w.topic.name, Group: w.name, Wait: durationpb.New(wait)}
+		request := &pb.FindReadyPartitionsRequest{
+			Topic: w.topic.name, Group: w.name, Member: w.id, Wait: durationpb.New(wait),
+		}
 		c := &call{method: "GroupService/FindReadyPartitions", wait: wait, request: request, response: &response}
 		err := w.retrier.do(w.ctx, c)
 		// A topic that is partitioned by client may have grown.
@@ -137,29 +156,37 @@ func (s *scheduler) turn(partition int, p *scheduled) {
 		return
 	}
 	s.mu.Lock()
-	p.isQueued = false
+	isDouble := p.isDouble
+	p.isQueued, p.isDouble = false, false
 	s.queuedCount--
 	if len(p.spare) == 0 {
 		p.memberCount++
-		p.spare = append(p.spare, s.newMember(partitionName(s.topic.name, partition), partition, p.memberCount))
+		p.spare = append(p.spare, s.newMember(partition, p.memberCount))
 	}
 	m := p.spare[len(p.spare)-1]
 	p.spare = p.spare[:len(p.spare)-1]
 	s.mu.Unlock()
+	if isDouble {
+		s.queue(partition, true)
+	}
 
 	var err *Error
 	for start := time.Now(); wanted > 0 && s.ctx.Err() == nil; wanted = s.permits.tryTake(s.size.get()) {
 		var l *lease
-		s.noteReceiving(p, 1)
-		stall := time.AfterFunc(stallTime, func() { <-s.slots })
-		l, err = m.receivePermitted(wanted, 0)
-		hasSlot = stall.Stop()
-		s.noteReceiving(p, -1)
+		if partition == wholeTopic {
+			l, err = s.receiveWhole(m, wanted)
+		} else {
+			s.noteReceiving(p, 1)
+			stall := time.AfterFunc(stallTime, func() { <-s.slots })
+			l, err = m.receivePermitted(wanted, 0)
+			hasSlot = stall.Stop()
+			s.noteReceiving(p, -1)
+		}
+		if err == nil {
+			s.queueNext(partition, p, l != nil && len(l.records) == wanted)
+		}
 		if l == nil {
 			break
-		}
-		if len(l.records) == wanted {
-			s.queue(partition, true)
 		}
 		m.work(l, s.size, func() { hasSlot = hasSlot || s.acquire() })
 		if !hasSlot || time.Since(start) >= turnTime && s.isOtherQueued(p) {
@@ -182,6 +209,33 @@ func (s *scheduler) turn(partition int, p *scheduled) {
 	p.spare = append(p.spare, m)
 	if s.queuedCount == 0 {
 		notify(s.idle)
+	}
+}
+
+func (s *scheduler) receiveWhole(m *member, wanted int) (*lease, *Error) {
+	var wait time.Duration
+	if !s.hasWaiter.Swap(true) {
+		defer s.hasWaiter.Store(false)
+		wait = pollTime
+	}
+	l, err := m.receivePermitted(wanted, wait)
+	layout := layoutOf(err)
+	if layout == nil {
+		return l, err
+	}
+	if !s.isPartitioned.Swap(true) {
+		s.turns.Go(func() { s.poll(layout) })
+	}
+	return nil, nil
+}
+
+// queueNext queues the turns that the result of a Receive calls for.
+func (s *scheduler) queueNext(partition int, p *scheduled, isFull bool) {
+	s.mu.Lock()
+	p.isDouble, p.wasFull = isFull && p.wasFull, isFull
+	s.mu.Unlock()
+	if isFull || !s.isPartitioned.Load() && !s.hasWaiter.Load() {
+		s.queue(partition, true)
 	}
 }
 

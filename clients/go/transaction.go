@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -132,10 +133,18 @@ func (tx *Tx) Latest(ctx context.Context, topic *Topic, keys ...[]byte) ([]*Stor
 	return records, nil
 }
 
-// Staged returns the records that have been staged for a topic, for example in the test of a handler.
+// Staged returns the records that have been staged for a topic, for example in the test of a handler. A delay
+// appears as NotBefore, and counts from now.
 func (tx *Tx) Staged(topic *Topic) (records []*StoredRecord) {
 	for _, o := range tx.outputsOf(topic) {
-		records = append(records, o.stored())
+		record := o.stored()
+		record.ID = o.options.GetId()
+		if delay := o.options.GetDelay(); delay != nil {
+			record.NotBefore = time.Now().Add(delay.AsDuration())
+		} else if micros := o.options.GetNotBeforeUnixUs(); micros != 0 {
+			record.NotBefore = time.UnixMicro(micros)
+		}
+		records = append(records, record)
 	}
 	return records
 }

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,6 +20,8 @@ import (
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
+
+	"example.com/proglog/internal/pb"
 )
 
 const (
@@ -425,6 +428,12 @@ type retrier struct {
 	isStarting atomic.Bool
 }
 
+// A call that fails for less than this, as during an election, is no outage.
+const lastingTime = 3 * time.Second
+
+// A server at its connection limit says so, or resets new connections. net/http reports some of these only as text.
+var atConnectionLimit = regexp.MustCompile("ENHANCE_YOUR_CALM|connection reset|broken pipe")
+
 func (c *Client) retrier(isPatient bool) *retrier {
 	r := &retrier{client: c, isPatient: isPatient}
 	r.isStarting.Store(!c.waitForServer)
@@ -439,14 +448,21 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 	}
 	var delays backoff
 	var reported *Error
-	mayBeDone := false
+	var failedAt time.Time
+	mayBeDone, isOutage := false, false
 	for isFirst := true; ; isFirst = false {
 		err := t.inTurn(ctx, c, len(t.urls))
-		if err == nil || err.Reason != "" {
+		if err == nil || err.Reason != "" || r.isPatient && atConnectionLimit.MatchString(err.Message) {
 			r.isStarting.Store(false)
 		}
 		if err == nil {
+			if isOutage {
+				r.client.endOutage(c.method, time.Since(failedAt))
+			}
 			return nil
+		}
+		if isFirst {
+			failedAt = time.Now()
 		}
 		mayBeDone = mayBeDone || err.MayBeDone
 		reported = err.after(reported)
@@ -459,9 +475,17 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 			return reported.withOutcome(mayBeDone)
 		}
 		isStale := err.Reason == ReasonNoQuorum || err.Reason == ReasonAccessUnknown
-		isLasting := isStale && !isFirst || time.Since(start) > c.wait+r.client.timeout
+		isLasting := isStale && !isFirst || time.Since(failedAt) >= min(lastingTime, r.client.timeout)
 		if r.isPatient && ctx.Err() == nil && isLasting {
+			isOutage = true
 			r.client.warnOfOutage(c.method, err)
+			// Without a wait, the response shows the end of the outage at once.
+			switch request := c.request.(type) {
+			case *pb.ReceiveRequest:
+				request.Wait = nil
+			case *pb.FindReadyPartitionsRequest:
+				request.Wait = nil
+			}
 		}
 		if !sleep(ctx, delay) {
 			return contextError(ctx, mayBeDone)
@@ -479,6 +503,17 @@ func (c *Client) warnOfOutage(method string, err *Error) {
 	c.mu.Unlock()
 	if isDue {
 		c.logger.Warn("proglog: a call keeps failing, and is being retried", "method", method, "error", err)
+	}
+}
+
+// endOutage logs the success of a call, once for all calls that a reported outage has affected.
+func (c *Client) endOutage(method string, length time.Duration) {
+	c.mu.Lock()
+	wasReported := !c.warnedAt.IsZero()
+	c.warnedAt = time.Time{}
+	c.mu.Unlock()
+	if wasReported {
+		c.logger.Warn("proglog: the outage has ended", "method", method, "after", length.Round(time.Second))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -71,7 +72,9 @@ type worker struct {
 	// handling ends at the deadline of a shutdown.
 	ctx, values, handling context.Context
 	stop                  func()
-	id                    string
+	// The members of the whole topic have other IDs, because partition 0 inherits their sequence numbers.
+	id, wholeID string
+	isAnswered  atomic.Bool
 	// stops holds the names of the partitions in which the group has stopped at its limit of dead letters.
 	stops sync.Map
 
@@ -131,8 +134,8 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 	defer done()
 	values, done := until(context.WithoutCancel(ctx), c.life)
 	defer done()
-	handling, cancel := context.WithCancel(c.handling)
-	defer cancel()
+	handling, interrupt := context.WithCancelCause(c.handling)
+	defer interrupt(nil)
 	retrier := c.retrier(true)
 	if options.CreateAt != nil {
 		_, err := g.create(ctx, retrier, *options.CreateAt, GroupSettings{})
@@ -141,39 +144,19 @@ func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, opt
 		}
 	}
 	host, _ := os.Hostname()
-	newWorker := func() *worker {
-		w := &worker{
-			Group: g, client: c, handle: c.wrapHandler(handle), values: values, id: workerID(host),
-			batchSize: batchSize, timeLimit: min(options.TimeLimit, timeoutMax), permits: newPermits(options.RateLimit),
-			unpausedCount: concurrency, retrier: retrier,
-		}
-		w.ctx, w.stop = context.WithCancel(ctx)
-		var interrupt context.CancelCauseFunc
-		w.handling, interrupt = context.WithCancelCause(handling)
-		context.AfterFunc(w.ctx, func() {
-			if w.foundLayout() != nil {
-				// The topic has grown. That is no shutdown, so the running handlers may finish.
-				<-ctx.Done()
-			}
-			if options.ShutdownTimeout > 0 && sleep(handling, options.ShutdownTimeout) {
-				interrupt(ErrClosed)
-			}
-		})
-		return w
+	w := &worker{
+		Group: g, client: c, handle: c.wrapHandler(handle), values: values, handling: handling, id: workerID(host),
+		batchSize: batchSize, timeLimit: min(options.TimeLimit, timeoutMax), permits: newPermits(options.RateLimit),
+		unpausedCount: concurrency, retrier: retrier, wholeID: workerID(host),
 	}
-	// The server shares the records among the members, and gives those of a key to one member at a time.
-	w := newWorker()
+	w.ctx, w.stop = context.WithCancel(ctx)
 	defer w.stop()
-	var members sync.WaitGroup
-	for number := range concurrency {
-		members.Go(func() { w.runMember(w.newMember(g.topic.name, 0, number)) })
-	}
-	members.Wait()
-	if layout := w.foundLayout(); layout != nil {
-		w = newWorker()
-		defer w.stop()
-		runPartitions(w, layout, concurrency)
-	}
+	context.AfterFunc(w.ctx, func() {
+		if options.ShutdownTimeout > 0 && sleep(handling, options.ShutdownTimeout) {
+			interrupt(ErrClosed)
+		}
+	})
+	runTurns(w, concurrency)
 	return w.err.orNil()
 }
 
@@ -198,41 +181,14 @@ func (w *worker) fail(err *Error) {
 	w.stop()
 }
 
-// foundLayout returns nil unless the worker has stopped because its topic is partitioned.
-func (w *worker) foundLayout() *layout {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return layoutOf(w.err)
-}
-
 func (w *worker) warn(message string, args ...any) {
 	w.client.logger.Warn("proglog: "+message, append([]any{"topic", w.topic.name, "group", w.name}, args...)...)
 }
 
-func (w *worker) newMember(topic string, partition, number int) *member {
-	return &member{worker: w, topic: topic, partition: partition, id: w.id + "-" + strconv.Itoa(number)}
-}
-
-func (w *worker) runMember(m *member) {
-	defer m.close()
-	size := newDeliverySize(w.batchSize)
-	for w.ctx.Err() == nil {
-		count := w.permits.tryTake(size.get())
-		if count == 0 {
-			// The wait may be longer than the lease of the finished records.
-			if err := m.drain(); err != nil {
-				w.fail(err)
-				return
-			}
-			if count = w.permits.take(w.ctx, size.get()); count == 0 {
-				return
-			}
-		}
-		l, err := m.receivePermitted(count, pollTime)
-		if err != nil {
-			w.fail(err)
-		} else if l != nil {
-			m.work(l, size, nil)
-		}
+func (w *worker) newMember(partition, number int) *member {
+	suffix := "-" + strconv.Itoa(number)
+	if partition == wholeTopic {
+		return &member{worker: w, topic: w.topic.name, id: w.wholeID + suffix}
 	}
+	return &member{worker: w, topic: partitionName(w.topic.name, partition), partition: partition, id: w.id + suffix}
 }

@@ -5,6 +5,7 @@ import { type MemberProcess, memberName } from "../base/member-names.ts";
 import { pause } from "../base/pause.ts";
 import type { Outcome } from "../gen/proglog/v1/group_service_pb.ts";
 import type { GroupStops } from "./group-stops.ts";
+import { LASTING_MS, type OutageLog } from "./outage-log.ts";
 import { randomId } from "./random.ts";
 import type { CallFailure } from "./servers.ts";
 
@@ -71,6 +72,9 @@ export interface GroupCalls<R extends Delivered> {
 /** A lease is renewed when half of it is left, and then as often as this while that fails. */
 const RENEW_MS_MIN = 200;
 
+/** How often the renewal of a lease that has ended is tried. */
+const LATE_RENEW_MS = 1_000;
+
 /** How often a member asks a group that has stopped at its limit of dead letters. */
 const STOPPED_POLL_MS = 1_000;
 
@@ -110,21 +114,27 @@ export interface GroupMemberOptions<R extends Delivered> {
   /** Told once when the connection is lost, and once when it is back. */
   readonly onLost?: (failure: CallFailure) => void;
   readonly onResumed?: () => void;
+  readonly outages?: OutageLog;
   /** If present, `receive` waits for a group that has stopped at its limit of dead letters, instead of failing. */
   readonly stops?: GroupStops | undefined;
   /** Told how many records others had got before they were settled here: their work is done twice. */
   readonly onTaken?: (count: number) => void;
 }
 
-/** `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. */
+/**
+ * `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. In an
+ * outage, the call should not wait for records, so that its response shows the end of the outage at once.
+ */
 export function retrier(options: Omit<GroupMemberOptions<Delivered>, "groups">) {
   const { clock, signal } = options;
   const state = options.contact ?? { wasAnswered: false };
   const repeat = async <T>(
-    call: (onSend: () => void) => Promise<T>,
+    call: (onSend: () => void, isOutage: boolean) => Promise<T>,
   ): Promise<[answer: T, sentMs: number]> => {
     const backoff = new Backoff(options.random);
     let lostMs: number | undefined;
+    let failedMs: number | undefined;
+    let isOutage = false;
     let sentMs = 0;
     const onSend = () => {
       sentMs = clock.monotonicMs();
@@ -132,7 +142,8 @@ export function retrier(options: Omit<GroupMemberOptions<Delivered>, "groups">) 
     for (;;) {
       onSend();
       try {
-        const answer = await call(onSend);
+        const answer = await call(onSend, isOutage);
+        if (isOutage) options.outages?.ended(failedMs as number, clock.monotonicMs());
         if (lostMs !== undefined) options.onResumed?.();
         state.wasAnswered = true;
         return [answer, sentMs];
@@ -145,6 +156,9 @@ export function retrier(options: Omit<GroupMemberOptions<Delivered>, "groups">) 
         if (!mayRetry || !failure.isRetryable || isLate) throw thrown;
         if (lostMs === undefined) options.onLost?.(failure);
         lostMs ??= sentMs;
+        failedMs ??= clock.monotonicMs();
+        isOutage = options.outages !== undefined && clock.monotonicMs() - failedMs >= LASTING_MS;
+        if (isOutage) options.outages?.failed(failedMs, clock.monotonicMs(), failure);
       }
       await pause(clock, backoff.nextDelayMs(), signal);
     }
@@ -177,10 +191,10 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     return groups.settle({ topic, group, member, sequence: settles, settlements }, { timeoutMs });
   };
   /** @returns false when others have the records already */
-  const renew = async (delivery: Delivery<R>) => {
+  const renew = async (delivery: Delivery<R>, isLate: boolean) => {
     const { id: deliveryId, openOffset } = delivery;
     const sentMs = clock.monotonicMs();
-    const leftMs = Math.max(1, delivery.leaseEndMs - sentMs);
+    const leftMs = isLate ? answerMs : Math.max(1, delivery.leaseEndMs - sentMs);
     const renewal = { deliveryId, offsets: [openOffset], outcome: OUTCOME.renewed };
     try {
       const { leaseEndsAfter, lostCount } = await sendSettlements([renewal], leftMs);
@@ -188,7 +202,7 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
       if (lostCount > 0) return delivery.openOffset !== openOffset;
       delivery.leaseEndMs = sentMs + lengthOf(leaseEndsAfter);
     } catch {
-      // It is tried again as long as the lease lasts.
+      // It is tried again as long as the work lasts.
     }
     return true;
   };
@@ -217,7 +231,9 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     };
     const call = { timeoutMs: waitMs + answerMs, signal };
     unanswered = request;
-    const [answer, sentMs] = await repeat((onSend) => groups.receive(request, { ...call, onSend }));
+    const [answer, sentMs] = await repeat((onSend, isOutage) =>
+      groups.receive(isOutage ? { ...request, wait: toDuration(0) } : request, { ...call, onSend }),
+    );
     unanswered = undefined;
     waiting = [];
     const { records, deliveryId: id, leaseEndsAfter, lostCount } = answer;
@@ -313,7 +329,7 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     },
     /**
      * Does `work` and renews the lease meanwhile. The signal is aborted when the lease has ended all the same: others
-     * may have the records then, so the work must stop.
+     * may have the records then, so the work should stop. If it continues, so do the renewals, until the server refuses one.
      */
     async whileLeased<T>(
       delivery: Delivery<R>,
@@ -325,10 +341,11 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
       const renewInTime = () => {
         if (isOver) return;
         const leftMs = delivery.leaseEndMs - clock.monotonicMs();
-        if (leftMs <= 0) return ended.abort();
-        const delayMs = Math.min(leftMs, Math.max(leftMs / 2, RENEW_MS_MIN));
+        if (leftMs <= 0) ended.abort();
+        const delayMs =
+          leftMs <= 0 ? LATE_RENEW_MS : Math.min(leftMs, Math.max(leftMs / 2, RENEW_MS_MIN));
         cancel = clock.schedule(delayMs, async () => {
-          if (await renew(delivery)) renewInTime();
+          if (await renew(delivery, leftMs <= 0)) renewInTime();
           else ended.abort();
         });
       };

@@ -1,15 +1,17 @@
 /*
- * Lets one worker take part in a consumer group of a partitioned topic (ADR 27). The worker has `concurrency` slots and a
- * queue of the partitions that may have records:
+ * The loop of a worker (ADR 27). It has `concurrency` slots and a queue of the partitions that may have records:
  *
  * 1. One FindReadyPartitions at a time fills the queue. It is called when a slot has nothing to do, and otherwise at most
  *    every REFRESH_MS, so that a busy partition does not hide the others.
  * 2. A free slot begins a *turn* at the first partition of the queue: it receives and works until a Receive is empty, or
  *    until TURN_MS have passed and another partition waits.
  * 3. A full delivery puts its partition at the end of the queue. So one partition can occupy all slots, and several
- *    share them in rotation.
+ *    share them in rotation. After two in a row it begins two turns, so that a backlog fills n slots in log n round trips.
  * 4. A Receive without a response after STALL_MS gives up its slot, so that a partition without a leader holds up no
  *    other. If it gets records later, they take the next free slot.
+ *
+ * A topic without partitions needs neither 1 nor 4. Instead, one Receive at a time waits for records, which saves a round
+ * trip. Either way, an idle worker has one call in flight.
  */
 import { deferred } from "../base/deferred.ts";
 import { partitionName } from "../base/partitions.ts";
@@ -53,7 +55,7 @@ export interface ReadyPartitions {
 
 export interface PartitionedGroupCalls<R extends Delivered> extends GroupCalls<R> {
   findReadyPartitions(
-    request: { topic: string; group: string; wait: Duration },
+    request: { topic: string; group: string; member: string; wait: Duration },
     options: { readonly timeoutMs: number; readonly signal: AbortSignal },
   ): Promise<ReadyPartitions>;
 }
@@ -61,6 +63,8 @@ export interface PartitionedGroupCalls<R extends Delivered> extends GroupCalls<R
 export interface SchedulerOptions<R extends Delivered> extends GroupMemberOptions<R> {
   readonly groups: PartitionedGroupCalls<R>;
   readonly concurrency: number;
+  /** Receives from the topic itself, until the server says that it is partitioned. */
+  readonly mayBeUnpartitioned?: boolean;
   /** How many records the next Receive asks for. 0 ends the work. */
   readonly recordsMax: () => number;
   /** A turn waits for it before each Receive. */
@@ -80,6 +84,7 @@ export interface SchedulerOptions<R extends Delivered> extends GroupMemberOption
 /** What the worker keeps for one partition. */
 interface Partition<R extends Delivered> {
   readonly index: number;
+  readonly name: string;
   /** The members that are not in use. */
   readonly idle: GroupMember<R>[];
   memberCount: number;
@@ -92,6 +97,8 @@ interface Partition<R extends Delivered> {
   isDown: boolean;
   /** Its last Receive was empty, although it was reported as unavailable. */
   wasTried: boolean;
+  /** The number of its latest calls of Receive that got all the records that they asked for. */
+  fullCount: number;
 }
 
 /**
@@ -105,7 +112,7 @@ export function runPartitions<R extends Delivered>(options: SchedulerOptions<R>)
 class Scheduler<R extends Delivered> {
   readonly #options: SchedulerOptions<R>;
   /** All partitions use the same member names, which begin with this. */
-  readonly #id: string;
+  #id: string;
   readonly #ended = new AbortController();
   readonly #signal: AbortSignal;
   readonly #repeat: ReturnType<typeof retrier>["repeat"];
@@ -114,6 +121,8 @@ class Scheduler<R extends Delivered> {
   /** Turns that have records and wait for a slot. */
   readonly #late: (() => void)[] = [];
   readonly #done = deferred<void>();
+  /** The topic itself, as long as it has no partitions. */
+  #whole: Partition<R> | undefined;
   #failure: { readonly error: unknown } | undefined;
   #freeSlots: number;
   /** The calls of Receive in flight that have a slot. */
@@ -121,12 +130,15 @@ class Scheduler<R extends Delivered> {
   /** The turns that have not ended, and the poll. */
   #tasks = 0;
   #isPolling = false;
+  /** The member whose Receive waits for records of the whole topic. */
+  #waiter: GroupMember<R> | undefined;
   #polledMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: SchedulerOptions<R>) {
     this.#options = options;
     this.#id = newMemberName(options.owner);
     this.#freeSlots = options.concurrency;
+    if (options.mayBeUnpartitioned) this.#whole = newPartition(0, options.topic);
     this.#signal = AbortSignal.any([options.signal, this.#ended.signal]);
     this.#repeat = retrier({ ...options, signal: this.#signal, waitsForServer: true }).repeat;
   }
@@ -149,13 +161,14 @@ class Scheduler<R extends Delivered> {
       if (this.#tasks === 0) this.#done.resolve();
       return;
     }
+    if (this.#whole && !this.#waiter) this.#queue.add(this.#whole);
     for (const partition of this.#queue) {
       if (this.#freeSlots === 0) break;
       this.#freeSlots -= 1;
       this.#queue.delete(partition);
       void this.#track(this.#turn(partition));
     }
-    if (this.#isPolling) return;
+    if (this.#whole || this.#isPolling) return;
     // A poll that does not wait would be repeated without a pause while other turns run.
     const isIdle = endsWhenIdle ? this.#tasks === 0 : this.#freeSlots > 0 && this.#receiving === 0;
     if (isIdle || clock.monotonicMs() - this.#polledMs >= REFRESH_MS)
@@ -180,10 +193,14 @@ class Scheduler<R extends Delivered> {
     const isAlone = this.#tasks === 0;
     // The first response names the unavailable partitions at once.
     const waitMs = endsWhenIdle || this.#polledMs === Number.NEGATIVE_INFINITY ? 0 : WAIT_MS;
-    const request = { topic, group, wait: toDuration(waitMs) };
     const call = { timeoutMs: waitMs + answerMs, signal: this.#signal };
     this.#isPolling = true;
-    const [answer] = await this.#repeat(() => groups.findReadyPartitions(request, call));
+    const [answer] = await this.#repeat((_, isOutage) =>
+      groups.findReadyPartitions(
+        { topic, group, member: this.#id, wait: toDuration(isOutage ? 0 : waitMs) },
+        call,
+      ),
+    );
     const ready = answer.readyPartitions.map((index) => this.#partition(index));
     // A Receive in flight finds the same records.
     for (const partition of ready) if (partition.receiving === 0) this.#queue.add(partition);
@@ -226,19 +243,33 @@ class Scheduler<R extends Delivered> {
 
   /** It is called with a slot. */
   async #turn(partition: Partition<R>): Promise<void> {
-    const { clock, limit, recordsMax, work } = this.#options;
+    const { clock, limit, recordsMax, topic, work } = this.#options;
     const member = partition.idle.pop() ?? this.#newMember(partition);
     const endMs = clock.monotonicMs() + TURN_MS;
     const slot = { isHeld: true };
     try {
       try {
         do {
+          if (partition === this.#whole) this.#waiter ??= member;
           const wanted = limit
             ? await limit.reserve(member, recordsMax(), this.#signal)
             : recordsMax();
-          const delivery = await this.#receive(partition, member, wanted, slot);
-          if (delivery === undefined) break;
-          if (delivery.records.length === wanted) this.#queue.add(partition);
+          const delivery = await (partition.name === topic
+            ? this.#receiveWhole(member, wanted)
+            : this.#receive(partition, member, wanted, slot));
+          partition.fullCount = delivery?.records.length === wanted ? partition.fullCount + 1 : 0;
+          if (delivery === undefined) {
+            if (member === this.#waiter) continue;
+            this.#queue.delete(partition);
+            break;
+          }
+          // The topic may have grown since the call began.
+          if (partition.name === topic && !this.#whole) partition.fullCount = 0;
+          if (partition.fullCount > 1 && slot.isHeld) {
+            this.#queue.add(partition);
+            this.#advance();
+          }
+          if (partition.fullCount > 0) this.#queue.add(partition);
           const isLeased = slot.isHeld || (await this.#regainSlot(member, delivery, slot));
           this.#advance();
           if (this.#signal.aborted) release(member, delivery);
@@ -269,6 +300,21 @@ class Scheduler<R extends Delivered> {
     return this.#late.length > 0 || this.#queue.size > (this.#queue.has(partition) ? 1 : 0);
   }
 
+  async #receiveWhole(member: GroupMember<R>, wanted: number): Promise<Delivery<R> | undefined> {
+    try {
+      const delivery = await member.receive(wanted, member === this.#waiter ? WAIT_MS : 0);
+      if (delivery && member === this.#waiter) this.#waiter = undefined;
+      return delivery;
+    } catch (thrown) {
+      if (this.#options.failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
+      // Partition 0 knows the names and sequence numbers of the members so far.
+      if (this.#whole) this.#id = newMemberName(this.#options.owner);
+      this.#whole = undefined;
+      this.#waiter = undefined;
+      return undefined;
+    }
+  }
+
   async #receive(
     partition: Partition<R>,
     member: GroupMember<R>,
@@ -287,7 +333,6 @@ class Scheduler<R extends Delivered> {
     });
     try {
       const delivery = await member.receive(wanted, 0);
-      if (delivery === undefined) this.#queue.delete(partition);
       partition.wasTried = delivery === undefined && partition.isDown;
       return delivery;
     } finally {
@@ -311,34 +356,42 @@ class Scheduler<R extends Delivered> {
   }
 
   #partition(index: number): Partition<R> {
-    const partition = this.#partitions.get(index) ?? {
-      index,
-      idle: [],
-      memberCount: 0,
-      receiving: 0,
-      stalled: 0,
-      unavailableMs: undefined,
-      isDown: false,
-      wasTried: false,
-    };
+    const partition =
+      this.#partitions.get(index) ??
+      newPartition<R>(index, partitionName(this.#options.topic, index));
     this.#partitions.set(index, partition);
     return partition;
   }
 
   #newMember(partition: Partition<R>): GroupMember<R> {
+    partition.memberCount += 1;
+    const own = {
+      signal: this.#signal,
+      topic: partition.name,
+      member: `${this.#id}-${partition.memberCount}`,
+    };
+    if (partition === this.#whole) return groupMember({ ...this.#options, ...own });
     // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
     const { onLost, onResumed, ...options } = this.#options;
-    partition.memberCount += 1;
     // The last try at a partition that is down has already waited for a leader when it fails.
     const waitsForServer = !(options.endsWhenIdle && partition.isDown);
-    return groupMember({
-      ...options,
-      signal: this.#signal,
-      waitsForServer,
-      topic: partitionName(options.topic, partition.index),
-      member: `${this.#id}-${partition.memberCount}`,
-    });
+    return groupMember({ ...options, ...own, waitsForServer });
   }
+}
+
+function newPartition<R extends Delivered>(index: number, name: string): Partition<R> {
+  return {
+    index,
+    name,
+    idle: [],
+    memberCount: 0,
+    receiving: 0,
+    stalled: 0,
+    unavailableMs: undefined,
+    isDown: false,
+    wasTried: false,
+    fullCount: 0,
+  };
 }
 
 function release<R extends Delivered>(member: GroupMember<R>, delivery: Delivery<R>): void {

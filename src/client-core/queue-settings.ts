@@ -53,7 +53,7 @@ export function groupWarning(
     flags.push(`--${flag} ${print(asked)}`);
   }
   if (flags.length === 0) return undefined;
-  return `the group ${group} of topic ${topic} exists, and ${facts.join(", and ")}. To change that, run: proglog group update ${topic} ${group} ${flags.join(" ")}`;
+  return `the group ${group} of topic ${topic} exists, and ${facts.join(", and ")}. To change that, run: proglog queue update ${topic} ${group} ${flags.join(" ")}`;
 }
 
 export function retentionWarning(

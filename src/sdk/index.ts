@@ -9,7 +9,7 @@ import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
-export { jobId } from "./jobs/job-id.ts";
+export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export type * from "./jobs/types.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";

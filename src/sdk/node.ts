@@ -14,7 +14,7 @@ import { thisProcess } from "./transport/node-process.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
-export { jobId } from "./jobs/job-id.ts";
+export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export { SchemaError } from "./values/schema-error.ts";

@@ -5,6 +5,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { deferred } from "../base/deferred.ts";
 import { randomId } from "../client-core/random.ts";
+import { contentsOf, numberIn } from "../client-core/wire.ts";
+import {
+  DURATION_NANOS_TAG,
+  DURATION_SECONDS_TAG,
+  RECORD_OPTIONS_DELAY_TAG,
+  RECORD_OPTIONS_ID_TAG,
+  RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG,
+} from "../gen/fields.ts";
 import { toRetryDelayMs } from "./groups/attempts.ts";
 import { checkKnown } from "./input.ts";
 import { Staging, stagedRecord } from "./transactions/staging.ts";
@@ -35,7 +43,7 @@ export interface TestServer {
 
 /**
  * Starts a server on a free port of 127.0.0.1, with a temporary data directory that it does not sync. The executable is the
- * one that the variable `PROGLOG_BIN` names, or else `proglog` on the PATH.
+ * one that the variable `PROGLOG_BIN` names, or else `proglog` on the PATH. The server stops if this process is killed.
  *
  * @param options `flags` are further arguments of `proglog serve`
  * @throws {Error} if the executable is missing, or the server does not start
@@ -52,7 +60,7 @@ export async function startTestServer(
   const variables = Object.entries(process.env).filter(([name]) => !name.startsWith("PROGLOG_"));
   const flags = ["--config", config, "--data-dir", join(dir, "data"), "--sync", "none"];
   const args = ["serve", "--listen", "127.0.0.1:0", ...flags, ...(options.flags ?? [])];
-  const env = Object.fromEntries(variables);
+  const env = { ...Object.fromEntries(variables), PROGLOGTEST_OWNER_PID: `${process.pid}` };
   const child = spawn(program, args, { env, stdio: ["ignore", "ignore", "pipe"] });
   const [ready, ended] = [deferred<string>(), deferred<void>()];
   const refuse = (why: string) => ready.reject(new Error(`Cannot start ${program}: ${why}`));
@@ -96,11 +104,13 @@ export interface TestJob<Read = LogRecord> extends Job<Read>, WithTransaction {
   readonly retryAfterMs?: number;
   /** The error that was passed to `fail`. */
   readonly error?: unknown;
-  /** The records that were staged in its transaction, which is never committed. @throws {SchemaError} */
+  /** The records that were staged in its transaction, which is never committed. A delay counts from `record.time`. @throws {SchemaError} */
   staged(): Promise<{ readonly topic: string; readonly record: LogRecord }[]>;
 }
 
-export type TestJobOptions = Partial<Pick<Job, "attempt" | "idempotencyKey" | "signal">>;
+export type TestJobOptions = Partial<
+  Pick<Job, "attempt" | "isLastAttempt" | "idempotencyKey" | "signal">
+>;
 
 /**
  * Builds the job that a worker would get for a record. Call a handler as `handle(job.record, job)`, and a batch handler as
@@ -117,8 +127,8 @@ export async function testJob(
   given: unknown,
   options: TestJobOptions & { readonly schema?: Schema } = {},
 ): Promise<TestJob> {
-  checkKnown(options, { attempt: 1, idempotencyKey: 1, signal: 1, schema: 1 });
-  const { schema, attempt = 1, idempotencyKey = randomId() } = options;
+  checkKnown(options, { attempt: 1, isLastAttempt: 1, idempotencyKey: 1, signal: 1, schema: 1 });
+  const { schema, attempt = 1, isLastAttempt, idempotencyKey = randomId() } = options;
   const parts = partsOf(given as AnyRecord, schema !== undefined);
   const copy = (content: string | Uint8Array): Bytes => Uint8Array.from(bytesOf(content));
   const record: LogRecord = {
@@ -137,18 +147,36 @@ export async function testJob(
   const refusal = schema && (await addData(schema, record));
   if (refusal) throw refusal;
   const signal = options.signal ?? new AbortController().signal;
-  const transaction = new Staging(undefined, signal);
+  const transaction = new Staging(undefined, () => signal);
   const job: TestJob = {
     record,
     attempt,
+    isLastAttempt,
     idempotencyKey,
     signal,
     transaction,
     staged: async () =>
-      (await transaction.outputs()).map((one) => ({ topic: one.topic, record: stagedRecord(one) })),
+      (await transaction.outputs()).map((one) => ({
+        topic: one.topic,
+        record: withOptions(stagedRecord(one), one.options, record.time),
+      })),
     retryAfter: (delay: Duration) =>
       void Object.assign(job, { retryAfterMs: toRetryDelayMs(delay) }),
     fail: (error) => void Object.assign(job, { error }),
   };
   return job;
+}
+
+/** Adds the ID and the due time of an encoded RecordOptions message, as a server would at the time `now`. */
+function withOptions(record: LogRecord, options: Uint8Array | undefined, now: Date): LogRecord {
+  if (options === undefined) return record;
+  const [id] = contentsOf(options, RECORD_OPTIONS_ID_TAG);
+  if (id) Object.defineProperty(record, "id", { value: new TextDecoder().decode(id) });
+  const [delay] = contentsOf(options, RECORD_OPTIONS_DELAY_TAG);
+  const dueMs = delay
+    ? now.getTime() +
+      numberIn(delay, DURATION_SECONDS_TAG) * 1_000 +
+      numberIn(delay, DURATION_NANOS_TAG) / 1_000_000
+    : numberIn(options, RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG) / 1_000;
+  return dueMs > 0 ? Object.assign(record, { notBefore: new Date(dueMs) }) : record;
 }

@@ -266,6 +266,8 @@ export interface Transaction {
 export interface Delivery {
   /** The number of this attempt to process the record, starting at 1. */
   readonly attempt: number;
+  /** True if a failure of this attempt makes the record a dead letter. A worker always sets it. */
+  readonly isLastAttempt?: boolean | undefined;
   /**
    * Identifies the record. It is the same on every attempt, and differs for every other record of any partition or topic.
    * Store it with the result of the work, or pass it to another service, so that a repeated delivery has no effect.
@@ -273,7 +275,8 @@ export interface Delivery {
   readonly idempotencyKey: string;
   /**
    * Aborted when the lease on the record is lost, for example after a long network outage, and after `handlerTimeout` or
-   * `shutdownTimeout`. Stop processing the record, because another member may now receive it.
+   * `shutdownTimeout`. Stop processing the record, because another member may now receive it. The result of a handler that
+   * has accessed an aborted signal does not count.
    */
   readonly signal: AbortSignal;
   /**
@@ -346,7 +349,7 @@ export interface RunOptions {
   readonly from?: "start" | "end" | number | Date;
   /**
    * Called when a partition of a partitioned topic has become unavailable, for example because it has no leader. The
-   * worker continues with the other partitions, and resumes this one when it is back.
+   * worker continues with the other partitions, and resumes this one when it is back. By default, this is logged.
    */
   readonly onUnavailable?: (partition: number, message: string) => void;
   /** Stops the worker gracefully: `run` waits for the handlers in progress and then resolves. */

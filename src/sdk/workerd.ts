@@ -22,7 +22,7 @@ import { watchHealth } from "./transport/health-checks.ts";
 import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
-export { jobId } from "./jobs/job-id.ts";
+export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export { SchemaError } from "./values/schema-error.ts";

@@ -14,7 +14,7 @@ test("a queue is created once, however many commands create it, and is never cha
   await Promise.all([1, 2, 3].map(() => run("queue create once g --partitions 2")));
   assert.doesNotMatch((await run("queue create once g")).stderr, /Created|Warning/);
   const { stderr } = await run("queue create once g --retry-for 2d --partitions 3");
-  assert.match(stderr, /proglog group update once g --retry-for 2d\n.*has 2 partitions/);
+  assert.match(stderr, /proglog queue update once g --retry-for 2d\n.*has 2 partitions/);
   const { stdout } = await run("group get once g");
   assert.match(stdout, /^retries last +24h \(154 attempts\)$/m);
   assert.match(stdout, /^max-open-records +10000$/m);

@@ -59,10 +59,12 @@ test("the examples of job queues run", async (t) => {
     "dead letter: PermanentError: The domain does not exist",
     "indexed ann@example.com",
     "canceled true",
-    "ended as done",
+    "ended as done HELLO",
+    "rendered final",
     "tested",
   ];
-  await runUntilPrinted([jobs], { env }, expected);
+  const lines = await runUntilPrinted([jobs], { env }, expected);
+  assert.ok(!lines.includes("rendered draft"));
 });
 
 test("the tests with a simulated cluster pass", () => {
@@ -75,5 +77,5 @@ test("the tests with a simulated cluster pass", () => {
   const runner = isBun ? ["test", "--timeout=60000"] : [hooks];
   const options = { cwd: dir, env, encoding: "utf8", timeout: 60_000 } as const;
   const { stdout, stderr } = spawnSync(process.execPath, [...runner, testing], options);
-  assert.match(`${stdout}${stderr}`, /\b(pass 4|4 pass)\n/);
+  assert.match(`${stdout}${stderr}`, /\b(pass 5|5 pass)\n/);
 });

@@ -11,19 +11,15 @@ useServer((_, server) => {
   address = server.address;
 });
 
-test("a worker retries once any of its members has reached the server", async (t) => {
+test("a worker retries once it has reached the server", async (t) => {
   const stop = new AbortController();
-  const reached = Promise.withResolvers<void>();
   let receiveCount = 0;
   const answerOnlyFirst: Fetch = async (url) => {
     if (url.endsWith("/Receive")) {
       receiveCount += 1;
       if (receiveCount === 1)
         return new Response("", { headers: { "content-type": "application/proto" } });
-      // With two members, a third request shows that the first response has arrived.
-      if (receiveCount === 3) reached.resolve();
       if (receiveCount > REFUSALS_MAX) stop.abort();
-      await reached.promise;
     }
     throw new TypeError("ECONNREFUSED");
   };

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -42,6 +43,8 @@ func StartServer(t testing.TB, flags ...string) string {
 	args := append([]string{"serve", "--listen", "127.0.0.1:0", "--config", config, "--data-dir", data}, flags...)
 	server := exec.Command(cmp.Or(os.Getenv("PROGLOG_BIN"), "proglog"), args...)
 	server.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "PROGLOG_") })
+	// The server stops if this process is killed.
+	server.Env = append(server.Env, "PROGLOGTEST_OWNER_PID="+strconv.Itoa(os.Getpid()))
 	server.Stderr = output
 	if err := server.Start(); err != nil {
 		t.Fatalf("proglogtest: cannot start a server: %v; put proglog on the PATH, or its path in PROGLOG_BIN", err)

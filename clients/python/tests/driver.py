@@ -38,6 +38,7 @@ from proglog import (
     PermanentError,
     Record,
     job_id,
+    job_identity,
 )
 from proglog._cron import Cron
 
@@ -184,6 +185,7 @@ def from_appended(result: Appended) -> Json:
         "partition": result.partition,
         "isDuplicate": result.is_duplicate,
         "job": job_id(result),
+        "identity": job_identity(result),
     }
 
 
@@ -323,6 +325,8 @@ def from_delivery(record: Delivery) -> Json:
     return {
         "record": from_record(record),
         "attempt": record.attempt,
+        "isLastAttempt": record.is_last_attempt,
+        "identity": job_identity(record),
         "idempotencyKey": record.idempotency_key,
         "data": asdict(record.data) if isinstance(record.data, Typed) else None,
     }
@@ -330,6 +334,7 @@ def from_delivery(record: Delivery) -> Json:
 
 def from_waiting(job: Any) -> Json:
     return {
+        "identity": job_identity(job),
         "offset": job.offset,
         "partition": job.partition,
         "value": job.record.text(),

@@ -245,3 +245,11 @@ def test_a_test_server_ignores_the_configuration_of_its_machine(monkeypatch: Any
     monkeypatch.setenv("PROGLOG_BIN", "echo")
     with pytest.raises(RuntimeError, match=r"--config \S+empty\.toml"), testing.server():
         pass
+
+
+def test_a_staged_reminder_has_its_id_and_time() -> None:
+    job, mails = testing.delivery("order"), connect("http://127.0.0.1:1").topic("mails")
+    job.transaction.append(mails, "remind", id="r1", delay=3 * 86_400)
+    (staged,) = job.transaction.staged(mails)
+    assert staged.not_before is not None
+    assert (staged.id, (staged.not_before - job.time).days) == ("r1", 3)

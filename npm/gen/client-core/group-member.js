@@ -2,6 +2,7 @@
 import { Backoff } from "../base/backoff.js";
 import { memberName } from "../base/member-names.js";
 import { pause } from "../base/pause.js";
+import { LASTING_MS } from "./outage-log.js";
 import { randomId } from "./random.js";
 /** What became of a record: proglog.v1.Outcome without its library. */
 export const OUTCOME = {
@@ -13,15 +14,22 @@ export const OUTCOME = {
 };
 /** A lease is renewed when half of it is left, and then as often as this while that fails. */
 const RENEW_MS_MIN = 200;
+/** How often the renewal of a lease that has ended is tried. */
+const LATE_RENEW_MS = 1_000;
 /** How often a member asks a group that has stopped at its limit of dead letters. */
 const STOPPED_POLL_MS = 1_000;
-/** `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. */
+/**
+ * `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. In an
+ * outage, the call should not wait for records, so that its response shows the end of the outage at once.
+ */
 export function retrier(options) {
     const { clock, signal } = options;
     const state = options.contact ?? { wasAnswered: false };
     const repeat = async (call) => {
         const backoff = new Backoff(options.random);
         let lostMs;
+        let failedMs;
+        let isOutage = false;
         let sentMs = 0;
         const onSend = () => {
             sentMs = clock.monotonicMs();
@@ -29,7 +37,9 @@ export function retrier(options) {
         for (;;) {
             onSend();
             try {
-                const answer = await call(onSend);
+                const answer = await call(onSend, isOutage);
+                if (isOutage)
+                    options.outages?.ended(failedMs, clock.monotonicMs());
                 if (lostMs !== undefined)
                     options.onResumed?.();
                 state.wasAnswered = true;
@@ -45,6 +55,10 @@ export function retrier(options) {
                 if (lostMs === undefined)
                     options.onLost?.(failure);
                 lostMs ??= sentMs;
+                failedMs ??= clock.monotonicMs();
+                isOutage = options.outages !== undefined && clock.monotonicMs() - failedMs >= LASTING_MS;
+                if (isOutage)
+                    options.outages?.failed(failedMs, clock.monotonicMs(), failure);
             }
             await pause(clock, backoff.nextDelayMs(), signal);
         }
@@ -72,10 +86,10 @@ export function groupMember(options) {
         return groups.settle({ topic, group, member, sequence: settles, settlements }, { timeoutMs });
     };
     /** @returns false when others have the records already */
-    const renew = async (delivery) => {
+    const renew = async (delivery, isLate) => {
         const { id: deliveryId, openOffset } = delivery;
         const sentMs = clock.monotonicMs();
-        const leftMs = Math.max(1, delivery.leaseEndMs - sentMs);
+        const leftMs = isLate ? answerMs : Math.max(1, delivery.leaseEndMs - sentMs);
         const renewal = { deliveryId, offsets: [openOffset], outcome: OUTCOME.renewed };
         try {
             const { leaseEndsAfter, lostCount } = await sendSettlements([renewal], leftMs);
@@ -85,7 +99,7 @@ export function groupMember(options) {
             delivery.leaseEndMs = sentMs + lengthOf(leaseEndsAfter);
         }
         catch {
-            // It is tried again as long as the lease lasts.
+            // It is tried again as long as the work lasts.
         }
         return true;
     };
@@ -116,7 +130,7 @@ export function groupMember(options) {
         };
         const call = { timeoutMs: waitMs + answerMs, signal };
         unanswered = request;
-        const [answer, sentMs] = await repeat((onSend) => groups.receive(request, { ...call, onSend }));
+        const [answer, sentMs] = await repeat((onSend, isOutage) => groups.receive(isOutage ? { ...request, wait: toDuration(0) } : request, { ...call, onSend }));
         unanswered = undefined;
         waiting = [];
         const { records, deliveryId: id, leaseEndsAfter, lostCount } = answer;
@@ -221,7 +235,7 @@ export function groupMember(options) {
         },
         /**
          * Does `work` and renews the lease meanwhile. The signal is aborted when the lease has ended all the same: others
-         * may have the records then, so the work must stop.
+         * may have the records then, so the work should stop. If it continues, so do the renewals, until the server refuses one.
          */
         async whileLeased(delivery, work) {
             const ended = new AbortController();
@@ -232,10 +246,10 @@ export function groupMember(options) {
                     return;
                 const leftMs = delivery.leaseEndMs - clock.monotonicMs();
                 if (leftMs <= 0)
-                    return ended.abort();
-                const delayMs = Math.min(leftMs, Math.max(leftMs / 2, RENEW_MS_MIN));
+                    ended.abort();
+                const delayMs = leftMs <= 0 ? LATE_RENEW_MS : Math.min(leftMs, Math.max(leftMs / 2, RENEW_MS_MIN));
                 cancel = clock.schedule(delayMs, async () => {
-                    if (await renew(delivery))
+                    if (await renew(delivery, leftMs <= 0))
                         renewInTime();
                     else
                         ended.abort();

@@ -1,16 +1,18 @@
 // Generated from src/client-core/group-scheduler.ts by "npm run generate". Do not edit.
 /*
- * Lets one worker take part in a consumer group of a partitioned topic (ADR 27). The worker has `concurrency` slots and a
- * queue of the partitions that may have records:
+ * The loop of a worker (ADR 27). It has `concurrency` slots and a queue of the partitions that may have records:
  *
  * 1. One FindReadyPartitions at a time fills the queue. It is called when a slot has nothing to do, and otherwise at most
  *    every REFRESH_MS, so that a busy partition does not hide the others.
  * 2. A free slot begins a *turn* at the first partition of the queue: it receives and works until a Receive is empty, or
  *    until TURN_MS have passed and another partition waits.
  * 3. A full delivery puts its partition at the end of the queue. So one partition can occupy all slots, and several
- *    share them in rotation.
+ *    share them in rotation. After two in a row it begins two turns, so that a backlog fills n slots in log n round trips.
  * 4. A Receive without a response after STALL_MS gives up its slot, so that a partition without a leader holds up no
  *    other. If it gets records later, they take the next free slot.
+ *
+ * A topic without partitions needs neither 1 nor 4. Instead, one Receive at a time waits for records, which saves a round
+ * trip. Either way, an idle worker has one call in flight.
  */
 import { deferred } from "../base/deferred.js";
 import { partitionName } from "../base/partitions.js";
@@ -43,6 +45,8 @@ class Scheduler {
     /** Turns that have records and wait for a slot. */
     #late = [];
     #done = deferred();
+    /** The topic itself, as long as it has no partitions. */
+    #whole;
     #failure;
     #freeSlots;
     /** The calls of Receive in flight that have a slot. */
@@ -50,11 +54,15 @@ class Scheduler {
     /** The turns that have not ended, and the poll. */
     #tasks = 0;
     #isPolling = false;
+    /** The member whose Receive waits for records of the whole topic. */
+    #waiter;
     #polledMs = Number.NEGATIVE_INFINITY;
     constructor(options) {
         this.#options = options;
         this.#id = newMemberName(options.owner);
         this.#freeSlots = options.concurrency;
+        if (options.mayBeUnpartitioned)
+            this.#whole = newPartition(0, options.topic);
         this.#signal = AbortSignal.any([options.signal, this.#ended.signal]);
         this.#repeat = retrier({ ...options, signal: this.#signal, waitsForServer: true }).repeat;
     }
@@ -78,6 +86,8 @@ class Scheduler {
                 this.#done.resolve();
             return;
         }
+        if (this.#whole && !this.#waiter)
+            this.#queue.add(this.#whole);
         for (const partition of this.#queue) {
             if (this.#freeSlots === 0)
                 break;
@@ -85,7 +95,7 @@ class Scheduler {
             this.#queue.delete(partition);
             void this.#track(this.#turn(partition));
         }
-        if (this.#isPolling)
+        if (this.#whole || this.#isPolling)
             return;
         // A poll that does not wait would be repeated without a pause while other turns run.
         const isIdle = endsWhenIdle ? this.#tasks === 0 : this.#freeSlots > 0 && this.#receiving === 0;
@@ -109,10 +119,9 @@ class Scheduler {
         const isAlone = this.#tasks === 0;
         // The first response names the unavailable partitions at once.
         const waitMs = endsWhenIdle || this.#polledMs === Number.NEGATIVE_INFINITY ? 0 : WAIT_MS;
-        const request = { topic, group, wait: toDuration(waitMs) };
         const call = { timeoutMs: waitMs + answerMs, signal: this.#signal };
         this.#isPolling = true;
-        const [answer] = await this.#repeat(() => groups.findReadyPartitions(request, call));
+        const [answer] = await this.#repeat((_, isOutage) => groups.findReadyPartitions({ topic, group, member: this.#id, wait: toDuration(isOutage ? 0 : waitMs) }, call));
         const ready = answer.readyPartitions.map((index) => this.#partition(index));
         // A Receive in flight finds the same records.
         for (const partition of ready)
@@ -162,20 +171,36 @@ class Scheduler {
     }
     /** It is called with a slot. */
     async #turn(partition) {
-        const { clock, limit, recordsMax, work } = this.#options;
+        const { clock, limit, recordsMax, topic, work } = this.#options;
         const member = partition.idle.pop() ?? this.#newMember(partition);
         const endMs = clock.monotonicMs() + TURN_MS;
         const slot = { isHeld: true };
         try {
             try {
                 do {
+                    if (partition === this.#whole)
+                        this.#waiter ??= member;
                     const wanted = limit
                         ? await limit.reserve(member, recordsMax(), this.#signal)
                         : recordsMax();
-                    const delivery = await this.#receive(partition, member, wanted, slot);
-                    if (delivery === undefined)
+                    const delivery = await (partition.name === topic
+                        ? this.#receiveWhole(member, wanted)
+                        : this.#receive(partition, member, wanted, slot));
+                    partition.fullCount = delivery?.records.length === wanted ? partition.fullCount + 1 : 0;
+                    if (delivery === undefined) {
+                        if (member === this.#waiter)
+                            continue;
+                        this.#queue.delete(partition);
                         break;
-                    if (delivery.records.length === wanted)
+                    }
+                    // The topic may have grown since the call began.
+                    if (partition.name === topic && !this.#whole)
+                        partition.fullCount = 0;
+                    if (partition.fullCount > 1 && slot.isHeld) {
+                        this.#queue.add(partition);
+                        this.#advance();
+                    }
+                    if (partition.fullCount > 0)
                         this.#queue.add(partition);
                     const isLeased = slot.isHeld || (await this.#regainSlot(member, delivery, slot));
                     this.#advance();
@@ -210,6 +235,24 @@ class Scheduler {
     #isWanted(partition) {
         return this.#late.length > 0 || this.#queue.size > (this.#queue.has(partition) ? 1 : 0);
     }
+    async #receiveWhole(member, wanted) {
+        try {
+            const delivery = await member.receive(wanted, member === this.#waiter ? WAIT_MS : 0);
+            if (delivery && member === this.#waiter)
+                this.#waiter = undefined;
+            return delivery;
+        }
+        catch (thrown) {
+            if (this.#options.failureOf(thrown).reason !== "PARTITION_REQUIRED")
+                throw thrown;
+            // Partition 0 knows the names and sequence numbers of the members so far.
+            if (this.#whole)
+                this.#id = newMemberName(this.#options.owner);
+            this.#whole = undefined;
+            this.#waiter = undefined;
+            return undefined;
+        }
+    }
     async #receive(partition, member, wanted, slot) {
         partition.receiving += 1;
         this.#receiving += 1;
@@ -223,8 +266,6 @@ class Scheduler {
         });
         try {
             const delivery = await member.receive(wanted, 0);
-            if (delivery === undefined)
-                this.#queue.delete(partition);
             partition.wasTried = delivery === undefined && partition.isDown;
             return delivery;
         }
@@ -249,33 +290,40 @@ class Scheduler {
         });
     }
     #partition(index) {
-        const partition = this.#partitions.get(index) ?? {
-            index,
-            idle: [],
-            memberCount: 0,
-            receiving: 0,
-            stalled: 0,
-            unavailableMs: undefined,
-            isDown: false,
-            wasTried: false,
-        };
+        const partition = this.#partitions.get(index) ??
+            newPartition(index, partitionName(this.#options.topic, index));
         this.#partitions.set(index, partition);
         return partition;
     }
     #newMember(partition) {
+        partition.memberCount += 1;
+        const own = {
+            signal: this.#signal,
+            topic: partition.name,
+            member: `${this.#id}-${partition.memberCount}`,
+        };
+        if (partition === this.#whole)
+            return groupMember({ ...this.#options, ...own });
         // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
         const { onLost, onResumed, ...options } = this.#options;
-        partition.memberCount += 1;
         // The last try at a partition that is down has already waited for a leader when it fails.
         const waitsForServer = !(options.endsWhenIdle && partition.isDown);
-        return groupMember({
-            ...options,
-            signal: this.#signal,
-            waitsForServer,
-            topic: partitionName(options.topic, partition.index),
-            member: `${this.#id}-${partition.memberCount}`,
-        });
+        return groupMember({ ...options, ...own, waitsForServer });
     }
+}
+function newPartition(index, name) {
+    return {
+        index,
+        name,
+        idle: [],
+        memberCount: 0,
+        receiving: 0,
+        stalled: 0,
+        unavailableMs: undefined,
+        isDown: false,
+        wasTried: false,
+        fullCount: 0,
+    };
 }
 function release(member, delivery) {
     const offsets = delivery.records.map(({ record }) => record?.offset ?? 0n);

@@ -38,7 +38,7 @@ export function groupWarning(topic, group, wanted, found) {
     }
     if (flags.length === 0)
         return undefined;
-    return `the group ${group} of topic ${topic} exists, and ${facts.join(", and ")}. To change that, run: proglog group update ${topic} ${group} ${flags.join(" ")}`;
+    return `the group ${group} of topic ${topic} exists, and ${facts.join(", and ")}. To change that, run: proglog queue update ${topic} ${group} ${flags.join(" ")}`;
 }
 export function retentionWarning(topic, wantedMs, foundMs) {
     if (wantedMs === foundMs)

@@ -5,7 +5,7 @@
  */
 import type { ConnectOptions, Log } from "./types.js";
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
-export { jobId } from "./jobs/job-id.js";
+export { jobId, jobIdentity } from "./jobs/job-id.js";
 export type * from "./jobs/types.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";

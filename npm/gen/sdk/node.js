@@ -12,7 +12,7 @@ import { LeaderCalls } from "./transport/leader-calls.js";
 import { isReachable, systemFetch } from "./transport/node-network.js";
 import { thisProcess } from "./transport/node-process.js";
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
-export { jobId } from "./jobs/job-id.js";
+export { jobId, jobIdentity } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export { SchemaError } from "./values/schema-error.js";

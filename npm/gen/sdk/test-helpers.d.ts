@@ -8,7 +8,7 @@ export interface TestServer {
 }
 /**
  * Starts a server on a free port of 127.0.0.1, with a temporary data directory that it does not sync. The executable is the
- * one that the variable `PROGLOG_BIN` names, or else `proglog` on the PATH.
+ * one that the variable `PROGLOG_BIN` names, or else `proglog` on the PATH. The server stops if this process is killed.
  *
  * @param options `flags` are further arguments of `proglog serve`
  * @throws {Error} if the executable is missing, or the server does not start
@@ -22,13 +22,13 @@ export interface TestJob<Read = LogRecord> extends Job<Read>, WithTransaction {
     readonly retryAfterMs?: number;
     /** The error that was passed to `fail`. */
     readonly error?: unknown;
-    /** The records that were staged in its transaction, which is never committed. @throws {SchemaError} */
+    /** The records that were staged in its transaction, which is never committed. A delay counts from `record.time`. @throws {SchemaError} */
     staged(): Promise<{
         readonly topic: string;
         readonly record: LogRecord;
     }[]>;
 }
-export type TestJobOptions = Partial<Pick<Job, "attempt" | "idempotencyKey" | "signal">>;
+export type TestJobOptions = Partial<Pick<Job, "attempt" | "isLastAttempt" | "idempotencyKey" | "signal">>;
 /**
  * Builds the job that a worker would get for a record. Call a handler as `handle(job.record, job)`, and a batch handler as
  * `handle([job], job)`.

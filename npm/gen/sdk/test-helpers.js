@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { deferred } from "../base/deferred.js";
 import { randomId } from "../client-core/random.js";
+import { contentsOf, numberIn } from "../client-core/wire.js";
 import { toRetryDelayMs } from "./groups/attempts.js";
 import { checkKnown } from "./input.js";
 import { Staging, stagedRecord } from "./transactions/staging.js";
@@ -15,7 +16,7 @@ const START_MS_MAX = 60_000;
 const OUTPUT_LENGTH_MAX = 10_000;
 /**
  * Starts a server on a free port of 127.0.0.1, with a temporary data directory that it does not sync. The executable is the
- * one that the variable `PROGLOG_BIN` names, or else `proglog` on the PATH.
+ * one that the variable `PROGLOG_BIN` names, or else `proglog` on the PATH. The server stops if this process is killed.
  *
  * @param options `flags` are further arguments of `proglog serve`
  * @throws {Error} if the executable is missing, or the server does not start
@@ -30,7 +31,7 @@ export async function startTestServer(options = {}) {
     const variables = Object.entries(process.env).filter(([name]) => !name.startsWith("PROGLOG_"));
     const flags = ["--config", config, "--data-dir", join(dir, "data"), "--sync", "none"];
     const args = ["serve", "--listen", "127.0.0.1:0", ...flags, ...(options.flags ?? [])];
-    const env = Object.fromEntries(variables);
+    const env = { ...Object.fromEntries(variables), PROGLOGTEST_OWNER_PID: `${process.pid}` };
     const child = spawn(program, args, { env, stdio: ["ignore", "ignore", "pipe"] });
     const [ready, ended] = [deferred(), deferred()];
     const refuse = (why) => ready.reject(new Error(`Cannot start ${program}: ${why}`));
@@ -71,8 +72,8 @@ export async function startTestServer(options = {}) {
     }
 }
 export async function testJob(given, options = {}) {
-    checkKnown(options, { attempt: 1, idempotencyKey: 1, signal: 1, schema: 1 });
-    const { schema, attempt = 1, idempotencyKey = randomId() } = options;
+    checkKnown(options, { attempt: 1, isLastAttempt: 1, idempotencyKey: 1, signal: 1, schema: 1 });
+    const { schema, attempt = 1, isLastAttempt, idempotencyKey = randomId() } = options;
     const parts = partsOf(given, schema !== undefined);
     const copy = (content) => Uint8Array.from(bytesOf(content));
     const record = {
@@ -92,16 +93,35 @@ export async function testJob(given, options = {}) {
     if (refusal)
         throw refusal;
     const signal = options.signal ?? new AbortController().signal;
-    const transaction = new Staging(undefined, signal);
+    const transaction = new Staging(undefined, () => signal);
     const job = {
         record,
         attempt,
+        isLastAttempt,
         idempotencyKey,
         signal,
         transaction,
-        staged: async () => (await transaction.outputs()).map((one) => ({ topic: one.topic, record: stagedRecord(one) })),
+        staged: async () => (await transaction.outputs()).map((one) => ({
+            topic: one.topic,
+            record: withOptions(stagedRecord(one), one.options, record.time),
+        })),
         retryAfter: (delay) => void Object.assign(job, { retryAfterMs: toRetryDelayMs(delay) }),
         fail: (error) => void Object.assign(job, { error }),
     };
     return job;
+}
+/** Adds the ID and the due time of an encoded RecordOptions message, as a server would at the time `now`. */
+function withOptions(record, options, now) {
+    if (options === undefined)
+        return record;
+    const [id] = contentsOf(options, /* RECORD_OPTIONS_ID_TAG */ 0x12);
+    if (id)
+        Object.defineProperty(record, "id", { value: new TextDecoder().decode(id) });
+    const [delay] = contentsOf(options, /* RECORD_OPTIONS_DELAY_TAG */ 0x1a);
+    const dueMs = delay
+        ? now.getTime() +
+            numberIn(delay, /* DURATION_SECONDS_TAG */ 0x08) * 1_000 +
+            numberIn(delay, /* DURATION_NANOS_TAG */ 0x10) / 1_000_000
+        : numberIn(options, /* RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG */ 0x20) / 1_000;
+    return dueMs > 0 ? Object.assign(record, { notBefore: new Date(dueMs) }) : record;
 }

@@ -18,7 +18,7 @@ import { run } from "./transactions/run.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 import { watchHealth } from "./transport/health-checks.js";
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
-export { jobId } from "./jobs/job-id.js";
+export { jobId, jobIdentity } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export { SchemaError } from "./values/schema-error.js";

@@ -3,7 +3,7 @@
  * A simulated cluster for testing programs that use proglog. See docs/guides/testing.md for examples.
  *
  * Servers, clients, disks, clocks and the network are simulated in the test's own thread. Time advances only when
- * everything is waiting, and then jumps to the next event, so minutes pass in milliseconds. All randomness is derived
+ * everything is waiting, and then jumps to the next event. All randomness is derived
  * from a seed: the same seed produces the same run.
  */
 import type { SimulatedLog, SimulatedServer, Simulation, SimulationOptions } from "./simulation.js";

@@ -38,6 +38,8 @@ export interface Lease extends Pick<Settlement, "name" | "deliveryId" | "earlier
 /** One call of the handler. */
 interface Run {
   readonly results: Result[];
+  /** The handler has never accessed its signal, so the signal cannot have made it return early. */
+  readonly isComplete?: boolean;
   /** Present if the handler has used its transaction, with the indexes of the records that it got. */
   readonly used?: { readonly staging: Staging; readonly places: readonly number[] };
 }
@@ -84,14 +86,15 @@ export class Attempts {
 
   /**
    * Passes records to one call of the handler. Never rejects.
-   * @returns the result of each record, or undefined if others may have the records already
+   * @returns the result of each record, or undefined if the end of the lease may have aborted the handler
    */
   async attempt(records: readonly GroupRecord[], lease: Lease): Promise<Result[] | undefined> {
     const { handlerMs, shutdownMs } = this.settings;
-    const { results, used } = await ((handlerMs ?? shutdownMs) === undefined
+    const { results, used, isComplete } = await ((handlerMs ?? shutdownMs) === undefined
       ? this.#run(records, lease.ended)
       : this.#runInTime(records, lease.ended));
-    if (lease.ended.aborted) {
+    // The outcome of a complete run is sent however late it is, because only the server knows whether it still counts.
+    if (lease.ended.aborted && !isComplete) {
       for (const one of records) this.failures.log("warn", one, "has lost its lease");
       return undefined;
     }
@@ -110,6 +113,7 @@ export class Attempts {
       return fill(ordered, places, await this.#commit(done, staging, lease));
     // If only some jobs are done, they run again, because the outputs may stem from one that has failed. If they were
     // released instead, the server would not count a failure behind them, and would deliver the same batch forever.
+    if (lease.ended.aborted) return undefined;
     const ofDone = await this.attempt(done, lease);
     return ofDone && ordered.map((one) => (one === DONE ? (ofDone.shift() ?? RELEASED) : one));
   }
@@ -208,7 +212,12 @@ export class Attempts {
     const { log, schema, sender } = this.call;
     const results: Result[] = [];
     const jobs: (Job & WithTransaction)[] = [];
-    const transaction = new Staging(log, signal);
+    let isComplete = true;
+    const watch = () => {
+      isComplete = false;
+      return signal;
+    };
+    const transaction = new Staging(log, watch);
     const places: number[] = [];
     const blocked = new BlockedKeys();
     for (const one of records) {
@@ -226,11 +235,30 @@ export class Attempts {
       const fail = (error: unknown) => {
         results[at] = failure(error);
       };
-      jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail, transaction });
+      const { attemptsMax } = one.rules;
+      const isLastAttempt = attemptsMax > 0 && attempt >= attemptsMax;
+      jobs.push({
+        record,
+        attempt,
+        isLastAttempt,
+        idempotencyKey,
+        get signal() {
+          return watch();
+        },
+        retryAfter,
+        fail,
+        transaction,
+      });
     }
     if (jobs.length === 0) return { results };
     const { aroundHandler } = log.host;
-    const handle = () => this.#handle(jobs, { signal, transaction });
+    const handle = () =>
+      this.#handle(jobs, {
+        get signal() {
+          return watch();
+        },
+        transaction,
+      });
     const start = aroundHandler
       ? () =>
           aroundHandler({ topic: sender.topic.name, group: this.group, jobs }, () =>
@@ -246,8 +274,8 @@ export class Attempts {
       transaction.end();
       fill(results, places, failure(thrown, places.length));
     }
-    if (!transaction.isUsed) return { results };
-    return { results, used: { staging: transaction, places } };
+    if (!transaction.isUsed) return { results, isComplete };
+    return { results, isComplete, used: { staging: transaction, places } };
   }
 }
 

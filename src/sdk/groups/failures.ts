@@ -1,5 +1,6 @@
 /** Turns the failures of a worker into settlements and log entries. */
 import { OUTCOME } from "../../client-core/group-member.ts";
+import { jobIdentity } from "../jobs/job-id.ts";
 import { report } from "../logging.ts";
 import type { TopicCall } from "../session.ts";
 import type { Logger } from "../types.ts";
@@ -78,11 +79,10 @@ export class Failures {
   /** Describes what a dead letter blocks, and the remedy. */
   #blockage(one: GroupRecord): string {
     if (!one.rules.asideBlocksKey || laneOf(one) === "") return "";
-    const { key, offset, partition } = one.received;
+    const { key } = one.received;
     const names = `${this.#call.sender.topic.name} ${this.#group}`;
-    const place = `${partition === undefined ? "" : `--partition ${partition} `}--offsets ${offset}`;
     const blocked = one.rules.hasTotalOrder ? "all later records" : `the key ${quoted(key)}`;
-    return `. It blocks ${blocked} until you run \`proglog group retry ${names} ${place}\`, or the same with \`skip\`. To continue after dead letters, run \`proglog group update ${names} --continue-past-aside on\``;
+    return `. It blocks ${blocked} until you run \`proglog job retry ${names} ${jobIdentity(one.received)}\`, or the same with \`cancel\`. To continue after dead letters, run \`proglog queue update ${names} --after-dead-letter continue\``;
   }
 }
 

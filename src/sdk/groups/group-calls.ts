@@ -1,5 +1,6 @@
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
+import { Semaphore } from "../../base/semaphore.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { lengthOf, type SettleCall, type Settlement } from "../../client-core/group-member.ts";
 import type { PartitionedGroupCalls } from "../../client-core/group-scheduler.ts";
@@ -23,6 +24,7 @@ import {
   DURATION_NANOS_TAG,
   DURATION_SECONDS_TAG,
   FIND_READY_PARTITIONS_REQUEST_GROUP_TAG,
+  FIND_READY_PARTITIONS_REQUEST_MEMBER_TAG,
   FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG,
   FIND_READY_PARTITIONS_REQUEST_WAIT_TAG,
   FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG,
@@ -117,7 +119,13 @@ export interface GroupRecord {
   lane: string | undefined;
 }
 
-/** The calls of a member with `fetch`. */
+/**
+ * Each call in flight takes a connection, and Bun has 256 for a whole process. The limit applies to each partition, so that
+ * one without a leader holds up no other.
+ */
+const CALLS_MAX = 32;
+
+/** The calls of one worker's members with `fetch`. */
 export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord> {
   /** The server ends a long poll when its token expires. The token function may have a newer one by then. */
   const poll: FetchCalls["call"] = (...args) =>
@@ -125,6 +133,13 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
       if (calls.failureOf(thrown).reason !== "CREDENTIALS_EXPIRED") throw thrown;
       return calls.call(...args);
     });
+  const turns = new Map<string, Semaphore>();
+  const inTurn = async (partition: string, call: () => Promise<Uint8Array>) => {
+    const semaphore = turns.get(partition) ?? new Semaphore(CALLS_MAX);
+    turns.set(partition, semaphore);
+    const release = await semaphore.take(1);
+    return await call().finally(release);
+  };
   return {
     async receive(request, { signal, onSend }) {
       const body = encodeSettleCall(request)
@@ -133,17 +148,21 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
       const waitMs = lengthOf(request.wait);
       body.u8(RECEIVE_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
       const method = "GroupService/Receive";
-      const answer = await poll(method, body.finish(), signal, waitMs, onSend);
+      const answer = await inTurn(request.topic, () =>
+        poll(method, body.finish(), signal, waitMs, onSend),
+      );
       return decodeAnswer(answer, RECEIVED, request.topic);
     },
     async settle(request) {
       const body = encodeSettleCall(request).finish();
-      return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED, request.topic);
+      const answer = await inTurn(request.topic, () => calls.call("GroupService/Settle", body));
+      return decodeAnswer(answer, SETTLED, request.topic);
     },
-    async findReadyPartitions({ topic, group, wait }, { signal }) {
+    async findReadyPartitions({ topic, group, member, wait }, { signal }) {
       const waitMs = lengthOf(wait);
       const body = new ByteWriter().u8(FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG).text(topic);
       body.u8(FIND_READY_PARTITIONS_REQUEST_GROUP_TAG).text(group);
+      body.u8(FIND_READY_PARTITIONS_REQUEST_MEMBER_TAG).text(member);
       body.u8(FIND_READY_PARTITIONS_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
       const method = "GroupService/FindReadyPartitions";
       return decodeReady(await poll(method, body.finish(), signal, waitMs));

@@ -102,16 +102,30 @@ export function reschedule(call: TopicCall<RescheduleOptions>, group: string, jo
 }
 
 async function send(
+  call: TopicCall<JobOptions>,
+  method: string,
+  job: JobRef,
+  fields: Json,
+): Promise<JobStatus> {
+  const status = decodeStatus(await request(call, method, job, fields));
+  if (status.blockedBy === undefined || "wait" in fields) return status;
+  // The server names the blocking job by the offset of its delivery, which differs if it was delayed.
+  const blocking = await request(call, "GetJob", status.blockedBy, { group: fields["group"] });
+  const offset = countOf(blocking["originalOffset"] ?? blocking["offset"]);
+  return { ...status, blockedBy: jobId({ partition: countOf(blocking["partition"]), offset }) };
+}
+
+async function request(
   { log, sender, signal }: TopicCall<JobOptions>,
   method: string,
   job: JobRef,
   fields: object,
-): Promise<JobStatus> {
+): Promise<Json> {
   const { partition, offset, timeUs } = placeOf(job);
   const { name } = sender.topic;
-  const request = { ...fields, offset: `${offset}`, appendTimeUnixUs: `${timeUs}` };
+  const body = { ...fields, offset: `${offset}`, appendTimeUnixUs: `${timeUs}` };
   const ask = (topic: string) =>
-    new AdminCalls(log, signal).repeatable(`GroupService/${method}`, { ...request, topic });
+    new AdminCalls(log, signal).repeatable(`GroupService/${method}`, { ...body, topic });
   // An ID has partition 0 also if the topic is not partitioned.
   const response = await ask(partition ? partitionName(name, partition) : name).catch(
     (error: LogError) => {
@@ -119,7 +133,7 @@ async function send(
       return ask(partitionName(name, 0));
     },
   );
-  return decodeStatus(response["job"] as Json);
+  return response["job"] as Json;
 }
 
 function decodeStatus(job: Json): JobStatus {

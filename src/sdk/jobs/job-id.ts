@@ -9,8 +9,19 @@ interface JobPlace {
 }
 
 /**
- * Returns a text that identifies a job within its topic, for a database or a URL. All libraries and the CLI accept it.
- * One job can have several IDs.
+ * Returns the identity of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
+ * It is the same for the result of an append, a duplicate of it, the record in a handler and an item of a listing.
+ *
+ * @throws {TypeError}
+ */
+export function jobIdentity(job: JobRef): string {
+  const { partition = 0, offset } = placeOf(job);
+  return `${partition}-${offset}`;
+}
+
+/**
+ * Returns the identity of a job, followed by a time if one is known. With the time, a topic that was deleted and created
+ * again refuses the text instead of selecting another job. To compare jobs, use `jobIdentity`.
  *
  * @throws {TypeError}
  */
@@ -29,7 +40,8 @@ export function placeOf(job: JobRef): JobPlace {
     return { partition, offset, timeUs };
   }
   if (job?.offset === undefined) throw invalid(job, "a job", "the result of append, or its jobId");
-  const { partition, offset, time, isDuplicate } = job;
+  const { partition, time, isDuplicate } = job;
+  const offset = job.originalOffset ?? job.record?.originalOffset ?? job.offset;
   // A result that was stored as JSON has its time as text.
   const timeMs = isDuplicate ? 0 : new Date(time ?? 0).getTime();
   return {

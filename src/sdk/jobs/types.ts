@@ -1,14 +1,16 @@
 /** The types of `Group.job`. */
 
 /**
- * Identifies a job within its topic: the result of `append`, a record, an item of a listing, or the text that `jobId`
- * returns.
+ * Identifies a job within its topic: the result of `append`, a record, an item of a listing, or the text that
+ * `jobIdentity` or `jobId` returns.
  */
 export type JobRef =
   | string
   | {
       readonly offset: number;
       readonly partition?: number | undefined;
+      readonly originalOffset?: number | undefined;
+      readonly record?: { readonly originalOffset?: number | undefined } | undefined;
       readonly time?: Date | undefined;
       readonly isDuplicate?: boolean | undefined;
     };
@@ -38,7 +40,7 @@ export interface JobStatus {
   readonly member: string | undefined;
   /** The job does not run before this time. */
   readonly dueTime: Date | undefined;
-  /** The ID of the job for which a blocked one waits. */
+  /** The identity of the job for which a blocked one waits. */
   readonly blockedBy: string | undefined;
   /** Why the state is `unknown`, such as `removed` after retention. */
   readonly unknownCause: string | undefined;

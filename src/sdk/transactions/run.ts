@@ -21,7 +21,7 @@ export async function run(
   const backOff = () => waitFor(log.calls.clock, backoff.nextDelayMs(), signal);
   const timeout = new ConflictTimeout(log.calls.clock, log.timeoutMs);
   for (; !signal.aborted; await backOff()) {
-    const staging = new Staging(log, signal);
+    const staging = new Staging(log, () => signal);
     let result: unknown;
     try {
       result = await work(staging);

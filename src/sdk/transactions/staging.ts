@@ -43,7 +43,7 @@ type Handle = { readonly name: string };
 /** Collects the outputs and conditions of one run of a handler or function, and commits them. */
 export class Staging implements Transaction {
   readonly #log: Session | undefined;
-  readonly #signal: AbortSignal;
+  readonly #signal: () => AbortSignal;
   readonly #outputs: Staged[] = [];
   /** The earliest read of each key. */
   #conditions: Map<string, Condition> | undefined;
@@ -52,8 +52,8 @@ export class Staging implements Transaction {
   #outage: LogError | undefined;
   #isEnded = false;
 
-  /** @param log undefined for a test job, which is never committed @param signal cancels reads */
-  constructor(log: Session | undefined, signal: AbortSignal) {
+  /** @param log undefined for a test job, which is never committed @param signal returns the signal that cancels a read */
+  constructor(log: Session | undefined, signal: () => AbortSignal) {
     this.#log = log;
     this.#signal = signal;
   }
@@ -106,7 +106,7 @@ export class Staging implements Transaction {
     const sender = { calls: log.calls, timeoutMs: log.timeoutMs, topic: handle };
     const missing = wanted.filter((key) => !found.has(key));
     if (missing.length > 0)
-      await this.#read({ sender, options, signal: this.#signal }, missing, found);
+      await this.#read({ sender, options, signal: this.#signal() }, missing, found);
     const records = wanted.map((key) => found.get(key));
     await checkRecords(schema, records);
     return records as (Read | undefined)[];

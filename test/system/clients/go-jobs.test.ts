@@ -20,7 +20,7 @@ import { runBuildStep } from "./support/test-client.ts";
 
 const OPTIONS = { timeout: 900_000 };
 const TRACING_DIR = join(MODULE_DIR, "otelproglog");
-const IMPORTS = ["errors", "example.com/proglog/cron", "example.com/proglog/otelproglog"];
+const IMPORTS = ["bytes", "errors", "example.com/proglog/cron", "example.com/proglog/otelproglog"];
 /** The server of a test would not start if it got the second variable. */
 const env = { PROGLOG_BIN: EXECUTABLE, PROGLOG_TLS_CERT: "missing.pem", MODULE_DIR };
 
@@ -58,6 +58,8 @@ test("the net/http recipe and the other examples for jobs in Go work", OPTIONS, 
   assert.equal((await fetch(url, { method: "POST", body })).status, 202);
   await printed(/^mailed ann$/m);
   await printed(/^indexed ann$/m);
+  await printed(/^HELLO$.*^rendered final$/ms);
+  assert.doesNotMatch(output, /rendered draft/);
   child.kill("SIGTERM");
   assert.deepEqual(await closed, [0, null]);
 });

@@ -120,14 +120,16 @@ func (r *request) useJobs(ctx context.Context, topic *proglog.Topic) (object, er
 	case "listDelayed":
 		return listJobs(topic.Delayed(ctx), func(j proglog.DelayedInfo) object {
 			return object{
-				"offset": j.Offset, "partition": j.Partition, "value": string(j.Record.Value),
+				"identity": proglog.JobIdentity(j),
+				"offset":   j.Offset, "partition": j.Partition, "value": string(j.Record.Value),
 				"dueMs": j.Due.UnixMilli(),
 			}
 		})
 	case "listRetrying":
 		return listJobs(group.Retrying(ctx), func(j proglog.RetryingInfo) object {
 			return object{
-				"offset": j.Offset, "partition": j.Partition, "value": string(j.Record.Value), "reason": j.Reason,
+				"identity": proglog.JobIdentity(j),
+				"offset":   j.Offset, "partition": j.Partition, "value": string(j.Record.Value), "reason": j.Reason,
 			}
 		})
 	}
@@ -153,7 +155,10 @@ func listJobs[Info any](list iter.Seq2[Info, error], describe func(Info) object)
 }
 
 func describeDelivery(d proglog.Delivery) object {
-	return object{"record": describeRecord(d.StoredRecord), "attempt": d.Attempt, "idempotencyKey": d.IdempotencyKey()}
+	return object{
+		"record": describeRecord(d.StoredRecord), "attempt": d.Attempt, "idempotencyKey": d.IdempotencyKey(),
+		"identity": proglog.JobIdentity(d), "isLastAttempt": d.IsLastAttempt(),
+	}
 }
 
 func (r *request) work(ctx context.Context, topic *proglog.Topic) error {

@@ -112,7 +112,10 @@ func describeRecord(r *proglog.StoredRecord) object {
 }
 
 func describeAppended(a proglog.Appended) object {
-	return object{"job": a.JobID(), "offset": a.Offset, "partition": a.Partition, "isDuplicate": a.Duplicate}
+	return object{
+		"job": a.JobID(), "identity": proglog.JobIdentity(a),
+		"offset": a.Offset, "partition": a.Partition, "isDuplicate": a.Duplicate,
+	}
 }
 
 func mapped[From, To any](items []From, convert func(From) To) []To {

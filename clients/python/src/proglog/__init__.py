@@ -4,7 +4,7 @@ from ._admin import GroupInfo, GroupSettings, PartitionInfo, TopicInfo, TopicSet
 from ._connections import TLS
 from ._delivery import Delivery, PermanentError, UnknownJobError
 from ._errors import LogError
-from ._job import Job, JobState, JobStatus, job_id
+from ._job import Job, JobState, JobStatus, job_id, job_identity
 from ._middleware import Middleware
 from ._records import Appended, AppendedAll, NewRecord, Record
 from ._schedules import ScheduleInfo
@@ -46,4 +46,5 @@ __all__ = [
     "WorkerOptions",
     "connect",
     "job_id",
+    "job_identity",
 ]

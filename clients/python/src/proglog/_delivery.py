@@ -31,8 +31,7 @@ class Delivery(Record[V]):
 
     Attributes:
         attempt: The number of this attempt to process the record, starting at 1.
-        lease_lost: Set when the lease is lost, for example after a long network outage. Stop
-            processing the record then, because another member may receive it.
+        is_last_attempt: True if a failure of this attempt makes the record a dead letter.
         canceled: Set at the handler's time limit, and at the deadline of a shutdown. The handler's
             result no longer counts then.
         retry_seconds, dead_reason, error: The argument of `retry_after`, `dead_letter` or `fail`,
@@ -40,6 +39,8 @@ class Delivery(Record[V]):
     """
 
     __slots__ = (
+        "_is_lease_watched",
+        "_lease_lost",
         "_name",
         "_staging",
         "attempt",
@@ -47,7 +48,7 @@ class Delivery(Record[V]):
         "dead_reason",
         "error",
         "group",
-        "lease_lost",
+        "is_last_attempt",
         "retry_seconds",
     )
 
@@ -61,17 +62,34 @@ class Delivery(Record[V]):
         group: str = "",
         canceled: threading.Event | None = None,
         staging: Staging | None = None,
+        max_attempts: int = 0,
     ) -> None:
         super().__init__(message, partition)
         self._name = name
         self._staging = staging or Staging(None)
         self.group = group
         self.attempt = attempt
-        self.lease_lost = lease_lost
+        self.is_last_attempt = 0 < max_attempts <= attempt
+        self._lease_lost = lease_lost
+        self._is_lease_watched = False
         self.canceled = canceled or threading.Event()
         self.retry_seconds: float | None = None
         self.dead_reason: str | None = None
         self.error: Exception | None = None
+
+    @property
+    def lease_lost(self) -> threading.Event:
+        """Set when the lease is lost, for example after a long network outage.
+
+        Stop processing the record then, because another member may receive it. Once it is set, the
+        result of a handler that has accessed it does not count.
+        """
+        self._is_lease_watched = True
+        return self._lease_lost
+
+    @lease_lost.setter
+    def lease_lost(self, event: threading.Event) -> None:
+        self._lease_lost = event
 
     @property
     def topic(self) -> str:

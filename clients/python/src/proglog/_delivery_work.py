@@ -96,8 +96,9 @@ class DeliveryWork:
                 size, successes = (len(part) + 1) // 2, 0
                 continue
             outcomes = self._report(outcomes)
-            # Another member may have the records already, or the worker itself has given up.
-            if self._lease.lost.is_set() or all(one == RELEASED for _, one, _ in outcomes):
+            # The worker itself has given up. Other outcomes are sent however late they are,
+            # because only the server knows whether they still count.
+            if all(one == RELEASED for _, one, _ in outcomes):
                 return False
             del self._batch[:size]
             successes = successes + 1 if self._settle(outcomes) else 0

@@ -99,9 +99,9 @@ def _blockage(lease: Lease, record: Delivery) -> str:
     more = "..." if len(record.key) > _KEY_BYTES_MAX else ""
     blocked = "all later records" if lease.has_total_order else f"the key {key}{more}"
     names = f"{record.topic} {record.group}"
-    partition = f"--partition {record.partition} " if lease.is_partitioned else ""
+    offset = record.offset if record.original_offset is None else record.original_offset
     return (
-        f". It blocks {blocked} until you run `proglog group retry {names} {partition}--offsets "
-        f"{record.offset}`, or the same with `skip`. To continue after dead letters, run "
-        f"`proglog group update {names} --continue-past-aside on`"
+        f". It blocks {blocked} until you run `proglog job retry {names} "
+        f"{record.partition}-{offset}`, or the same with `cancel`. To continue after dead "
+        f"letters, run `proglog queue update {names} --after-dead-letter continue`"
     )

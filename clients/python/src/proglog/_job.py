@@ -58,16 +58,26 @@ class JobStatus:
     """The worker that runs the job, or else the one whose attempt failed last."""
     due_time: datetime | None
     blocked_by: str | None
-    """The ID of the retrying job or the dead letter for which a blocked job waits."""
+    """The identity of the retrying job or the dead letter for which a blocked job waits."""
     unknown_cause: str | None
     """Why the state is "unknown", such as "removed" after retention."""
 
 
-def job_id(job: Place | str) -> str:
-    """Return a text that identifies a job within its topic, for a database or a URL.
+def job_identity(job: Place | str) -> str:
+    """Return the partition and the offset that the job's append returned, such as "0-17".
 
-    `job` is the result of an append, a record or an item of a listing. All libraries and the CLI
-    accept the text. One job can have several IDs.
+    It is the same for the result of an append, a duplicate of it, the record in a handler and an
+    item of a listing. All libraries and the CLI accept it.
+    """
+    partition, offset, _ = _locate(job)
+    return f"{partition}-{offset}"
+
+
+def job_id(job: Place | str) -> str:
+    """Return the identity of a job, followed by a time if one is known.
+
+    With the time, a topic that was deleted and created again refuses the text instead of selecting
+    another job. To compare jobs, use `job_identity`.
     """
     partition, offset, micros = _locate(job)
     return f"{partition}-{offset}-{micros}" if micros else f"{partition}-{offset}"
@@ -82,7 +92,8 @@ def _locate(job: Place | str) -> tuple[int, int, int]:
         partition, offset, micros = map(int, match.groups("0"))
     elif hasattr(job, "offset") and hasattr(job, "partition"):
         time = None if getattr(job, "is_duplicate", False) else getattr(job, "time", None)
-        partition, offset = job.partition, job.offset
+        original = getattr(getattr(job, "record", job), "original_offset", None)
+        partition, offset = job.partition, job.offset if original is None else original
         micros = 0 if time is None else to_micros(time, "time")
     else:
         raise TypeError(f"expected the result of append() or its ID, not {type(job).__name__}")
@@ -119,12 +130,21 @@ class _JobCalls(Handle):
         self._identity = {"group": group.name, "offset": offset, "append_time_unix_us": micros}
 
     async def _call(self, method: str, **fields: object) -> JobStatus:
+        job = await self._request(method, **fields)
+        if job.HasField("blocking_offset") and "wait" not in fields:
+            # That is the offset of its delivery, which differs if the blocking job was delayed.
+            other = await self._request("GetJob", offset=job.blocking_offset, append_time_unix_us=0)
+            if other.HasField("original_offset"):
+                job.blocking_offset = other.original_offset
+        return _to_status(job)
+
+    async def _request(self, method: str, **fields: object) -> pb.Job:
         async def call(name: str) -> Any:
-            request = getattr(pb, f"{method}Request")(topic=name, **self._identity, **fields)
+            request = getattr(pb, f"{method}Request")(topic=name, **{**self._identity, **fields})
             response = getattr(pb, f"{method}Response")
             return await self._client.transport.call(f"GroupService/{method}", request, response)
 
-        return _to_status((await call_partition(self._topic, self._partition, call)).job)
+        return cast("pb.Job", (await call_partition(self._topic, self._partition, call)).job)
 
     async def _wait(self, timeout: Duration | None) -> JobStatus:
         seconds = None if timeout is None else to_seconds(timeout, "timeout")

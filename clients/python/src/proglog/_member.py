@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import logging
+import math
 import os
 import re
 import secrets
@@ -29,6 +31,8 @@ _RECEIVE = "GroupService/Receive"
 _SETTLE = "GroupService/Settle"
 # A lease is renewed when half of it is left, but not more often than this.
 _RENEW_SECONDS_MIN = 0.2
+# How often the renewal of a lease that has ended is tried.
+_LATE_RENEW_SECONDS = 1.0
 # How often a member asks a group that has stopped at its limit of dead letters.
 _STOPPED_POLL_SECONDS = 1
 
@@ -48,7 +52,6 @@ class Lease:
     source: str
     """The name with which the idempotency keys of the records begin."""
     topic_id: int
-    is_partitioned: bool
     decode_grace: float
     aside_blocks_key: bool
     done: list[int] = field(default_factory=list)
@@ -77,13 +80,20 @@ async def persist(
     while True:
         sent_at = monotonic()
         try:
-            return await transport.attempt(method, request, response, wait=wait), sent_at
+            result = await transport.attempt(method, request, response, wait=wait)
         except LogError as error:
             if not error.is_retryable:
                 raise
             outage = outage or Outage(f'work on "{request.topic}" in "{request.group}"', error)
             outage.error = error
+        else:
+            transport.end_outage(outage)
+            return result, sent_at
         await transport.pause(outage)
+        if outage.is_lasting and wait and not isinstance(request, pb.SettleRequest):
+            # The response then shows the end of the outage at once.
+            request, wait = copy.copy(request), 0
+            request.ClearField("wait")
 
 
 class Member:
@@ -124,7 +134,7 @@ class Member:
             self._stops.add(self.topic)
             self._transport.warn(
                 "%s. The worker waits until then. "
-                "To list them, run: proglog group dead-letters %s %s",
+                "To list them, run: proglog queue dead-letters %s %s",
                 error,
                 self.topic.partition("~")[0],
                 self.group,
@@ -161,7 +171,6 @@ class Member:
             bool(response.fencing_scope),
             response.original_name or self.topic,
             response.topic_id,
-            "~" in self.topic,
             response.decode_grace.ToNanoseconds() / 1e9,
             response.aside_blocks_key,
         )
@@ -228,12 +237,11 @@ class Member:
             self._settlements = []
             self._report_late(response.lost_count)
 
-    async def leave(self) -> None:
-        """Report the outcomes that a refused Receive has carried."""
+    def take_back_outcomes(self) -> None:
+        """Keep the outcomes that a refused Receive has carried, for the next call."""
         if self._unanswered is not None:
             self._settlements[:0] = self._unanswered.settlements
             self._unanswered = None
-        await self.drain()
 
     async def close(self, deadline: float) -> None:
         """Report the outcomes, and release whatever an interrupted Receive has got."""
@@ -266,15 +274,21 @@ class Member:
             task.cancel()
 
     async def _renew(self, lease: Lease) -> None:
-        while (left := lease.ends_at - monotonic()) > 0:
-            await asyncio.sleep(min(left, max(left / 2, _RENEW_SECONDS_MIN)))
+        """A handler may outlast its lease, so this continues until the server refuses."""
+        while True:
+            if (left := lease.ends_at - monotonic()) > 0:
+                await asyncio.sleep(min(left, max(left / 2, _RENEW_SECONDS_MIN)))
+            else:
+                self._lose(lease)
+                await asyncio.sleep(_LATE_RENEW_SECONDS)
+            deadline = lease.ends_at if left > 0 else math.inf
             sent_at = monotonic()
             renewal = pb.Settlement(
                 delivery_id=lease.id, offsets=[lease.open_offset], outcome=pb.OUTCOME_RENEWED
             )
             try:
                 response = await self._transport.attempt(
-                    _SETTLE, self._settling([renewal]), pb.SettleResponse, lease.ends_at
+                    _SETTLE, self._settling([renewal]), pb.SettleResponse, deadline
                 )
             except LogError:
                 continue
@@ -287,6 +301,11 @@ class Member:
                     continue
                 break
             lease.ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9
+        self._lose(lease)
+
+    def _lose(self, lease: Lease) -> None:
+        if lease.lost.is_set():
+            return
         lease.lost.set()
         if lease.open_offset > lease.committing_offset:
             message = 'Lost the lease on offset %d of "%s" in group "%s"'

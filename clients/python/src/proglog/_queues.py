@@ -141,7 +141,7 @@ class QueuePlan:
                 flags.append(f"--{_FLAGS[name]} {_print(asked)}")
         if not flags:
             return None
-        command = " ".join(["proglog group update", group.topic, group.name, *flags])
+        command = " ".join(["proglog queue update", group.topic, group.name, *flags])
         return (
             f'Group "{group.name}" of "{group.topic}" already exists, '
             f"and {', and '.join(facts)}. To change that, run: {command}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Sequence
-from time import monotonic
+from time import monotonic, time_ns
 from typing import NamedTuple
 
 from ._conflict_timeout import ConflictTimeout
@@ -55,6 +55,19 @@ class StagedRecord(Record):
     @property
     def offset(self) -> int:
         return -1
+
+    def with_options(self, output: Output) -> StagedRecord:
+        """Add the ID and the due time, as a server would now."""
+        headers = self._message.record.headers
+        for options in encode_batch([output.record]).record_options:
+            if options.id:
+                headers.add(name="proglog-id", value=options.id.encode())
+            due = options.not_before_unix_us
+            if options.HasField("delay"):
+                due = time_ns() // 1_000 + options.delay.ToMicroseconds()
+            if due:
+                headers.add(name="proglog-not-before", value=b"%d" % due)
+        return self
 
 
 class Staging:

@@ -135,7 +135,7 @@ class Transaction:
     def staged(self, topic: Topic[V] | aio.Topic[V]) -> list[Record[V]]:
         """Return what has been staged for a topic, for example in the test of a handler."""
         outputs = (one for one in self._staging.outputs if one.topic == topic.name)
-        records: list[Record] = [StagedRecord(one) for one in outputs]
+        records: list[Record] = [StagedRecord(one).with_options(one) for one in outputs]
         return typed(records, topic._codec)
 
     def _check(self, topic: TopicHandle[V]) -> None:

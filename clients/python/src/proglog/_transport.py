@@ -34,6 +34,8 @@ _SLOW_LINE_BYTES_PER_SECOND = 32_000
 # A lease renewal waits this long for the token function, and then uses the previous token.
 _RENEWAL_TOKEN_SECONDS = 0.1
 # An outage that lasts for the first time is logged, and again after the second.
+# A server at its connection limit says so, or resets new connections.
+_AT_CONNECTION_LIMIT = re.compile("connection limit|connection reset|broken pipe", re.IGNORECASE)
 _LASTING_SECONDS = 3.0
 _WARNING_SECONDS = 60.0
 _HEALTH_CHECK_SECONDS = 2.0
@@ -74,6 +76,7 @@ class Outage:
     """That of the last attempt."""
     began_at: float = field(default_factory=monotonic)
     backoff: Backoff = field(default_factory=Backoff)
+    is_lasting: bool = False
 
     @property
     def seconds(self) -> float:
@@ -195,14 +198,19 @@ class Transport:
         It fails if no server responds, so that a wrong address is noticed.
         """
         began_at, backoff = monotonic(), Backoff()
+        outage: Outage | None = None
         while True:
             try:
-                return await call()
+                result = await call()
             except LogError as error:
                 outage = Outage(what, error, began_at, backoff)
                 is_late = error.code == "deadline_exceeded" and outage.seconds < _START_SECONDS
-                if not (is_late or (error.reason is not None and is_unavailable(error))):
+                has_server = error.reason is not None or _AT_CONNECTION_LIMIT.search(str(error))
+                if not (is_late or (has_server and is_unavailable(error))):
                     raise
+            else:
+                self.end_outage(outage)
+                return result
             await self.pause(outage)
 
     async def attempt(
@@ -262,6 +270,7 @@ class Transport:
         await asyncio.sleep(outage.backoff.next())
         if outage.seconds < _LASTING_SECONDS:
             return
+        outage.is_lasting = True
         if monotonic() - self._warned_at >= _WARNING_SECONDS:
             self._warned_at = monotonic()
             self.warn(
@@ -271,6 +280,13 @@ class Transport:
             if self._search is None or self._search.done():
                 self._search = asyncio.create_task(self._find_server())
             await asyncio.shield(self._search)
+
+    def end_outage(self, outage: Outage | None) -> None:
+        """Report the success of a call, once for all calls that a reported outage has affected."""
+        if outage is not None and outage.is_lasting and self._warned_at > -math.inf:
+            self._warned_at = -math.inf
+            message = "The outage has ended after %d s; continuing to %s"
+            self.warn(message, outage.seconds, outage.what)
 
     async def _find_server(self) -> None:
         """It also ends after a while, because a proxy may not pass health checks on."""

@@ -1,8 +1,9 @@
 """Runs a handler on the records of a consumer group.
 
-A topic with one partition gets a member for each unit of concurrency. For a partitioned topic
-(ADR 27), the worker has that many slots, and polls for the partitions that have records. Each of
-those waits for a slot, and has a *turn*: it receives and works until it is empty or another waits.
+The worker has a slot for each unit of concurrency, and polls for the partitions that have records
+(ADR 27). Each of those waits for a slot, and has a *turn*: it receives and works until it is empty
+or another waits. A topic without partitions needs no poll, because one Receive at a time waits for
+its records. Either way, an idle worker has one call in flight.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from ._arguments import (
     to_positive_seconds,
     to_seconds,
 )
-from ._attempt import Attempt, Interrupted, Outcomes, failure
+from ._attempt import RELEASED, Attempt, Interrupted, Outcomes, failure
 from ._committer import Committer
 from ._delivery import Delivery
 from ._delivery_size import DeliverySize
@@ -49,6 +50,9 @@ _WAIT_SECONDS = 10
 BATCH_SIZE_MAX = 1_000
 # A canceled handler has this long to end, before its records are settled without it.
 _GRACE_SECONDS = 1.0
+
+# In place of a partition: the topic itself, as long as it has no partitions.
+_WHOLE = -1
 
 _REFRESH_SECONDS = 0.05
 _TURN_SECONDS = 0.05
@@ -123,7 +127,11 @@ class Worker:
         self._failure: Exception | None = None
         self._id = new_worker_id()
         self._members: list[Member] = []
-        self._left_count = 0
+        self._is_partitioned = False
+        # The member whose Receive waits for records of the whole topic.
+        self._waiter: Member | None = None
+        # The partitions whose last Receive got all the records that it asked for.
+        self._full: set[int] = set()
         # For each handler in progress, a function that cancels it with an error.
         self._cancels: set[Callable[[Exception], None]] = set()
         self._failures = FailureLog(transport)
@@ -188,7 +196,9 @@ class Worker:
 
     async def _begin(self) -> None:
         deadline = math.inf if self._transport.waits_for_server else None
-        request = pb.FindReadyPartitionsRequest(topic=self._topic, group=self._group)
+        request = pb.FindReadyPartitionsRequest(
+            topic=self._topic, group=self._group, member=self._id
+        )
         what, start = f'work on "{self._topic}" in "{self._group}"', self._start
         if start is not None:
             creation = self._transport.begin(
@@ -212,40 +222,20 @@ class Worker:
                 raise
             response = pb.FindReadyPartitionsResponse(partition_count=1)
         if response.partition_count > 1:
-            return await self._poll(response)
-        for _ in range(self._concurrency):
-            self._spawn(self._serve(self._new_member(self._topic)))
+            self._start_polls(response)
+        else:
+            self._enqueue(_WHOLE)
+
+    def _start_polls(self, response: pb.FindReadyPartitionsResponse) -> None:
+        if not self._is_partitioned:
+            self._is_partitioned = True
+            self._spawn(self._poll(response))
 
     def _new_member(self, name: str) -> Member:
         member_id = f"{self._id}-{len(self._members)}"
         member = Member(self._transport, name, self._group, member_id, self._stops)
         self._members.append(member)
         return member
-
-    async def _serve(self, member: Member) -> None:
-        permits = Permits(self._rate_limit)
-        while not self.is_stopping():
-            # Outcomes go with the next Receive, but must not wait for the rate limit.
-            if permits.may_wait:
-                await until(self._stopped, member.drain())
-            wanted = await self._reserve(permits, self._size.count)
-            try:
-                lease = await until(self._stopped, member.receive(wanted, _WAIT_SECONDS))
-            except LogError as error:
-                if error.reason != "PARTITION_REQUIRED":
-                    raise
-                permits.keep(0)
-                return await self._leave(member)
-            if lease is not None:
-                with member.renewing(lease):
-                    await self._work(member, lease, 0, permits)
-
-    async def _leave(self, member: Member) -> None:
-        """The topic has grown from one partition. The last member to leave starts the polls."""
-        await until(self._stopped, member.leave())
-        self._left_count += 1
-        if self._left_count == self._concurrency:
-            await self._poll(pb.FindReadyPartitionsResponse())
 
     def _reserve(self, permits: Permits, count: int) -> Awaitable[int]:
         reserving = permits.reserve(count)
@@ -254,19 +244,18 @@ class Worker:
     async def _work(self, member: Member, lease: Lease, partition: int, permits: Permits) -> None:
         async def process(received: list[pb.ReceivedRecord]) -> Outcomes:
             staging, canceled = Staging(self._transport), threading.Event()
-            shared = lease.lost, lease.source, self._group, canceled, staging
+            shared = lease.lost, lease.source, self._group, canceled, staging, lease.max_attempts
             records: list[Delivery] = [
                 Delivery(one.record, partition, one.attempt, *shared) for one in received
             ]
             attempt = Attempt(typed(records, self._codec), lease.has_total_order, staging)
             error = await self._call(attempt, canceled)
             staging.is_ended = True
+            if lease.lost.is_set() and any(one._is_lease_watched for one in records):
+                # The handler may have returned with its work unfinished.
+                return attempt.outcomes(RELEASED)
             outcomes = attempt.outcomes(None if error is None else failure(error))
-            if (
-                not staging.is_used
-                or (error is not None and canceled.is_set())
-                or lease.lost.is_set()
-            ):
+            if not staging.is_used or (error is not None and canceled.is_set()):
                 return outcomes
 
             def again(offsets: set[int]) -> Awaitable[Outcomes]:
@@ -320,7 +309,7 @@ class Worker:
 
     async def _poll(self, response: pb.FindReadyPartitionsResponse) -> None:
         request = pb.FindReadyPartitionsRequest(
-            topic=self._topic, group=self._group, wait={"seconds": _WAIT_SECONDS}
+            topic=self._topic, group=self._group, member=self._id, wait={"seconds": _WAIT_SECONDS}
         )
         down_since: dict[int, float] = {}
         while True:
@@ -356,12 +345,13 @@ class Worker:
                 self._enqueue(one.partition)
         return since
 
-    def _enqueue(self, partition: int) -> None:
+    def _enqueue(self, partition: int, is_double: bool = False) -> None:
         if partition not in self._queued and not self.is_stopping():
             self._queued.add(partition)
-            self._spawn(self._turn(partition))
+            self._spawn(self._turn(partition, is_double))
 
-    async def _turn(self, partition: int) -> None:
+    async def _turn(self, partition: int, is_double: bool) -> None:
+        is_whole = partition == _WHOLE
         slot, permits = _Slot(self._slots), Permits(self._rate_limit)
 
         def give_up() -> None:
@@ -374,31 +364,63 @@ class Worker:
             idle = self._idle[partition]
             if self.is_stopping():
                 return
-            name = partition_name(self._topic, partition)
+            if is_double:
+                self._enqueue(partition)
+            name = self._topic if is_whole else partition_name(self._topic, partition)
             member = idle.pop() if idle else self._new_member(name)
             ends_at = monotonic() + _TURN_SECONDS
             while not self.is_stopping():
                 wanted = await self._reserve(permits, self._size.count)
-                lease = await self._receive(member, partition, wanted, give_up)
+                if is_whole:
+                    lease = await self._receive_whole(member, wanted)
+                else:
+                    lease = await self._receive(member, partition, wanted, give_up)
+                self._queue_next(partition, lease is not None and len(lease.records) == wanted)
                 if lease is None:
                     break
-                # So one partition can occupy all slots, and several share them in rotation.
-                if len(lease.records) == wanted:
-                    self._enqueue(partition)
                 with member.renewing(lease):
                     await slot.take()
                     if permits.may_wait:
                         with contextlib.suppress(Stopped, asyncio.TimeoutError):
                             reserving = self._reserve(permits, len(lease.records))
                             await asyncio.wait_for(reserving, _REGAIN_SECONDS)
-                    await self._work(member, lease, partition, permits)
+                    await self._work(member, lease, max(partition, 0), permits)
+                is_wanted = not is_whole and self._slots.locked()
                 # Outcomes must not wait for the rate limit.
-                if permits.may_wait or (monotonic() >= ends_at and self._slots.locked()):
+                if permits.may_wait or (monotonic() >= ends_at and is_wanted):
                     break
         finally:
             give_up()
         await until(self._stopped, member.drain())
         idle.append(member)
+
+    def _queue_next(self, partition: int, is_full: bool) -> None:
+        """So one partition can occupy all slots, and several share them in rotation.
+
+        Two full deliveries in a row begin two turns, which fills n slots in log n round trips.
+        """
+        if is_full:
+            self._enqueue(partition, partition in self._full)
+            self._full.add(partition)
+            return
+        self._full.discard(partition)
+        if not self._is_partitioned and self._waiter is None:
+            self._enqueue(_WHOLE)
+
+    async def _receive_whole(self, member: Member, count: int) -> Lease | None:
+        self._waiter = self._waiter or member
+        wait = _WAIT_SECONDS if member is self._waiter else 0
+        try:
+            return await until(self._stopped, member.receive(count, wait))
+        except LogError as error:
+            if error.reason != "PARTITION_REQUIRED":
+                raise
+            member.take_back_outcomes()
+            self._start_polls(pb.FindReadyPartitionsResponse())
+            return None
+        finally:
+            if wait:
+                self._waiter = None
 
     async def _receive(
         self, member: Member, partition: int, count: int, on_stall: Callable[[], None]

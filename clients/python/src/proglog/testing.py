@@ -37,6 +37,8 @@ def server(*flags: str) -> Iterator[str]:
         raise FileNotFoundError(f"Cannot find the executable {name!r}; set PROGLOG_BIN to its path")
     # The settings of a real server, such as its cluster or its archive, must not apply.
     env = {name: value for name, value in os.environ.items() if not name.startswith("PROGLOG_")}
+    # The server stops if this process is killed.
+    env["PROGLOGTEST_OWNER_PID"] = str(os.getpid())
     with tempfile.TemporaryDirectory(prefix="proglog-") as directory:
         log, data = Path(directory, "log"), os.path.join(directory, "data")
         command = [program, "serve", "--listen", "127.0.0.1:0", "--data-dir", data]
@@ -77,6 +79,7 @@ def delivery(
     headers: Headers | None = None,
     id: str | None = None,
     attempt: int = 1,
+    is_last_attempt: bool = False,
     offset: int = 0,
     partition: int = 0,
     topic: str = "test",
@@ -96,5 +99,6 @@ def delivery(
     message = ConsumedRecord(offset=offset, append_time_unix_us=now_us, record=record)
     attempt = to_count(attempt, "attempt", 1)
     result: Delivery[V] = Delivery(message, partition, attempt, threading.Event(), topic, group)
+    result.is_last_attempt = is_last_attempt
     result._data = value
     return result

@@ -50,14 +50,15 @@ export class Attempts {
     }
     /**
      * Passes records to one call of the handler. Never rejects.
-     * @returns the result of each record, or undefined if others may have the records already
+     * @returns the result of each record, or undefined if the end of the lease may have aborted the handler
      */
     async attempt(records, lease) {
         const { handlerMs, shutdownMs } = this.settings;
-        const { results, used } = await ((handlerMs ?? shutdownMs) === undefined
+        const { results, used, isComplete } = await ((handlerMs ?? shutdownMs) === undefined
             ? this.#run(records, lease.ended)
             : this.#runInTime(records, lease.ended));
-        if (lease.ended.aborted) {
+        // The outcome of a complete run is sent however late it is, because only the server knows whether it still counts.
+        if (lease.ended.aborted && !isComplete) {
             for (const one of records)
                 this.failures.log("warn", one, "has lost its lease");
             return undefined;
@@ -79,6 +80,8 @@ export class Attempts {
             return fill(ordered, places, await this.#commit(done, staging, lease));
         // If only some jobs are done, they run again, because the outputs may stem from one that has failed. If they were
         // released instead, the server would not count a failure behind them, and would deliver the same batch forever.
+        if (lease.ended.aborted)
+            return undefined;
         const ofDone = await this.attempt(done, lease);
         return ofDone && ordered.map((one) => (one === DONE ? (ofDone.shift() ?? RELEASED) : one));
     }
@@ -173,7 +176,12 @@ export class Attempts {
         const { log, schema, sender } = this.call;
         const results = [];
         const jobs = [];
-        const transaction = new Staging(log, signal);
+        let isComplete = true;
+        const watch = () => {
+            isComplete = false;
+            return signal;
+        };
+        const transaction = new Staging(log, watch);
         const places = [];
         const blocked = new BlockedKeys();
         for (const one of records) {
@@ -191,12 +199,30 @@ export class Attempts {
             const fail = (error) => {
                 results[at] = failure(error);
             };
-            jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail, transaction });
+            const { attemptsMax } = one.rules;
+            const isLastAttempt = attemptsMax > 0 && attempt >= attemptsMax;
+            jobs.push({
+                record,
+                attempt,
+                isLastAttempt,
+                idempotencyKey,
+                get signal() {
+                    return watch();
+                },
+                retryAfter,
+                fail,
+                transaction,
+            });
         }
         if (jobs.length === 0)
             return { results };
         const { aroundHandler } = log.host;
-        const handle = () => this.#handle(jobs, { signal, transaction });
+        const handle = () => this.#handle(jobs, {
+            get signal() {
+                return watch();
+            },
+            transaction,
+        });
         const start = aroundHandler
             ? () => aroundHandler({ topic: sender.topic.name, group: this.group, jobs }, () => transaction.undoOnError(handle))
             : handle;
@@ -212,8 +238,8 @@ export class Attempts {
             fill(results, places, failure(thrown, places.length));
         }
         if (!transaction.isUsed)
-            return { results };
-        return { results, used: { staging: transaction, places } };
+            return { results, isComplete };
+        return { results, isComplete, used: { staging: transaction, places } };
     }
 }
 function fill(results, places, result) {

@@ -1,6 +1,7 @@
 // Generated from src/sdk/groups/failures.ts by "npm run generate". Do not edit.
 /** Turns the failures of a worker into settlements and log entries. */
 import { OUTCOME } from "../../client-core/group-member.js";
+import { jobIdentity } from "../jobs/job-id.js";
 import { report } from "../logging.js";
 import { failureReason } from "./failure-reason.js";
 import { laneOf } from "./results.js";
@@ -75,11 +76,10 @@ export class Failures {
     #blockage(one) {
         if (!one.rules.asideBlocksKey || laneOf(one) === "")
             return "";
-        const { key, offset, partition } = one.received;
+        const { key } = one.received;
         const names = `${this.#call.sender.topic.name} ${this.#group}`;
-        const place = `${partition === undefined ? "" : `--partition ${partition} `}--offsets ${offset}`;
         const blocked = one.rules.hasTotalOrder ? "all later records" : `the key ${quoted(key)}`;
-        return `. It blocks ${blocked} until you run \`proglog group retry ${names} ${place}\`, or the same with \`skip\`. To continue after dead letters, run \`proglog group update ${names} --continue-past-aside on\``;
+        return `. It blocks ${blocked} until you run \`proglog job retry ${names} ${jobIdentity(one.received)}\`, or the same with \`cancel\`. To continue after dead letters, run \`proglog queue update ${names} --after-dead-letter continue\``;
     }
 }
 function firstLine(text) {

@@ -1,6 +1,7 @@
 // Generated from src/sdk/groups/group-calls.ts by "npm run generate". Do not edit.
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.js";
 import { parsePartitionName } from "../../base/partitions.js";
+import { Semaphore } from "../../base/semaphore.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { lengthOf } from "../../client-core/group-member.js";
 import { idempotencyKeyOf } from "../../client-core/idempotency-key.js";
@@ -22,7 +23,12 @@ const SETTLED = {
     lease: /* SETTLE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x0a,
     lostCount: /* SETTLE_RESPONSE_LOST_COUNT_TAG */ 0x18,
 };
-/** The calls of a member with `fetch`. */
+/**
+ * Each call in flight takes a connection, and Bun has 256 for a whole process. The limit applies to each partition, so that
+ * one without a leader holds up no other.
+ */
+const CALLS_MAX = 32;
+/** The calls of one worker's members with `fetch`. */
 export function groupCalls(calls) {
     /** The server ends a long poll when its token expires. The token function may have a newer one by then. */
     const poll = (...args) => calls.call(...args).catch((thrown) => {
@@ -30,6 +36,13 @@ export function groupCalls(calls) {
             throw thrown;
         return calls.call(...args);
     });
+    const turns = new Map();
+    const inTurn = async (partition, call) => {
+        const semaphore = turns.get(partition) ?? new Semaphore(CALLS_MAX);
+        turns.set(partition, semaphore);
+        const release = await semaphore.take(1);
+        return await call().finally(release);
+    };
     return {
         async receive(request, { signal, onSend }) {
             const body = encodeSettleCall(request)
@@ -38,17 +51,19 @@ export function groupCalls(calls) {
             const waitMs = lengthOf(request.wait);
             body.u8(/* RECEIVE_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
             const method = "GroupService/Receive";
-            const answer = await poll(method, body.finish(), signal, waitMs, onSend);
+            const answer = await inTurn(request.topic, () => poll(method, body.finish(), signal, waitMs, onSend));
             return decodeAnswer(answer, RECEIVED, request.topic);
         },
         async settle(request) {
             const body = encodeSettleCall(request).finish();
-            return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED, request.topic);
+            const answer = await inTurn(request.topic, () => calls.call("GroupService/Settle", body));
+            return decodeAnswer(answer, SETTLED, request.topic);
         },
-        async findReadyPartitions({ topic, group, wait }, { signal }) {
+        async findReadyPartitions({ topic, group, member, wait }, { signal }) {
             const waitMs = lengthOf(wait);
             const body = new ByteWriter().u8(/* FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
             body.u8(/* FIND_READY_PARTITIONS_REQUEST_GROUP_TAG */ 0x12).text(group);
+            body.u8(/* FIND_READY_PARTITIONS_REQUEST_MEMBER_TAG */ 0x22).text(member);
             body.u8(/* FIND_READY_PARTITIONS_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
             const method = "GroupService/FindReadyPartitions";
             return decodeReady(await poll(method, body.finish(), signal, waitMs));

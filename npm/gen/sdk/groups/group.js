@@ -1,38 +1,40 @@
 // Generated from src/sdk/groups/group.ts by "npm run generate". Do not edit.
 import { onAbort } from "../../base/abortable.js";
 import { parsePartitionName } from "../../base/partitions.js";
-import { Serial } from "../../base/serial.js";
 import { DeliverySize } from "../../client-core/delivery-size.js";
-import { groupMember, newMemberName } from "../../client-core/group-member.js";
+import { retrier } from "../../client-core/group-member.js";
 import { runPartitions } from "../../client-core/group-scheduler.js";
 import { GroupStops } from "../../client-core/group-stops.js";
+import { OutageLog } from "../../client-core/outage-log.js";
 import { isUnavailable } from "../../client-core/servers.js";
 import { readStart } from "../arguments.js";
 import { report } from "../logging.js";
-import { warnOfLimit, withRetries } from "../transport/retry.js";
+import { warnOfLimit } from "../transport/retry.js";
 import { Attempts } from "./attempts.js";
 import { work } from "./delivery-work.js";
 import { createGroup, groupCalls, hasGroup } from "./group-calls.js";
 import { readRunOptions } from "./run-options.js";
-/**
- * One call waits so long for records. If its server hangs, another one gets the call after both times: within the usual
- * lease, so that what it settles counts.
- */
-const WAIT_MS = 10_000;
+/** If a server hangs, another one gets the call after this time and its wait, which is within the usual lease. */
 const ANSWER_MS = 10_000;
 /** A worker that has never had a response retries timeouts for this long. After that, its address is probably wrong. */
 const START_MS = 60_000;
+/** A server at its connection limit resets new connections, which Node.js may report as closed. */
+const RESET = /ECONNRESET|EPIPE|[Cc]onnection reset|other side closed/;
 /** `Group.run` and `Group.runBatches`. @throws {LogError} when it cannot go on @throws {TypeError} */
 export async function run(call, group, handle, isBatch) {
     const settings = readRunOptions(call, isBatch);
     if (typeof handle !== "function")
         throw new TypeError("Cannot run a consumer group without a handler function");
     const handleOne = (jobs, { transaction }) => {
-        const { record, attempt, idempotencyKey, signal, retryAfter } = jobs[0];
+        const job = jobs[0];
+        const { record, attempt, isLastAttempt, idempotencyKey, retryAfter } = job;
         return handle(record, {
             attempt,
+            isLastAttempt,
             idempotencyKey,
-            signal,
+            get signal() {
+                return job.signal;
+            },
             retryAfter,
             transaction,
         });
@@ -40,92 +42,69 @@ export async function run(call, group, handle, isBatch) {
     const attempts = new Attempts(call, group, settings, isBatch ? handle : handleOne);
     const { shutdownMs } = settings;
     if (shutdownMs === undefined)
-        return await runMembers(attempts, call.options);
+        return await runWorker(attempts, call.options);
     let cancel = () => { };
     const stopListening = onAbort(call.signal, () => {
         cancel = call.log.calls.clock.schedule(shutdownMs, () => attempts.interrupt());
     });
     try {
-        await runMembers(attempts, call.options);
+        await runWorker(attempts, call.options);
     }
     finally {
         stopListening();
         cancel();
     }
 }
-/**
- * Works on the records of a group until the call's signal is aborted, with as many members as handlers may run at once: the
- * server shares the records out, those of a key to one member at a time. If it refuses them because the topic is
- * partitioned, a scheduler takes their place.
- */
-async function runMembers(attempts, options) {
+/** Works on the records of a group until the call's signal is aborted. */
+async function runWorker(attempts, options) {
     const { call, group } = attempts;
-    const { calls, waitsForServer } = call.log;
-    const { concurrency, limit } = attempts.settings;
+    const { calls } = call.log;
+    const { batchSize, concurrency, limit } = attempts.settings;
     const { from } = options;
     const stopping = call.signal;
     const contact = { wasAnswered: false };
+    const common = { ...memberOptions(attempts, stopping), contact };
+    const { topic } = common;
     if (from !== undefined) {
         const start = readStart(from);
-        const topic = call.sender.topic.name;
-        const create = async () => {
-            const exists = await hasGroup(calls, topic, group);
-            contact.wasAnswered = true;
-            if (!exists)
-                await createGroup(calls, topic, group, start);
-        };
-        const mayBeFailover = failoverTest(calls);
-        const mayRetry = (failure) => waitsForServer || contact.wasAnswered || mayBeFailover(failure);
         try {
-            await withRetries(calls, Number.POSITIVE_INFINITY, stopping, mayRetry, create);
+            await retrier(common).repeat(async () => {
+                const exists = await hasGroup(calls, topic, group);
+                contact.wasAnswered = true;
+                if (!exists)
+                    await createGroup(calls, topic, group, start);
+            });
         }
         catch (thrown) {
             if (!stopping.aborted || thrown !== stopping.reason)
                 throw thrown;
         }
     }
-    const failed = new AbortController();
-    const signal = AbortSignal.any([stopping, failed.signal]);
-    const turns = hasFewConnections(calls.urls) ? new Serial() : undefined;
-    const common = { ...memberOptions(attempts, signal), contact };
-    const name = newMemberName(common.owner);
-    const members = Array.from({ length: concurrency }, (_, at) => {
-        const member = groupMember({ ...common, member: `${name}-${at + 1}` });
-        return runMember(newWorker(attempts, signal), member, turns).catch((error) => failed.abort(error));
-    });
-    await Promise.all(members);
-    if (!failed.signal.aborted)
-        return;
-    const { reason } = failed.signal;
-    if (calls.failureOf(reason).reason !== "PARTITION_REQUIRED")
-        throw reason;
-    const worker = newWorker(attempts, stopping);
+    const worker = { attempts, stopping, size: new DeliverySize(batchSize) };
     await runPartitions({
-        ...memberOptions(attempts, stopping),
+        ...common,
+        mayBeUnpartitioned: true,
         concurrency,
         limit,
         recordsMax: () => worker.size.count,
         work: (member, delivery) => work(worker, member, delivery),
         onUnavailable(partitions) {
-            for (const { partition, error } of partitions)
-                options.onUnavailable?.(partition, error);
+            for (const { partition, error } of partitions) {
+                const text = `partition ${partition} of topic ${topic} is unavailable to group ${group}: ${error}`;
+                if (options.onUnavailable)
+                    options.onUnavailable(partition, error);
+                else
+                    report(call.log, "warn", text, { topic, group, partition });
+            }
         },
     });
 }
-/** Returns a function that tells whether a failover may explain the failure of a worker's first call. */
+/** Returns a function that tells whether a failover or a connection limit may explain the failure of a worker's first call. */
 function failoverTest({ clock, failureOf }) {
     const endMs = clock.monotonicMs() + START_MS;
     return (failure) => failureOf(failure).code === "deadline_exceeded"
         ? clock.monotonicMs() < endMs
-        : failure.reason !== undefined && isUnavailable(failure);
-}
-/** On plain HTTP a browser has six connections to a server, for all tabs together. */
-function hasFewConnections(urls) {
-    const isPage = Reflect.get(globalThis, "location") !== undefined;
-    return isPage && urls.some((url) => url.startsWith("http:"));
-}
-function newWorker(attempts, stopping) {
-    return { attempts, stopping, size: new DeliverySize(attempts.settings.batchSize) };
+        : (failure.reason !== undefined || RESET.test(failure.message)) && isUnavailable(failure);
 }
 function memberOptions({ call: { log, sender }, group }, signal) {
     const { calls, waitsForServer } = log;
@@ -145,40 +124,15 @@ function memberOptions({ call: { log, sender }, group }, signal) {
         waitsForServer,
         mayBeFailover: failoverTest(calls),
         onLost: warnOfLimit,
+        onTaken(count) {
+            const text = `topic ${topic}, group ${group}: ${count} records were settled too late and redelivered`;
+            report(log, "warn", text, { topic, group });
+        },
+        outages: new OutageLog(`work on topic ${topic} in group ${group}`, (text, error) => report(log, "warn", text, { topic, group, error })),
         stops: new GroupStops((name, error) => {
-            const text = `${error.message}. The worker waits until then. To list them, run: proglog group dead-letters ${topic} ${group}`;
+            const text = `${error.message}. The worker waits until then. To list them, run: proglog queue dead-letters ${topic} ${group}`;
             const partition = parsePartitionName(name)?.partition;
             report(log, "error", text, { topic, group, partition, error });
         }),
     };
-}
-/**
- * One member: works on one record after the other.
- * @param turns of the members, if only one at a time may wait for records: the others' calls would wait for it
- */
-async function runMember(worker, member, turns) {
-    const { attempts, size, stopping } = worker;
-    const { limit } = attempts.settings;
-    const receive = async () => {
-        const wanted = limit ? await limit.reserve(member, size.count, stopping) : size.count;
-        return stopping.aborted ? undefined : await member.receive(wanted, WAIT_MS);
-    };
-    try {
-        while (!stopping.aborted) {
-            if (turns !== undefined)
-                await member.flush();
-            const delivery = await (turns === undefined ? receive() : turns.run(receive));
-            if (delivery !== undefined)
-                await work(worker, member, delivery);
-        }
-    }
-    catch (thrown) {
-        if (!stopping.aborted)
-            throw thrown;
-    }
-    finally {
-        limit?.cancel(member);
-        // If this fails nothing is lost: the lease ends, and the records are delivered again.
-        await member.close().catch(() => { });
-    }
 }

@@ -81,18 +81,27 @@ export function reschedule(call, group, job) {
         requestId: randomId(),
     });
 }
-async function send({ log, sender, signal }, method, job, fields) {
+async function send(call, method, job, fields) {
+    const status = decodeStatus(await request(call, method, job, fields));
+    if (status.blockedBy === undefined || "wait" in fields)
+        return status;
+    // The server names the blocking job by the offset of its delivery, which differs if it was delayed.
+    const blocking = await request(call, "GetJob", status.blockedBy, { group: fields["group"] });
+    const offset = countOf(blocking["originalOffset"] ?? blocking["offset"]);
+    return { ...status, blockedBy: jobId({ partition: countOf(blocking["partition"]), offset }) };
+}
+async function request({ log, sender, signal }, method, job, fields) {
     const { partition, offset, timeUs } = placeOf(job);
     const { name } = sender.topic;
-    const request = { ...fields, offset: `${offset}`, appendTimeUnixUs: `${timeUs}` };
-    const ask = (topic) => new AdminCalls(log, signal).repeatable(`GroupService/${method}`, { ...request, topic });
+    const body = { ...fields, offset: `${offset}`, appendTimeUnixUs: `${timeUs}` };
+    const ask = (topic) => new AdminCalls(log, signal).repeatable(`GroupService/${method}`, { ...body, topic });
     // An ID has partition 0 also if the topic is not partitioned.
     const response = await ask(partition ? partitionName(name, partition) : name).catch((error) => {
         if (error?.reason !== "PARTITION_REQUIRED" || partition !== 0)
             throw error;
         return ask(partitionName(name, 0));
     });
-    return decodeStatus(response["job"]);
+    return response["job"];
 }
 function decodeStatus(job) {
     const wordOf = (field, prefix) => job[field]?.slice(prefix.length).toLowerCase().replaceAll("_", "-");

@@ -7,8 +7,15 @@ interface JobPlace {
     readonly timeUs: number;
 }
 /**
- * Returns a text that identifies a job within its topic, for a database or a URL. All libraries and the CLI accept it.
- * One job can have several IDs.
+ * Returns the identity of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
+ * It is the same for the result of an append, a duplicate of it, the record in a handler and an item of a listing.
+ *
+ * @throws {TypeError}
+ */
+export declare function jobIdentity(job: JobRef): string;
+/**
+ * Returns the identity of a job, followed by a time if one is known. With the time, a topic that was deleted and created
+ * again refuses the text instead of selecting another job. To compare jobs, use `jobIdentity`.
  *
  * @throws {TypeError}
  */

@@ -15,7 +15,7 @@ export async function run(log, ...[work, options = {}]) {
     const backOff = () => waitFor(log.calls.clock, backoff.nextDelayMs(), signal);
     const timeout = new ConflictTimeout(log.calls.clock, log.timeoutMs);
     for (; !signal.aborted; await backOff()) {
-        const staging = new Staging(log, signal);
+        const staging = new Staging(log, () => signal);
         let result;
         try {
             result = await work(staging);

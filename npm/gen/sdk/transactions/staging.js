@@ -24,7 +24,7 @@ export class Staging {
     /** The error of a read that may succeed later. */
     #outage;
     #isEnded = false;
-    /** @param log undefined for a test job, which is never committed @param signal cancels reads */
+    /** @param log undefined for a test job, which is never committed @param signal returns the signal that cancels a read */
     constructor(log, signal) {
         this.#log = log;
         this.#signal = signal;
@@ -71,7 +71,7 @@ export class Staging {
         const sender = { calls: log.calls, timeoutMs: log.timeoutMs, topic: handle };
         const missing = wanted.filter((key) => !found.has(key));
         if (missing.length > 0)
-            await this.#read({ sender, options, signal: this.#signal }, missing, found);
+            await this.#read({ sender, options, signal: this.#signal() }, missing, found);
         const records = wanted.map((key) => found.get(key));
         await checkRecords(schema, records);
         return records;

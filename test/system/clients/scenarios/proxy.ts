@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
+import { CONNECTION_LIMIT_TEXT } from "../../../../src/base/connection-limit.ts";
 import { freePort } from "../../../support/free-port.ts";
 
 const SEEN_BYTES_MAX = 2 ** 16;
@@ -16,6 +17,7 @@ export class Proxies {
   readonly #allowedBytes: number[] = [];
   /** For each server, the latest bytes that clients have sent to it. */
   readonly #seen: string[] = [];
+  #isFull = false;
   #heldText: string | undefined;
   #release: (() => void) | undefined;
 
@@ -63,7 +65,8 @@ export class Proxies {
   }
 
   /** Also cuts all connections. */
-  async set(mode: "pass" | "refuse"): Promise<void> {
+  async set(mode: "pass" | "refuse" | "full"): Promise<void> {
+    this.#isFull = mode === "full";
     this.#allowedBytes.fill(Number.POSITIVE_INFINITY);
     for (const socket of this.#sockets) socket.destroy();
     for (const [port, listener] of this.#listeners) {
@@ -73,6 +76,10 @@ export class Proxies {
   }
 
   #relay(client: Socket, at: number): void {
+    if (this.#isFull) {
+      client.on("error", () => {}).once("data", (first: Buffer) => refuseAtLimit(client, first));
+      return;
+    }
     const server = connect({
       host: "127.0.0.1",
       port: Number(this.addresses[at]?.split(":")[1]),
@@ -113,4 +120,13 @@ export class Proxies {
       if (allowed > 0) client.write(chunk.subarray(0, allowed));
     });
   }
+}
+
+/** Does what a server at its connection limit does: a reset for HTTP/1.1, and GOAWAY with ENHANCE_YOUR_CALM for HTTP/2. */
+function refuseAtLimit(client: Socket, first: Buffer): void {
+  const text = Buffer.from(CONNECTION_LIMIT_TEXT);
+  const settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+  const goAway = [0, 0, 8 + text.length, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11];
+  if (first.includes("PRI * HTTP/2")) client.end(Buffer.of(...settings, ...goAway, ...text));
+  else client.resetAndDestroy();
 }

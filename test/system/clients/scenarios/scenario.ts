@@ -111,8 +111,8 @@ export type Step =
     }
   /** Creates a token, and waits until every server knows it. Saves its `name` and `secret`. */
   | { readonly createToken: Parameters<Admin["createToken"]>[1]; readonly as: string }
-  /** Cuts all connections of the proxy, which then relays or refuses new ones. */
-  | { readonly proxy: "pass" | "refuse" }
+  /** Cuts all connections of the proxy, which then relays or refuses new ones, or acts like a server at its connection limit. */
+  | { readonly proxy: "pass" | "refuse" | "full" }
   /** The proxy relays only requests, and keeps its connections open. `of` limits this to the topic's leader. */
   | { readonly proxy: "drop-responses"; readonly of?: "leader"; readonly afterBytes?: number }
   /** Sets the cluster to which each address of `via: "addresses"` leads, and cuts their connections. Both have the topic. */

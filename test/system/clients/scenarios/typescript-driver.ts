@@ -14,6 +14,7 @@ import {
   addMiddleware,
   connect,
   jobId,
+  jobIdentity,
   LogError,
   PermanentError,
   UnknownJobError,
@@ -22,6 +23,7 @@ import { CronTimes } from "../../../../src/sdk/schedules/cron-times.ts";
 import type { Fetch } from "../../../../src/sdk/transport/fetch-calls.ts";
 import type {
   AnyRecord,
+  Delivery,
   Group,
   Job,
   Log,
@@ -167,7 +169,9 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
     shutdownTimeout: request.shutdownMs,
     rateLimit: rateLimit && { records: rateLimit.records, per: rateLimit.periodMs },
   });
-  const fromJob = ({ record, attempt, idempotencyKey }: Omit<Job<Json>, "fail">) => ({
+  const fromJob = (record: Json, { attempt, isLastAttempt, idempotencyKey }: Delivery) => ({
+    identity: jobIdentity(record),
+    isLastAttempt,
     record: fromRecord(record),
     data: record.data,
     attempt,
@@ -175,27 +179,30 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
   });
   const handle = async (
     event: object,
-    { signal: canceled, transaction }: Pick<Job, "signal"> & { transaction: Transaction },
+    given: Pick<Job, "signal"> & { transaction: Transaction },
   ) => {
     const found = { context: context.getStore(), via: via.getStore() };
     if (found.context) context.enterWith("of a handler");
     const reply = await ask(emit, { ...event, ...found }, [
       logs.get(request.client) as Log,
-      transaction,
+      given.transaction,
     ]);
-    if ((reply.awaitsLeaseLoss || reply.awaitsCancel) && !canceled.aborted)
-      await once(canceled, "abort");
-    if (reply.awaitsCancel) throw canceled.reason;
+    if ((reply.awaitsLeaseLoss || reply.awaitsCancel) && !given.signal.aborted)
+      await once(given.signal, "abort");
+    if (reply.awaitsCancel) throw given.signal.reason;
     return reply;
   };
   if (batchSize !== undefined) {
     return group.runBatches(async (jobs, batch) => {
-      const { failAt = [] } = await handle({ batch: jobs.map(fromJob) }, batch);
+      const { failAt = [] } = await handle(
+        { batch: jobs.map((job) => fromJob(job.record, job)) },
+        batch,
+      );
       for (const at of failAt) jobs[at]?.fail(new Error("This record has failed"));
     }, options);
   }
   return group.run(async (record, delivery) => {
-    const { retryAfterMs } = await handle(fromJob({ record, ...delivery }), delivery);
+    const { retryAfterMs } = await handle(fromJob(record, delivery), delivery);
     if (retryAfterMs !== undefined) delivery.retryAfter(retryAfterMs);
   }, options);
 }
@@ -233,7 +240,7 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
         toRecord(request.record),
         defined({ ifNextOffset, partition }),
       );
-      return { ...result, job: jobId(result) };
+      return { ...result, job: jobId(result), identity: jobIdentity(result) };
     }
     case "appendEach": {
       const results = request.records.map((one: Json, at: number) => {
@@ -360,6 +367,7 @@ async function administer(log: Log, request: Json): Promise<unknown> {
     return {
       jobs: found.map(({ record, dueTime, ...job }) => ({
         ...job,
+        identity: jobIdentity({ ...job, record }),
         value: record?.text(),
         dueMs: dueTime.getTime(),
       })),

@@ -70,7 +70,7 @@ function stoppedGroup(partitions: number): Scenario {
       append("later", 0),
       ...(partitions > 1 ? elsewhere : []),
       { pauseMs: 1_200 },
-      logged("refused", "proglog group dead-letters"),
+      logged("refused", "proglog queue dead-letters"),
       { admin: "skipDeadLetters", args: [...GROUP, "all"] },
       { next: "worker", event: job("later", 1) },
       { reply: "worker", with: PERMANENT },
@@ -122,7 +122,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
       logged(),
       { op: "createQueue", group: "plain", ...OPTIONS, retentionMs: 40_000 },
       logged(
-        "proglog group update \\S+ plain --continue-past-aside on --lease 7s --decode-grace 0s? --holds-retention on --dead-letter-hold 40s",
+        "proglog queue update \\S+ plain --continue-past-aside on --lease 7s --decode-grace 0s? --holds-retention on --dead-letter-hold 40s",
         "proglog topic update \\S+ --retention-age 40s",
       ),
       {
@@ -148,7 +148,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
       { next: "other" },
       { reply: "other", with: PERMANENT },
       logged(
-        "blocks.*ann\\\\+nlee.*proglog group retry \\S+ workers --partition 1 --offsets 0.*--continue-past-aside on",
+        "blocks.*ann\\\\+nlee.*proglog job retry \\S+ workers 1-0.*--after-dead-letter continue",
         "^(?!.*blocks).*dead letter",
       ),
     ],

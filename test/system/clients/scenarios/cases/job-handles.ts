@@ -1,9 +1,30 @@
 import { LANGUAGES, type Scenario, type Step } from "../scenario.ts";
 
 const statusOf = (job: string, ok: object): Step => ({ op: "jobStatus", job, ok, repeats: true });
+const FIRST = { identity: "0-0" };
 const LATER = { value: "later", delayMs: 7_200_000 };
 
 export const JOB_HANDLES: readonly Scenario[] = [
+  {
+    name: "job handles: a delayed job has one identity, and its handler can tell the last attempt",
+    group: { retryDelay: "10m", maxAttempts: 2 },
+    steps: [
+      { op: "append", record: { ...LATER, key: "k", id: "once" }, ok: FIRST },
+      { op: "append", record: { ...LATER, key: "k", id: "once" }, ok: FIRST },
+      { op: "listDelayed", ok: { jobs: [FIRST] } },
+      { op: "rescheduleJob", job: FIRST.identity },
+      { op: "work", start: "worker" },
+      { next: "worker", event: { ...FIRST, record: { offset: { not: 0 } }, isLastAttempt: false } },
+      { reply: "worker", with: { fail: "declined" } },
+      { op: "listRetrying", ok: { jobs: [FIRST] }, repeats: true },
+      { op: "append", record: { key: "k", value: "behind" }, as: "b" },
+      statusOf("$b.identity", { blockedBy: FIRST.identity }),
+      { op: "rescheduleJob", job: FIRST.identity },
+      { next: "worker", event: { ...FIRST, isLastAttempt: true } },
+      { reply: "worker", with: { fail: "declined" } },
+      statusOf(FIRST.identity, { state: "dead-letter" }),
+    ],
+  },
   {
     name: "job handles: the result of an append identifies its job in every state",
     group: { lease: "1h", retryDelay: "10m", maxAttempts: 2 },

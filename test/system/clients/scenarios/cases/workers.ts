@@ -20,7 +20,93 @@ const firstDelivery = (
   { cancel: name },
 ];
 
+const logged = (...texts: string[]): Step => ({
+  op: "logs",
+  ok: { entries: texts.map((matches) => ({ level: "warning", text: { matches } })) },
+  repeats: true,
+});
+const OUTAGE = "till trying to work|keeps failing";
+
+/** The handler gets a job, whose lease then expires. The pause keeps the server from delivering it again. */
+const LEASE_EXPIRES: Step[] = [
+  { op: "append", record: { value: "export" }, as: "a" },
+  { op: "work", start: "worker" },
+  { next: "worker" },
+  { op: "pause" },
+  { proxy: "refuse" },
+  { admin: "getGroup", args: ["$topic", "workers"], until: { inFlightRecords: 0 } },
+  { proxy: "pass" },
+];
+
 export const WORKERS: readonly Scenario[] = [
+  {
+    name: "the success of a handler that outlasts its lease is sent, and counts",
+    group: { lease: "3s", retryDelay: 100 },
+    connect: { direct: false },
+    steps: [
+      ...LEASE_EXPIRES,
+      { reply: "worker" },
+      { op: "jobStatus", job: "$a.job", ok: { state: "done" }, repeats: true },
+    ],
+  },
+  {
+    name: "a handler that returns because its lease has ended is no success",
+    group: { lease: "3s", retryDelay: 100 },
+    connect: { direct: false },
+    steps: [
+      ...LEASE_EXPIRES,
+      { reply: "worker", with: { awaitsLeaseLoss: true } },
+      { pauseMs: 500 },
+      { op: "resume", repeats: true },
+      { next: "worker", event: { record: { value: "export" } } },
+    ],
+  },
+  {
+    name: "a worker reports an outage and its end, once for all its handlers",
+    group: {},
+    connect: { direct: false },
+    steps: [
+      { given: plain("a") },
+      { op: "work", concurrency: 8, start: "worker" },
+      { serve: ["worker"] },
+      { handled: plain("a") },
+      { proxy: "refuse" },
+      logged(OUTAGE),
+      { proxy: "pass" },
+      logged(OUTAGE, "outage has ended"),
+    ],
+  },
+  {
+    name: "a worker that starts at the server's connection limit waits",
+    group: {},
+    connect: { direct: false },
+    steps: [
+      { given: plain("a") },
+      { proxy: "full" },
+      { op: "work", start: "worker" },
+      { pauseMs: 1_000 },
+      { pending: "worker" },
+      logged(OUTAGE),
+      { proxy: "pass" },
+      { next: "worker" },
+    ],
+  },
+  {
+    name: "idle handlers make no calls, and a backlog reaches all of them",
+    group: {},
+    connect: { direct: false },
+    steps: [
+      { op: "work", concurrency: 1_000, start: "worker" },
+      { given: plain("a") },
+      { next: "worker" },
+      { pauseMs: 300 },
+      { relayedBytes: [1, 30_000] },
+      { given: numbered("job", 40) },
+      ...Array(40).fill({ next: "worker" }),
+      { serve: ["worker"] },
+      { cancel: "worker" },
+    ],
+  },
   {
     name: "a handler that blocks for longer than the lease keeps its record",
     isTimed: true,
