@@ -26,7 +26,7 @@ import { isRunning, Machine } from "./sim-machine.ts";
 import { SimNetwork } from "./sim-network.ts";
 import { SimPort } from "./sim-port.ts";
 import type { SimulatedLog, SimulatedServer, Simulation, SimulationOptions } from "./simulation.ts";
-import { SkippingClock } from "./skipping-clock.ts";
+import { QUIET_MS, SkippingClock } from "./skipping-clock.ts";
 
 export type { SimulatedLog, SimulatedServer, Simulation, SimulationOptions };
 
@@ -240,7 +240,11 @@ class SimulatedCluster implements Simulation {
       this.#disconnected.size > 0 ||
       !this.#machines.every(isRunning) ||
       states.some((topic) =>
-        [...topic.groups.all()].some(({ state }) => lagOf(state, topic).lagRecords > 0),
+        [...topic.groups.all()].some(
+          ({ state }) =>
+            lagOf(state, topic).lagRecords > 0 ||
+            (state.settings.rateMax > 0 && state.settings.ratePeriodMs > QUIET_MS),
+        ),
       );
     // A test that waits for a delayed job is not stuck.
     if (Number.isFinite(dueInMs)) this.#touch(dueInMs);

@@ -3,13 +3,13 @@
  * about 90 timers a second, so three days would otherwise take minutes.
  *
  * A skip advances all wall clocks, and the monotonic clock of the test and its clients. The servers' monotonic clocks do
- * not change, so that no server suspects its peers. Leases and retry delays run by those, and therefore prevent a skip.
+ * not change, so that no server suspects its peers. Leases, retry delays and rates run by those, and can prevent a skip.
  */
 import type { Clock } from "../base/environment.ts";
 import type { SimClock } from "./sim-clock.ts";
 
 /** A skip follows this much time without activity, which exceeds the interval between the calls of a schedule. */
-const QUIET_MS = 30_000;
+export const QUIET_MS = 30_000;
 
 /** A skip ends this long before the next event. Every long poll is repeated meanwhile, so no lease counts from before it. */
 const MARGIN_MS = 15_000;
