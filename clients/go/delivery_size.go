@@ -37,6 +37,14 @@ func (s *deliverySize) get() int {
 	return int(s.value)
 }
 
+// shrink is called when a slow handler has held up the rest of its delivery. If the size changed only when that handler
+// ends, each free handler would take all of those records, begin one, and hold up the others again.
+func (s *deliverySize) shrink(t tally) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.value = min(s.value, float64(cmp.Or(s.batchSize, t.done+t.failed+1)))
+}
+
 func (s *deliverySize) adapt(t tally, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

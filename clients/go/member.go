@@ -193,7 +193,7 @@ func (m *member) try(ctx context.Context, c *call) *Error {
 
 // keep releases the records that have waited too long. Until ctx ends, it then reports outcomes and renews the lease.
 // A handler may outlast its lease, so the renewals continue until the server refuses one.
-func (m *member) keep(ctx context.Context, l *lease, lose func()) {
+func (m *member) keep(ctx context.Context, l *lease, size *deliverySize, lose func()) {
 	expiry := time.AfterFunc(time.Until(l.end), lose)
 	defer expiry.Stop()
 	// A call leaves time for another one, in case its server hangs.
@@ -202,6 +202,9 @@ func (m *member) keep(ctx context.Context, l *lease, lose func()) {
 		return
 	}
 	m.mu.Lock()
+	if len(l.rest) > 0 {
+		size.shrink(l.tally)
+	}
 	m.release(l)
 	m.mu.Unlock()
 	notify(l.progress)

@@ -18,7 +18,7 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 		lose(ErrLeaseLost)
 	}
 	var keeper sync.WaitGroup
-	keeper.Go(func() { m.keep(keeping, l, func() { lose(ErrLeaseLost) }) })
+	keeper.Go(func() { m.keep(keeping, l, size, func() { lose(ErrLeaseLost) }) })
 	defer lose(nil)
 	// keep puts back the settlements that it could not report.
 	defer m.dropCommitted(l)

@@ -31,6 +31,14 @@ export class DeliverySize {
     return Math.floor(this.#size);
   }
 
+  /**
+   * A slow handler has held up the rest of its delivery. If the size changed only when that handler ends, each free handler
+   * would take all of those records, begin one, and hold up the others again.
+   */
+  shrink({ done, failed }: Tally): void {
+    this.#size = Math.min(this.#size, this.#batchSize ?? done + failed + 1);
+  }
+
   adapt({ done, failed, wasted }: Tally, tookMs: number): void {
     let size = this.#size - 2 * wasted;
     const grown = size + done + failed / 4;

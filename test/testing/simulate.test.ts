@@ -186,3 +186,23 @@ test("days without work are skipped, and jobs, retries and sleeps keep their tim
   });
   assert.deepEqual(minutes, [1_440, 4_320, 4_321, 5_760]);
 });
+
+test("slow jobs that follow fast ones soon reach all handlers of a worker", async () => {
+  await simulate({ seed: 1 }, async (simulation) => {
+    const jobs = await simulation.connect().createQueue("jobs", "g");
+    let slowCount = 0;
+    void jobs.group("g").run(
+      async (record) => {
+        if (record.text() === "fast") return;
+        slowCount += 1;
+        await simulation.sleep(10_000);
+      },
+      { concurrency: 50 },
+    );
+    for (const values of [Array(300).fill("fast"), Array(50).fill("slow")]) {
+      await jobs.appendAll(values);
+      await simulation.sleep(2_000);
+    }
+    assert.equal(slowCount, 50);
+  });
+});

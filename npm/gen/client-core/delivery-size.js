@@ -19,6 +19,13 @@ export class DeliverySize {
     get count() {
         return Math.floor(this.#size);
     }
+    /**
+     * A slow handler has held up the rest of its delivery. If the size changed only when that handler ends, each free handler
+     * would take all of those records, begin one, and hold up the others again.
+     */
+    shrink({ done, failed }) {
+        this.#size = Math.min(this.#size, this.#batchSize ?? done + failed + 1);
+    }
     adapt({ done, failed, wasted }, tookMs) {
         let size = this.#size - 2 * wasted;
         const grown = size + done + failed / 4;

@@ -36,6 +36,14 @@ class DeliverySize:
     def count(self) -> int:
         return int(self._size)
 
+    def shrink(self, tally: Tally) -> None:
+        """A slow handler has held up the rest of its delivery.
+
+        If the size changed only when that handler ends, each free handler would take all of those
+        records, begin one, and hold up the others again.
+        """
+        self._size = min(self._size, self.batch_size or tally.done + tally.failed + 1)
+
     def adapt(self, tally: Tally, seconds: float) -> None:
         size = self._size - 2 * tally.wasted
         grown = size + tally.done + tally.failed / 4

@@ -43,7 +43,7 @@ class DeliveryWork:
     async def run(self, size: DeliverySize) -> None:
         began_at = monotonic()
         self._permits.keep(len(self._rest))
-        timer = asyncio.get_running_loop().call_later(SLOW_SECONDS, self._on_slow)
+        timer = asyncio.get_running_loop().call_later(SLOW_SECONDS, self._on_slow, size)
         try:
             while self._rest and not self._must_end():
                 count = self._permits.spend(min(len(self._rest), size.batch_size or 1))
@@ -64,9 +64,11 @@ class DeliveryWork:
     def _must_end(self) -> bool:
         return self._is_stopping() or self._lease.lost.is_set()
 
-    def _on_slow(self) -> None:
+    def _on_slow(self, size: DeliverySize) -> None:
         """From now on, outcomes do not wait for the next Receive."""
         self._is_slow = True
+        if self._rest:
+            size.shrink(self._tally)
         self._member.release(self._lease.id, self._rest)
         self._rest = []
         self._permits.keep(0)

@@ -40,6 +40,8 @@ class Work {
         const { batchSize = 1, limit } = attempts.settings;
         const startMs = clock.monotonicMs();
         const cancel = clock.schedule(SLOW_MS, () => {
+            if (this.#rest.length > 0)
+                size.shrink(this.#tally);
             this.#release(this.#rest.splice(0));
             this.#flushed = this.#member.flush();
         });
