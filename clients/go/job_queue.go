@@ -117,7 +117,7 @@ func (c *Client) CreateQueue(ctx context.Context, topic, group string, options Q
 		}
 	}
 	g.compareQueue(found.GetEffectiveSettings(), options)
-	if err := t.compareQueue(ctx, max(len(found.GetPartitions()), 1), options); err != nil {
+	if err := t.compareQueue(ctx, g.name, max(len(found.GetPartitions()), 1), options); err != nil {
 		return nil, err
 	}
 	return t, nil
@@ -158,7 +158,10 @@ func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
 		}
 	}
 	asked := options.groupSettings()
-	compare("continue-past-aside", flagValue(asked.ContinuePastDeadLetters), flagValue(new(found.GetContinuePastAside())), "")
+	if continues := asked.ContinuePastDeadLetters; continues != nil {
+		policies := map[bool]string{true: "continue", false: "block"}
+		compare("after-dead-letter", policies[*continues], policies[found.GetContinuePastAside()], "")
+	}
 	compare("lease", flagValue(asked.Lease), flagValue(new(found.GetLease().AsDuration())), "")
 	compare("decode-grace", flagValue(asked.DecodeGrace), flagValue(new(found.GetDecodeGrace().AsDuration())), needsLevel)
 	compare("holds-retention", flagValue(asked.HoldsRetention), flagValue(new(found.GetHoldsRetention())), "")
@@ -170,7 +173,7 @@ func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
 	}
 }
 
-func (t *Topic) compareQueue(ctx context.Context, partitions int, options QueueOptions) error {
+func (t *Topic) compareQueue(ctx context.Context, group string, partitions int, options QueueOptions) error {
 	const message = "proglog: the topic already exists and keeps its setting"
 	if cmp.Or(options.Partitions, partitions) != partitions {
 		t.client.logger.Warn(message, "topic", t.name, "setting", "Partitions", "kept", partitions, "given", options.Partitions)
@@ -185,7 +188,7 @@ func (t *Topic) compareQueue(ctx context.Context, partitions int, options QueueO
 	}
 	if asked, kept := flagValue(&options.Retention), flagValue(info.Effective.RetentionAge); err == nil && asked != kept {
 		t.client.logger.Warn(message, "topic", t.name, "setting", "RetentionAge", "kept", kept,
-			"remedy", fmt.Sprintf("proglog topic update %s --retention-age %s", t.name, asked))
+			"remedy", fmt.Sprintf("proglog queue update %s %s --retention %s", t.name, group, asked))
 	}
 	return err
 }

@@ -40,8 +40,11 @@ export function groupWarning(
     if (found.retryDelayMs === 0) flags.push(`--retry-delay ${print(QUEUE_RETRY_DELAY_MS)}`);
     flags.push(`--retry-for ${print(wanted.retryForMs)}`);
   }
+  if (wanted.continues !== undefined && wanted.continues !== found.continues) {
+    facts.push(`its after-dead-letter is ${found.continues ? "continue" : "block"}`);
+    flags.push(`--after-dead-letter ${wanted.continues ? "continue" : "block"}`);
+  }
   for (const [choice, flag, note = ""] of [
-    ["continues", "continue-past-aside"],
     ["leaseMs", "lease"],
     ["decodeGraceMs", "decode-grace", NEEDS_LEVEL],
     ["holdsRetention", "holds-retention"],
@@ -58,11 +61,12 @@ export function groupWarning(
 
 export function retentionWarning(
   topic: string,
+  group: string,
   wantedMs: number,
   foundMs: number,
 ): string | undefined {
   if (wantedMs === foundMs) return undefined;
-  return `the topic ${topic} exists, and its retention is ${foundMs === 0 ? "unlimited" : print(foundMs)}. To change that, run: proglog topic update ${topic} --retention-age ${print(wantedMs)}`;
+  return `the topic ${topic} exists, and its retention is ${foundMs === 0 ? "unlimited" : print(foundMs)}. To change that, run: proglog queue update ${topic} ${group} --retention ${print(wantedMs)}`;
 }
 
 function print(value: number | boolean): string {

@@ -121,13 +121,23 @@ function JobCard(props: { readonly topic: string; readonly group: string; readon
     RECORD_MS,
     `${job?.offset}`,
   );
+  // The server names the blocking job by the offset of its delivery, which differs if it was delayed.
+  const blocking = usePolled(
+    async (signal) => {
+      const offset = job?.blockingOffset;
+      if (offset === undefined) return undefined;
+      return (await groups.getJob({ topic: request.topic, group, offset }, { signal })).job;
+    },
+    RECORD_MS,
+    `${job?.blockingOffset}`,
+  );
   if (job === undefined)
     return error === undefined ? <p class="soft">Loading…</p> : <Failure text={error} />;
   const record = content.value;
   const state = stateOf(error === undefined ? job : undefined);
   const blocker = job.blockingOffset !== undefined && {
     partition: job.partition,
-    offset: job.blockingOffset,
+    offset: blocking.value?.originalOffset ?? job.blockingOffset,
   };
   return (
     <section class="card" aria-label="State of the job">

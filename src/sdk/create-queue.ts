@@ -89,7 +89,7 @@ export async function createQueue(
       // A worker may be allowed to see only its group.
       if (error.code !== "permission_denied") throw error;
     });
-    if (info) warn(retentionWarning(topic, retentionMs, info.settings.retentionAge ?? 0));
+    if (info) warn(retentionWarning(topic, group, retentionMs, info.settings.retentionAge ?? 0));
   }
   const count = found.partitions?.length ?? 1;
   if ((partitions ?? count) !== count) {

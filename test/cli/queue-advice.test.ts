@@ -117,6 +117,23 @@ test("a delayed job keeps its ID until it is canceled as a dead letter", async (
   assert.match(await print("job get later g 1-0"), /^job +1-0\nstate +canceled$/m);
 });
 
+test("a blocked job names a delayed dead letter by its ID", async () => {
+  await run("queue create behind g --retry-for 0");
+  await run("job add behind a --key ann --delay 1h");
+  await run("job reschedule behind g 0-0");
+  await eventually("the job is due", async () => /^queued +1$/m.test(await status("behind")));
+  await run("consume behind --group g --exec false", 1);
+  const job = (await print("job add behind b --key ann")).trim();
+  assert.match(await print(`job get behind g ${job}`), /^blocked by +0-0 /m);
+});
+
+test("creating a queue with other options leads to its update", async () => {
+  const create = "queue create kept g --after-dead-letter continue --retention 7d";
+  await run("queue create kept g");
+  await follow((await run(create)).stderr, /queue update/);
+  assert.doesNotMatch((await run(create)).stderr, /Warning/);
+});
+
 test("a queue can be given the options of queue create, and be deleted", async () => {
   const flags = "--after-dead-letter continue --retry-for 2d --retention 7d --lease 1m";
   await run("queue create changed g --partitions 2");

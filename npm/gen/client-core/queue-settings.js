@@ -23,8 +23,11 @@ export function groupWarning(topic, group, wanted, found) {
             flags.push(`--retry-delay ${print(QUEUE_RETRY_DELAY_MS)}`);
         flags.push(`--retry-for ${print(wanted.retryForMs)}`);
     }
+    if (wanted.continues !== undefined && wanted.continues !== found.continues) {
+        facts.push(`its after-dead-letter is ${found.continues ? "continue" : "block"}`);
+        flags.push(`--after-dead-letter ${wanted.continues ? "continue" : "block"}`);
+    }
     for (const [choice, flag, note = ""] of [
-        ["continues", "continue-past-aside"],
         ["leaseMs", "lease"],
         ["decodeGraceMs", "decode-grace", NEEDS_LEVEL],
         ["holdsRetention", "holds-retention"],
@@ -40,10 +43,10 @@ export function groupWarning(topic, group, wanted, found) {
         return undefined;
     return `the group ${group} of topic ${topic} exists, and ${facts.join(", and ")}. To change that, run: proglog queue update ${topic} ${group} ${flags.join(" ")}`;
 }
-export function retentionWarning(topic, wantedMs, foundMs) {
+export function retentionWarning(topic, group, wantedMs, foundMs) {
     if (wantedMs === foundMs)
         return undefined;
-    return `the topic ${topic} exists, and its retention is ${foundMs === 0 ? "unlimited" : print(foundMs)}. To change that, run: proglog topic update ${topic} --retention-age ${print(wantedMs)}`;
+    return `the topic ${topic} exists, and its retention is ${foundMs === 0 ? "unlimited" : print(foundMs)}. To change that, run: proglog queue update ${topic} ${group} --retention ${print(wantedMs)}`;
 }
 function print(value) {
     if (typeof value === "number")

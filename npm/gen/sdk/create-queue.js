@@ -68,7 +68,7 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
                 throw error;
         });
         if (info)
-            warn(retentionWarning(topic, retentionMs, info.settings.retentionAge ?? 0));
+            warn(retentionWarning(topic, group, retentionMs, info.settings.retentionAge ?? 0));
     }
     const count = found.partitions?.length ?? 1;
     if ((partitions ?? count) !== count) {

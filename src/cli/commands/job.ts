@@ -109,6 +109,12 @@ export const JOB_COMMANDS: readonly Command[] = [
       while (input.has("wait") && !job.ended) {
         job = await jobOf(server.groups.getJob({ ...request, wait: durationFromMs(pollMs) }));
       }
+      if (job.blockingOffset !== undefined && !context.isJson) {
+        // The server names the blocking job by the offset of its delivery, which differs if it was delayed.
+        const blocking = { ...request, offset: job.blockingOffset, appendTimeUnixUs: 0n };
+        const { originalOffset } = await jobOf(server.groups.getJob(blocking));
+        job.blockingOffset = originalOffset ?? blocking.offset;
+      }
       context.print(protoJson(JobSchema, job), describeJob(job, request.topic));
       if (!input.has("wait") || job.state === JobState.DONE) return;
       await context.stdout.flush();

@@ -119,7 +119,7 @@ export const QUEUE_CREATE: Command = serverCommand({
       // A worker may be allowed to see only its group.
       const info = await getTopic(server, { topic }).catch(ignoring(Code.PermissionDenied));
       const age = info?.topic?.effectiveSettings?.retentionAge;
-      if (info) warn(retentionWarning(topic, retentionMs, age ? durationMs(age) : 0));
+      if (info) warn(retentionWarning(topic, name, retentionMs, age ? durationMs(age) : 0));
     }
     const count = Math.max(1, group.partitions.length);
     if (count !== (topicSettings.partitions ?? count))

@@ -20,7 +20,7 @@ _ATTEMPTS_MAX = 10_000
 _OPEN_RECORDS = 10_000
 _DECODE_GRACE_SECONDS = 900
 _FLAGS = {
-    "continue_past_dead_letters": "continue-past-aside",
+    "continue_past_dead_letters": "after-dead-letter",
     "lease": "lease",
     "decode_grace": "decode-grace",
     "holds_retention": "holds-retention",
@@ -43,6 +43,10 @@ def _print(value: Any) -> str:
         return "on" if value else "off"
     ms = round(to_seconds(value, "a setting") * 1_000)
     return f"{ms}ms" if ms % 1_000 else f"{ms // 1_000}s"
+
+
+def _print_policy(continues: Any) -> str:
+    return "continue" if continues else "block"
 
 
 class QueuePlan:
@@ -106,7 +110,8 @@ class QueuePlan:
             except LogError as error:
                 if error.code != "permission_denied":
                     raise
-        for warning in (self._compare_group(group, info.settings), await self._compare(topic)):
+        of_topic = await self._compare(topic, group_name)
+        for warning in (self._compare_group(group, info.settings), of_topic):
             if warning:
                 await asyncio.wrap_future(transport.warn("%s", warning))
 
@@ -135,10 +140,11 @@ class QueuePlan:
                 flags.append(f"--retry-delay {_print(_FIRST_DELAY_SECONDS)}")
             flags.append(f"--retry-for {_print(self._retry_for)}")
         for name, asked in self._chosen.items():
-            if (kept := _print(found.get(name, 0))) != _print(asked):
+            show = _print_policy if name == "continue_past_dead_letters" else _print
+            if (kept := show(found.get(name, 0))) != show(asked):
                 note = " (a setting of feature level 18)" if name in _OF_LEVEL_18 else ""
                 facts.append(f"its {_FLAGS[name]} is {kept}{note}")
-                flags.append(f"--{_FLAGS[name]} {_print(asked)}")
+                flags.append(f"--{_FLAGS[name]} {show(asked)}")
         if not flags:
             return None
         command = " ".join(["proglog queue update", group.topic, group.name, *flags])
@@ -147,7 +153,7 @@ class QueuePlan:
             f"and {', and '.join(facts)}. To change that, run: {command}"
         )
 
-    async def _compare(self, topic: TopicAdmin) -> str | None:
+    async def _compare(self, topic: TopicAdmin, group: str) -> str | None:
         if self._retention is None:
             return None
         try:
@@ -162,5 +168,5 @@ class QueuePlan:
         return (
             f'Topic "{topic.name}" already exists, and its retention is '
             f"{_print(kept) if kept else 'unlimited'}. To change that, run: "
-            f"proglog topic update {topic.name} --retention-age {_print(self._retention)}"
+            f"proglog queue update {topic.name} {group} --retention {_print(self._retention)}"
         )

@@ -122,8 +122,8 @@ export const FAILING_JOBS: readonly Scenario[] = [
       logged(),
       { op: "createQueue", group: "plain", ...OPTIONS, retentionMs: 40_000 },
       logged(
-        "proglog queue update \\S+ plain --continue-past-aside on --lease 7s --decode-grace 0s? --holds-retention on --dead-letter-hold 40s",
-        "proglog topic update \\S+ --retention-age 40s",
+        "proglog queue update \\S+ plain --after-dead-letter continue --lease 7s --decode-grace 0s? --holds-retention on --dead-letter-hold 40s",
+        "proglog queue update \\S+ plain --retention 40s",
       ),
       {
         admin: "getGroup",
