@@ -133,12 +133,22 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
       if (calls.failureOf(thrown).reason !== "CREDENTIALS_EXPIRED") throw thrown;
       return calls.call(...args);
     });
-  const turns = new Map<string, Semaphore>();
+  const turns = new Map<string, { readonly semaphore: Semaphore; lastTimeout?: unknown }>();
   const inTurn = async (partition: string, call: () => Promise<Uint8Array>) => {
-    const semaphore = turns.get(partition) ?? new Semaphore(CALLS_MAX);
-    turns.set(partition, semaphore);
-    const release = await semaphore.take(1);
-    return await call().finally(release);
+    const queue = turns.get(partition) ?? { semaphore: new Semaphore(CALLS_MAX) };
+    turns.set(partition, queue);
+    const { lastTimeout } = queue;
+    const release = await queue.semaphore.take(1);
+    try {
+      // A timeout also fails the calls that have waited behind it. Otherwise their timeouts would add up.
+      if (queue.lastTimeout !== lastTimeout) throw queue.lastTimeout;
+      return await call();
+    } catch (thrown) {
+      if (calls.failureOf(thrown).code === "deadline_exceeded") queue.lastTimeout = thrown;
+      throw thrown;
+    } finally {
+      release();
+    }
   };
   return {
     async receive(request, { signal, onSend }) {

@@ -38,10 +38,24 @@ export function groupCalls(calls) {
     });
     const turns = new Map();
     const inTurn = async (partition, call) => {
-        const semaphore = turns.get(partition) ?? new Semaphore(CALLS_MAX);
-        turns.set(partition, semaphore);
-        const release = await semaphore.take(1);
-        return await call().finally(release);
+        const queue = turns.get(partition) ?? { semaphore: new Semaphore(CALLS_MAX) };
+        turns.set(partition, queue);
+        const { lastTimeout } = queue;
+        const release = await queue.semaphore.take(1);
+        try {
+            // A timeout also fails the calls that have waited behind it. Otherwise their timeouts would add up.
+            if (queue.lastTimeout !== lastTimeout)
+                throw queue.lastTimeout;
+            return await call();
+        }
+        catch (thrown) {
+            if (calls.failureOf(thrown).code === "deadline_exceeded")
+                queue.lastTimeout = thrown;
+            throw thrown;
+        }
+        finally {
+            release();
+        }
     };
     return {
         async receive(request, { signal, onSend }) {
