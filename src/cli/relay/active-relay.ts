@@ -30,6 +30,9 @@ export const WAIT_MS_MAX = 1_000;
 const UNFINISHED_ROWS_MAX = 100 * PAGE_ROWS;
 const UNFINISHED_BYTES_MAX = 16 * PAGE_BYTES;
 
+/** No page is read while more rows are locked, because a successor would repeat them and needs their IDs. */
+const LOCKED_ROWS_MAX = 2 * PAGE_ROWS;
+
 /**
  * An unfinished batch keeps this many rows of its partition from being held. They include the last batch of an earlier
  * relay, which this one may read in several pages.
@@ -98,6 +101,7 @@ export class ActiveRelay {
     if (ids.length > UNFINISHED_ROWS_MAX || totalBytes(unfinished) > UNFINISHED_BYTES_MAX) {
       return await this.#pause();
     }
+    if (this.#outbox.lockedCount > LOCKED_ROWS_MAX) return await this.#pause();
     const startMs = clock.monotonicMs();
     const page = await this.#outbox.read(ids);
     // Dead rows make an empty read slow, and polling must not then occupy a core of the database.
@@ -107,6 +111,10 @@ export class ActiveRelay {
     if (isStalled && !(await this.#appender.isServing(WAIT_MS_MAX))) return await this.#pause();
     if (page.length > 0) await this.#dispatch(page, ids.length < UNFINISHED_ROWS_MAX / 2);
     else if (!this.#retries.isRunning) await waitFor(clock, idleMs, stop);
+    // Released rows precede new ones, which therefore get the next round to themselves.
+    for (const { to, outcomes } of this.#batches.values()) {
+      if (outcomes.hasRefusedAgain && !this.#outages.has(to.name)) return this.#retries.slowDown();
+    }
     const pageRows = totalBytes(page) < PAGE_BYTES ? PAGE_ROWS : page.length;
     await this.#retries.step(Math.ceil(pageRows / 2));
   }
@@ -206,6 +214,7 @@ export class ActiveRelay {
   async #settle(): Promise<void> {
     const finished = [...this.#batches.values()].filter(({ isFinished }) => isFinished);
     const held = finished.flatMap(({ outcomes }) => outcomes.held);
+    await this.#outbox.retryLockedRows();
     await this.#outbox.delete(finished.flatMap(({ outcomes }) => outcomes.appended));
     await this.#outbox.mark(held, { held: true });
     for (const { to, outcomes, hasHeldRows } of finished) {

@@ -7,7 +7,7 @@ import { withFix } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import type { Outbox, Row } from "./outbox.ts";
 import type { Outcomes } from "./outcomes.ts";
-import { bytesOf, recordsOf } from "./records.ts";
+import { bytesOf, recordIdOf, recordsOf } from "./records.ts";
 
 /** A batch can be refused for these reasons although some of its rows are acceptable. */
 const ROW_REASONS: readonly (Reason | undefined)[] = [
@@ -53,11 +53,14 @@ export class Appender {
     this.#options = options;
   }
 
-  destinationOf({ topic, key, recordId }: Row): Destination {
+  destinationOf(row: Row): Destination {
+    const { topic, key } = row;
     const layout = this.#layouts.get(topic);
     if (layout === undefined) return { topic, name: topic, layout };
     const count = layout.partitionCount;
-    const partition = key ? partitionOfKey(bytesOf(key), count) : partitionOfId(recordId, count);
+    const partition = key
+      ? partitionOfKey(bytesOf(key), count)
+      : partitionOfId(recordIdOf(row), count);
     return { topic, name: partitionName(topic, partition ?? 0), layout };
   }
 
@@ -125,7 +128,7 @@ export class Appender {
     } catch (thrown) {
       const failure = failureOf(thrown);
       if (failure.mayBeDone || !ROW_REASONS.includes(failure.reason)) throw thrown;
-      if (rows.length === 1) return outcomes.hold(first, refusalOf(failure));
+      if (rows.length === 1) return outcomes.refuse(first, refusalOf(failure));
       const half = rows.length >> 1;
       await this.#send(to, producer, rows.slice(0, half), outcomes);
       await this.#send(to, producer, rows.slice(half), outcomes);

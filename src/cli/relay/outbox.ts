@@ -37,6 +37,8 @@ export interface FailedRow extends RowIdentity {
   readonly error: string | null;
 }
 
+type LockedRow<T> = T & { readonly orderKey: string };
+
 const IDENTIFIED = "NOT held AND id = ANY($1::bigint[]) AND record_id = ANY($2::uuid[])";
 
 /** The relay's statements on the table. All methods throw {@link DatabaseError}. */
@@ -46,6 +48,9 @@ export class Outbox {
   readonly #session: Session;
   readonly #table: string;
   readonly #lockKeys: number[];
+  /** The rows that could not be written because another transaction had locked them. Their keys are not read. */
+  readonly #toDelete: LockedRow<RowIdentity>[] = [];
+  readonly #toHold: LockedRow<FailedRow>[] = [];
 
   private constructor(session: Session, table: string, database: string) {
     const hash = (text: string) => createHash("sha256").update(text).digest();
@@ -73,8 +78,10 @@ export class Outbox {
       throw new DatabaseError("the role needs SELECT, UPDATE and DELETE on the table", "access");
     }
     const outbox = new Outbox(session, found.table, await identifyDatabase(session));
-    // This fails if a column is missing.
-    await outbox.read([]);
+    await outbox.read([]).catch(({ message, problem }: DatabaseError) => {
+      const advice = ". Compare the columns and their types with: proglog relay --print-sql";
+      throw new DatabaseError(problem === "setup" ? message + advice : message, problem);
+    });
     return outbox;
   }
 
@@ -99,6 +106,7 @@ export class Outbox {
 
   /** Reads the oldest rows that are not held. There is no cursor, because a lower `id` can commit later. */
   read(exceptIds: readonly string[]): Promise<Row[]> {
+    const locked = [...this.#toDelete, ...this.#toHold];
     // With BETWEEN instead of =, only the index of held rows provides the order.
     return this.#session.query<Row>(
       `SELECT id, record_id AS "recordId", left(topic, 256) AS topic, error, bytes::float8,
@@ -120,6 +128,7 @@ export class Outbox {
                  + coalesce(octet_length(headers::text), 0) AS bytes
              FROM ${this.#table}
              WHERE NOT held AND id NOT IN (SELECT unnest($1::bigint[]))
+               AND ${ORDER_KEY} NOT IN (SELECT unnest($2::bigint[]))
              ORDER BY id LIMIT ${PAGE_ROWS}
            ) page LEFT JOIN LATERAL (
              SELECT id AS first_id FROM ${this.#table}
@@ -129,25 +138,60 @@ export class Outbox {
          ) checked
        ) summed
        WHERE coalesce(bytes_before, 0) < ${PAGE_BYTES} ORDER BY id`,
-      [exceptIds],
+      [[...exceptIds, ...locked.map(({ id }) => id)], locked.map(({ orderKey }) => orderKey)],
       "read",
     );
   }
 
   async delete(rows: readonly RowIdentity[]): Promise<void> {
     if (rows.length === 0) return;
-    await this.#session.query(`DELETE FROM ${this.#table} WHERE ${IDENTIFIED}`, arraysOf(rows));
+    const sql = `DELETE FROM ${this.#table} WHERE ${this.#unlocked(IDENTIFIED)} RETURNING id`;
+    const deleted = await this.#session.query(sql, arraysOf(rows));
+    if (deleted.length < rows.length) await this.#collectLocked(rows, this.#toDelete);
   }
 
   /** Stores the errors. A held row is not read until {@link release} reaches it. */
   async mark(rows: readonly FailedRow[], { held }: { readonly held: boolean }): Promise<void> {
     if (rows.length === 0) return;
     const errors = Object.fromEntries(rows.map(({ id, error }) => [id, error?.toWellFormed()]));
-    await this.#session.query(
-      `UPDATE ${this.#table} SET held = $4, error = $3::jsonb ->> id::text WHERE ${IDENTIFIED}
-         AND ($4 OR error IS DISTINCT FROM $3::jsonb ->> id::text)`,
+    const changed = `${IDENTIFIED} AND ($4 OR error IS DISTINCT FROM $3::jsonb ->> id::text)`;
+    const marked = await this.#session.query(
+      `UPDATE ${this.#table} SET held = $4, error = $3::jsonb ->> id::text
+       WHERE ${this.#unlocked(changed)} RETURNING id`,
       [...arraysOf(rows), errors, held],
     );
+    if (held && marked.length < rows.length) await this.#collectLocked(rows, this.#toHold);
+  }
+
+  /** Repeats the writes that skipped a locked row. It must not run during a {@link read}. */
+  async retryLockedRows(): Promise<void> {
+    await this.delete(this.#toDelete.splice(0));
+    await this.mark(this.#toHold.splice(0), { held: true });
+  }
+
+  /** Waiting for the lock of one row would stop all keys. */
+  #unlocked(condition: string): string {
+    // A ctid is not unique in a partitioned table. IS TRUE keeps the planner from scanning an index instead.
+    return `(${condition}) IS TRUE AND ctid = ANY(ARRAY(
+      SELECT ctid FROM ${this.#table} WHERE ${condition} FOR UPDATE SKIP LOCKED))`;
+  }
+
+  /** Adds the rows that a write has skipped to `locked`, unless they no longer exist. */
+  async #collectLocked<T extends RowIdentity>(rows: readonly T[], locked: LockedRow<T>[]) {
+    const found = await this.#session.query<{ id: string; orderKey: string }>(
+      `SELECT id, ${ORDER_KEY} AS "orderKey" FROM ${this.#table} WHERE ${IDENTIFIED}`,
+      arraysOf(rows),
+    );
+    const orderKeys = new Map(found.map(({ id, orderKey }) => [id, orderKey]));
+    for (const row of rows) {
+      const orderKey = orderKeys.get(row.id);
+      if (orderKey !== undefined) locked.push({ ...row, orderKey });
+    }
+  }
+
+  /** The number of rows that wait for another transaction's lock. */
+  get lockedCount(): number {
+    return this.#toDelete.length + this.#toHold.length;
   }
 
   /**

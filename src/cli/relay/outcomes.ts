@@ -8,11 +8,19 @@ export class Outcomes {
   readonly newlyFailed: FailedRow[] = [];
   /** A row that had an error was appended, so held rows may be able to follow it. */
   hasRecovered = false;
+  /** The server refused a row that had an error before. */
+  hasRefusedAgain = false;
   readonly #heldKeys = new Set<string>();
 
   append({ id, recordId, error }: Row): void {
     this.appended.push({ id, recordId });
     this.hasRecovered ||= error !== null;
+  }
+
+  /** Holds a row that the server has refused in a request of its own. */
+  refuse(row: Row, error: string): void {
+    this.hold(row, error);
+    this.hasRefusedAgain ||= row.error !== null;
   }
 
   /** Only the first held row of a key gets the error. */

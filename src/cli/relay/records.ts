@@ -1,5 +1,5 @@
 import { isTopicName } from "../../base/topic-names.ts";
-import { ROW_BYTES_MAX, type Row } from "./outbox.ts";
+import { ROW_BYTES_MAX, type Row, type RowIdentity } from "./outbox.ts";
 
 const TIME_US_MAX = 2 ** 62;
 
@@ -27,14 +27,19 @@ export function recordsOf(rows: readonly Row[]) {
         value: bytesOf(text),
       })),
     })),
-    recordOptions: rows.map(({ recordId, notBeforeUs }, index) => ({
+    recordOptions: rows.map(({ id, recordId, notBeforeUs }, index) => ({
       index,
-      id: recordId,
+      id: recordIdOf({ id, recordId }),
       ...(Number(notBeforeUs) > 0 && {
         due: { case: "notBeforeUnixUs" as const, value: BigInt(notBeforeUs ?? 0) },
       }),
     })),
   };
+}
+
+/** The UUID alone does not suffice, because an ORM may write its own default, such as zeros, into every row. */
+export function recordIdOf({ id, recordId }: RowIdentity): string {
+  return `${recordId}-${id}`;
 }
 
 export function bytesOf(column: string | Uint8Array | null): Uint8Array {

@@ -1,17 +1,21 @@
 import type { Clock } from "../../base/environment.ts";
 import { FIRST_ORDER_KEY, type Outbox } from "./outbox.ts";
 
-/** Between these bounds, the pause after a pass is ten times as long as the pass, because a retry rewrites its row twice. */
+/** Between these bounds, the pause after a pass grows with its number of steps, because a retry rewrites its row twice. */
 const PAUSE_MS_MIN = 2_000;
 const PAUSE_MS_MAX = 300_000;
-const PAUSE_FACTOR = 10;
+const PAUSE_MS_PER_STEP = 250;
+
+/** The size of the first step. It doubles until the server refuses a row again, which costs two requests for each row. */
+const FIRST_STEP_ROWS = 8;
 
 /** Releases the held rows for another attempt, a few at a time so that new rows keep moving. */
 export class RetryPass {
   readonly #outbox: Outbox;
   readonly #clock: Clock;
   #next: bigint | undefined;
-  #startMs = 0;
+  #stepRows = FIRST_STEP_ROWS;
+  #stepCount = 0;
   #dueMs = 0;
   #isRequested = true;
 
@@ -29,16 +33,24 @@ export class RetryPass {
     this.#isRequested = true;
   }
 
-  /** Releases at most `count` rows, if a pass is running or due. */
-  async step(count: number): Promise<void> {
+  slowDown(): void {
+    this.#stepRows = FIRST_STEP_ROWS;
+  }
+
+  /** Releases at most `countMax` rows, if a pass is running or due. */
+  async step(countMax: number): Promise<void> {
     const nowMs = this.#clock.monotonicMs();
     if (!this.isRunning) {
       if (!this.#isRequested && nowMs < this.#dueMs) return;
       this.#isRequested = false;
-      this.#startMs = nowMs;
+      this.#stepCount = 0;
+      this.slowDown();
     }
+    const count = Math.min(this.#stepRows, countMax);
+    this.#stepRows = 2 * count;
+    this.#stepCount += 1;
     this.#next = await this.#outbox.release(this.#next ?? FIRST_ORDER_KEY, count);
-    const pauseMs = Math.max(PAUSE_FACTOR * (nowMs - this.#startMs), PAUSE_MS_MIN);
+    const pauseMs = Math.max(PAUSE_MS_PER_STEP * this.#stepCount, PAUSE_MS_MIN);
     this.#dueMs = nowMs + Math.min(pauseMs, PAUSE_MS_MAX);
   }
 }

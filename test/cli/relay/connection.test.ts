@@ -22,7 +22,10 @@ test("a wrong setup ends the relay with its cause, and without the password", as
     [[`${postgres.url()}?sslrootcert=missing.pem`], 1, /sslrootcert cannot be read/],
     [[postgres.url("missing")], 1, /database "missing" does not exist/],
     [[postgres.url(), "--table", "a.b"], 1, /proglog relay --print-sql --table a\.b$/m],
-    [[postgres.url(), "--table", "other"], 1, /column "record_id" does not exist/],
+    [[postgres.url(), "--table", "other"], 1, /column "record_id" does not exist.*--print-sql/],
+    [[`${postgres.url()}&password=hunter2`], 2, /dbname contains/],
+    [[`${postgres.url()}?user=reader;Password=hunter2`], 2, /user contains/],
+    [[postgres.url(encodeURIComponent(url("reader:hunter2")))], 2, /dbname contains/],
   ] as const) {
     const { code, stderr } = await server.run(["relay", ...args]);
     assert.match(stderr, message);

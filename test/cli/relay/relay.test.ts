@@ -144,6 +144,59 @@ test("the backlog of a blocked key is written once, and continues in order", asy
   assert.deepEqual(await values(), ["other", "other", ...numbers(10_500)]);
 });
 
+test("a new row does not wait for the retries of all refused rows", async (t) => {
+  const { start, sql, insert, insertSql, untilRows } = await setUp(t);
+  await insert("n", "repeat('x', 1100000)", 24);
+  // The first retry inserts the new row, and its deletion counts the retries until then.
+  await sql(`UPDATE proglog_outbox SET held = true, error = 'old';
+    CREATE TABLE seen (retries int);
+    CREATE FUNCTION observe() RETURNS trigger LANGUAGE plpgsql AS $$
+    DECLARE retries int := count(*) FROM proglog_outbox WHERE error <> 'old';
+    BEGIN
+      IF TG_OP = 'DELETE' THEN INSERT INTO seen VALUES (retries);
+      ELSIF NEW.held AND retries = 1 THEN ${insertSql("'new'", "1")};
+      END IF;
+      RETURN NULL;
+    END $$;
+    CREATE TRIGGER observe AFTER UPDATE OR DELETE ON proglog_outbox
+      FOR EACH ROW EXECUTE FUNCTION observe()`);
+  start();
+  const { retries } = await eventually("the new row", async () => (await sql("TABLE seen"))[0]);
+  assert.ok(retries < 24, `${retries} retries came first`);
+  await untilRows(0, "error = 'old'");
+});
+
+test("a row that another transaction has locked holds back only its key", async (t) => {
+  const { postgres, start, insert, untilRows, values } = await setUp(t, "--max-record-bytes 1KiB");
+  await insert("'good'", "1");
+  await insert("'bad'", "repeat('x', 2000)");
+  await insert("'other'", "2");
+  const operator = await postgres.connect();
+  await operator.query(`BEGIN; SELECT FROM proglog_outbox WHERE key = 'good' FOR UPDATE;
+    UPDATE proglog_outbox SET value = '4' WHERE key = 'bad'`);
+  start();
+  try {
+    await untilRows(0, "key = 'other'");
+    await insert("'bad'", "4 + n", 1_100);
+    await insert("'other'", "3");
+    await untilRows(0, "key = 'other'");
+    await operator.query("COMMIT");
+  } finally {
+    await operator.end();
+  }
+  await untilRows(0);
+  assert.deepEqual(await values(), numbers(1_104));
+});
+
+test("rows are not duplicates because an ORM has given them the same record_id", async (t) => {
+  const { start, sql, insert, untilRows, values } = await setUp(t, "--partitions 3");
+  await insert("NULL", "n", 9);
+  await sql("UPDATE proglog_outbox SET record_id = '00000000-0000-0000-0000-000000000000'");
+  start();
+  await untilRows(0);
+  assert.deepEqual((await values()).sort(), numbers(9));
+});
+
 test("the rows of a truncated or recreated table are new, and restored ones are repeats", async (t) => {
   const { postgres, server, start, sql, insert, insertSql, recreate, untilRows, values } =
     await setUp(t);
