@@ -6,6 +6,7 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { LEVELS } from "../../../src/base/features.ts";
 import { notCoordinator } from "../../../src/cluster/kafka/coordinator-term.ts";
+import { createCoordinatorMemory } from "../../../src/cluster/memory/coordinator-memory.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import { groupCall } from "../../../src/service/kafka/groups/group-operation.ts";
 import { OffsetSearch } from "../../../src/service/kafka/groups/offset-search.ts";
@@ -28,6 +29,7 @@ test("an offset on its way holds up reads, and is not acknowledged by a coordina
       kafka: {
         offsets: { findPending: async () => [] },
         beginCoordinating: () => term,
+        coordinatorMemory: () => createCoordinatorMemory({ kafkaGroupBytesMax: 2 ** 20 }),
         topic: () => ({ id: 1, partitionCount: 1 }),
       },
       transactions: { partitionIdOf: () => 1, call: () => staged.promise },
