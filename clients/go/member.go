@@ -198,7 +198,7 @@ func (m *member) keep(ctx context.Context, l *lease, size *deliverySize, lose fu
 	defer expiry.Stop()
 	// A call leaves time for another one, in case its server hangs.
 	callEnd := func() time.Time { return time.Now().Add(max(time.Until(l.end)*2/3, time.Second)) }
-	if !sleep(ctx, min(slowTime, time.Until(l.end)/2)) {
+	if !sleep(ctx, min(slowTime, time.Until(l.end)/4)) {
 		return
 	}
 	m.mu.Lock()
@@ -208,7 +208,7 @@ func (m *member) keep(ctx context.Context, l *lease, size *deliverySize, lose fu
 	m.release(l)
 	m.mu.Unlock()
 	notify(l.progress)
-	due := time.NewTimer(max(time.Until(l.end)/2, renewDelayMin))
+	due := time.NewTimer(max(time.Until(l.end)/4, renewDelayMin))
 	defer due.Stop()
 	for {
 		select {

@@ -69,7 +69,7 @@ export interface GroupCalls<R extends Delivered> {
   ): Promise<{ readonly leaseEndsAfter?: Duration | undefined; readonly lostCount: number }>;
 }
 
-/** A lease is renewed when half of it is left, and then as often as this while that fails. */
+/** A lease is renewed after a quarter of its remaining time, so that it outlasts a restart, but not more often than this. */
 const RENEW_MS_MIN = 200;
 
 /** How often the renewal of a lease that has ended is tried. */
@@ -343,7 +343,7 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
         const leftMs = delivery.leaseEndMs - clock.monotonicMs();
         if (leftMs <= 0) ended.abort();
         const delayMs =
-          leftMs <= 0 ? LATE_RENEW_MS : Math.min(leftMs, Math.max(leftMs / 2, RENEW_MS_MIN));
+          leftMs <= 0 ? LATE_RENEW_MS : Math.min(leftMs, Math.max(leftMs / 4, RENEW_MS_MIN));
         cancel = clock.schedule(delayMs, async () => {
           if (await renew(delivery, leftMs <= 0)) renewInTime();
           else ended.abort();

@@ -12,7 +12,7 @@ export const OUTCOME = {
     setAside: 4,
     renewed: 5,
 };
-/** A lease is renewed when half of it is left, and then as often as this while that fails. */
+/** A lease is renewed after a quarter of its remaining time, so that it outlasts a restart, but not more often than this. */
 const RENEW_MS_MIN = 200;
 /** How often the renewal of a lease that has ended is tried. */
 const LATE_RENEW_MS = 1_000;
@@ -247,7 +247,7 @@ export function groupMember(options) {
                 const leftMs = delivery.leaseEndMs - clock.monotonicMs();
                 if (leftMs <= 0)
                     ended.abort();
-                const delayMs = leftMs <= 0 ? LATE_RENEW_MS : Math.min(leftMs, Math.max(leftMs / 2, RENEW_MS_MIN));
+                const delayMs = leftMs <= 0 ? LATE_RENEW_MS : Math.min(leftMs, Math.max(leftMs / 4, RENEW_MS_MIN));
                 cancel = clock.schedule(delayMs, async () => {
                     if (await renew(delivery, leftMs <= 0))
                         renewInTime();

@@ -29,7 +29,7 @@ M = TypeVar("M", bound=Message)
 
 _RECEIVE = "GroupService/Receive"
 _SETTLE = "GroupService/Settle"
-# A lease is renewed when half of it is left, but not more often than this.
+# A lease is renewed after a quarter of its remaining time, but not more often than this.
 _RENEW_SECONDS_MIN = 0.2
 # How often the renewal of a lease that has ended is tried.
 _LATE_RENEW_SECONDS = 1.0
@@ -277,7 +277,7 @@ class Member:
         """A handler may outlast its lease, so this continues until the server refuses."""
         while True:
             if (left := lease.ends_at - monotonic()) > 0:
-                await asyncio.sleep(min(left, max(left / 2, _RENEW_SECONDS_MIN)))
+                await asyncio.sleep(min(left, max(left / 4, _RENEW_SECONDS_MIN)))
             else:
                 self._lose(lease)
                 await asyncio.sleep(_LATE_RENEW_SECONDS)
