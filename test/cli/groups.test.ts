@@ -112,6 +112,15 @@ test("a command may take longer than the lease, which is renewed", async (t) => 
   assert.deepEqual([position, asideRecords], ["1", 0]);
 });
 
+test("a command can tell its last attempt", async () => {
+  await fill("last", 1);
+  await run("group", "create", "last", "g", "--max-attempts", "1");
+  await run("group", "create", "last", "h", "--max-attempts", "2");
+  const script = 'printf "$PROGLOG_LAST_ATTEMPT"';
+  assert.equal(await run("consume", "last", "--group", "g", "--exec", script), "true");
+  assert.equal(await run("consume", "last", "--group", "h", "--exec", script), "false");
+});
+
 test("retry and skip say how many of the offsets are not set aside", async () => {
   await fill("aside", 2);
   await run("group", "create", "aside", "g", "--max-attempts", "1");

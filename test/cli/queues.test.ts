@@ -106,7 +106,15 @@ test("a stopped command fails even if it exits with 0, and only after its childr
   const child = `trap 'sleep 0.2; echo ended >${log}; exit' TERM; echo ready >${log}; while :; do sleep 0.1; done`;
   const handler = commandHandler(`trap 'exit 0' TERM; (${child}) 2>/dev/null & wait`, [0, 1, 2]);
   const record = new ConsumedRecord();
-  const job = { record, topic: "t", partition: 0, attempt: 1, idempotencyKey: "", say() {} };
+  const job = {
+    record,
+    topic: "t",
+    partition: 0,
+    attempt: 1,
+    isLastAttempt: false,
+    idempotencyKey: "",
+    say() {},
+  };
   const stop = new AbortController();
   const handled = handler.handle(job, stop.signal);
   await eventually("the child", () => readFileSync(log, "utf8"), { is: "ready\n" });

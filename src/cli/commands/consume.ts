@@ -36,7 +36,7 @@ import { serverCommand } from "../server-connection.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
-  "PROGLOG_TOPIC, PROGLOG_JOB (the ID for `proglog job`), PROGLOG_PARTITION, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT, PROGLOG_IDEMPOTENCY_KEY (which identifies the record, and is the same on every attempt) and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
+  "PROGLOG_TOPIC, PROGLOG_JOB (the ID for `proglog job`), PROGLOG_PARTITION, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT, PROGLOG_LAST_ATTEMPT (true or false), PROGLOG_IDEMPOTENCY_KEY (which identifies the record, and is the same on every attempt) and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
 
 /** Written at once: smaller pieces cost calls, larger ones delay the reader of a pipe. */
 const FLUSH_BYTES = 256 * 1024;

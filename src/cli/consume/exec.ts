@@ -109,6 +109,7 @@ function variablesOf(job: Job): NodeJS.ProcessEnv {
     PROGLOG_OFFSET: String(record.offset),
     PROGLOG_TIME: printTime(record.appendTimeUs),
     PROGLOG_ATTEMPT: String(job.attempt),
+    PROGLOG_LAST_ATTEMPT: String(job.isLastAttempt),
     PROGLOG_IDEMPOTENCY_KEY: job.idempotencyKey,
     ...keyVariable(job),
     ...(record.isDeletion() && { PROGLOG_DELETION: "1" }),

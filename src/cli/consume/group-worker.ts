@@ -323,6 +323,7 @@ class GroupWorker {
       topic,
       partition: partition ?? 0,
       attempt,
+      isLastAttempt: attempt >= this.#attemptsMax,
       idempotencyKey: idempotencyKeyOf(this.#originalNames.get(address) || address, record),
       say: (notice) => this.#context.say(`${place}: ${notice}`),
     };
@@ -356,7 +357,7 @@ class GroupWorker {
       report(`${failure.reason}\n${deadLettered()}`);
       member.settle(delivery, offsets, Outcome.SET_ASIDE, failure.reason);
     } else {
-      report(attempt < this.#attemptsMax ? failure.reason : `${failure.reason}\n${deadLettered()}`);
+      report(job.isLastAttempt ? `${failure.reason}\n${deadLettered()}` : failure.reason);
       // A short Retry-After must not use up the attempts sooner than the group's back-off would.
       const backoffMs = retryDelayMs(firstDelayMsOf(settings), attempt);
       const delayMs = failure.delayMs && Math.max(failure.delayMs, backoffMs);

@@ -7,6 +7,7 @@ export interface Job {
   /** 0 for a topic that is not partitioned. */
   readonly partition: number;
   readonly attempt: number;
+  readonly isLastAttempt: boolean;
   readonly idempotencyKey: string;
   /** Reports something about this record on standard error. */
   say(notice: string): void;

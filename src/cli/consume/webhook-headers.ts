@@ -105,6 +105,7 @@ function ownHeaders(job: Job): Record<string, string> {
     "proglog-offset": String(record.offset),
     "proglog-time": printTime(record.appendTimeUs),
     "proglog-attempt": String(job.attempt),
+    "proglog-last-attempt": String(job.isLastAttempt),
     ...keyHeader(job),
     ...(record.isDeletion() && { "proglog-deletion": "1" }),
     ...(TRACEPARENT.test(traceparent) && { traceparent }),
