@@ -52,6 +52,7 @@ const RARE = new Set([
   "proglog_archive_verification_overdue_partitions",
   "proglog_topic_archive_verification_age_seconds",
   "proglog_topic_archive_damaged_objects",
+  "proglog_topic_overdue_schedules",
   "proglog_transactions_oldest_open_info",
   "v8js_gc_duration_seconds",
 ]);
