@@ -138,8 +138,12 @@ export function countersAt(boundary: number): Readonly<Record<string, Counter>> 
       crossing: [APPLIER, "const isDurable =", passes("this.#term", "term")],
     },
     "replica ID": {
-      start: [[CATALOGUE, "#nextReplicaId = FIRST_REPLICA_ID", `#nextReplicaId = ${boundary - 4}`]],
-      crossing: [CATALOGUE, "this.#nextReplicaId += 1;", `this.#nextReplicaId === ${boundary}`],
+      start: [[CATALOGUE, ", FIRST_REPLICA_ID)", `, ${boundary - 4})`]],
+      crossing: [
+        CATALOGUE,
+        "this.#data.nextReplicaId += 1;",
+        `this.#data.nextReplicaId === ${boundary}`,
+      ],
     },
     "journal file number": {
       start: [
