@@ -1,6 +1,6 @@
 /**
  * The adapter for Bun. It uses Bun's own API where that is as safe as `node:fs` and no slower, and inherits the rest.
- * ADR 48 has the measurements.
+ * ADR 48 gives the reasons.
  *
  * | operation          | API                       | reason                                                          |
  * | ------------------ | ------------------------- | --------------------------------------------------------------- |
