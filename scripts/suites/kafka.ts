@@ -14,7 +14,7 @@
 import { parseArgs } from "node:util";
 import type { Suite, SuiteRun } from "../../test/system/clients/kafka/suite.ts";
 import { KAFKA_SUITES } from "../../test/system/clients/kafka/suites.ts";
-import { findMissing, TEST_PATH } from "../test/programs.ts";
+import { findMissing, lacksOptional, TEST_PATH } from "../test/programs.ts";
 import { type Count, runAll } from "./suite.ts";
 
 const IS_RUN_DIRECTLY = process.env["TEST_TIER"] === undefined;
@@ -93,7 +93,13 @@ const unknown = names.filter((name) => !known.includes(name));
 if (unknown.length > 0) {
   refuse(`No suite is named ${unknown.join(", ")}. The suites are ${known.join(", ")}.`);
 }
-const selected = KAFKA_SUITES.filter(({ name }) => names.length === 0 || names.includes(name));
+const unavailable = names.length === 0 ? KAFKA_SUITES.filter(lacksOptional) : [];
+for (const { name } of unavailable) {
+  process.stdout.write(`Left out: ${name}, which is optional and not installed.\n`);
+}
+const selected = KAFKA_SUITES.filter((suite) =>
+  names.length === 0 ? !unavailable.includes(suite) : names.includes(suite.name),
+);
 const missing = findMissing(selected.flatMap(({ needs }) => needs));
 if (missing.length > 0) {
   refuse(`Programs are missing. Run "npm run test:setup -- ${missing.join(" ")}".`);

@@ -1,5 +1,5 @@
 /**
- * Installs the missing programs that the tests need, and fails if one is still missing afterwards. Debian's packages are
+ * Installs the missing programs that the tests need, and fails if a required one is still missing. Debian's packages are
  * installed on the machine, with sudo unless the user is root. All other programs go into dist/tools.
  *
  *   npm run test:setup               the programs of `npm run test:ci`
@@ -13,6 +13,7 @@ import { TIERS } from "../../test/support/tier.ts";
 import {
   commandsOf,
   findMissing,
+  isOptional,
   PROGRAM_NAMES,
   PROGRAMS,
   type ProgramName,
@@ -83,7 +84,7 @@ function adviceFor(source: Source): string {
   if ("unpack" in source) return `It is a part of ${source.unpack}.`;
   if ("condaForge" in source) return "Install it, or install micromamba and try again.";
   if ("goPackage" in source) return "Install it, or install Go and try again.";
-  return source.instruction;
+  return "manual" in source ? source.manual : source.instruction;
 }
 
 const words = process.argv.length > 2 ? process.argv.slice(2) : ["ci"];
@@ -100,8 +101,10 @@ for (const one of wanted) if ("condaForge" in one) installFromCondaForge(one.nam
 for (const one of wanted) if ("goPackage" in one) run("go", "install", one.goPackage);
 
 const remaining = findMissing(missing);
+const isRequired = (name: ProgramName) => !isOptional(name) || words.includes(name);
 for (const name of remaining) {
-  process.stderr.write(`${name} is still missing. ${adviceFor(PROGRAMS[name].source)}\n`);
+  const state = isRequired(name) ? "is still missing" : "is optional, and not installed";
+  process.stderr.write(`${name} ${state}. ${adviceFor(PROGRAMS[name].source)}\n`);
 }
-if (remaining.length === 0) process.stdout.write("All programs are installed.\n");
-else process.exitCode = 1;
+if (remaining.some(isRequired)) process.exitCode = 1;
+else process.stdout.write("All required programs are installed.\n");

@@ -4,7 +4,7 @@ import { parseArgs } from "node:util";
 import { parseTier, TIERS } from "../../test/support/tier.ts";
 import { findOverrides } from "./environment.ts";
 import { findRevision, History } from "./history.ts";
-import { findMissing } from "./programs.ts";
+import { findMissing, isOptional, lacksOptional } from "./programs.ts";
 import { runTier } from "./run-tier.ts";
 import type { Step } from "./step.ts";
 import { stepsOf } from "./steps.ts";
@@ -67,13 +67,33 @@ function selectNamed(steps: readonly Step[]): readonly Step[] {
   return steps.filter((step) => words.length === 0 || words.some((word) => isNamed(step, word)));
 }
 
-/** @returns the exit code, which is 0 if all steps have passed at this revision */
+/** Returns the optional steps whose program is missing. One that a word selects on its own is required instead. */
+function findUnavailable(steps: readonly Step[]): Step[] {
+  const required = words
+    .map((word) => steps.filter((step) => isNamed(step, word)))
+    .filter((matches) => matches.length === 1)
+    .flat();
+  return steps.filter((step) => lacksOptional(step) && !required.includes(step));
+}
+
+function describeOptional({ needs }: Step): string {
+  return `optional and needs ${needs.filter(isOptional).join(", ")}`;
+}
+
+/** @returns the exit code, which is 0 if all steps that would run have passed at this revision */
 function showStatus(steps: readonly Step[]): number {
   const width = Math.max(...steps.map(({ name }) => name.length));
-  for (const { name } of steps) print(`${name.padEnd(width)}  ${history.describe(name)}`);
-  const passed = steps.filter(({ name }) => history.hasPassed(name)).length;
-  print(`${passed} of ${steps.length} steps have passed at ${revision ?? "this revision"}.`);
-  return passed === steps.length ? 0 : 1;
+  for (const step of steps) {
+    const note = step.needs.some(isOptional) ? ` (${describeOptional(step)})` : "";
+    print(`${step.name.padEnd(width)}  ${history.describe(step.name)}${note}`);
+  }
+  const unavailable = findUnavailable(steps);
+  const due = steps.filter((step) => !unavailable.includes(step));
+  const passed = due.filter(({ name }) => history.hasPassed(name)).length;
+  for (const step of unavailable)
+    print(`Left out: ${step.name}, which is ${describeOptional(step)}.`);
+  print(`${passed} of ${due.length} steps have passed at ${revision ?? "this revision"}.`);
+  return passed === due.length ? 0 : 1;
 }
 
 /** @returns the exit code */
@@ -82,9 +102,12 @@ function run(all: readonly Step[]): Promise<number> {
     schedule === "build" ? "builds" : "tests",
   );
   const named = selectNamed(all).filter((step) => tests.includes(step));
-  const due = named.filter(({ name }) => !(options.resume && history.hasPassed(name)));
+  const pending = named.filter(({ name }) => !(options.resume && history.hasPassed(name)));
+  const unavailable = findUnavailable(named);
+  const due = pending.filter((step) => !unavailable.includes(step));
   const leftOut: string[] = [...LATER_TIERS[tier]];
-  const [unnamed, resumed] = [tests.length - named.length, named.length - due.length];
+  const [unnamed, resumed] = [tests.length - named.length, named.length - pending.length];
+  for (const step of unavailable) leftOut.push(`${step.name}, which is ${describeOptional(step)}`);
   if (unnamed > 0) leftOut.push(`${unnamed} steps that were not named`);
   if (resumed > 0) leftOut.push(`${resumed} steps that have already passed at ${revision}`);
   for (const name of overrides) leftOut.push(`what ${name} overrides, so no result was recorded`);

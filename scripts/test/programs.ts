@@ -21,7 +21,9 @@ export type Source =
   | { readonly unpack: string }
   | { readonly condaForge: string }
   | { readonly goPackage: string }
-  /** What the user must do, because `npm run test:setup` cannot. */
+  /** How the user installs a program that `npm run test:setup` cannot install. The steps that need it are optional. */
+  | { readonly manual: string }
+  /** How the user provides a requirement that is not a program. */
   | { readonly instruction: string };
 
 export interface Program {
@@ -39,13 +41,13 @@ function released(repository: string, tag: string, command?: string): Source {
   const file =
     command === undefined ? "the executable" : `a shell script with the line "exec ${command}"`;
   return {
-    instruction: `Install https://github.com/${repository}/releases/tag/${tag}, and save ${file} as dist/tools/bin/${basename(repository)}.`,
+    manual: `Install https://github.com/${repository}/releases/tag/${tag}, and save ${file} as dist/tools/bin/${basename(repository)}.`,
   };
 }
 
 const TABLE = {
   actionlint: { source: { condaForge: "actionlint=1.7" } },
-  cargo: { source: { instruction: "Install Rust with rustup." } },
+  cargo: { source: { manual: "Install Rust with rustup." } },
   cc: { source: debian("gcc", "libc6-dev") },
   chromium: {
     commands: [],
@@ -137,6 +139,15 @@ export const PROGRAM_NAMES = Object.keys(PROGRAMS) as ProgramName[];
 
 export function commandsOf(name: ProgramName): readonly string[] {
   return PROGRAMS[name].commands ?? [name];
+}
+
+export function isOptional(name: ProgramName): boolean {
+  return "manual" in PROGRAMS[name].source;
+}
+
+/** Whether a step is left out because this machine lacks an optional program. Such a step neither passes nor fails. */
+export function lacksOptional({ needs }: { readonly needs: readonly ProgramName[] }): boolean {
+  return findMissing(needs.filter(isOptional)).length > 0;
 }
 
 /** Returns those of `names` that this machine lacks, each one once. */
