@@ -5,10 +5,11 @@
  */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { apiPages } from "./api.ts";
-import { cliPage } from "./cli.ts";
+import { cliPages } from "./cli.ts";
 import { dashboard } from "./dashboard.ts";
 import { errorsPage } from "./errors.ts";
 import { limitsPage } from "./limits.ts";
+import { linkPaths } from "./markdown.ts";
 import { memoryBudgetsPage } from "./memory-budgets.ts";
 import { metricsPage } from "./metrics.ts";
 import { staleQuotes } from "./quoted-limits.ts";
@@ -16,7 +17,7 @@ import { settingsPage } from "./settings.ts";
 
 const FILES: Readonly<Record<string, string>> = {
   ...apiPages(),
-  "docs/reference/cli.md": cliPage(),
+  ...cliPages(),
   "docs/reference/errors.md": errorsPage(),
   "docs/reference/limits.md": limitsPage(),
   "docs/reference/memory-budgets.md": memoryBudgetsPage(),
@@ -26,7 +27,8 @@ const FILES: Readonly<Record<string, string>> = {
 };
 
 const stale: string[] = [];
-for (const [path, text] of Object.entries(FILES)) {
+for (const [path, source] of Object.entries(FILES)) {
+  const text = path.endsWith(".md") ? linkPaths(path, source) : source;
   if (!process.argv.includes("--check")) writeFileSync(path, text);
   else if (!existsSync(path) || readFileSync(path, "utf8") !== text) stale.push(path);
 }

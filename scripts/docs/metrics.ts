@@ -1,14 +1,25 @@
 import { METRIC_TABLES } from "../../src/server/server.ts";
 import { code, lines, page, table } from "./markdown.ts";
 
+type Metric = [name: string, info: (typeof METRIC_TABLES)[number][string]];
+
+/** A metric belongs to the first section that matches its name. */
+const SECTIONS = Object.entries({
+  Topics: /^proglog_topic_/,
+  "Consumer groups": /^proglog_(?:kafka_)?group_/,
+  Transactions: /^proglog_transaction/,
+  "Calls and connections": /^(?:rpc|proglog_(?:rpc|connections|tls))/,
+  "Appends and reads": /^proglog_(?:log_append|log_read|tail|deduplication)/,
+  Cluster: /^proglog_(?:cluster|raft|server|diverged)_/,
+  Storage: /^proglog_(?:log(?!_lines)|journal|checkpoint|compaction|disk)_/,
+  Archive: /^proglog_archive_/,
+  Process: /^/,
+});
+
 export function metricsPage(): string {
-  const rows = METRIC_TABLES.flatMap((metrics) =>
-    Object.entries(metrics).map(([name, { kind, help, labels = [], conventionalName }]) => [
-      code(name),
-      kind,
-      labels.map((label) => code(label.replaceAll(".", "_"))).join(", "),
-      conventionalName === undefined ? help : `${help} OTLP name: ${code(conventionalName)}.`,
-    ]),
+  const sections = Map.groupBy(
+    METRIC_TABLES.flatMap((metrics) => Object.entries(metrics)),
+    ([name]) => SECTIONS.find(([, pattern]) => pattern.test(name))?.[0],
   );
   return page("Metrics", [
     lines(
@@ -32,6 +43,26 @@ export function metricsPage(): string {
       "[Prometheus alerting rules](../../deploy/prometheus/alerts.yml), each with a suggested action. See",
       "[Monitoring](../operations/monitoring.md) for how to use them.",
     ),
-    table(["Metric", "Type", "Labels", "Description"], rows),
+    ...SECTIONS.flatMap(([title]) => section(title, sections.get(title) ?? [])),
   ]);
+}
+
+function section(title: string, metrics: readonly Metric[]): string[] {
+  const labels = metrics.map(([, { labels = [] }]) =>
+    labels.map((label) => code(label.replaceAll(".", "_"))).join(", "),
+  );
+  const shared = new Set(labels).size === 1 ? labels[0] : "";
+  const rows = metrics.map(([name, { kind, help, conventionalName }], index) => {
+    const notes = [
+      help,
+      labels[index] === shared ? [] : `Labels: ${labels[index]}.`,
+      conventionalName === undefined ? [] : `OTLP name: ${code(conventionalName)}.`,
+    ];
+    return [code(name), kind, notes.flat().join(" ")];
+  });
+  return [
+    `## ${title}`,
+    shared ? `Labels of all these metrics: ${shared}.` : "",
+    table(["Metric", "Type", "Description"], rows),
+  ];
 }

@@ -1,4 +1,4 @@
-/** Derives the site's navigation from the indexes of the manual and of the API. */
+/** Derives the site's navigation from the indexes of the manual, the API and the CLI. */
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 import { slugOf } from "./pages.ts";
@@ -8,7 +8,9 @@ type Entry =
   | { label: string; collapsed: boolean; items: Entry[] };
 
 const INDEX = "docs/README.md";
-const API_INDEX = "docs/reference/api.md";
+
+/** Each of these links to the pages in the directory of the same name. */
+const SUBINDEXES = ["docs/reference/api.md", "docs/reference/cli.md"];
 
 export function sidebar(): Entry[] {
   const [, ...sections] = readFileSync(INDEX, "utf8").split(/^## /m);
@@ -16,7 +18,7 @@ export function sidebar(): Entry[] {
     label: section.slice(0, section.indexOf("\n")),
     collapsed: index > 0,
     items: pagesIn(INDEX, section).map(([label, path]) =>
-      path === API_INDEX ? apiGroup(label) : entry(label, path),
+      SUBINDEXES.includes(path) ? subgroup(label, path) : entry(label, path),
     ),
   }));
   return [
@@ -28,11 +30,11 @@ export function sidebar(): Entry[] {
   ];
 }
 
-function apiGroup(label: string): Entry {
-  const pages = pagesIn(API_INDEX, readFileSync(API_INDEX, "utf8"))
-    .filter(([, path]) => path.includes("/api/"))
+function subgroup(label: string, index: string): Entry {
+  const pages = pagesIn(index, readFileSync(index, "utf8"))
+    .filter(([, path]) => path.startsWith(index.replace(/\.md$/, "/")))
     .map((page) => entry(...page));
-  return { label, collapsed: true, items: [entry("API overview", API_INDEX), ...pages] };
+  return { label, collapsed: true, items: [entry(`${label} overview`, index), ...pages] };
 }
 
 /** The label and the path of each link to a whole page. */

@@ -1,7 +1,7 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { globSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { type Command, parseCommandLine } from "../../src/cli/command.ts";
 import { helpText } from "../../src/cli/help.ts";
@@ -11,18 +11,16 @@ import { COMMANDS } from "../../src/cli/main.ts";
 // the text of the page and of `--help`, as a user sees them, and are passed to the real parser.
 
 const SECTIONS = new Map(
-  readFileSync("docs/reference/cli.md", "utf8")
-    .split(/^## /m)
+  ["docs/reference/cli.md", ...globSync("docs/reference/cli/*.md")]
+    .flatMap((path) => readFileSync(path, "utf8").split(/^## /m))
     .map((section) => [section.slice(0, section.indexOf("\n")), section]),
 );
 
-const FLAG_ROW = /^\| `(?:-\w, )?--([\w-]+)/gm;
+/** A row of a table, or the line that describes a single flag. */
+const FLAG_ROW = /^(?:\| )?`(?:-\w, )?--([\w-]+)[^`]*`(?::| \|)/gm;
+const FLAG = /`--([\w-]+)`/g;
 
-/** The flags that a section offers by linking to them, by the target of the link. */
-const SHARED = {
-  "#connection-flags": captures(SECTIONS.get("Connection flags") ?? "", FLAG_ROW),
-  "settings.md": captures(readFileSync("docs/reference/settings.md", "utf8"), /^\| `([\w-]+)`/gm),
-};
+const SETTINGS = captures(readFileSync("docs/reference/settings.md", "utf8"), /^\| `([\w-]+)`/gm);
 
 function captures(text: string, pattern: RegExp): string[] {
   return [...text.matchAll(pattern)].map(([, name = ""]) => name);
@@ -34,15 +32,27 @@ function sectionOf({ words }: Command): string {
   return section;
 }
 
+function describedIn(heading: string): string[] {
+  return captures(SECTIONS.get(heading) ?? "", FLAG_ROW);
+}
+
 function documentedFlags(command: Command): string[] {
   const section = sectionOf(command);
-  const linked = Object.entries(SHARED).flatMap(([target, names]) => {
-    const line = section.split("\n").find((candidate) => candidate.includes(`](${target})`));
-    if (line === undefined) return [];
-    const exceptions = captures(line, /`--([\w-]+)`/g);
-    return names.filter((name) => !exceptions.includes(name));
-  });
-  return [...captures(section, FLAG_ROW), ...linked];
+  const references = section.matchAll(/^(?:As for )?\[`?([^`\]]+)`?\]\(\S+\): (.+)/gm);
+  const linked = [...references].flatMap(([, heading = "", list = ""]) =>
+    captures(list, FLAG).map((name) => {
+      assert.ok(describedIn(heading).includes(name), `"${heading}" does not describe --${name}`);
+      return name;
+    }),
+  );
+  const settings = section.includes("](../settings.md)") ? SETTINGS : [];
+  return [...captures(section, FLAG_ROW), ...linked, ...settings, ...connectionFlags(section)];
+}
+
+function connectionFlags(section: string): string[] {
+  if (section.includes("accepts no [connection flags]")) return [];
+  const exceptions = captures(/#connection-flags\), except .+/.exec(section)?.[0] ?? "", FLAG);
+  return describedIn("Connection flags").filter((name) => !exceptions.includes(name));
 }
 
 /** True if the parser rejects the flag itself. Errors about its value do not count. */

@@ -88,13 +88,15 @@ test("every page that the sources name exists, including its anchor", () => {
 });
 
 test("the index of the manual links to every page", () => {
-  const manual = PAGES.filter((page) => /^docs\/(?!adr\/|reference\/api\/)/.test(page));
+  const manual = PAGES.filter((page) => /^docs\/(?!adr\/|reference\/(?:api|cli)\/)/.test(page));
   assert.deepEqual(notLinkedFrom("docs/README.md", manual), []);
 });
 
-test("the index of the API links to every page of it", () => {
-  const pages = PAGES.filter((page) => page.startsWith("docs/reference/api/"));
-  assert.deepEqual(notLinkedFrom("docs/reference/api.md", pages), []);
+test("the indexes of the API and the CLI link to all of their pages", () => {
+  for (const directory of ["docs/reference/api", "docs/reference/cli"]) {
+    const pages = PAGES.filter((page) => page.startsWith(`${directory}/`));
+    assert.deepEqual(notLinkedFrom(`${directory}.md`, pages), []);
+  }
 });
 
 test("the index of the architecture decisions links to every ADR", () => {

@@ -23,13 +23,17 @@ const heading = (page: Page, name: string) => page.getByRole("heading", { name, 
 const link = (page: Page, name: string) => page.getByRole("link", { name, exact: true }).first();
 
 const CHECKS: Record<string, (page: Page, url: string) => Promise<void>> = {
-  async "the navigation leads to a service, and a method to its request"(page, url) {
+  async "the navigation leads to a service, and a field to its type"(page, url) {
     await page.goto(url);
     for (const name of ["Reference", "API"]) {
       await page.locator("summary").getByText(name, { exact: true }).click();
     }
     await link(page, "LogService").click();
-    await page.getByRole("main").getByRole("link", { name: "ProduceRequest" }).first().click();
+    await page
+      .getByRole("main")
+      .getByRole("link", { name: "ProduceRequest", exact: true })
+      .first()
+      .click();
     await page.waitForURL(`${url}reference/api/log/#producerequest`);
   },
 
@@ -37,7 +41,7 @@ const CHECKS: Record<string, (page: Page, url: string) => Promise<void>> = {
     for (const [query, path] of [
       ["dead letter", "concepts/consumer-groups/"],
       ["--kafka-auto-create-partitions", "guides/kafka/"],
-      ["CONDITION_EXPIRED", "concepts/keys/"],
+      ["CONDITION_EXPIRED", "reference/errors/"],
     ] as const) {
       await page.goto(url);
       await page.getByRole("button", { name: "Search" }).click();

@@ -119,7 +119,7 @@ export const Log: GenService<{
    * Produce appends one record and returns once the record is acknowledged.
    *
    * Errors:
-   * - INVALID_ARGUMENT (RECORD_TOO_LARGE): the record exceeds the topic's size limit.
+   * - INVALID_ARGUMENT (RECORD_TOO_LARGE)
    *
    * @generated from rpc log.v1.Log.Produce
    */
@@ -132,8 +132,7 @@ export const Log: GenService<{
    * Consume reads one record. It does not wait for a record that has not been appended yet.
    *
    * Errors:
-   * - NOT_FOUND (OFFSET_NOT_FOUND): the topic has no record at this offset, because the
-   *   record was trimmed, was removed, or has not been appended yet.
+   * - NOT_FOUND (OFFSET_NOT_FOUND)
    *
    * @generated from rpc log.v1.Log.Consume
    */

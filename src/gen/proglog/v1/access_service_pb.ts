@@ -488,14 +488,16 @@ export const ReplaceTokenResponseSchema: GenMessage<ReplaceTokenResponse> = /*@_
  */
 export type ListTokensRequest = Message<"proglog.v1.ListTokensRequest"> & {
   /**
-   * Maximum number of results to return, up to 1,000. The default is 100.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 1;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 2;
    */
@@ -685,14 +687,16 @@ export const RevokeAccessResponseSchema: GenMessage<RevokeAccessResponse> = /*@_
  */
 export type ListAccessRequest = Message<"proglog.v1.ListAccessRequest"> & {
   /**
-   * Maximum number of results to return, up to 1,000. The default is 100.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 1;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 2;
    */
@@ -975,8 +979,7 @@ export const CallerKindSchema: GenEnum<CallerKind> = /*@__PURE__*/
  * without credentials is named `anonymous`. Until the first token or grant is created,
  * anyone who can reach the server has full access.
  *
- * Every method except WhoAmI and CreateTicket requires the ADMIN permission. Every method
- * can fail with the common errors of LogService.
+ * Every method except WhoAmI and CreateTicket requires the ADMIN permission.
  *
  * @generated from service proglog.v1.AccessService
  */
@@ -999,7 +1002,7 @@ export const AccessService: GenService<{
    * loses access to the stream. Requires the READ permission on the key.
    *
    * Errors:
-   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster's feature level is too low.
+   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW)
    *
    * @generated from rpc proglog.v1.AccessService.CreateTicket
    */
@@ -1014,8 +1017,8 @@ export const AccessService: GenService<{
    * later.
    *
    * Errors:
-   * - ALREADY_EXISTS (TOKEN_EXISTS): the name is in use. Also returned when a successful
-   *   call is retried. If the secret was lost, call ReplaceToken to get a new one.
+   * - ALREADY_EXISTS (TOKEN_EXISTS): if the secret was lost, call ReplaceToken to get a new
+   *   one.
    * - RESOURCE_EXHAUSTED (ACCESS_LIMIT): the cluster already has 10,000 tokens.
    *
    * @generated from rpc proglog.v1.AccessService.CreateToken
@@ -1031,7 +1034,7 @@ export const AccessService: GenService<{
    * limits and, unless `ttl` is set, its expiry time.
    *
    * Errors:
-   * - NOT_FOUND (TOKEN_NOT_FOUND): no token has this name.
+   * - NOT_FOUND (TOKEN_NOT_FOUND)
    *
    * @generated from rpc proglog.v1.AccessService.ReplaceToken
    */
@@ -1053,10 +1056,10 @@ export const AccessService: GenService<{
   },
   /**
    * RevokeToken revokes a token. Streams that were opened with it are closed within one
-   * second.
+   * second, or within ten on a server that is cut off or stalled.
    *
    * Errors:
-   * - NOT_FOUND (TOKEN_NOT_FOUND): no token has this name.
+   * - NOT_FOUND (TOKEN_NOT_FOUND)
    *
    * @generated from rpc proglog.v1.AccessService.RevokeToken
    */
@@ -1089,7 +1092,7 @@ export const AccessService: GenService<{
    * RevokeAccess removes grants from an identity.
    *
    * Errors:
-   * - NOT_FOUND (GRANT_NOT_FOUND): the identity has none of these grants.
+   * - NOT_FOUND (GRANT_NOT_FOUND)
    *
    * @generated from rpc proglog.v1.AccessService.RevokeAccess
    */

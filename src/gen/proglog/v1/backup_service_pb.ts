@@ -1081,8 +1081,7 @@ export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PUR
  * only need to read records should use LogService.
  *
  * Blocks and states are byte strings that are passed unchanged from one cluster to another.
- * Their encoding is described in docs/internals/formats.md. Every method can fail with the
- * common errors of LogService.
+ * Their encoding is described in docs/internals/formats.md.
  *
  * A partitioned topic is captured, read and restored one partition at a time, under names
  * such as `events~3`. Only BeginRestore takes the name of the whole topic.
@@ -1095,7 +1094,7 @@ export const BackupService: GenService<{
    * It requires the CONSUME permission on the topic.
    *
    * Errors:
-   * - FAILED_PRECONDITION (TOPIC_RESTORING): the topic is still being restored.
+   * - UNAVAILABLE (TOPIC_RESTORING)
    *
    * @generated from rpc proglog.v1.BackupService.CaptureTopic
    */

@@ -569,7 +569,7 @@ export const FailureToleranceSchema: GenMessage<FailureTolerance> = /*@__PURE__*
   messageDesc(file_proglog_v1_cluster_service, 9);
 
 /**
- * ArchiveSummary sums up the ArchiveVerification of all partitions. A topic that is not
+ * ArchiveSummary summarizes the ArchiveVerification of all partitions. A topic that is not
  * partitioned counts as one partition.
  *
  * @generated from message proglog.v1.ArchiveSummary
@@ -680,16 +680,16 @@ export const ArchiveCutSchema: GenMessage<ArchiveCut> = /*@__PURE__*/
  */
 export type ListServersRequest = Message<"proglog.v1.ListServersRequest"> & {
   /**
-   * Maximum number of servers to return. The server may return fewer. 0 selects the default
-   * of 100, values above 1,000 are treated as 1,000, and negative values fail with
-   * INVALID_ARGUMENT.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 1;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 2;
    */
@@ -746,17 +746,16 @@ export const ListServersResponseSchema: GenMessage<ListServersResponse> = /*@__P
  */
 export type ListReplicasRequest = Message<"proglog.v1.ListReplicasRequest"> & {
   /**
-   * Maximum number of replicas to return. The server may return fewer. 0 selects the
-   * default of 100, values above 1,000 are treated as 1,000, and negative values fail with
-   * INVALID_ARGUMENT.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 1;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page. Of the other
-   * fields, only `page_size` may change between pages.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 2;
    */
@@ -1079,7 +1078,7 @@ export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResp
  */
 export type MoveReplicaRequest = Message<"proglog.v1.MoveReplicaRequest"> & {
   /**
-   * Name of the topic whose replica is moved.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -1607,15 +1606,13 @@ export const CutStateSchema: GenEnum<CutState> = /*@__PURE__*/
  * ListReplicas to follow their progress. Servers are never removed automatically, only by
  * RemoveServer.
  *
- * Any server accepts any request. Changes are forwarded to the leader of the topic that
- * they concern, which is `_cluster` (the cluster metadata) unless stated otherwise.
- * Each partition of a partitioned topic has its own replicas and leader, so MoveReplica and
- * TransferLeadership must name a partition, such as `events~3`.
- * GetStatus and ListServers report the responding server's view, and work even when there
- * is no leader.
+ * Changes are forwarded to the leader of the topic that they concern, which is `_cluster` (the
+ * cluster metadata) unless stated otherwise. Each partition of a partitioned topic has its own
+ * replicas and leader, so MoveReplica and TransferLeadership must name a partition, such as
+ * `events~3`. GetStatus and ListServers report the responding server's view, and work even
+ * when there is no leader.
  *
- * Every method can fail with the common errors of LogService, and with NOT_FOUND
- * (SERVER_NOT_FOUND) if the request names a server that is not a member.
+ * A request that names a server that is not a member fails with NOT_FOUND (SERVER_NOT_FOUND).
  *
  * @generated from service proglog.v1.ClusterService
  */
@@ -1663,7 +1660,7 @@ export const ClusterService: GenService<{
    * keep this history in memory only. Use the metrics for anything older.
    *
    * Errors:
-   * - NOT_FOUND (TOPIC_NOT_FOUND): the topic does not exist.
+   * - NOT_FOUND (TOPIC_NOT_FOUND)
    *
    * @generated from rpc proglog.v1.ClusterService.GetLoadHistory
    */
@@ -1677,13 +1674,11 @@ export const ClusterService: GenService<{
    * needed, because a server that can reach a member requests admission itself.
    *
    * Errors:
-   * - FAILED_PRECONDITION (CLUSTER_FOREIGN): the server belongs to another cluster.
-   * - ALREADY_EXISTS (SERVER_EXISTS): the server is already a member.
-   * - ALREADY_EXISTS (SERVER_ID_TAKEN): a server with a different data directory has the
-   *   same ID.
-   * - RESOURCE_EXHAUSTED (SERVER_LIMIT): the cluster already has the maximum number of
-   *   servers.
-   * - UNAVAILABLE (SERVER_UNREACHABLE): the server cannot be reached. Nothing was changed.
+   * - FAILED_PRECONDITION (CLUSTER_FOREIGN)
+   * - ALREADY_EXISTS (SERVER_EXISTS)
+   * - ALREADY_EXISTS (SERVER_ID_TAKEN)
+   * - RESOURCE_EXHAUSTED (SERVER_LIMIT)
+   * - UNAVAILABLE (SERVER_UNREACHABLE)
    *
    * @generated from rpc proglog.v1.ClusterService.AddServer
    */
@@ -1708,9 +1703,8 @@ export const ClusterService: GenService<{
    * again.
    *
    * Errors:
-   * - FAILED_PRECONDITION (SERVER_HAS_REPLICAS): the server still holds replicas. Drain it
-   *   first, or set `force`.
-   * - FAILED_PRECONDITION (QUORUM_AT_RISK): a topic would lose its quorum.
+   * - FAILED_PRECONDITION (SERVER_HAS_REPLICAS)
+   * - FAILED_PRECONDITION (QUORUM_AT_RISK)
    *
    * @generated from rpc proglog.v1.ClusterService.RemoveServer
    */
@@ -1723,7 +1717,7 @@ export const ClusterService: GenService<{
    * TransferLeadership transfers the leadership of a topic to another voter.
    *
    * Errors:
-   * - FAILED_PRECONDITION (NOT_A_VOTER): the target is not a voter, or has not caught up.
+   * - FAILED_PRECONDITION (NOT_A_VOTER)
    *
    * @generated from rpc proglog.v1.ClusterService.TransferLeadership
    */
@@ -1737,11 +1731,9 @@ export const ClusterService: GenService<{
    * zone or a machine without need, they are not moved apart automatically.
    *
    * Errors:
-   * - FAILED_PRECONDITION (REPLICA_EXISTS): the target already holds a replica of the
-   *   topic.
-   * - FAILED_PRECONDITION (REPLICA_MISSING): the source holds no replica of the topic.
-   * - ABORTED (PLACEMENT_STALE): the topic's placement changed concurrently. Nothing was
-   *   changed.
+   * - FAILED_PRECONDITION (REPLICA_EXISTS)
+   * - FAILED_PRECONDITION (REPLICA_MISSING)
+   * - ABORTED (PLACEMENT_STALE)
    *
    * @generated from rpc proglog.v1.ClusterService.MoveReplica
    */

@@ -260,7 +260,7 @@ export const FollowService: GenService<{
    * - UNAUTHENTICATED, PERMISSION_DENIED: also returned when the stream's credentials
    *   expire or are revoked.
    * - RESOURCE_EXHAUSTED (RATE_LIMITED): there are too many streams or subscriptions.
-   * - UNAVAILABLE (DRAINING): the server is shutting down. Open a stream on another server.
+   * - UNAVAILABLE (DRAINING)
    *
    * @generated from rpc proglog.v1.FollowService.Follow
    */
@@ -275,7 +275,7 @@ export const FollowService: GenService<{
    * safe to retry.
    *
    * Errors:
-   * - NOT_FOUND (FOLLOW_NOT_FOUND): the stream is closed. Open a new one.
+   * - NOT_FOUND (FOLLOW_NOT_FOUND)
    * - RESOURCE_EXHAUSTED (RATE_LIMITED): the request would exceed the subscription limit of
    *   the stream or of the server. No subscriptions were added.
    *

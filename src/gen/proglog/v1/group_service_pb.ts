@@ -316,7 +316,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * Number of leases that may expire while a record is isolated as the suspected cause of a
-   * crash. The record is then dead-lettered: 1 to 10,000. The default is 3.
+   * crash. The record is then dead-lettered. The range is 1 to 10,000. The default is 3.
    *
    * @generated from field: optional uint32 max_expiries = 11;
    */
@@ -556,7 +556,7 @@ export type CreateGroupRequest = Message<"proglog.v1.CreateGroupRequest"> & {
   topic: string;
 
   /**
-   * Name of the new consumer group.
+   * Name of the consumer group.
    *
    * @generated from field: string group = 2;
    */
@@ -822,16 +822,16 @@ export type ListGroupsRequest = Message<"proglog.v1.ListGroupsRequest"> & {
   topic: string;
 
   /**
-   * Maximum number of groups to return. The server may return fewer. 0 selects the default
-   * of 100, values above 1,000 are treated as 1,000, and negative values fail with
-   * INVALID_ARGUMENT.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 2;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 3;
    */
@@ -910,7 +910,7 @@ export type ListKafkaGroupsRequest = Message<"proglog.v1.ListKafkaGroupsRequest"
 
   /**
    * Maximum number of groups to return. Those with the lowest lag are omitted. 0 and values
-   * above 10,000 are treated as 10,000, and negative values fail with INVALID_ARGUMENT.
+   * above 10,000 are treated as 10,000.
    *
    * @generated from field: int32 max_groups = 2;
    */
@@ -997,7 +997,7 @@ export type KafkaGroup = Message<"proglog.v1.KafkaGroup"> & {
   committedPartitions: number;
 
   /**
-   * Time of its latest commit, or of a later restore, in microseconds since the Unix epoch.
+   * Time of its latest commit, or of a later restore.
    *
    * @generated from field: int64 commit_time_unix_us = 5;
    */
@@ -1173,7 +1173,7 @@ export type KafkaPartitionStatus = Message<"proglog.v1.KafkaPartitionStatus"> & 
   committedOffset?: bigint | undefined;
 
   /**
-   * Time of that commit, in microseconds since the Unix epoch.
+   * Time of that commit.
    *
    * @generated from field: optional int64 commit_time_unix_us = 4;
    */
@@ -1685,9 +1685,8 @@ export type ReceiveRequest = Message<"proglog.v1.ReceiveRequest"> & {
   topicId: bigint;
 
   /**
-   * Maximum number of records to deliver. The server may deliver fewer. 0 selects the
-   * default of 100, values above 1,000 are treated as 1,000, and negative values fail with
-   * INVALID_ARGUMENT.
+   * Maximum number of records to deliver. The server may deliver fewer. 0 selects the default
+   * of 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 max_records = 7;
    */
@@ -1872,7 +1871,9 @@ export const ReceiveResponseSchema: GenMessage<ReceiveResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_group_service, 34);
 
 /**
- * Request message for GroupService.Settle. Its field numbers match those of ReceiveRequest.
+ * Request message for GroupService.Settle.
+ *
+ * Its field numbers match those of ReceiveRequest.
  *
  * @generated from message proglog.v1.SettleRequest
  */
@@ -2102,8 +2103,9 @@ export const UnavailablePartitionSchema: GenMessage<UnavailablePartition> = /*@_
   messageDesc(file_proglog_v1_group_service, 39);
 
 /**
- * Request message for GroupService.MoveGroup. Its field numbers match those of
- * CreateGroupRequest.
+ * Request message for GroupService.MoveGroup.
+ *
+ * Its field numbers match those of CreateGroupRequest.
  *
  * @generated from message proglog.v1.MoveGroupRequest
  */
@@ -2282,8 +2284,7 @@ export type AsideRecord = Message<"proglog.v1.AsideRecord"> & {
   partition?: number | undefined;
 
   /**
-   * Time of the last failure, in microseconds since the Unix epoch. Not set if the record has
-   * not failed.
+   * Time of the last failure. Not set if the record has not failed.
    *
    * @generated from field: optional int64 fail_time_unix_us = 6;
    */
@@ -2339,16 +2340,16 @@ export type ListAsideRequest = Message<"proglog.v1.ListAsideRequest"> & {
   group: string;
 
   /**
-   * Maximum number of records to return. The server may return fewer. 0 selects the default
-   * of 100, values above 1,000 are treated as 1,000, and negative values fail with
-   * INVALID_ARGUMENT.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 3;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 4;
    */
@@ -2556,7 +2557,7 @@ export const SkipAsideResponseSchema: GenMessage<SkipAsideResponse> = /*@__PURE_
  */
 export type ListRetryingRequest = Message<"proglog.v1.ListRetryingRequest"> & {
   /**
-   * Name of the topic, or of one partition.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -2570,14 +2571,16 @@ export type ListRetryingRequest = Message<"proglog.v1.ListRetryingRequest"> & {
   group: string;
 
   /**
-   * Maximum number of records to return, as in ListAsideRequest.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 3;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 4;
    */
@@ -2640,7 +2643,7 @@ export type DelayedRecord = Message<"proglog.v1.DelayedRecord"> & {
   offset: bigint;
 
   /**
-   * Time at which consumer groups receive it, in microseconds since the Unix epoch.
+   * Time at which consumer groups receive it.
    *
    * @generated from field: int64 due_time_unix_us = 2;
    */
@@ -2669,7 +2672,7 @@ export const DelayedRecordSchema: GenMessage<DelayedRecord> = /*@__PURE__*/
   messageDesc(file_proglog_v1_group_service, 52);
 
 /**
- * Schedule describes a recurring job. Its times are in microseconds since the Unix epoch.
+ * Schedule describes a recurring job.
  *
  * @generated from message proglog.v1.Schedule
  */
@@ -2752,7 +2755,7 @@ export const ScheduleSchema: GenMessage<Schedule> = /*@__PURE__*/
  */
 export type ListSchedulesRequest = Message<"proglog.v1.ListSchedulesRequest"> & {
   /**
-   * Name of the topic, or of one partition.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -2766,7 +2769,8 @@ export type ListSchedulesRequest = Message<"proglog.v1.ListSchedulesRequest"> & 
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 3;
    */
@@ -2977,21 +2981,23 @@ export const DeleteScheduleResponseSchema: GenMessage<DeleteScheduleResponse> = 
  */
 export type ListDelayedRequest = Message<"proglog.v1.ListDelayedRequest"> & {
   /**
-   * Name of the topic, or of one partition.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
   topic: string;
 
   /**
-   * Maximum number of records to return, as in ListAsideRequest.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 3;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 4;
    */
@@ -3142,7 +3148,7 @@ export type Job = Message<"proglog.v1.Job"> & {
   partition?: number | undefined;
 
   /**
-   * Time of the failure that `reason` describes, in microseconds since the Unix epoch.
+   * Time of the failure that `reason` describes.
    *
    * @generated from field: optional int64 fail_time_unix_us = 6;
    */
@@ -3404,7 +3410,7 @@ export type CancelJobRequest = Message<"proglog.v1.CancelJobRequest"> & {
   group: string;
 
   /**
-   * Offset of the job, as in GetJobRequest. Required.
+   * Required offset of the job, as in GetJobRequest.
    *
    * @generated from field: optional uint64 offset = 3;
    */
@@ -3483,7 +3489,7 @@ export type RescheduleJobRequest = Message<"proglog.v1.RescheduleJobRequest"> & 
   group: string;
 
   /**
-   * Offset of the job, as in GetJobRequest. Required.
+   * Required offset of the job, as in GetJobRequest.
    *
    * @generated from field: optional uint64 offset = 3;
    */
@@ -3578,7 +3584,7 @@ export const RescheduleJobResponseSchema: GenMessage<RescheduleJobResponse> = /*
  */
 export type ListRunningRequest = Message<"proglog.v1.ListRunningRequest"> & {
   /**
-   * Name of the topic, or of one partition.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -3592,21 +3598,23 @@ export type ListRunningRequest = Message<"proglog.v1.ListRunningRequest"> & {
   group: string;
 
   /**
-   * Maximum number of jobs to return, as in ListAsideRequest.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 3;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 4;
    */
   pageToken: string;
 
   /**
-   * Returns the key and the content of each record as well, as in ListAsideRequest.
+   * Returns the content of each record as well, as in ListAsideRequest.
    *
    * @generated from field: bool include_records = 5;
    */
@@ -3655,7 +3663,7 @@ export const ListRunningResponseSchema: GenMessage<ListRunningResponse> = /*@__P
  */
 export type ListBlockingRequest = Message<"proglog.v1.ListBlockingRequest"> & {
   /**
-   * Name of the topic, or of one partition.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -3669,21 +3677,23 @@ export type ListBlockingRequest = Message<"proglog.v1.ListBlockingRequest"> & {
   group: string;
 
   /**
-   * Maximum number of jobs to return, as in ListAsideRequest.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 3;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 4;
    */
   pageToken: string;
 
   /**
-   * Returns the key and the content of each record as well, as in ListAsideRequest.
+   * Returns the content of each record as well, as in ListAsideRequest.
    *
    * @generated from field: bool include_records = 5;
    */
@@ -4097,11 +4107,9 @@ export const UnknownCauseSchema: GenEnum<UnknownCause> = /*@__PURE__*/
  * - A request that names the topic and has the field `include_partitions` must set it.
  *   Otherwise it fails with FAILED_PRECONDITION (PARTITION_REQUIRED), without any effect.
  *
- * Any server accepts any request. Every method can fail with the common errors of
- * LogService, and with:
- * - NOT_FOUND (GROUP_NOT_FOUND): the group does not exist. Receiving from a group does not
- *   create it.
- * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster upgrade has not been finalized.
+ * Every method can also fail with:
+ * - NOT_FOUND (GROUP_NOT_FOUND)
+ * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW)
  *
  * @generated from service proglog.v1.GroupService
  */
@@ -4110,12 +4118,11 @@ export const GroupService: GenService<{
    * CreateGroup creates a consumer group that begins reading at `start`.
    *
    * Errors:
-   * - ALREADY_EXISTS (GROUP_EXISTS): the group exists. Also returned when a successful call
-   *   is retried.
-   * - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting. A
-   *   partitioned topic cannot have a group with TOTAL order.
-   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): as for Consume.
-   * - RESOURCE_EXHAUSTED (GROUP_LIMIT): the topic already has the maximum number of groups.
+   * - ALREADY_EXISTS (GROUP_EXISTS)
+   * - INVALID_ARGUMENT (SETTING_INVALID): a partitioned topic cannot have a group with TOTAL
+   *   order.
+   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE)
+   * - RESOURCE_EXHAUSTED (GROUP_LIMIT)
    *
    * @generated from rpc proglog.v1.GroupService.CreateGroup
    */
@@ -4209,8 +4216,7 @@ export const GroupService: GenService<{
    * duration. The delivery order cannot be changed; create a new group instead.
    *
    * Errors:
-   * - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting. Nothing
-   *   was changed.
+   * - INVALID_ARGUMENT (SETTING_INVALID): nothing was changed.
    *
    * @generated from rpc proglog.v1.GroupService.UpdateGroup
    */
@@ -4255,10 +4261,8 @@ export const GroupService: GenService<{
    * `wait`.
    *
    * Errors:
-   * - ABORTED (CALL_SUPERSEDED): the member has since sent a call with a higher `sequence`.
-   * - FAILED_PRECONDITION (GROUP_ASIDE_FULL): the group has stopped because it has
-   *   `max_aside_records` dead letters. Retry or skip some of them. The settlements in the
-   *   request were applied.
+   * - ABORTED (CALL_SUPERSEDED)
+   * - FAILED_PRECONDITION (GROUP_ASIDE_FULL): the settlements in the request were applied.
    * - RESOURCE_EXHAUSTED (GROUP_MEMBERS_FULL): 1,000 members already have records in
    *   flight.
    *
@@ -4274,7 +4278,7 @@ export const GroupService: GenService<{
    * member may call it while its own Receive is waiting.
    *
    * Errors:
-   * - ABORTED (CALL_SUPERSEDED): as for Receive.
+   * - ABORTED (CALL_SUPERSEDED)
    *
    * @generated from rpc proglog.v1.GroupService.Settle
    */
@@ -4314,7 +4318,7 @@ export const GroupService: GenService<{
    * position with FindOffset and pass it as `offset`.
    *
    * Errors:
-   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): as for Consume.
+   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE)
    *
    * @generated from rpc proglog.v1.GroupService.MoveGroup
    */
@@ -4454,8 +4458,7 @@ export const GroupService: GenService<{
    *
    * Errors, in addition to those of GetJob:
    * - FAILED_PRECONDITION (JOB_SHARED, JOB_NOT_DELAYED): see `all_groups`.
-   * - RESOURCE_EXHAUSTED (JOB_CHANGES_FULL): too many jobs have been changed that their
-   *   groups have not reached yet.
+   * - RESOURCE_EXHAUSTED (JOB_CHANGES_FULL)
    *
    * @generated from rpc proglog.v1.GroupService.CancelJob
    */
@@ -4473,7 +4476,7 @@ export const GroupService: GenService<{
    * it still waits for the earlier jobs of its key, and the later ones wait for it.
    *
    * Errors, in addition to those of CancelJob:
-   * - FAILED_PRECONDITION (JOB_NOT_WAITING): the job is running, done, canceled or unknown.
+   * - FAILED_PRECONDITION (JOB_NOT_WAITING)
    * - INVALID_ARGUMENT (DELAY_TOO_LONG): a delayed job must be due within the topic's
    *   `max_delay` of its append. Any other job must be due within 7 days, and before
    *   retention by age can remove it.

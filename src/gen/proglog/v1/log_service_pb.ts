@@ -67,8 +67,7 @@ export type ProduceRequest = Message<"proglog.v1.ProduceRequest"> & {
   fencingToken?: bigint | undefined;
 
   /**
-   * If nonzero, the request fails unless the topic has this ID. A topic that is deleted and
-   * created again has a different ID.
+   * If nonzero, the request fails unless the topic has this ID.
    *
    * @generated from field: uint64 topic_id = 6;
    */
@@ -375,7 +374,7 @@ export const ProduceStreamResponseSchema: GenMessage<ProduceStreamResponse> = /*
  */
 export type OpenProducerRequest = Message<"proglog.v1.OpenProducerRequest"> & {
   /**
-   * Name of the topic that the producer will append to.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -405,7 +404,7 @@ export type OpenProducerResponse = Message<"proglog.v1.OpenProducerResponse"> & 
   /**
    * The epoch to send in Producer. It is higher than every earlier epoch in this topic, so a
    * producer that the topic has forgotten is rejected rather than mistaken for a new one. It
-   * also differs from the epochs of other topics that had the same name. It is below 2^53.
+   * also differs from the epochs of other topics that had the same name.
    *
    * @generated from field: uint64 epoch = 1;
    */
@@ -436,7 +435,7 @@ export const OpenProducerResponseSchema: GenMessage<OpenProducerResponse> = /*@_
  */
 export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
   /**
-   * Name of the topic to read.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -494,9 +493,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
   topicId: bigint;
 
   /**
-   * Maximum number of records to return. The server may return fewer. 0 selects the default
-   * of 1,000, values above 100,000 are treated as 100,000, and negative values fail with
-   * INVALID_ARGUMENT.
+   * Maximum number of records to return. The server may return fewer. 0 selects the default of
+   * 1,000, and values above 100,000 are treated as 100,000.
    *
    * @generated from field: int32 max_records = 7;
    */
@@ -504,9 +502,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
 
   /**
    * Maximum total size of the returned records. 0 and values above 4,000,000 are treated as
-   * 4,000,000, and negative values fail with INVALID_ARGUMENT. The first record is returned
-   * even if it is larger. JSON responses hold fewer records, because the encoding is
-   * larger.
+   * 4,000,000. The first record is returned even if it is larger. JSON responses hold fewer
+   * records, because the encoding is larger.
    *
    * @generated from field: int32 max_bytes = 8;
    */
@@ -629,16 +626,16 @@ export const ConsumeResponseSchema: GenMessage<ConsumeResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_log_service, 10);
 
 /**
- * Request message for LogService.ConsumeStream. Fields 1 to 6, 11 and 12 match those of
- * ConsumeRequest.
+ * Request message for LogService.ConsumeStream.
  *
+ * Fields 1 to 6, 11 and 12 match those of ConsumeRequest.
  * Planned fields: 9 and 10 (limits per message).
  *
  * @generated from message proglog.v1.ConsumeStreamRequest
  */
 export type ConsumeStreamRequest = Message<"proglog.v1.ConsumeStreamRequest"> & {
   /**
-   * Name of the topic to read.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -738,8 +735,9 @@ export const ConsumeStreamRequestSchema: GenMessage<ConsumeStreamRequest> = /*@_
   messageDesc(file_proglog_v1_log_service, 11);
 
 /**
- * Response message for LogService.ConsumeStream. Fields 1 to 4 and 7 match those of
- * ConsumeResponse.
+ * Response message for LogService.ConsumeStream.
+ *
+ * Fields 1 to 4 and 7 match those of ConsumeResponse.
  *
  * @generated from message proglog.v1.ConsumeStreamResponse
  */
@@ -817,7 +815,7 @@ export const ConsumeStreamResponseSchema: GenMessage<ConsumeStreamResponse> = /*
  */
 export type GetLatestRequest = Message<"proglog.v1.GetLatestRequest"> & {
   /**
-   * Name of the topic to read.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
@@ -936,25 +934,21 @@ export const LatestRecordSchema: GenMessage<LatestRecord> = /*@__PURE__*/
 /**
  * LogService appends records to topics and reads them back in order.
  *
- * Any server accepts any request. Browsers can use Produce, Consume and ConsumeStream.
- * ProduceStream requires a client that supports bidirectional streaming.
+ * Browsers can use Produce, Consume and ConsumeStream. ProduceStream requires a client that
+ * supports bidirectional streaming.
  *
- * Every method can fail with:
+ * These errors are common to all methods:
  * - UNAUTHENTICATED, PERMISSION_DENIED: the caller's credentials are missing or invalid, or
  *   the caller lacks permission.
- * - INVALID_ARGUMENT (TOPIC_NAME_INVALID, FIELD_INVALID): the BadRequest detail names the
- *   field.
- * - NOT_FOUND (TOPIC_NOT_FOUND, TOPIC_REPLACED): the topic does not exist, or its ID
- *   differs from `topic_id`. Producing to a topic does not create it.
+ * - INVALID_ARGUMENT (TOPIC_NAME_INVALID, FIELD_INVALID)
+ * - NOT_FOUND (TOPIC_NOT_FOUND, TOPIC_REPLACED)
  * - FAILED_PRECONDITION (PARTITION_REQUIRED), INVALID_ARGUMENT (KEYS_SPAN_PARTITIONS,
- *   WRONG_PARTITION): the topic is partitioned, and the request does not select exactly one
- *   partition, or names another one than that of its keys. See TopicService.
+ *   WRONG_PARTITION)
  * - UNAVAILABLE (NO_QUORUM, NOT_LEADER, DRAINING): retry after the delay in RetryInfo, at
  *   `leaderAddress` if the metadata contains it. A call without a deadline waits up to 5 s
  *   for a leader.
- * - RESOURCE_EXHAUSTED (DISK_FULL, RATE_LIMITED, REQUEST_TOO_LARGE): the disk is full, or
- *   the request exceeds a limit.
- * - DATA_LOSS (STORE_CORRUPT): stored records are corrupt. The server does not skip them.
+ * - RESOURCE_EXHAUSTED (DISK_FULL, RATE_LIMITED, REQUEST_TOO_LARGE)
+ * - DATA_LOSS (STORE_CORRUPT)
  *
  * A failed write has appended nothing, with two exceptions: the metadata contains `outcome:
  * unknown`, or the error has no ErrorInfo. In those cases the records may have been
@@ -977,22 +971,17 @@ export const LogService: GenService<{
    * - INVALID_ARGUMENT (BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_TOO_LARGE, RECORD_INVALID):
    *   the metadata contains the limit, and the record's index in the batch as
    *   `recordNumber`.
-   * - FAILED_PRECONDITION (OFFSET_MISMATCH): `expected_next_offset` differs from the
-   *   topic's next offset, which the metadata reports as `nextOffset`.
-   * - FAILED_PRECONDITION (PRODUCER_UNKNOWN): the producer was never opened, or the topic
-   *   no longer remembers it.
-   * - FAILED_PRECONDITION (SEQUENCE_GAP): a sequence number was skipped. The metadata
-   *   reports `expectedSequence`.
-   * - ALREADY_EXISTS (SEQUENCE_TOO_OLD): the batch was already appended, but the topic no
-   *   longer remembers its offsets.
-   * - ABORTED (FENCED): a higher fencing token has been used on this topic.
-   * - ABORTED (KEY_CHANGED): one of the `unchanged_keys` has a newer record. The metadata
-   *   reports the key's zero-based index as `keyNumber`, and the record's `offset`.
-   * - ABORTED (CONDITION_EXPIRED): `unchanged_since` is too old to be checked, or lies
-   *   beyond the end of the topic.
+   * - FAILED_PRECONDITION (OFFSET_MISMATCH)
+   * - FAILED_PRECONDITION (PRODUCER_UNKNOWN)
+   * - FAILED_PRECONDITION (SEQUENCE_GAP)
+   * - ALREADY_EXISTS (SEQUENCE_TOO_OLD)
+   * - ABORTED (FENCED)
+   * - ABORTED (KEY_CHANGED): the metadata reports the key's zero-based index as `keyNumber`,
+   *   and the record's `offset`.
+   * - ABORTED (CONDITION_EXPIRED)
    * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster's feature level is too low for
    *   `unchanged_keys`, `unchanged_since`, `fencing_scope` or `record_options`.
-   * - ABORTED (PRODUCER_FENCED): another client has opened a producer with the same ID.
+   * - ABORTED (PRODUCER_FENCED)
    *
    * @generated from rpc proglog.v1.LogService.Produce
    */
@@ -1040,12 +1029,9 @@ export const LogService: GenService<{
    * `high_watermark`.
    *
    * Errors:
-   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `offset` is below the earliest retained offset or
-   *   above the next offset. The metadata reports `firstOffset` and `nextOffset`. Only a
-   *   leader that has confirmed its leadership returns this error, so a failover never
-   *   causes it.
-   * - OUT_OF_RANGE (DELETIONS_MISSED): compaction has removed tombstones that this reader
-   *   has not seen, for records that it may have read. Read the topic again from the start.
+   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
+   *   returns this error, so a failover never causes it.
+   * - OUT_OF_RANGE (DELETIONS_MISSED)
    *
    * @generated from rpc proglog.v1.LogService.Consume
    */
@@ -1065,7 +1051,7 @@ export const LogService: GenService<{
    * Errors:
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): as for Consume, and also when retention removes
    *   records before a slow reader reaches them. Records are never skipped silently.
-   * - UNAVAILABLE (DRAINING): the server is shutting down. Resume on another server.
+   * - UNAVAILABLE (DRAINING)
    *
    * @generated from rpc proglog.v1.LogService.ConsumeStream
    */

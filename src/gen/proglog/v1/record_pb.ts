@@ -2,16 +2,17 @@
 // @generated from file proglog/v1/record.proto (package proglog.v1, syntax proto3)
 /* eslint-disable */
 
-// Package proglog.v1 is the public API of proglog, a replicated commit log. Use LogService
-// to append and read records, and GroupService to share a topic among the workers of a
-// consumer group.
+// Package proglog.v1 is the public API of proglog, a replicated commit log. Use LogService to
+// append and read records, and GroupService to share a topic among the workers of a consumer
+// group. Any server accepts any request.
 //
 // These conventions apply to every service:
 // - Offsets count records, starting at 0. Offsets, IDs, epochs and fencing tokens stay
 //   below 2^53. Fields named `*_unix_us` hold microseconds since 1970-01-01 UTC. JSON
 //   encodes all of these as strings, and JSON responses include fields whose value is 0.
 // - A field named `topic` holds the name of a topic, or that of one partition, such as
-//   `events~3`. See TopicService for partitioned topics.
+//   `events~3`. See TopicService for partitioned topics. A topic that is deleted and created
+//   again has a different ID.
 // - Unless a field's comment gives other limits, topic names have 1 to 254 characters,
 //   group names 1 to 128, server IDs 1 to 64, addresses 1 to 259, page tokens up to 4,096
 //   and other strings up to 1,024.
@@ -21,11 +22,9 @@
 // - A request that modifies state fails with INVALID_ARGUMENT (FIELD_UNKNOWN) if it
 //   contains a field that the server does not know, because that field could be a
 //   precondition. Read-only requests may contain unknown fields.
-// - Every error carries exactly one google.rpc.ErrorInfo with the domain `proglog`. Errors
-//   are written here as "CODE (REASON)", where REASON is the `reason` of the ErrorInfo. See
-//   docs/reference/errors.md for the full list.
-// - Field numbers listed under "Planned fields" must not be used for anything else. They
-//   are not declared `reserved`, because a reservation cannot be undone.
+// - Every error carries exactly one google.rpc.ErrorInfo with the domain `proglog`. A method
+//   lists the reasons of its errors, and docs/reference/errors.md explains them. Any method
+//   can also fail with the common errors of LogService.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";

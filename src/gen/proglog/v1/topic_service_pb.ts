@@ -19,7 +19,7 @@ export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
 /**
  * Topic describes a topic as recorded in the cluster metadata.
  *
- * Planned fields: 6 (revision for conditional updates), 7 (labels).
+ * Planned fields: 7 (labels).
  *
  * @generated from message proglog.v1.Topic
  */
@@ -187,7 +187,7 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
 
   /**
    * How long the topic remembers the ID of a record (RecordOptions.id), measured from its
-   * append time: 1 s to 100,000 days. The default is 24 h. A topic remembers at most
+   * append time: 1 s to 100,000 days. The default is 24 h. A partition remembers at most
    * 100,000 IDs, and TopicStatus.deduplication reports when that shortens the window.
    *
    * @generated from field: google.protobuf.Duration deduplication_window = 17;
@@ -723,17 +723,16 @@ export const GetTopicResponseSchema: GenMessage<GetTopicResponse> = /*@__PURE__*
  */
 export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
   /**
-   * Maximum number of topics to return. The server may return fewer. 0 selects the default
-   * of 100, values above 1,000 are treated as 1,000, and negative values fail with
-   * INVALID_ARGUMENT.
+   * Maximum number of items to return. The server may return fewer. 0 selects the default of
+   * 100, and values above 1,000 are treated as 1,000.
    *
    * @generated from field: int32 page_size = 1;
    */
   pageSize: number;
 
   /**
-   * The `next_page_token` of the previous page. Empty for the first page. Of the other
-   * fields, only `page_size` may change between pages.
+   * The `next_page_token` of the previous page. Empty for the first page. Filters must not
+   * change between pages.
    *
    * @generated from field: string page_token = 2;
    */
@@ -1015,8 +1014,9 @@ export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE_
   messageDesc(file_proglog_v1_topic_service, 22);
 
 /**
- * Request message for TopicService.FindOffset. Its field numbers match those of
- * ConsumeRequest.
+ * Request message for TopicService.FindOffset.
+ *
+ * Its field numbers match those of ConsumeRequest.
  *
  * @generated from message proglog.v1.FindOffsetRequest
  */
@@ -1270,8 +1270,6 @@ export const PartitioningSchema: GenEnum<Partitioning> = /*@__PURE__*/
  * reports `topicId`, `partitionCount` and `partitioning`. Settings, grants and consumer
  * groups belong to the whole topic.
  *
- * Every method can fail with the common errors of LogService.
- *
  * @generated from service proglog.v1.TopicService
  */
 export const TopicService: GenService<{
@@ -1279,9 +1277,8 @@ export const TopicService: GenService<{
    * CreateTopic creates a topic and returns once the topic accepts records.
    *
    * Errors:
-   * - ALREADY_EXISTS (TOPIC_EXISTS): the topic exists. Also returned when a successful call
-   *   is retried.
-   * - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting.
+   * - ALREADY_EXISTS (TOPIC_EXISTS)
+   * - INVALID_ARGUMENT (SETTING_INVALID)
    *
    * @generated from rpc proglog.v1.TopicService.CreateTopic
    */
@@ -1317,8 +1314,7 @@ export const TopicService: GenService<{
    * it; repeat the call.
    *
    * Errors:
-   * - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting. Nothing
-   *   was changed.
+   * - INVALID_ARGUMENT (SETTING_INVALID): nothing was changed.
    *
    * @generated from rpc proglog.v1.TopicService.UpdateTopic
    */
@@ -1350,8 +1346,7 @@ export const TopicService: GenService<{
    * DeleteTopic permanently deletes a topic and its records.
    *
    * Errors:
-   * - FAILED_PRECONDITION (TOPIC_RESERVED): `default` and the server's internal topics
-   *   cannot be deleted.
+   * - FAILED_PRECONDITION (TOPIC_RESERVED)
    * - UNAVAILABLE (TRANSACTION_PENDING): the topic has the outcome of a transaction that an
    *   unavailable topic still needs.
    *
@@ -1390,8 +1385,8 @@ export const TopicService: GenService<{
    * names, so that a web page can decode records. It needs the action `consume` on the topic.
    *
    * Errors:
-   * - NOT_FOUND (SCHEMA_NOT_FOUND): the registry lacks the schema, or one that it refers to.
-   * - FAILED_PRECONDITION (SCHEMA_REGISTRY_FAILED): the registry gave no usable response.
+   * - NOT_FOUND (SCHEMA_NOT_FOUND)
+   * - FAILED_PRECONDITION (SCHEMA_REGISTRY_FAILED)
    *
    * @generated from rpc proglog.v1.TopicService.GetSchema
    */

@@ -656,9 +656,9 @@ export const TransactionService: GenService<{
    *
    * Errors, in addition to those of LogService.Produce:
    * - ABORTED (KEY_CHANGED, CONDITION_EXPIRED): read the keys again, and use a new `id`.
-   * - ABORTED (LEASE_LOST): a record of `settlement` cannot be settled.
-   * - FAILED_PRECONDITION (TRANSACTIONS_DISABLED): a topic does not allow transactions.
-   * - FAILED_PRECONDITION (COMMIT_UNKNOWN): the retry is too late to be recognized.
+   * - ABORTED (LEASE_LOST)
+   * - FAILED_PRECONDITION (TRANSACTIONS_DISABLED)
+   * - FAILED_PRECONDITION (COMMIT_UNKNOWN)
    * - RESOURCE_EXHAUSTED (TRANSACTION_LIMIT), UNAVAILABLE (TRANSACTION_PENDING): retry later.
    *
    * @generated from rpc proglog.v1.TransactionService.Commit
@@ -711,7 +711,7 @@ export const TransactionService: GenService<{
    * can use it. A producer that still has the ID must initialize it again.
    *
    * Errors:
-   * - NOT_FOUND (TRANSACTION_NOT_FOUND): the ID does not exist.
+   * - NOT_FOUND (TRANSACTION_NOT_FOUND)
    * - FAILED_PRECONDITION (TRANSACTION_STATE_INVALID): the ID has an open transaction.
    *
    * @generated from rpc proglog.v1.TransactionService.DeleteTransactionalId
