@@ -88,6 +88,9 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
 const FIELDS = "gen/fields.ts";
 const MAY_IMPORT_FIELDS = new Set(["storage", "topics", "sdk"]);
 
+/** The library shares the HTTP/2 client of the servers through this file. */
+const CLIENT_OVER_HTTP2 = "sdk/transport/node-http2.ts";
+
 /** Only these may name a runtime's own modules. */
 const MAY_TOUCH_RUNTIME = new Set([
   ...["access", "archive", "platform", "http", "observability", "server", "cli"],
@@ -144,6 +147,7 @@ test("imports follow the layers in ARCHITECTURE.md", async () => {
       const file = isOurs ? posix.join(posix.dirname(path), specifier) : undefined;
       if (file === FIELDS && MAY_IMPORT_FIELDS.has(folder)) continue;
       const target = file?.split("/")[0];
+      if (path === CLIENT_OVER_HTTP2 && target === "http") continue;
       if (target !== undefined && target !== folder && !MAY_IMPORT[folder]?.includes(target)) {
         faults.push(`${path}: ${folder}/ must not import ${target}/`);
       }

@@ -1,6 +1,6 @@
 /**
  * The client as Node.js, Bun and Deno load it. It adds what browsers cannot use, and so should not download: calls that go
- * straight to a leader, batches that grow with the link, and large requests without copies.
+ * straight to a leader, batches that grow with the link, HTTP/2, and large requests without copies.
  */
 
 import { sendGrowing } from "./append/growing-batches.ts";
@@ -8,8 +8,9 @@ import { Connected } from "./connected.ts";
 import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import { watchHealth } from "./transport/health-checks.ts";
+import { Http2Routes } from "./transport/http2-routes.ts";
 import { LeaderCalls } from "./transport/leader-calls.ts";
-import { isReachable, systemFetch } from "./transport/node-network.ts";
+import { isReachable } from "./transport/node-network.ts";
 import { thisProcess } from "./transport/node-process.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
@@ -30,7 +31,8 @@ export function connect(
   if (typeof direct !== "boolean" && typeof direct !== "function") {
     throw new TypeError(`Cannot use ${direct} as direct: expected true, false or a function`);
   }
-  const platform: Platform = [fetch ?? systemFetch, clock, random];
+  const routes = new Http2Routes();
+  const platform: Platform = [fetch ?? routes.send, clock, random];
   const tryConnecting = fetch === undefined ? isReachable : undefined;
   const calls =
     direct === false
@@ -38,6 +40,7 @@ export function connect(
       : new LeaderCalls(urls, options, tryConnecting, ...platform);
   Object.assign(calls, { sendGrowing });
   const log = new Connected(watchHealth(calls, options.logger, tryConnecting), timeoutMs, options);
+  log.closing.addEventListener("abort", () => routes.close());
   // A simulation must not depend on its machine.
   if (clock === undefined) log.host.process = thisProcess;
   return log;

@@ -1,15 +1,16 @@
 // Generated from src/sdk/node.ts by "npm run generate". Do not edit.
 /**
  * The client as Node.js, Bun and Deno load it. It adds what browsers cannot use, and so should not download: calls that go
- * straight to a leader, batches that grow with the link, and large requests without copies.
+ * straight to a leader, batches that grow with the link, HTTP/2, and large requests without copies.
  */
 import { sendGrowing } from "./append/growing-batches.js";
 import { Connected } from "./connected.js";
 import { readOptions } from "./options.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 import { watchHealth } from "./transport/health-checks.js";
+import { Http2Routes } from "./transport/http2-routes.js";
 import { LeaderCalls } from "./transport/leader-calls.js";
-import { isReachable, systemFetch } from "./transport/node-network.js";
+import { isReachable } from "./transport/node-network.js";
 import { thisProcess } from "./transport/node-process.js";
 export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { jobId, jobIdentity } from "./jobs/job-id.js";
@@ -23,13 +24,15 @@ export function connect(url, options = {}, ...[fetch, clock, random]) {
     if (typeof direct !== "boolean" && typeof direct !== "function") {
         throw new TypeError(`Cannot use ${direct} as direct: expected true, false or a function`);
     }
-    const platform = [fetch ?? systemFetch, clock, random];
+    const routes = new Http2Routes();
+    const platform = [fetch ?? routes.send, clock, random];
     const tryConnecting = fetch === undefined ? isReachable : undefined;
     const calls = direct === false
         ? new FetchCalls(urls, token, ...platform)
         : new LeaderCalls(urls, options, tryConnecting, ...platform);
     Object.assign(calls, { sendGrowing });
     const log = new Connected(watchHealth(calls, options.logger, tryConnecting), timeoutMs, options);
+    log.closing.addEventListener("abort", () => routes.close());
     // A simulation must not depend on its machine.
     if (clock === undefined)
         log.host.process = thisProcess;

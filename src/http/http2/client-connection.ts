@@ -139,6 +139,11 @@ export class ClientConnection extends Endpoint<ClientStream> {
     return stream;
   }
 
+  /** Writes the pending frames now, instead of at the end of the turn. */
+  flush(): void {
+    this.frames.flush();
+  }
+
   /** Accepts no more calls, and ends after the last one. */
   leave(): void {
     if (this.state === "ended") return;

@@ -15,8 +15,6 @@ export function dispatch(
   url: string,
   init: RequestInit & { readonly signal: AbortSignal },
 ): Promise<Response> {
-  // The source of Node.js's own `fetch` names its library. A program's replacement must see every request.
-  if (!/undici/i.test(`${fetch}`)) return fetch(url, init);
   const { body, signal } = init;
   signal.throwIfAborted();
   const { origin, pathname } = new URL(url);

@@ -14,15 +14,22 @@ import { envelope, messagesIn } from "./envelopes.ts";
 const ANSWER_MS = 10_000;
 export const SLOW_LINE_BYTES_PER_MS = 32;
 
-interface PostInit extends RequestInit {
+export interface PostInit extends RequestInit {
   readonly body: Uint8Array<ArrayBuffer>;
   readonly signal: AbortSignal;
 }
 
 /** Failures of a connection that was not made, so that nothing was sent. Browsers do not tell. */
-const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ConnectionRefused|Connection refused/;
+const UNSENT =
+  /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|(?<!read |write )EHOSTUNREACH(?! read| write)|Connection(R| r)efused/;
 
-export type Fetch = (url: string, init: PostInit) => Promise<Response>;
+/** The part of a `Response` that the client uses. Only the response to a tail must have a `body`. */
+export interface Answer
+  extends Pick<Response, "ok" | "status" | "body" | "arrayBuffer" | "json" | "text"> {
+  readonly headers: Pick<Headers, "get">;
+}
+
+export type Fetch = (url: string, init: PostInit) => Promise<Answer>;
 
 /** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
 const globalFetch: Fetch = (url, init) => fetch(url, init);
@@ -180,7 +187,7 @@ export class FetchCalls implements ReadCalls {
     signal: AbortSignal,
     timeoutMs?: number,
     fields?: Readonly<Record<string, string>>,
-  ): Promise<Response> {
+  ): Promise<Answer> {
     const type = `application/${format}`;
     const headers = new Headers({
       ...fields,
@@ -192,7 +199,7 @@ export class FetchCalls implements ReadCalls {
     const token = await this.readToken();
     if (token !== undefined) headers.set("authorization", `Bearer ${token}`);
     signal.throwIfAborted();
-    let answer: Response;
+    let answer: Answer;
     try {
       answer = await this.send(`${server}/proglog.v1.${method}`, {
         method: "POST",
@@ -251,7 +258,7 @@ function hintFor(server: string | undefined): string {
 }
 
 /** A server that takes streams over HTTP/2 only says so with 505. */
-function strangerError(server: string, { status }: Response): LogError {
+function strangerError(server: string, { status }: Answer): LogError {
   const mayPass = (status >= 500 && status !== 505) || status === 429;
   return new LogError(
     `Cannot call ${server}: the response (HTTP ${status}) is not from a proglog server`,

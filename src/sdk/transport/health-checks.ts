@@ -136,7 +136,8 @@ export function watchHealth(
       controller.enqueue(value);
     };
     const body = new ReadableStream({ pull, cancel: () => reader.cancel() }, { highWaterMark: 0 });
-    return new Response(body, { headers: answer.headers });
+    // Only `fetch` returns a body as a stream.
+    return new Response(body, { headers: answer.headers as Headers });
   };
 
   calls.send = (target, init) => {

@@ -5,7 +5,7 @@ import { contentsOf, FieldCursor } from "../../client-core/wire.ts";
 import { COMMIT_REQUEST_SETTLEMENT_TAG, PRODUCE_REQUEST_TOPIC_TAG } from "../../gen/fields.ts";
 import type { ConnectOptions } from "../types.ts";
 import { ENVELOPE_HEAD_BYTES } from "./envelopes.ts";
-import { FetchCalls, type Platform, toLogError } from "./fetch-calls.ts";
+import { type Answer, FetchCalls, type Platform, toLogError } from "./fetch-calls.ts";
 import { askHealth } from "./health-checks.ts";
 
 const decoder = new TextDecoder();
@@ -55,7 +55,7 @@ export class LeaderCalls extends FetchCalls {
     body: Uint8Array,
     signal: AbortSignal,
     timeoutMs?: number,
-  ): Promise<Response> {
+  ): Promise<Answer> {
     // The partition of its settlement coordinates a transaction. Without one, the server chooses.
     const isCommit = method === "TransactionService/Commit";
     const routed = isCommit ? contentsOf(body, COMMIT_REQUEST_SETTLEMENT_TAG)[0] : body;

@@ -3,28 +3,31 @@
 import { connect } from "node:net";
 import { dispatch } from "./dispatch.ts";
 import type { Fetch } from "./fetch-calls.ts";
+import { DISPATCHER, IS_NODE, isBuiltIn } from "./node-fetch.ts";
 
-/** Where Node.js, and nobody else, has the connections of `fetch`. */
-const DISPATCHER = Symbol.for("undici.globalDispatcher.1");
-
-/** Copies that Node.js makes of larger bodies cost more than all else. */
-const COPIED_BYTES_MAX = 2 ** 16;
+/** For a larger body, the copies cost more than the call itself. */
+export const SMALL_BODY_BYTES_MAX = 2 ** 16;
 
 /** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
 export const systemFetch: Fetch = async (url, init) => {
-  const dispatcher = init.body.length > COPIED_BYTES_MAX && Reflect.get(globalThis, DISPATCHER);
+  const isLarge = init.body.length > SMALL_BODY_BYTES_MAX;
+  const dispatcher = isLarge && IS_NODE && isBuiltIn(fetch) && Reflect.get(globalThis, DISPATCHER);
   return await (dispatcher ? dispatch(dispatcher, url, init) : fetch(url, init));
 };
+
+export function endpointOf(url: string): { host: string; port: number } {
+  const { hostname, port, protocol } = new URL(url);
+  const host = hostname.replace(/^\[|\]$/g, "");
+  return { host, port: Number(port || (protocol === "https:" ? 443 : 80)) };
+}
 
 /**
  * Whether the host of a URL accepts a connection. An aborted `fetch` of Node.js keeps connecting for ten seconds, and keeps
  * the process alive, so an address that may drop packets is tried this way first.
  */
 export function isReachable(url: string, signal: AbortSignal): Promise<boolean> {
-  const { hostname, port, protocol } = new URL(url);
-  const host = hostname.replace(/^\[|\]$/g, "");
   return new Promise((resolve) => {
-    const socket = connect({ host, port: Number(port || (protocol === "https:" ? 443 : 80)) });
+    const socket = connect(endpointOf(url));
     const end = (isConnected: boolean) => {
       socket.destroy();
       resolve(isConnected);

@@ -6,9 +6,6 @@ import { deferred } from "../../base/deferred.js";
  * to a third of the CPU time of `appendAll`. Proxies and certificates that a program has set for `fetch` still apply.
  */
 export function dispatch(dispatcher, url, init) {
-    // The source of Node.js's own `fetch` names its library. A program's replacement must see every request.
-    if (!/undici/i.test(`${fetch}`))
-        return fetch(url, init);
     const { body, signal } = init;
     signal.throwIfAborted();
     const { origin, pathname } = new URL(url);

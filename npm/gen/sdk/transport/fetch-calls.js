@@ -9,7 +9,7 @@ import { envelope, messagesIn } from "./envelopes.js";
 const ANSWER_MS = 10_000;
 export const SLOW_LINE_BYTES_PER_MS = 32;
 /** Failures of a connection that was not made, so that nothing was sent. Browsers do not tell. */
-const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ConnectionRefused|Connection refused/;
+const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|(?<!read |write )EHOSTUNREACH(?! read| write)|Connection(R| r)efused/;
 /** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
 const globalFetch = (url, init) => fetch(url, init);
 /** Calls one of several servers with `fetch`, by the Connect protocol, with messages in their encoding. */

@@ -140,6 +140,7 @@ export function watchHealth(calls, logger, tryConnecting) {
             controller.enqueue(value);
         };
         const body = new ReadableStream({ pull, cancel: () => reader.cancel() }, { highWaterMark: 0 });
+        // Only `fetch` returns a body as a stream.
         return new Response(body, { headers: answer.headers });
     };
     calls.send = (target, init) => {

@@ -1,0 +1,73 @@
+/** The program of `http2-runtimes.test.ts`. It never closes its client, and must still exit. */
+import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import process from "node:process";
+
+const [url, mode] = process.argv.slice(2);
+const real = fetch;
+if (mode === "wrapped") globalThis.fetch = (...undiciArguments) => real(...undiciArguments);
+const { connect } = await import("../../npm/gen/sdk/node.js");
+const topic = connect(url).topic("default");
+
+async function usesHttp2() {
+  const count = async () => (await real(`${url}/count`)).text();
+  const before = await count();
+  await topic.append("a");
+  return (await count()) !== before;
+}
+
+/** @returns a function that undoes it */
+function replace(name, value) {
+  const old = globalThis[name];
+  globalThis[name] = value;
+  return () => Reflect.set(globalThis, name, old);
+}
+
+const customizations = [
+  () => replace("fetch", (...args) => real(...args)),
+  () => replace("fetch", real.bind(globalThis)),
+  () => replace("fetch", new Proxy(real, {})),
+  () =>
+    replace(
+      "fetch",
+      Object.assign((...args) => real(...args), { toString: () => `${real}` }),
+    ),
+];
+if ("Bun" in globalThis) {
+  const { mock } = await import("bun:test");
+  customizations.push(() => replace("fetch", mock(real)));
+} else if (!("Deno" in globalThis)) {
+  const keys = [2, 1].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
+  await usesHttp2();
+  const key = keys.find((one) => one in globalThis);
+  const agent = globalThis[key];
+  const dispatch = (...args) => agent.dispatch(...args);
+  const observe = () => {};
+  customizations.push(
+    () => replace(key, new agent.constructor({ connect: { minVersion: "TLSv1.3" } })),
+    () =>
+      replace(
+        key,
+        agent.compose?.(() => (options, handler) => dispatch(options, handler)) ?? { dispatch },
+      ),
+    () => {
+      subscribe("undici:request:create", observe);
+      return () => unsubscribe("undici:request:create", observe);
+    },
+  );
+}
+
+if (mode === "http2") {
+  for (const customize of customizations) {
+    while (!(await usesHttp2()));
+    const undo = customize();
+    assert.equal(await usesHttp2(), false, `${customize}`);
+    undo();
+  }
+  // The connection now never counts as silent, so it would keep the process alive if it could.
+  const nowMs = Date.now();
+  Date.now = () => nowMs;
+} else {
+  for (let count = 0; count < 60; count += 1) await topic.append("a");
+}
+void topic.append("last").then(() => process.stdout.write("appended"));
