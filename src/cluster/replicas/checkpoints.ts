@@ -162,13 +162,12 @@ export class Checkpoints {
 
   /** Gives the backlog the small replicas that have waited longest. @returns the replicas that a round saves itself */
   #survey(): Set<number> {
-    const { journal, settings, replicas } = this.#node;
+    const { settings, replicas } = this.#node;
     const large = new Set<number>();
     const small = new Set<number>();
     for (const { replicaId, isDirty, hasUnjournalledChanges } of replicas.checkpointers()) {
       if (!isDirty) continue;
-      const isLarge = journal.liveBytes(replicaId) >= settings.checkpointBytes * LARGE_PART;
-      (isLarge || hasUnjournalledChanges ? large : small).add(replicaId);
+      (this.#isLarge(replicaId) || hasUnjournalledChanges ? large : small).add(replicaId);
     }
     for (const replicaId of this.#waiting)
       if (!small.has(replicaId)) this.#waiting.delete(replicaId);
@@ -176,6 +175,11 @@ export class Checkpoints {
     const oldCount = Math.ceil(settings.checkpointBytes / BYTES_PER_OLD_REPLICA);
     this.#old = new Set([...this.#waiting].slice(0, oldCount));
     return large;
+  }
+
+  #isLarge(replicaId: number): boolean {
+    const { journal, settings } = this.#node;
+    return journal.liveBytes(replicaId) >= settings.checkpointBytes * LARGE_PART;
   }
 
   /** Frees the old files that are worth copying, and gives the backlog the replicas that keep the others. */
@@ -187,10 +191,13 @@ export class Checkpoints {
           replica.releaseSavedEntries(),
         );
     if (this.#isClosed) return;
+    // What a busy replica has appended during this round is not worth copying, because the next round saves it.
+    const isSavedSoon = ({ replicaId, isDirty }: CheckpointedReplica) =>
+      this.#fill < 1 && isDirty && this.#isLarge(replicaId) && !this.#cannotSave(replicaId);
     // Saved entries may have records that were erased since, and a recovery reads its entries where they are.
     const open = replicas
       .checkpointers()
-      .filter((one) => !one.keepsSavedEntries && !one.raft.isRecovering);
+      .filter((one) => !one.keepsSavedEntries && !one.raft.isRecovering && !isSavedSoon(one));
     const movable = new Set([...open, ...replicas.damagedReplicas()].map((one) => one.replicaId));
     const usage = journal.usage((replicaId) => movable.has(replicaId));
     const { copyThrough, toSave } = planReclamation(usage);

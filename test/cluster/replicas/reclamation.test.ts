@@ -87,6 +87,34 @@ test("a burst beside many small topics needs few checkpoints, and the journal st
   for (const name of names) assert.deepEqual(await readAll(node, name), ["0"]);
 });
 
+test("the entries of busy topics are not read back from the journal to be copied", async () => {
+  const clock = new SimClock();
+  let isSlow = false;
+  let readCount = 0;
+  const fs = new SimFileSystem(makeRandom(1), {
+    latency(op, path) {
+      if (isSlow && op === "read" && path.startsWith("journal/")) readCount += 1;
+      return isSlow && op === "sync" && path.startsWith("topics/") ? pause(clock, 5) : undefined;
+    },
+  });
+  const life = await startNode({ fs, clock, settings });
+  const names = await smallTopics(life, 4);
+  const appendMany = () =>
+    liveThrough(life, async () => {
+      for (let at = 0; at < 100; at += 1) {
+        await Promise.all(names.map((name) => append(life, name, BULK.slice(0, 4 * KIB))));
+        await pause(clock, 20);
+      }
+    });
+  isSlow = true;
+  await appendMany();
+  // The catalogue's few entries have been copied until they were saved.
+  readCount = 0;
+  await appendMany();
+  assert.equal(readCount, 0);
+  assert.ok(life.node.work.journal.usedBytes < settings.journalBytesMax);
+});
+
 test("no entry is copied for ever", async () => {
   const life = await startNode({ settings });
   for (const name of await smallTopics(life, 4)) await append(life, name, "a rare record");
