@@ -93,6 +93,27 @@ test("every replica compresses its closed segments while the setting is on, and 
   for (const { node } of cluster.running()) await assertRecords(cluster, node, 0, 420);
 });
 
+test("while appends wait, a round compresses only one segment, and the others follow afterwards", async () => {
+  const cluster = await three();
+  const { name, node } = await cluster.leads(TOPIC);
+  const ordinaryCount = () =>
+    cluster.files(name, TOPIC).filter((path) => /\/\d{20}\.log$/.test(path)).length;
+  const { flowControl } = node.work.raft.options;
+  // A partition whose first proposal never finishes keeps its second one waiting.
+  const importer = flowControl.forPartition(999);
+  const proposal = { bytes: flowControl.limits.partitionBytesMax, start() {} };
+  assert.deepEqual([importer.request(proposal), importer.request(proposal)], [true, false]);
+  importer.stall();
+  await append(cluster, 51, () => false);
+  const before = ordinaryCount();
+  await cluster.until(() => ordinaryCount() < before);
+  await cluster.clock.advance(node.work.settings.retentionIntervalMs / 2);
+  assert.equal(ordinaryCount(), before - 1);
+  importer.withdraw(proposal);
+  await cluster.clock.advance(2 * node.work.settings.retentionIntervalMs);
+  assert.equal(ordinaryCount(), 1);
+});
+
 test("conditions, reads by key and their waiters see the keys of stored batches in the same entry", async () => {
   const cluster = await three();
   await append(cluster, 1, () => true);

@@ -21,6 +21,7 @@ import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
+import type { SegmentInfo } from "../../storage/log-types.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/append-times.ts";
 import { type CompactionHost, nextEnd } from "../../topics/compactor.ts";
 import { nextErasure } from "../../topics/delays/erasure.ts";
@@ -42,6 +43,9 @@ const BYTES_PER_SECOND_MAX = 32 * MIB;
  * So that large topics cannot occupy all workers, some accept only topics up to this multiple of that memory.
  */
 export const WORKER_SIZE_FACTORS = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY, 32, 1];
+
+/** Compression yields if appends were waiting at more than this part of its steps. Short bursts do not delay it. */
+const CONTENDED_PART_MAX = 1 / 4;
 
 /** Shorter pauses are saved up. */
 const PAUSE_MS_MIN = 10;
@@ -284,7 +288,10 @@ export class Retention {
     this.freedBytes += removed().freedBytes;
   }
 
-  /** One round of the compressing worker. The topics take turns, with one segment each. */
+  /**
+   * One round of the compressing worker. The topics take turns, with one segment each. While appends saturate the server,
+   * a round ends after one segment.
+   */
   async compressAll(): Promise<void> {
     // A segment that fails is tried again in the next round.
     const passed = new Map<number, number>();
@@ -304,16 +311,31 @@ export class Retention {
         passed.set(entry.id, segment.nextOffset);
         this.#compacting.add(entry.id);
         try {
-          await compressor.compress(segment, this.#hostOf(topic));
+          const contendedPart = await this.#compress(topic, segment);
           this.#failed.delete(entry.id);
+          if (contendedPart > CONTENDED_PART_MAX) return;
           hasAdvanced = true;
         } catch (error) {
           this.#report(topic, error, "Failed to compress a segment");
           hasAdvanced ||= hasReason(error, "STORE_CORRUPT");
+        } finally {
+          this.#compacting.delete(entry.id);
         }
-        this.#compacting.delete(entry.id);
       }
     }
+  }
+
+  /** @returns the part of its steps at which appends were waiting in the flow control */
+  async #compress(replica: LocalReplica, segment: SegmentInfo): Promise<number> {
+    const { flowControl } = this.#node.raft.options;
+    let [stepCount, contendedCount] = [0, 0];
+    const pace = (bytes: number) => {
+      stepCount += 1;
+      if (flowControl.waitingCount > 0) contendedCount += 1;
+      return this.#pace(replica, bytes);
+    };
+    await replica.machine.compressor.compress(segment, { ...this.#hostOf(replica), pace });
+    return contendedCount / Math.max(1, stepCount);
   }
 
   #hostOf(replica: LocalReplica): CompactionHost {
