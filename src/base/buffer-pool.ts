@@ -136,6 +136,11 @@ export class PooledBuffer {
     return this.#bytes ?? EMPTY_BYTES;
   }
 
+  /** Whether so many of its bytes may keep it in use. Fewer must be copied, because budgets count only their size. */
+  isWorthHolding(byteCount: number): boolean {
+    return 2 * byteCount > this.capacity;
+  }
+
   /** Adds a holder. Only a holder may call this. */
   retain(): void {
     assert(this.#holderCount > 0, "A buffer was retained after its release");

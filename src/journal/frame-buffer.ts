@@ -1,6 +1,7 @@
 import { checkFits, U8_MAX, U32_MAX, viewOf, writeU64 } from "../base/bytes.ts";
 import { elementAt } from "../base/errors.ts";
-import { crc32, crc32Range, crc32Shift, SHIFT_BYTES_MAX } from "../platform/crc32.ts";
+import { SHIFT_BYTES_MAX } from "../platform/crc-shift.ts";
+import { crc32, crc32Range, crc32Shift } from "../platform/crc32.ts";
 import {
   BODY_AT,
   BODY_BYTES,

@@ -1,3 +1,4 @@
+import type { PooledBuffer } from "../base/buffer-pool.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { KafkaError } from "../base/kafka-errors.ts";
 import type { Decompressed } from "../platform/codecs/decompress.ts";
@@ -10,11 +11,13 @@ import { ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX } from "../service/limi
 import type { TopicRequest } from "../service/operation.ts";
 import {
   type ConvertedRecords,
+  checkRecords,
   convertRecords,
   invalidBatch,
 } from "../storage/batches/from-kafka.ts";
-import { KeptBatch } from "../storage/batches/kept-batch.ts";
-import { KEPT_BYTES_MIN, keepBatch } from "../storage/batches/stored-batch.ts";
+import { keepBatch } from "../storage/batches/kept-batch.ts";
+import { KEPT_BYTES_MIN } from "../storage/batches/stored-batch.ts";
+import { isValidHeaderName } from "../topics/record.ts";
 import type { KafkaProducerBatch } from "../topics/topics.ts";
 import { BatchGrowth } from "./batch-growth.ts";
 import type { KafkaCall } from "./call.ts";
@@ -39,6 +42,10 @@ export interface Appending {
   readonly result: Promise<KafkaAcknowledgement>;
 }
 
+interface Received extends Batch {
+  readonly buffer: PooledBuffer | undefined;
+}
+
 interface Converted extends ConvertedRecords {
   /** Returns its buffers to the pool. */
   readonly release: () => void;
@@ -48,9 +55,9 @@ interface Converted extends ConvertedRecords {
  * Appends the batches of one Produce. {@link begin} takes each through these steps:
  *
  * 1. Its header and checksum are checked.
- * 2. The records are decompressed and converted to our format, within the memory budget. All checks use this form.
- * 3. `KAFKA_APPEND` appends them, or the original bytes if the topic has compression. Whatever `acks` is, the batch is
- *    committed like any other append.
+ * 2. The records are decompressed and validated. Unless the topic stores the batch as it is, they are converted to our format.
+ *    The memory budget counts their converted size in either case, because a feature may need them later.
+ * 3. `KAFKA_APPEND` appends them. Whatever `acks` is, the batch is committed like any other append.
  */
 export class BatchAppender {
   readonly #call: KafkaCall;
@@ -65,13 +72,17 @@ export class BatchAppender {
     this.#shared = shared;
   }
 
-  /** When it resolves or rejects, `bytes` is no longer needed, and the caller's meter has counted the batch. */
+  /**
+   * When it resolves or rejects, the caller may release `buffer`, and its meter has counted the batch.
+   * @param buffer consists of `HEADROOM_BYTES` and `bytes`
+   */
   async begin(
     address: Required<Pick<TopicRequest, "topic" | "topicId">>,
     bytes: Uint8Array | null,
+    buffer: PooledBuffer | undefined,
   ): Promise<Appending> {
     this.#meter(bytes?.length ?? 0);
-    const batch = readBatch(bytes);
+    const batch = { ...readBatch(bytes), buffer };
     const attempt = batch.producer && this.#shared.firstBatches.begin(address, batch.producer);
     try {
       const appending = await this.#append(address, batch, attempt?.producer).catch(
@@ -88,13 +99,13 @@ export class BatchAppender {
     }
   }
 
-  async #append(address: TopicRequest, batch: Batch, kafkaProducer?: KafkaProducerBatch) {
+  async #append(address: TopicRequest, batch: Received, kafkaProducer?: KafkaProducerBatch) {
     const call = this.#call;
     const claim = batch.isTransactional ? this.#claimOf(batch) : undefined;
     const isPlain = batch.codec === 0 && batch.body.length < KEPT_BYTES_MIN;
     const mayKeep = !isPlain && (await this.#mayKeep(address, batch));
     let converted: Converted | undefined = await this.#convert(batch, mayKeep);
-    const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
+    const addedBytes = Math.max(0, converted.recordBytes - batch.body.length);
     const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
     this.#meter(addedBytes);
     const growth = new BatchGrowth(call, grownBytes);
@@ -152,7 +163,7 @@ export class BatchAppender {
     }
   }
 
-  async #convert(batch: Batch, mayKeep: boolean): Promise<Converted> {
+  async #convert(batch: Received, mayKeep: boolean): Promise<Converted> {
     if (batch.codec === 0) return this.#convertBody(batch, batch.body, mayKeep);
     return await this.#decompress(batch, ({ bytes, isStandard }) =>
       this.#convertBody(batch, bytes, mayKeep && isStandard),
@@ -160,27 +171,33 @@ export class BatchAppender {
   }
 
   /** @param body the records of `batch`, which are valid only during this call */
-  #convertBody(batch: Batch, body: Uint8Array, mayKeep: boolean): Converted {
+  #convertBody(batch: Received, body: Uint8Array, mayKeep: boolean): Converted {
     const call = this.#call;
     const { batchBytesMax } = call.server.limits;
-    const buffers = call.borrowBuffers();
-    const copy = call.borrowBuffers();
     try {
-      const converted = convertRecords(batch, body, batchBytesMax, buffers.allocate);
-      const stored = mayKeep
-        ? keepBatch({ ...batch, bodyBytes: body.length }, converted, copy.allocate)
-        : undefined;
-      if (stored === undefined) return { ...converted, release: buffers.release };
-      const kept = new KeptBatch(stored, converted.records, buffers.release);
-      const release = () => {
-        kept.dropRecords();
-        copy.release();
-      };
-      return { ...converted, records: kept, release };
+      const kept = mayKeep ? this.#keep(batch, body) : undefined;
+      if (kept !== undefined) return kept;
+      const { allocate, release } = call.borrowBuffers();
+      return { ...convertRecords(batch, body, batchBytesMax, allocate), release };
     } catch (thrown) {
       this.#meter(Math.max(0, body.length - batch.body.length));
       throw thrown;
     }
+  }
+
+  /** @returns undefined if the batch has to be converted, which also finds the error in an invalid header name */
+  #keep(batch: Received, body: Uint8Array): Converted | undefined {
+    const { buffers, server } = this.#call;
+    const checked = checkRecords(batch, body, server.limits.batchBytesMax, isValidHeaderName);
+    const records = keepBatch({ ...batch, bodyBytes: body.length }, checked, buffers);
+    if (records === undefined) return undefined;
+    const { buffer } = batch;
+    buffer?.retain();
+    const release = () => {
+      records.dropRecords();
+      buffer?.release();
+    };
+    return { ...checked, records, release };
   }
 
   /** @throws BATCH_TOO_LARGE; as {@link Decompressor.decompress} */

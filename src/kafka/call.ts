@@ -166,8 +166,12 @@ export class KafkaCall extends RequestContext {
     return this.refusal === undefined ? isAnonymous : caller?.kind === "anonymous";
   }
 
+  get buffers(): BufferPool {
+    return this.#shared.server.buffers;
+  }
+
   borrowBuffers(): BorrowedBuffers {
-    return new BorrowedBuffers(this.#shared.server.buffers);
+    return new BorrowedBuffers(this.buffers);
   }
 
   /** Resolves when the admission has decided. A call that it has not admitted has a `refusal`. */

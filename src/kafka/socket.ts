@@ -62,7 +62,7 @@ const UNREAD_BYTES_MAX = 16 * KIB;
 interface ReadOptions {
   /** Gets the bytes that have arrived already, even if none have, and then the size of each part. */
   readonly onProgress?: (bytes: number) => void;
-  /** Provides the memory, if the bytes are copied. */
+  /** Called when all bytes have arrived. If it provides memory, they are copied there. */
   readonly allocate?: Allocate | undefined;
 }
 
@@ -111,9 +111,9 @@ export class SocketInput {
   async read(count: number, options?: ReadOptions): Promise<Buffer | undefined> {
     if (!(await this.whenArrived(count, options?.onProgress))) return undefined;
     if (this.#byteCount < count) return undefined;
-    let bytes = this.#view(count);
-    if (bytes === undefined || this.#freeable.has(bytes.buffer))
-      bytes = this.#copy(count, options?.allocate);
+    const target = options?.allocate?.(count);
+    let bytes = target === undefined ? this.#view(count) : undefined;
+    if (bytes === undefined || this.#freeable.has(bytes.buffer)) bytes = this.#copy(count, target);
     this.drop(count);
     return bytes;
   }
@@ -180,9 +180,9 @@ export class SocketInput {
     return Buffer.from(first.buffer, first.byteOffset, count);
   }
 
-  #copy(count: number, allocate: Allocate | undefined): Buffer {
-    if (allocate === undefined) countAllocation(count);
-    const whole = allocate?.(count) ?? Buffer.allocUnsafe(count);
+  #copy(count: number, target: Uint8Array | undefined): Buffer {
+    if (target === undefined) countAllocation(count);
+    const whole = target ?? Buffer.allocUnsafe(count);
     let at = 0;
     for (const chunk of this.#chunks) {
       if (at === count) break;

@@ -1,4 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
+import { crcShift } from "./crc-shift.ts";
 import { type CrcAddon, loadCrcAddon } from "./crc32c-addon.ts";
 
 /** For fewer bytes, a call of the addon costs more than it saves. */
@@ -9,6 +10,9 @@ const POLYNOMIAL = 0x82f63b78;
 
 /** Sixteen tables of 256 entries. Table `n` has the effect of a byte that `n` bytes follow. */
 const TABLES = makeTables();
+
+/** See {@link crcShift}. */
+export const crc32cShift = crcShift(POLYNOMIAL);
 
 let loaded: { readonly addon: CrcAddon | undefined } | undefined;
 

@@ -6,6 +6,7 @@ import { ENTRY_COMMAND, ENTRY_KIND_MAX, isConfChange } from "./entries.ts";
 import type { EntryTraces } from "./entry-traces.ts";
 import { entryMissing, entryUnknown } from "./errors.ts";
 import type { Lifecycle } from "./lifecycle.ts";
+import type { PayloadSource } from "./payloads.ts";
 import { type Batch, fateOf, type ProposalQueue, type ReplacedEntry } from "./proposals.ts";
 import type { RaftLog } from "./raft-log.ts";
 import type { RaftNode } from "./raft-node.ts";
@@ -14,7 +15,7 @@ import type { StateMachine } from "./state-machine.ts";
 
 const NO_OUTCOMES: readonly never[] = [];
 
-type LogEntry = Pick<StoredEntry, "index" | "term" | "kind">;
+type LogEntry = Pick<StoredEntry, "index" | "term" | "kind"> & PayloadSource;
 
 /** What an applier asks of its replica. */
 interface ApplierOwner {
@@ -313,7 +314,7 @@ export class Applier<O, C> {
     assert(isDurable, "An entry would be applied before it is durable");
     let outcomes: readonly O[] = NO_OUTCOMES;
     const steps = this.#traces?.applying(index);
-    if (kind === ENTRY_COMMAND) outcomes = this.#applyCommand(index, term, payload);
+    if (kind === ENTRY_COMMAND) outcomes = this.#applyCommand(entry, payload);
     else if (isConfChange(kind)) this.#owner.applyConfChange(kind, payload);
     // Before the callers get their outcomes.
     this.#index = index;
@@ -323,10 +324,11 @@ export class Applier<O, C> {
     if (this.#replaced.length > 0) this.#answerReplaced(index, term, outcomes);
   }
 
-  #applyCommand(index: number, term: number, payload: Uint8Array): readonly O[] {
+  #applyCommand(entry: LogEntry, payload: Uint8Array): readonly O[] {
+    const { index, term } = entry;
     this.#lastCommandIndex = index;
     try {
-      return this.#machine.apply(payload, index, term);
+      return this.#machine.apply(payload, index, term, entry);
     } catch (error) {
       const partitionId = this.#partitionId;
       if (error instanceof NewerFormatError) {

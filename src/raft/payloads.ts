@@ -1,4 +1,11 @@
 import type { BufferPool, PooledBuffer } from "../base/buffer-pool.ts";
+import { crc32, crc32Range, crc32Shift } from "../platform/crc32.ts";
+
+/**
+ * Returns the memory for a payload, or undefined if the caller is to allocate it.
+ * @param within a buffer that already ends with a part of the payload. The result is then its end, and the entry holds it
+ */
+export type AllocatePayload = (byteCount: number, within?: PooledBuffer) => Uint8Array | undefined;
 
 /** What is known of a payload besides its bytes. */
 export interface PayloadSource {
@@ -25,7 +32,7 @@ export function holdReceived(
   pool: BufferPool | undefined,
 ): HeldPayload {
   if (buffer === undefined) return { payload, crc, buffer };
-  if (2 * payload.length > buffer.capacity) {
+  if (buffer.isWorthHolding(payload.length)) {
     buffer.retain();
     if (pool === undefined) buffer.detach();
     return { payload, crc, buffer };
@@ -33,4 +40,12 @@ export function holdReceived(
   const own = pool?.take(payload.length);
   own?.bytes.set(payload);
   return { payload: own?.bytes ?? new Uint8Array(payload), crc, buffer: own };
+}
+
+/** The CRC-32 of a view of a payload. If that is its end and its larger part, only the bytes before it are read. */
+export function crcOfPart({ payload, crc }: HeldPayload, part: Uint8Array): number {
+  const start = part.byteOffset - payload.byteOffset;
+  if (crc === undefined || start + part.length !== payload.length || start > part.length)
+    return crc32(part);
+  return (crc ^ crc32Shift(crc32Range(payload, 0, start), part.length)) >>> 0;
 }

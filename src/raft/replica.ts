@@ -335,9 +335,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     for (const { command } of batch) commands.push(command);
     let payload: Uint8Array;
     let buffer: PooledBuffer | undefined;
-    const allocate = (byteCount: number) => {
-      buffer = this.#node.options.buffers?.take(byteCount);
-      return buffer?.bytes;
+    const allocate = (byteCount: number, within?: PooledBuffer) => {
+      within?.retain();
+      buffer = within ?? this.#node.options.buffers?.take(byteCount);
+      return buffer?.bytes.subarray(-byteCount);
     };
     try {
       payload = this.#machine.encode(commands, this.#node.options.clock.wallUs(), allocate);
@@ -353,8 +354,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // Messages that have arrived may have ended this replica's leadership.
     this.#processReady();
     const isAccepted = this.#tryPropose(payload.length);
-    // One pass over the payload serves the journal and the messages to all followers.
-    const crc = this.isSole ? undefined : crc32(payload);
+    // One pass over the payload serves the journal, the messages to all followers and the frame of a stored batch.
+    const crc = this.isSole && buffer === undefined ? undefined : crc32(payload);
     if (isAccepted) this.#accepted.push({ payload, crc, buffer, batch, makesRoom });
     this.#processReady();
     if (!isAccepted) this.#proposals.reject(batch, this.#notLeader());

@@ -1,11 +1,10 @@
 import type { Abortable } from "../base/abortable.ts";
-import type { Allocate } from "../base/buffer-pool.ts";
 import type { Span } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { LogExtent } from "../storage/log-types.ts";
 import type { ConfState, CoreMessage } from "./core.ts";
-import type { PayloadSource } from "./payloads.ts";
+import type { AllocatePayload, PayloadSource } from "./payloads.ts";
 
 /** A message from one replica of a partition to another, with the data that is sent beside it. */
 export interface RaftEnvelope {
@@ -85,11 +84,11 @@ export interface StateMachine<O, C> {
    * leader's clock.
    *
    * @param allocate may be called once, for the payload's memory. That memory is reused after the entry has been applied,
-   *   so the machine must not keep a view of such a payload
+   *   so the machine keeps a view of such a payload only if it retains its buffer
    */
-  encode(commands: readonly C[], clockUs: number, allocate?: Allocate): Uint8Array;
+  encode(commands: readonly C[], clockUs: number, allocate?: AllocatePayload): Uint8Array;
   /**
-   * True if the machine keeps no view of this received payload once it is applied, so that its memory may be reused.
+   * True if the machine keeps no view of this received payload without retaining its buffer, which may then be reused.
    * The payload may be malformed. Absent: the machine may keep views of all.
    */
   keepsNoView?(payload: Uint8Array): boolean;
@@ -106,7 +105,7 @@ export interface StateMachine<O, C> {
    *   NewerFormatError when a newer program may have written it. After any other error the replica cannot continue
    * @returns the outcome of each of its commands
    */
-  apply(payload: Uint8Array, index: number, term: number): readonly O[];
+  apply(payload: Uint8Array, index: number, term: number, source?: PayloadSource): readonly O[];
   /**
    * False while too much waits to be written to files; then call {@link whenCanApply}. Not checked for commands that
    * were proposed here: the flow control limits those. Checked for entries without a command, too: after a copy that was

@@ -218,7 +218,9 @@ interface BatchInput extends EnvelopeInput {
 /** Whole frames, one after the other, as they go to a store. Not changed after it was appended. */
 export interface FrameBatch {
   readonly bytes: Uint8Array;
-  /** Where each frame ends in `bytes`; as many as there are frames. */
+  /** If it is set, `bytes` is only the head of a batch frame, and this is its stored batch. Only appends to a log may have it. */
+  readonly body?: Uint8Array | undefined;
+  /** Where each frame ends; as many as there are frames. */
   readonly ends: Uint32Array | readonly number[];
   /** The offsets that they cover. Each frame has one, unless there is only one frame or {@link offsets} is set. */
   readonly count: number;
@@ -228,8 +230,13 @@ export interface FrameBatch {
   readonly isBatch?: boolean | undefined;
   /** Offset of the first frame, which the CRCs cover: the batch fits nowhere else. */
   readonly firstOffset: Offset;
-  /** The pooled buffer of `bytes`, if they have one. Whoever keeps the batch must retain it. */
+  /** The pooled buffer of `body` or `bytes`, if there is one. Whoever keeps the batch must retain it. */
   readonly buffer?: PooledBuffer | undefined;
+}
+
+/** The bytes that the frames take in a store. */
+export function sizeOfFrames({ bytes, body }: FrameBatch): number {
+  return bytes.length + (body?.length ?? 0);
 }
 
 /** @param bytes one sound frame of any kind */
@@ -324,6 +331,23 @@ export function encodeBatchFrame(
   if (mark.lastOfEntry) markLastOfEntry(bytes, 0);
   sealFrame(bytes, 0, byteCount, mark.offset);
   return { ...singleFrame(bytes, mark.offset), buffer };
+}
+
+/** As {@link encodeBatchFrame}, but the stored batch is neither copied nor read. @param crc the CRC-32 of its bytes */
+export function encodeBatchHead(
+  mark: EntryMark & { readonly offset: Offset },
+  { bytes: body, count }: { readonly bytes: Uint8Array; readonly count: number },
+  crc: number,
+): FrameBatch {
+  const bytes = head.slice(0, writeHead(head, mark));
+  bytes[HEADER_BYTES + KIND_AT] = KIND_BATCH;
+  if (mark.lastOfEntry) markLastOfEntry(bytes, 0);
+  const end = bytes.length + body.length;
+  const prefix = crc32OfU64(mark.offset, crc32OfU64(end - HEADER_BYTES));
+  const headCrc = crc32Range(bytes, HEADER_BYTES + CRC_BYTES, bytes.length, prefix);
+  writeU32(bytes, 0, end - HEADER_BYTES);
+  writeU32(bytes, HEADER_BYTES, (crc32Shift(headCrc, body.length) ^ crc) >>> 0);
+  return { bytes, body, ends: [end], count, isBatch: true, firstOffset: mark.offset };
 }
 
 /** Removed records that follow each other. What is known of an entry is that of the last one. */

@@ -6,7 +6,7 @@ import { type BatchFrame, batchFrameOf, type DecodedBatch } from "./batches/batc
 import { framesOfBatch, ordinaryFramesFrom, runOfBatches } from "./batches/batch-reads.ts";
 import { DECLARED_BYTES_MAX } from "./batches/stored-batch.ts";
 import { damagedRecord, ifSound, offsetOutOfRange } from "./errors.ts";
-import type { FrameBatch } from "./frame.ts";
+import { type FrameBatch, sizeOfFrames } from "./frame.ts";
 import { decodeFrames, type FrameRun, type StoredFrames } from "./frame-run.ts";
 import type { LogFiles } from "./log-files.ts";
 import type { LogOptions, LogRecord } from "./log-types.ts";
@@ -92,8 +92,9 @@ export class LogReader {
     let byteCount = 0;
     for (const { batch } of this.#pending.from(from)) {
       const { buffer, bytes, count, firstOffset, isBatch } = batch;
-      const frame = isBatch && firstOffset >= from ? batchFrameOf(bytes, firstOffset) : undefined;
-      byteCount += bytes.length;
+      const frame =
+        isBatch && firstOffset >= from ? batchFrameOf(bytes, firstOffset, batch.body) : undefined;
+      byteCount += sizeOfFrames(batch);
       if (frame === undefined || frame.endOffset > end || byteCount > bytesMax) {
         if (frames.length > 0) break;
         return {
@@ -151,9 +152,9 @@ export class LogReader {
     let total = 0;
     for (const pending of this.#pending.from(offset)) {
       if (pending.segment !== segment) break;
-      const { bytes, count, ends, firstOffset } = pending.batch;
+      const { count, ends, firstOffset } = pending.batch;
       const part = Math.min(1, (firstOffset + count - offset) / count);
-      total += Math.round(part * (bytes.length + ends.length * ENTRY_BYTES));
+      total += Math.round(part * (sizeOfFrames(pending.batch) + ends.length * ENTRY_BYTES));
     }
     return total;
   }
@@ -167,7 +168,7 @@ export class LogReader {
     const [pending] = this.#pending.from(offset);
     if (pending?.batch.isBatch !== true) return undefined;
     const { batch, segment } = pending;
-    const frame = batchFrameOf(batch.bytes, batch.firstOffset);
+    const frame = batchFrameOf(batch.bytes, batch.firstOffset, batch.body);
     return frame && segment.batchCache.decode(segment, frame);
   }
 
@@ -182,7 +183,9 @@ export class LogReader {
     if (found.frames.length > 0)
       return {
         firstOffset: from,
-        frames: found.frames.map(({ bytes }) => bytes.subarray(HEADER_BYTES)),
+        frames: found.frames.map(({ parts }) =>
+          (parts.length === 1 ? elementAt(parts, 0) : concat(parts)).subarray(HEADER_BYTES),
+        ),
       };
     const range = await this.readFrames(from, {
       bytesMax,

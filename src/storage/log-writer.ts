@@ -3,6 +3,7 @@ import { isFatal, isNoSpace, ProglogError } from "../base/errors.ts";
 import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
 import { waitFor } from "../base/wait.ts";
 import { diskFailed, diskFull } from "./errors.ts";
+import { sizeOfFrames } from "./frame.ts";
 import type { LogOptions } from "./log-types.ts";
 import { type PendingBatch, PendingQueue } from "./pending-queue.ts";
 import type { Segment } from "./segment.ts";
@@ -108,7 +109,7 @@ export class LogWriter {
   push(pending: PendingBatch): void {
     this.pending.push(pending);
     this.#pushedEnd = pending.batch.firstOffset + pending.batch.count;
-    const { length } = pending.batch.bytes;
+    const length = sizeOfFrames(pending.batch);
     const memoryBytes = length + BATCH_OVERHEAD_BYTES;
     this.#deferredBytes += length;
     if (this.#deferredBytes < EAGER_BYTES && this.#buffer?.tryAdd(this, memoryBytes)) {

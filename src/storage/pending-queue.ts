@@ -2,7 +2,7 @@
 import { concat, EMPTY_BYTES } from "../base/bytes.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { MIB, type Offset } from "../base/units.ts";
-import type { FrameBatch } from "./frame.ts";
+import { type FrameBatch, sizeOfFrames } from "./frame.ts";
 import type { FrameLimits, FrameRange } from "./read-types.ts";
 import type { Segment } from "./segment.ts";
 
@@ -43,7 +43,7 @@ export class PendingQueue {
   push(pending: PendingBatch): void {
     pending.batch.buffer?.retain();
     this.#batches.push(pending);
-    this.bytes += pending.batch.bytes.length;
+    this.bytes += sizeOfFrames(pending.batch);
   }
 
   /** The oldest batches of one segment, as many as fit into one write; at least one if there is any. */
@@ -53,7 +53,7 @@ export class PendingQueue {
     for (let at = this.#head; at < this.#batches.length; at += 1) {
       const batch = this.#batches[at];
       if (batch === undefined || batch.segment !== (batches[0] ?? batch).segment) break;
-      bytes += batch.batch.bytes.length;
+      bytes += sizeOfFrames(batch.batch);
       if (batches.length === WRITE_PARTS_MAX || (batches.length > 0 && bytes > WRITE_BYTES_MAX))
         break;
       batches.push(batch);
@@ -65,7 +65,7 @@ export class PendingQueue {
   shift(count: number): void {
     for (let left = count; left > 0; left -= 1) {
       const batch = this.#batches[this.#head]?.batch;
-      this.bytes -= batch?.bytes.length ?? 0;
+      if (batch !== undefined) this.bytes -= sizeOfFrames(batch);
       batch?.buffer?.release();
       // Releases the bytes at once, although the list is shortened later.
       this.#batches[this.#head] = undefined;
@@ -82,7 +82,7 @@ export class PendingQueue {
       const last = this.#batches.at(-1);
       if (last === undefined || last.batch.firstOffset < offset) return;
       this.#batches.pop();
-      this.bytes -= last.batch.bytes.length;
+      this.bytes -= sizeOfFrames(last.batch);
     }
   }
 
@@ -96,7 +96,7 @@ export class PendingQueue {
   /** Removes the batches of `segment`, which has the newest ones. */
   dropOf(segment: Segment): void {
     while (this.#batches.length > this.#head && this.#batches.at(-1)?.segment === segment) {
-      this.bytes -= this.#batches.pop()?.batch.bytes.length ?? 0;
+      this.bytes -= sizeOfFrames(this.#batches.pop()!.batch);
     }
   }
 

@@ -1,7 +1,7 @@
 import { batchFrameOf } from "./batches/batch-frame.ts";
 import { UNCOMPRESSED } from "./batches/kafka-format.ts";
 import { decodedBytesOf } from "./batches/stored-batch.ts";
-import type { FrameBatch } from "./frame.ts";
+import { type FrameBatch, sizeOfFrames } from "./frame.ts";
 import type { SegmentExtent } from "./log-types.ts";
 import type { StoreSize } from "./segment-index.ts";
 
@@ -24,10 +24,12 @@ export function hasBatchFrames({ batches, bytes }: StoreSize): boolean {
 
 /** @param isFinal compression has considered these frames, so they do not count as uncompressed */
 export function grownBy(size: StoreSize, added: FrameBatch, isFinal = false): StoreSize {
-  const { length } = added.bytes;
+  const length = sizeOfFrames(added);
   const [records, bytes] = [size.records + added.count, size.bytes + length];
   if (size.batches === undefined) return { records, bytes };
-  const batch = added.isBatch ? batchFrameOf(added.bytes, added.firstOffset)?.batch : undefined;
+  const batch = added.isBatch
+    ? batchFrameOf(added.bytes, added.firstOffset, added.body)?.batch
+    : undefined;
   const isCompressed = isFinal || (batch !== undefined && batch.codec !== UNCOMPRESSED);
   const batches = {
     frames: size.batches.frames + added.ends.length,

@@ -177,6 +177,7 @@ export class Segment {
       const entries: Uint8Array[] = [];
       for (const { batch } of batches) {
         parts.push(batch.bytes);
+        if (batch.body !== undefined) parts.push(batch.body);
         entries.push(encodeEntries(batch, size.bytes));
         size = grownBy(size, batch);
       }

@@ -70,15 +70,15 @@ export class SparseWriter {
       if (end <= this.nextOffset) continue;
       const batch = frame.isBatch ? batchFrameOf(bytes, firstOffset) : undefined;
       if (batch === undefined) this.#addOrdinary(frame, end, selection);
-      else await this.#addBatch(batch, { ...selection, end });
+      else await this.#addBatch(batch, bytes, { ...selection, end });
       this.nextOffset = end;
       if (this.#stepBytes >= STEP_BYTES) await this.#endStep(selection.pace);
     }
   }
 
   /** A compressed batch that loses nothing is copied. */
-  async #addBatch(frame: BatchFrame, selection: Selection): Promise<void> {
-    const { batch, bytes, endOffset, firstOffset } = frame;
+  async #addBatch(frame: BatchFrame, bytes: Uint8Array, selection: Selection): Promise<void> {
+    const { batch, endOffset, firstOffset } = frame;
     const { end } = selection;
     const removed = new Set<number>();
     for (let offset = this.nextOffset; offset < end; offset += 1)

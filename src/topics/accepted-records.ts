@@ -21,6 +21,8 @@ export interface NewRecords extends RecordSpans<Uint32Array> {
 export class AcceptedRecords {
   /** In order. Each stored batch is one part, and so are all records between two of them. */
   readonly parts: NewRecords[] = [];
+  /** The size of the stored batches among them. */
+  storedBytes = 0;
   readonly #pool: BufferPool;
   #run: AcceptedRun;
 
@@ -39,6 +41,7 @@ export class AcceptedRecords {
       if (wasEmpty && run.count > 0) this.parts.push(run);
     } else if (outcome.kind === "appended" && !outcome.duplicate) {
       this.parts.push(new AcceptedBatch(command.stored, outcome, this.#pool));
+      this.storedBytes += command.stored.bytes.length;
       if (run.count > 0) this.#run = run.rest();
     }
   }

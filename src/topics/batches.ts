@@ -1,6 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import type { Allocate } from "../base/buffer-pool.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -17,6 +16,8 @@ import {
 } from "../base/bytes.ts";
 import type { Codec } from "../base/codec.ts";
 import { copyBytes } from "../platform/copy-bytes.ts";
+import type { AllocatePayload } from "../raft/payloads.ts";
+import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { readStoredBatch, type StoredBatch } from "../storage/batches/stored-batch.ts";
 import { BATCH_ANNOTATIONS, type BatchAnnotations, checkAnnotations } from "./annotations.ts";
 import type { KafkaProducerBatch, ProducerBatch } from "./topics.ts";
@@ -110,7 +111,7 @@ export interface AppendCommand extends AppendConditions {
 
 /**
  * Writes `before`, the numbers of `head` and then the batches into new memory, or into that of `allocate`. Every byte
- * of the result is written.
+ * of the result is written. A single stored batch stays in its buffer, and the rest is written before it.
  *
  * Hot, on the way of every record: nothing is made for one.
  */
@@ -118,7 +119,7 @@ export function encodeBatches(
   before: Uint8Array,
   head: readonly number[],
   batches: readonly AppendBatch[],
-  allocate?: Allocate,
+  allocate?: AllocatePayload,
 ): Uint8Array {
   const conditions = batches.map(encodeConditions);
   let size = before.length;
@@ -132,7 +133,10 @@ export function encodeBatches(
     if (stored === undefined) size += varintSize(records.count) + sizeOf(records);
     else size += stored.bytes.length;
   }
-  const result = allocate?.(size) ?? new Uint8Array(size);
+  const only =
+    batches.length === 1 && batches[0]!.stored !== undefined ? batches[0]!.records : undefined;
+  const within = only instanceof KeptBatch ? only.claimHeadroom(size) : undefined;
+  const result = allocate?.(size, within) ?? new Uint8Array(size);
   result.set(before);
   let at = before.length;
   for (const number of head) at = writeVarint(result, at, number);
@@ -142,7 +146,7 @@ export function encodeBatches(
     at += conditions[batch]!.length;
     if (stored === undefined) at = writeRecords(result, at, records);
     else {
-      result.set(stored.bytes, at);
+      if (result.buffer !== stored.bytes.buffer) result.set(stored.bytes, at);
       at += stored.bytes.length;
     }
   }

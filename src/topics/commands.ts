@@ -1,4 +1,3 @@
-import type { Allocate } from "../base/buffer-pool.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -22,6 +21,7 @@ import {
   TEXT,
 } from "../base/codec.ts";
 import { type CommandFormat, type CommandFormats, LEVELS } from "../base/features.ts";
+import type { AllocatePayload } from "../raft/payloads.ts";
 import { decodeBlock, type RecordBlock } from "../storage/record-block.ts";
 import {
   type AppendBatch,
@@ -310,7 +310,7 @@ export function encodeEntry(
   commands: readonly ProposedCommand[],
   clockUs: number,
   atMs = 0,
-  allocate?: Allocate,
+  allocate?: AllocatePayload,
   otherTimesUs?: readonly number[],
 ): Uint8Array {
   const before = doubtOf(clockUs, otherTimesUs);
@@ -426,7 +426,7 @@ function encodeAppends(
   before: Uint8Array,
   batches: readonly ProposedAppend[],
   clockUs: number,
-  allocate?: Allocate,
+  allocate?: AllocatePayload,
 ): Uint8Array {
   const kind = kindOfAppends(batches);
   if (batches.length === 1 && kind === KIND_APPENDS) {

@@ -1,8 +1,14 @@
-import type { Allocate, BufferPool } from "../base/buffer-pool.ts";
+import type { BufferPool } from "../base/buffer-pool.ts";
 import { isMalformed, spansOf } from "../base/bytes.ts";
 import { assert, elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import type { HasLevel } from "../base/features.ts";
 import { MIB, toOffset } from "../base/units.ts";
+import {
+  type AllocatePayload,
+  crcOfPart,
+  type HeldPayload,
+  type PayloadSource,
+} from "../raft/payloads.ts";
 import type {
   Captured,
   CopySource,
@@ -10,7 +16,7 @@ import type {
   TrimmedCapture,
 } from "../raft/state-machine.ts";
 import { compressFrames } from "../storage/batches/batch-builder.ts";
-import { encodeBatch, encodeBatchFrame } from "../storage/frame.ts";
+import { encodeBatch, encodeBatchFrame, encodeBatchHead } from "../storage/frame.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
 import { emptyExtent, extentFrom, type LogExtent } from "../storage/log-types.ts";
@@ -199,7 +205,11 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return this.#log.isDiskFull;
   }
 
-  encode(commands: readonly ProposedCommand[], clockUs: number, allocate?: Allocate): Uint8Array {
+  encode(
+    commands: readonly ProposedCommand[],
+    clockUs: number,
+    allocate?: AllocatePayload,
+  ): Uint8Array {
     const { clock, otherTimesUs } = this.#options;
     const timesUs = otherTimesUs?.(this.effectiveSettings.deduplicationWindowMs);
     return encodeEntry(commands, clockUs, clock.monotonicMs(), allocate, timesUs);
@@ -221,7 +231,12 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return canShare(command);
   }
 
-  apply(payload: Uint8Array, index: number, term = 0): readonly CommandOutcome[] {
+  apply(
+    payload: Uint8Array,
+    index: number,
+    term = 0,
+    source?: PayloadSource,
+  ): readonly CommandOutcome[] {
     this.cutHooks.beforeChange();
     const { commands, records } = this.#decoder.take(payload);
     if (commands[0]?.kind !== "archived") this.changedIndex = index;
@@ -244,7 +259,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       else if (outcome.copies.length > 0)
         this.#append([{ ...outcome, ...spansOf(outcome.copies) }], index);
     }
-    if (accepted.parts.length > 0) this.#append(accepted.parts, index);
+    const held = source?.buffer?.isWorthHolding(accepted.storedBytes)
+      ? { payload, crc: source.crc, buffer: source.buffer }
+      : undefined;
+    if (accepted.parts.length > 0) this.#append(accepted.parts, index, held);
     accepted.release();
     this.#wakeReaders();
     this.onApplied?.();
@@ -272,12 +290,12 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.uncommitted.waiting.advance(this.uncommitted.endOffset);
   }
 
-  /** Appends the accepted records of an entry. */
-  #append(parts: readonly NewRecords[], raftIndex: number): void {
+  /** Appends the accepted records of an entry. @param held if it is set, stored batches are written from its buffer */
+  #append(parts: readonly NewRecords[], raftIndex: number, held?: HeldPayload): void {
     const last = elementAt(parts, parts.length - 1);
     const endOffset = last.firstOffset + last.count;
     assert(endOffset === this.state.nextOffset, "An entry's records do not end at the next offset");
-    for (const part of parts) this.#write(part, raftIndex, part === last);
+    for (const part of parts) this.#write(part, raftIndex, part === last, held);
     for (const part of parts) {
       this.keys.appended(part, part.firstOffset);
       this.conflicts.add(part);
@@ -285,7 +303,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.conflicts.dropOld();
   }
 
-  #write(records: NewRecords, raftIndex: number, lastOfEntry: boolean): void {
+  #write(records: NewRecords, raftIndex: number, lastOfEntry: boolean, held?: HeldPayload): void {
     const { appendTimeUs, stored } = records;
     const { buffers } = this.#options;
     const firstOffset = toOffset(records.firstOffset);
@@ -299,11 +317,15 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       this.#recent.add(batch, appendTimeUs);
       batch.buffer?.release();
     } else {
-      const frame = encodeBatchFrame(
-        { offset: firstOffset, raftIndex, appendTimeUs, lastOfEntry },
-        stored,
-        buffers,
-      );
+      const mark = { offset: firstOffset, raftIndex, appendTimeUs, lastOfEntry };
+      held?.buffer?.retain();
+      const frame =
+        held === undefined
+          ? encodeBatchFrame(mark, stored, buffers)
+          : {
+              ...encodeBatchHead(mark, stored, crcOfPart(held, stored.bytes)),
+              buffer: held.buffer,
+            };
       this.#log.appendMissing(frame);
       // The recent records have no gaps. Readers get this batch from the log, which decodes it once for all of them.
       this.#recent.clear();

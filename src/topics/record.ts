@@ -340,6 +340,11 @@ function wireTypeOf(kind: "record" | "header", number: number): number | undefin
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
+/** Whether a client's header with the name in [start, end) is stored as it is. */
+export function isValidHeaderName(bytes: Uint8Array, start: number, end: number): boolean {
+  return findNameFault(bytes, start, end) === undefined;
+}
+
 function findNameFault(bytes: Uint8Array, start: number, end: number): string | undefined {
   if (isServerName(bytes, start, end)) return HAS_SERVER_HEADER;
   if (startsWithReserved(bytes, start, end)) {

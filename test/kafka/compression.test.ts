@@ -118,6 +118,63 @@ test("a consumer gets the producer's bytes if it has the codec, and the same rec
   assert.equal(await run(`consume ${TOPIC}`), expected.map(({ value }) => `${value}\n`).join(""));
 });
 
+for (const type of ["CreateTime", "LogAppendTime"])
+  test(`large batches reach concurrent consumers intact with ${type}, before and after their write`, async (t) => {
+    const { connect, send } = await start(t, [{ name: "message.timestamp.type", value: type }]);
+    const sent = Array.from({ length: 40 }, (_, at) =>
+      recordsAt(at * COUNT, { value: `${at}`.padEnd(8_000 + 1_000 * at, "abc") }),
+    );
+    const expected = sent.flat().map(({ offset, value }) => ({ offset, value }));
+    const consume = async (partitionMaxBytes: number) => {
+      const client = await connect();
+      for (let next = 0; next < expected.length; ) {
+        const { records } = await fetchFrom(client, TOPIC, next, {
+          maxWaitMs: 500,
+          partitionMaxBytes,
+        });
+        for (const { offset, timeMs, value } of records) {
+          assert.deepEqual({ offset, value }, expected[next++]);
+          assert.equal(timeMs < TEST_TIME_MS + 7, type === "CreateTime");
+        }
+      }
+    };
+    const tails = [consume(1 << 20), consume(1 << 20)];
+    await Promise.all([...tails, ...sent.map((records) => send(batchOf(records)))]);
+    // The socket cannot take such a response at once.
+    await consume(16 << 20);
+  });
+
+test("a batch that would be stored as it is has its header names checked", async (t) => {
+  const { known } = await start(t);
+  for (const options of [{}, WITH_ZSTD]) {
+    const send = (name: string) =>
+      produce(
+        known,
+        TOPIC,
+        batchOf(
+          [
+            ...recordsAt(0),
+            {
+              headers: [
+                ["a", ""],
+                [name, "b"],
+              ],
+            },
+          ],
+          options,
+        ),
+      );
+    assert.match(
+      `${(await send("proglog-other")).errorMessage}`,
+      /record 20: a header name begins/,
+    );
+    assert.match(`${(await send("\xff")).errorMessage}`, /not valid UTF-8/);
+    const { baseOffset } = await send("Proglog-Writer");
+    const { records } = await fetchFrom(known, TOPIC, baseOffset);
+    assert.deepEqual(records.at(-1)?.headers, [["a", ""]]);
+  }
+});
+
 test("a batch is sent in part after a trim inside it, and if it exceeds the consumer's limit", async (t) => {
   const { known, other, run, send } = await start(t);
   for (const offset of [0, 20]) await send(batchOf(recordsAt(offset), WITH_ZSTD));

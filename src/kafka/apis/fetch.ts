@@ -11,7 +11,12 @@ import type { Source } from "../fetch/source.ts";
 import type { SourceSet } from "../fetch/source-set.ts";
 import { FETCH, type FetchRequest } from "../gen/messages.ts";
 import { encodeFetched, encodeGap, measureBatch } from "../records/encode-batch.ts";
-import { type Consumer, codecsOfLibrary, sizeOfStored } from "../records/stored-batches.ts";
+import {
+  type Consumer,
+  codecsOfLibrary,
+  sizeOfStored,
+  viewsOfStored,
+} from "../records/stored-batches.ts";
 
 /** A Fetch that waits checks this often whether its caller's grants have changed. */
 const ACCESS_CHECK_MS = 500;
@@ -235,24 +240,33 @@ class Fetch {
   }
 
   #add(source: Source, fetched: Fetched, bytesMax: number): void {
+    const { responseBuffers, version } = this.#call;
+    let views: Uint8Array[] | undefined;
     if (this.#byteCount > 0 && this.#byteCount + fetched.byteLength > this.#bytesMax) {
       this.#isFull = true;
+    } else if (fetched.recordCount > 0) {
+      views = viewsOfStored(fetched, this.#consumer);
+      const parts = views ?? [encodeFetched(fetched, this.#consumer, responseBuffers?.allocate)];
+      this.#addParts(source, parts, fetched.resumeOffset);
     } else if (fetched.resumeOffset > source.offset) {
-      const { responseBuffers, version } = this.#call;
       const gap = { offset: source.offset, endOffset: fetched.resumeOffset };
-      const batches =
-        fetched.recordCount > 0
-          ? encodeFetched(fetched, this.#consumer, responseBuffers?.allocate)
-          : encodeGap({ ...gap, version, bytesMax, isFirst: source.batches === undefined });
-      this.#first ??= source;
-      source.batches ??= [];
-      source.batches.push(batches);
-      source.offset = fetched.resumeOffset;
-      source.bytesLeft -= batches.length;
-      this.#byteCount += batches.length;
+      const isFirst = source.batches === undefined;
+      this.#addParts(source, [encodeGap({ ...gap, version, bytesMax, isFirst })], gap.endOffset);
     }
-    fetched.giveBack();
+    if (views === undefined) fetched.giveBack();
+    else responseBuffers?.add({ release: () => fetched.giveBack() });
     // A limit has cut the read short, so waiting would add nothing.
     if (source.offset < fetched.endOffset) this.#isDue = true;
+  }
+
+  #addParts(source: Source, parts: readonly Uint8Array[], resumeOffset: number): void {
+    this.#first ??= source;
+    source.offset = resumeOffset;
+    source.batches ??= [];
+    for (const part of parts) {
+      source.batches.push(part);
+      source.bytesLeft -= part.length;
+      this.#byteCount += part.length;
+    }
   }
 }

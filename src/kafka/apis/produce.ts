@@ -1,3 +1,4 @@
+import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { LogFields } from "../../base/environment.ts";
 import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
 import { KAFKA_CODES, KafkaError } from "../../base/kafka-errors.ts";
@@ -9,6 +10,7 @@ import type { Reservation } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
 import { NullKeysError } from "../../service/kafka/null-keys.ts";
 import { messageBytesMax, VALUES_MAX } from "../../service/limits.ts";
+import { HEADROOM_BYTES } from "../../storage/batches/kept-batch.ts";
 import { resolvePartition, topicIdOf } from "../addressing.ts";
 import { ANONYMOUS_ITEMS_MAX, type Api, TEXT_GROWTH } from "../api.ts";
 import { type AppendState, BatchAppender } from "../batch-appender.ts";
@@ -216,8 +218,12 @@ class Produce {
       if (this.#hasGivenUp) this.#unmeteredBytes -= size;
       return await this.#body.skip(size);
     }
-    const buffers = call.borrowBuffers();
-    const bytes = await this.#body.read(size, buffers.allocate).catch((thrown: unknown) => {
+    let buffer: PooledBuffer | undefined;
+    const allocate = () => {
+      buffer = call.buffers.take(HEADROOM_BYTES + size);
+      return buffer?.bytes.subarray(HEADROOM_BYTES);
+    };
+    const bytes = await this.#body.read(size, allocate).catch((thrown: unknown) => {
       reservation?.release();
       throw thrown;
     });
@@ -238,7 +244,7 @@ class Produce {
       settle();
     };
     try {
-      const begin = () => this.#appender.begin(address, byteCount < 0 ? null : bytes);
+      const begin = () => this.#appender.begin(address, byteCount < 0 ? null : bytes, buffer);
       (await this.#inTurn(begin)).result.then(({ appendTimeMs, firstOffset, logStartOffset }) => {
         result.baseOffset = firstOffset;
         result.logStartOffset = logStartOffset;
@@ -248,7 +254,7 @@ class Produce {
     } catch (thrown) {
       fail(thrown);
     }
-    buffers.release();
+    buffer?.release();
   }
 
   /** The client is held back meanwhile, because its connection is not read. @throws why the wait has ended */

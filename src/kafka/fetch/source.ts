@@ -118,10 +118,7 @@ export class Source implements ChangeWatcher {
       lastStableOffset: this.#stableOffset,
       logStartOffset: this.#firstOffset,
       preferredReadReplica: this.#readReplica,
-      records:
-        batches !== undefined && batches.length > 1
-          ? Buffer.concat(batches)
-          : (batches?.[0] ?? EMPTY_BYTES),
+      records: batches ?? EMPTY_BYTES,
     };
   }
 

@@ -13,6 +13,7 @@ import type { KafkaProducerBatch } from "../../topics/topics.ts";
 
 /** A batch whose header and checksum are valid. */
 export interface Batch {
+  readonly bytes: Uint8Array;
   /** 0 if `body` is not compressed. */
   readonly codec: number;
   readonly count: number;
@@ -47,6 +48,7 @@ export function readBatch(records: Uint8Array | null): Batch {
     throw invalidBatch("its last offset does not match its record count");
   const isTransactional = (attributes & IS_TRANSACTIONAL) !== 0;
   return {
+    bytes,
     codec: attributes & CODEC_MASK,
     count,
     baseTimeMs: Number(bytes.readBigInt64BE(BATCH.baseTimeAt)),

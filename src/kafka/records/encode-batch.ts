@@ -8,7 +8,6 @@ import {
   appendTimeMsOf,
   OFFSET_DELTA_MAX,
   RECORD_OVERHEAD_BYTES_MAX,
-  stampAppendTime,
   writeBatch,
   writeHeader,
   writeSelected,
@@ -85,10 +84,11 @@ function slackOf({ recordCount }: RecordSlice): number {
 
 /** The batches of everything that was read from a partition. */
 export function encodeFetched(
-  { byteLength, isZstdTopic, parts, showsAppendTime }: Fetched,
+  fetched: Fetched,
   consumer: Consumer,
   allocate?: Allocate,
 ): Uint8Array {
+  const { byteLength, parts, showsAppendTime } = fetched;
   const size = parts.reduce(
     (sum, part) => sum + (part.kind === "records" ? slackOf(part.slice) : 0),
     byteLength,
@@ -101,11 +101,8 @@ export function encodeFetched(
       at += encodeBatches(part.slice, inTarget, showsAppendTime).length;
       continue;
     }
-    for (const frame of part.frames) {
-      const end = at + writeStored(target.subarray(at), frame, consumer, isZstdTopic);
-      if (showsAppendTime) stampAppendTime(target.subarray(at, end), frame.appendTimeUs);
-      at = end;
-    }
+    for (const frame of part.frames)
+      at += writeStored(target.subarray(at), frame, consumer, fetched);
   }
   return target.subarray(0, at);
 }

@@ -5,6 +5,7 @@ import {
   defaultOf,
   emptyValueOf,
   type Field,
+  type Init,
   isNullable,
 } from "./schema.ts";
 
@@ -119,7 +120,7 @@ export class FrameWriter {
     else if (type === "int64") this.#int64(value as number);
     else if (type === "string") this.string(value as string | null, isFlexible);
     else if (type === "uuid") this.#raw(Buffer.from(value as string, "hex"));
-    else this.#bytes(value as Uint8Array | null, isFlexible);
+    else this.#bytes(value as Init<Uint8Array> | null, isFlexible);
   }
 
   /** A value that was decoded from 2^63 - 1 has been rounded up, and must not overflow. */
@@ -129,9 +130,11 @@ export class FrameWriter {
     this.int(bounded | 0, 4);
   }
 
-  #bytes(value: Uint8Array | null, isFlexible: boolean): void {
-    this.#length(value === null ? -1 : value.length, 4, isFlexible);
-    if (value !== null) this.#raw(value);
+  /** @param value may be given in parts */
+  #bytes(value: Init<Uint8Array> | null, isFlexible: boolean): void {
+    const parts = value instanceof Uint8Array ? [value] : value;
+    this.#length(parts?.reduce((sum, { length }) => sum + length, 0) ?? -1, 4, isFlexible);
+    for (const part of parts ?? []) this.#raw(part);
   }
 
   #raw(bytes: Uint8Array): void {

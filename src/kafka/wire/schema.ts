@@ -35,7 +35,7 @@ export interface ApiSpec<Request = unknown, Response = unknown> {
 
 /** A message to encode. A field that is absent gets its default. */
 export type Init<Message> = Message extends Uint8Array
-  ? Message
+  ? Message | readonly Uint8Array[]
   : Message extends readonly (infer Item)[]
     ? readonly Init<Item>[]
     : Message extends object

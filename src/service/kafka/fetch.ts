@@ -4,7 +4,7 @@
  * 1. Where stored batches begin, `Partition.readBatches` returns them without decoding them.
  * 2. Elsewhere, records are read as for any other reader, up to the next stored batch.
  *
- * The front end then copies the first kind and converts the second (`kafka/records/encode-batch.ts`).
+ * The front end then sends the first kind as it is, and converts the second (`kafka/records/encode-batch.ts`).
  */
 import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";

@@ -2,6 +2,7 @@
 import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { KeptBatch } from "../../storage/batches/kept-batch.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
 import {
   dropServerHeaders,
@@ -112,7 +113,10 @@ export function checkAppend(request: AppendRequest, limits: RequestLimits): numb
 }
 
 /** The size of the records, and the first fault among them. */
-function survey({ bytes, starts, ends, count }: RecordSpans) {
+function survey(records: RecordSpans) {
+  if (records instanceof KeptBatch)
+    return { byteCount: records.stored.recordBytes, fault: undefined };
+  const { bytes, starts, ends, count } = records;
   let byteCount = 0;
   let fault: { readonly recordNumber: number; readonly text: string } | undefined;
   for (let at = 0; at < count; at += 1) {

@@ -1,7 +1,12 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /* A batch frame holds one stored batch. It is equivalent to the ordinary frames to which this file expands it. */
 import type { Allocate } from "../../base/buffer-pool.ts";
-import { concat, MalformedBytesError, type RecordSpans } from "../../base/bytes.ts";
+import {
+  concat,
+  MalformedBytesError,
+  type RecordSpans,
+  VARINT_BYTES_MAX,
+} from "../../base/bytes.ts";
 import { messageOf, type ProglogError } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB, toOffset } from "../../base/units.ts";
@@ -25,8 +30,8 @@ import { applySupplement, type Span } from "./supplement.ts";
 export interface BatchFrame extends EntryMark {
   readonly firstOffset: number;
   readonly endOffset: number;
-  /** The whole frame, with its header. */
-  readonly bytes: Uint8Array;
+  /** The whole frame with its header, in one or two parts. */
+  readonly parts: readonly Uint8Array[];
   readonly batch: StoredBatch;
 }
 
@@ -55,19 +60,26 @@ export const allocateScratch: Allocate = (byteCount) => {
 
 /**
  * @param bytes one frame whose checksum is correct
+ * @param body see `FrameBatch.body`
  * @returns undefined if it is of another kind
  * @throws STORE_CORRUPT
  */
-export function batchFrameOf(bytes: Uint8Array, firstOffset: number): BatchFrame | undefined {
-  if (readHead(bytes, HEADER_BYTES, bytes.length, envelope) !== "valid" || !envelope.isBatch)
+export function batchFrameOf(
+  bytes: Uint8Array,
+  firstOffset: number,
+  body?: Uint8Array,
+): BatchFrame | undefined {
+  // The envelope includes the first number of the body.
+  const head = body === undefined ? bytes : concat([bytes, body.subarray(0, VARINT_BYTES_MAX)]);
+  if (readHead(head, HEADER_BYTES, head.length, envelope) !== "valid" || !envelope.isBatch)
     return undefined;
   const { appendTimeUs, bodyAt, count, isLastOfEntry: lastOfEntry, raftIndex } = envelope;
   try {
-    const batch = readStoredBatch(bytes.subarray(bodyAt));
+    const batch = readStoredBatch(body ?? bytes.subarray(bodyAt));
     return {
       firstOffset,
       endOffset: firstOffset + count,
-      bytes,
+      parts: body === undefined ? [bytes] : [bytes, body],
       batch,
       raftIndex,
       appendTimeUs,

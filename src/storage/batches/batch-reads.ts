@@ -155,7 +155,7 @@ function copyPart(
 export function ordinaryFramesFrom(batch: FrameBatch, from: Offset): FrameBatch {
   const { buffer, bytes, ends, firstOffset, isBatch } = batch;
   const count = firstOffset + batch.count - from;
-  const frame = isBatch ? batchFrameOf(bytes, firstOffset) : undefined;
+  const frame = isBatch ? batchFrameOf(bytes, firstOffset, batch.body) : undefined;
   if (frame !== undefined) {
     const all = framesOfBatch(decodeBatchFrame(frame), from, {
       bytesMax: Number.POSITIVE_INFINITY,

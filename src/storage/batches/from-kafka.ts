@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
 import type { Allocate } from "../../base/buffer-pool.ts";
-import { type RecordSpans, varintSize, writeVarint } from "../../base/bytes.ts";
+import { EMPTY_BYTES, type RecordSpans, varintSize, writeVarint } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import {
@@ -26,8 +26,19 @@ const HEADER_GROWTH_MAX = 8;
 const TIME_MS_MAX = Math.floor(Number.MAX_SAFE_INTEGER / 1_000);
 const NO_TIME = -1;
 
-export interface ConvertedRecords {
-  readonly records: RecordSpans<Uint32Array>;
+interface BatchFields {
+  readonly baseTimeMs: number;
+  readonly count: number;
+  readonly dropsTimes?: boolean;
+}
+
+/** Says whether a header may have the name in [start, end). */
+type NameCheck = (bytes: Uint8Array, start: number, end: number) => boolean;
+
+export interface CheckedRecords {
+  /** Where the records are when they have been converted. */
+  readonly records: Omit<RecordSpans<Uint32Array>, "bytes">;
+  readonly recordBytes: number;
   readonly hasNullKey: boolean;
   readonly maxTimeMs: number;
   /**
@@ -35,6 +46,10 @@ export interface ConvertedRecords {
    * position, and every number has its usual encoding.
    */
   readonly isStandard: boolean;
+}
+
+export interface ConvertedRecords extends CheckedRecords {
+  readonly records: RecordSpans<Uint32Array>;
 }
 
 /**
@@ -45,65 +60,90 @@ export interface ConvertedRecords {
  * @throws KafkaError; BATCH_TOO_LARGE if the result exceeds `bytesMax`
  */
 export function convertRecords(
-  batch: { readonly baseTimeMs: number; readonly count: number; readonly dropsTimes?: boolean },
+  batch: BatchFields,
   body: Uint8Array,
   bytesMax: number,
   allocate?: Allocate,
 ): ConvertedRecords {
-  const { baseTimeMs, count } = batch;
+  checkCount(batch, body);
+  const size = body.length + batch.count * RECORD_GROWTH_MAX;
+  return new Converter(body, bytesMax, allocate?.(size) ?? Buffer.allocUnsafe(size)).run(batch);
+}
+
+/**
+ * Validates and measures records exactly as {@link convertRecords} does, but copies nothing.
+ * @param isValidName if it refuses a name, the batch is not standard
+ */
+export function checkRecords(
+  batch: BatchFields,
+  body: Uint8Array,
+  bytesMax: number,
+  isValidName: NameCheck,
+): CheckedRecords {
+  checkCount(batch, body);
+  return new Converter(body, bytesMax, undefined, isValidName).run(batch);
+}
+
+function checkCount({ count }: BatchFields, body: Uint8Array): void {
   if (count * RECORD_BYTES_MIN > body.length)
     throw invalidBatch("it has fewer records than it declares");
-  const size = body.length + count * RECORD_GROWTH_MAX;
-  const converter = new Converter(body, allocate?.(size) ?? Buffer.allocUnsafe(size), bytesMax);
-  converter.dropsTimes = batch.dropsTimes === true;
-  const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
-  for (let record = 0; record < count; record += 1) {
-    starts[record] = converter.size;
-    converter.convert(baseTimeMs, record);
-    ends[record] = converter.size;
-  }
-  const { hasNullKey, maxTimeMs } = converter;
-  const isStandard = converter.isStandard && baseTimeMs >= 0 && baseTimeMs <= TIME_MS_MAX;
-  const records = { bytes: converter.finish(), starts, ends, count };
-  return { records, hasNullKey, maxTimeMs, isStandard };
 }
 
 class Converter {
-  dropsTimes = false;
-  hasNullKey = false;
-  isStandard = true;
-  maxTimeMs = 0;
-  /** The bytes that have been written. */
-  size = 0;
+  #hasNullKey = false;
+  #isStandard = true;
+  #maxTimeMs = 0;
+  /** The size of the output so far. */
+  #size = 0;
   readonly #source: Uint8Array;
   readonly #bytesMax: number;
-  #target: Uint8Array;
+  readonly #isValidName: NameCheck | undefined;
+  #target: Uint8Array | undefined;
   #at = 0;
   /** The end of the current record in the source. */
   #end = 0;
 
-  /** @param target is replaced if it is too small */
-  constructor(source: Uint8Array, target: Uint8Array, bytesMax: number) {
+  /** @param target is replaced if it is too small. Without one, the output is only measured */
+  constructor(source: Uint8Array, bytesMax: number, target?: Uint8Array, isValidName?: NameCheck) {
     this.#source = source;
     this.#bytesMax = bytesMax;
     this.#target = target;
+    this.#isValidName = isValidName;
   }
 
-  convert(baseTimeMs: number, index: number): void {
+  run({ baseTimeMs, count, dropsTimes = false }: BatchFields): ConvertedRecords {
+    const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
+    for (let record = 0; record < count; record += 1) {
+      starts[record] = this.#size;
+      this.#convert(baseTimeMs, dropsTimes, record);
+      ends[record] = this.#size;
+    }
+    if (this.#at !== this.#source.length)
+      throw invalidBatch("it has more records than it declares");
+    return {
+      records: { bytes: this.#target?.subarray(0, this.#size) ?? EMPTY_BYTES, starts, ends, count },
+      recordBytes: this.#size,
+      hasNullKey: this.#hasNullKey,
+      maxTimeMs: this.#maxTimeMs,
+      isStandard: this.#isStandard && baseTimeMs >= 0 && baseTimeMs <= TIME_MS_MAX,
+    };
+  }
+
+  #convert(baseTimeMs: number, dropsTimes: boolean, index: number): void {
     this.#end = this.#source.length;
     const length = this.#length();
     if (length < 0) throw invalidBatch("a record has a negative length");
     this.#end = this.#at + length;
     this.#reserve(length + RECORD_GROWTH_MAX);
     // The attributes of a record are unused.
-    if (this.#source[this.#at++] !== 0) this.isStandard = false;
+    if (this.#source[this.#at++] !== 0) this.#isStandard = false;
     const timeDelta = this.#signed();
-    const timeMs = this.dropsTimes ? NO_TIME : baseTimeMs + timeDelta;
+    const timeMs = dropsTimes ? NO_TIME : baseTimeMs + timeDelta;
     // The partition assigns the offsets.
-    if (this.#signed() !== index || timeMs === NO_TIME) this.isStandard = false;
+    if (this.#signed() !== index || timeMs === NO_TIME) this.#isStandard = false;
 
     const keyLength = this.#length();
-    if (keyLength < 0) this.hasNullKey = true;
+    if (keyLength < 0) this.#hasNullKey = true;
     else this.#copy(RECORD_KEY_TAG, keyLength);
     const valueLength = this.#length();
     if (valueLength > 0) this.#copy(RECORD_VALUE_TAG, valueLength);
@@ -112,14 +152,8 @@ class Converter {
     if (this.#at !== this.#end)
       throw invalidBatch("the length of a record does not match its fields");
     if (timeMs !== NO_TIME) this.#writeTime(timeMs);
-    if (valueLength < 0) this.#writeTrue(RECORD_DELETION_TAG);
-    if (this.size > this.#bytesMax) throw tooLarge(this.#bytesMax);
-  }
-
-  finish(): Uint8Array {
-    if (this.#at !== this.#source.length)
-      throw invalidBatch("it has more records than it declares");
-    return this.#target.subarray(0, this.size);
+    if (valueLength < 0) this.#writeNumber(RECORD_DELETION_TAG, 1);
+    if (this.#size > this.#bytesMax) throw tooLarge(this.#bytesMax);
   }
 
   #convertHeaders(count: number): void {
@@ -132,16 +166,16 @@ class Converter {
       if (nameLength < 0) throw invalidBatch("the name of a header is null");
       const nameAt = this.#at;
       this.#at += nameLength;
+      if (this.#isValidName?.(this.#source, nameAt, this.#at) === false) this.#isStandard = false;
       const valueLength = this.#length();
       const valueAt = this.#at;
       const valueBytes = valueLength < 0 ? 2 : fieldSize(valueLength);
-      this.#target[this.size] = RECORD_HEADERS_TAG;
-      this.size = writeVarint(this.#target, this.size + 1, fieldSize(nameLength) + valueBytes);
+      this.#writeNumber(RECORD_HEADERS_TAG, fieldSize(nameLength) + valueBytes);
       this.#at = nameAt;
       if (nameLength > 0) this.#copy(HEADER_NAME_TAG, nameLength);
       this.#at = valueAt;
       if (valueLength > 0) this.#copy(HEADER_VALUE_TAG, valueLength);
-      else if (valueLength < 0) this.#writeTrue(HEADER_IS_NULL_TAG);
+      else if (valueLength < 0) this.#writeNumber(HEADER_IS_NULL_TAG, 1);
     }
   }
 
@@ -150,30 +184,33 @@ class Converter {
       const message = `Cannot append a record with the timestamp ${timeMs}: expected 0 to ${TIME_MS_MAX} milliseconds`;
       throw new KafkaError("INVALID_TIMESTAMP", "RECORD_INVALID", message);
     }
-    if (timeMs > this.maxTimeMs) this.maxTimeMs = timeMs;
-    this.#target[this.size] = RECORD_CLIENT_TIME_UNIX_US_TAG;
-    this.size = writeVarint(this.#target, this.size + 1, timeMs * 1_000);
+    if (timeMs > this.#maxTimeMs) this.#maxTimeMs = timeMs;
+    this.#writeNumber(RECORD_CLIENT_TIME_UNIX_US_TAG, timeMs * 1_000);
   }
 
-  #writeTrue(tag: number): void {
-    this.#target[this.size] = tag;
-    this.#target[this.size + 1] = 1;
-    this.size += 2;
+  /** Writes a tag, and the value or length that follows it. */
+  #writeNumber(tag: number, value: number): void {
+    const target = this.#target;
+    if (target === undefined) this.#size += 1 + varintSize(value);
+    else {
+      target[this.#size] = tag;
+      this.#size = writeVarint(target, this.#size + 1, value);
+    }
   }
 
   /** Writes the next `length` bytes of the source as a field. */
   #copy(tag: number, length: number): void {
-    this.#target[this.size] = tag;
-    const start = writeVarint(this.#target, this.size + 1, length);
-    copyBytes(this.#source, this.#at, this.#at + length, this.#target, start);
+    this.#writeNumber(tag, length);
+    if (this.#target !== undefined)
+      copyBytes(this.#source, this.#at, this.#at + length, this.#target, this.#size);
     this.#at += length;
-    this.size = start + length;
+    this.#size += length;
   }
 
   #reserve(bytes: number): void {
-    if (this.size + bytes <= this.#target.length) return;
-    const grown = Buffer.allocUnsafe(Math.ceil(1.5 * this.size) + bytes);
-    copyBytes(this.#target, 0, this.size, grown, 0);
+    if (this.#target === undefined || this.#size + bytes <= this.#target.length) return;
+    const grown = Buffer.allocUnsafe(Math.ceil(1.5 * this.#size) + bytes);
+    copyBytes(this.#target, 0, this.#size, grown, 0);
     this.#target = grown;
   }
 
@@ -181,7 +218,7 @@ class Converter {
   #length(): number {
     const length = this.#signed();
     if (length > this.#end - this.#at) throw invalidBatch("a record is truncated");
-    if (length < -1) this.isStandard = false;
+    if (length < -1) this.#isStandard = false;
     return length;
   }
 
@@ -191,7 +228,7 @@ class Converter {
       const byte = this.#source[this.#at++]!;
       value += (byte & 127) * scale;
       if (byte >= 128) continue;
-      if (byte === 0 && scale > 1) this.isStandard = false;
+      if (byte === 0 && scale > 1) this.#isStandard = false;
       if (value < 2 ** 31) return (value >> 1) ^ -(value & 1);
       return value % 2 === 0 ? value / 2 : -(value + 1) / 2;
     }

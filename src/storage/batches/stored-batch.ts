@@ -7,7 +7,6 @@
  * The numbers are varints. Kafka's batch has no producer, and its base offset has no meaning. Its first and last offset
  * have a record. Only a batch that the server has built has a supplement.
  */
-import type { Allocate } from "../../base/buffer-pool.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -17,9 +16,7 @@ import {
 } from "../../base/bytes.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { decompress } from "../../platform/codecs/decompress.ts";
-import type { ConvertedRecords } from "./from-kafka.ts";
 import { BATCH, CODEC_MASK, CODECS } from "./kafka-format.ts";
-import { writeHeader } from "./to-kafka.ts";
 
 /** What a decoded record counts beside its bytes. It is about the head of its frame. */
 export const DECODED_RECORD_BYTES = 32;
@@ -85,60 +82,25 @@ export function readStoredBatch(bytes: Uint8Array): StoredBatch {
   };
 }
 
+/** Encodes what precedes Kafka's batch. */
+export function encodeStoredHead(
+  { count, recordBytes, bodyBytes }: BatchSizes,
+  supplement: Uint8Array = EMPTY_BYTES,
+): Uint8Array {
+  return new ByteWriter().varint(count).varint(recordBytes).varint(bodyBytes).sized(supplement)
+    .bytes;
+}
+
 /** @param write fills the `kafkaBytes` bytes of Kafka's batch */
 export function encodeStoredBatch(
   head: BatchSizes & { readonly supplement: Uint8Array; readonly kafkaBytes: number },
   write: (kafka: Buffer) => void,
-  allocate?: Allocate,
 ): StoredBatch {
-  const { count, recordBytes, bodyBytes, supplement, kafkaBytes } = head;
-  const before = new ByteWriter()
-    .varint(count)
-    .varint(recordBytes)
-    .varint(bodyBytes)
-    .sized(supplement).bytes;
-  const size = before.length + kafkaBytes;
-  const bytes = allocate?.(size) ?? new Uint8Array(size);
+  const before = encodeStoredHead(head, head.supplement);
+  const bytes = new Uint8Array(before.length + head.kafkaBytes);
   bytes.set(before);
-  write(Buffer.from(bytes.buffer, bytes.byteOffset + before.length, kafkaBytes));
+  write(Buffer.from(bytes.buffer, before.length));
   return readStoredBatch(bytes);
-}
-
-/** The batch of a producer. Every decoder of its codec must yield the same bytes from `body`. */
-interface ProducedBatch {
-  readonly codec: number;
-  readonly baseTimeMs: number;
-  /** The records as they were sent, and their size when decompressed. */
-  readonly body: Uint8Array;
-  readonly bodyBytes: number;
-}
-
-/**
- * Copies a producer's records behind a new header, so that consumers see no field that the server has not checked.
- * @returns undefined if the batch is not suited for being stored as it is
- */
-export function keepBatch(
-  { baseTimeMs, body, bodyBytes, codec }: ProducedBatch,
-  { isStandard, maxTimeMs, records }: ConvertedRecords,
-  allocate?: Allocate,
-): StoredBatch | undefined {
-  const { count } = records;
-  const recordBytes = records.bytes.length;
-  const decodedBytes = decodedBytesOf({ recordBytes, recordCount: count });
-  // Padding in the compressed form could make it exceed the size by which budgets count it.
-  const isPadded = body.length > decodedBytes + decodedBytes / 16;
-  if (!isStandard || isPadded || bodyBytes < KEPT_BYTES_MIN || decodedBytes > KEPT_BYTES_MAX)
-    return undefined;
-  const kafkaBytes = BATCH.recordsAt + body.length;
-  const write = (kafka: Buffer) => {
-    kafka.set(body, BATCH.recordsAt);
-    writeHeader(kafka, { baseOffset: 0, endOffset: count, count, baseTimeMs, maxTimeMs }, codec);
-  };
-  return encodeStoredBatch(
-    { count, recordBytes, bodyBytes, supplement: EMPTY_BYTES, kafkaBytes },
-    write,
-    allocate,
-  );
 }
 
 /** Kafka's records of a batch, decompressed. They are valid until the next use of a codec. @throws {Error} */

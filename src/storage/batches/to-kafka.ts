@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each record, and their indexes are below the count of records
 import { varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
-import { crc32c } from "../../platform/crc32c.ts";
+import { crc32c, crc32cShift } from "../../platform/crc32c.ts";
 import { type PlacedRecords, RecordLayout } from "../record-layout.ts";
 import { BATCH, HAS_APPEND_TIME, IS_CONTROL, MAGIC } from "./kafka-format.ts";
 
@@ -117,6 +117,26 @@ interface BatchHeader {
 
 /** Completes a batch whose records have been written. */
 export function writeHeader(batch: Buffer, header: BatchHeader, attributes: number): void {
+  writeHeaderFields(batch, header, attributes);
+  batch.writeUInt32BE(crc32c(batch, BATCH.attributesAt, batch.length), BATCH.crcAt);
+}
+
+/** Replaces the header of a batch whose checksum is correct. */
+export function replaceHeader(batch: Buffer, header: BatchHeader, attributes: number): void {
+  changeHeader(batch, () => writeHeaderFields(batch, header, attributes));
+}
+
+/** Adjusts the checksum to a change of the header, without reading the records. They need not follow the header in memory. */
+function changeHeader(header: Uint8Array, change: (view: DataView) => void): void {
+  const view = viewOf(header);
+  const before = crc32c(header, BATCH.attributesAt, BATCH.recordsAt);
+  change(view);
+  const difference = before ^ crc32c(header, BATCH.attributesAt, BATCH.recordsAt);
+  const bodyBytes = BATCH.leaderEpochAt + view.getInt32(BATCH.lengthAt) - BATCH.recordsAt;
+  view.setInt32(BATCH.crcAt, view.getInt32(BATCH.crcAt) ^ crc32cShift(difference, bodyBytes));
+}
+
+function writeHeaderFields(batch: Buffer, header: BatchHeader, attributes: number): void {
   const isControl = (attributes & IS_CONTROL) !== 0;
   const { baseOffset, baseTimeMs, count, endOffset, maxTimeMs } = header;
   batch.writeBigInt64BE(BigInt(baseOffset), BATCH.baseOffsetAt);
@@ -131,7 +151,6 @@ export function writeHeader(batch: Buffer, header: BatchHeader, attributes: numb
   // The producer's ID, its epoch and the sequence number are -1, but a control batch must have a producer.
   batch.fill(255, isControl ? BATCH.sequenceAt : BATCH.producerIdAt, BATCH.countAt);
   batch.writeInt32BE(count, BATCH.countAt);
-  batch.writeUInt32BE(crc32c(batch, BATCH.attributesAt, batch.length), BATCH.crcAt);
 }
 
 /**
@@ -157,11 +176,11 @@ export function appendTimeMsOf({ appendTimesUs }: PlacedRecords, index: number):
 }
 
 /** Gives all records of a finished batch one append time. As in Kafka, only the header changes. */
-export function stampAppendTime(batch: Uint8Array, appendTimeUs: number): void {
-  const view = viewOf(batch);
-  view.setInt16(BATCH.attributesAt, view.getInt16(BATCH.attributesAt) | HAS_APPEND_TIME);
-  view.setBigInt64(BATCH.maxTimeAt, BigInt(Math.floor(appendTimeUs / 1_000)));
-  view.setUint32(BATCH.crcAt, crc32c(batch, BATCH.attributesAt, batch.length));
+export function stampAppendTime(header: Uint8Array, appendTimeUs: number): void {
+  changeHeader(header, (view) => {
+    view.setInt16(BATCH.attributesAt, view.getInt16(BATCH.attributesAt) | HAS_APPEND_TIME);
+    view.setBigInt64(BATCH.maxTimeAt, BigInt(Math.floor(appendTimeUs / 1_000)));
+  });
 }
 
 function zigzag(value: number): number {

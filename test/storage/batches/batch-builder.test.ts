@@ -69,7 +69,7 @@ const CASES: [behaviour: string, frames: Frame[], emitted: string][] = [
   ["a record that exceeds the largest batch stays as it is", [record(KEPT_BYTES_MAX)], "frame 1"],
   [
     "an existing batch stays as it is",
-    [record(), (at) => batchFrameAt(at).bytes, record()],
+    [record(), (at) => Buffer.concat(batchFrameAt(at).parts), record()],
     "batch 1, batch 10, batch 1",
   ],
 ];

@@ -10,7 +10,10 @@ import { batchFrameAt, MARK } from "./frames.ts";
 /** The offsets 10 to 34: a batch, five removed records, and another batch. */
 function storedFrames() {
   const removed = encodeRun({ ...MARK, offset: toOffset(20), count: 5 });
-  return splitFrames(Buffer.concat([batchFrameAt(10).bytes, removed, batchFrameAt(25).bytes]), 10);
+  return splitFrames(
+    Buffer.concat([...batchFrameAt(10).parts, removed, ...batchFrameAt(25).parts]),
+    10,
+  );
 }
 
 test("the leading batch frames end at the first ordinary frame", () => {

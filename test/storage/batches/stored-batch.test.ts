@@ -6,12 +6,12 @@ import { compressZstd } from "../../../src/platform/codecs/zstd.ts";
 import { batchFrameOf, decodeBatchFrame } from "../../../src/storage/batches/batch-frame.ts";
 import { convertRecords } from "../../../src/storage/batches/from-kafka.ts";
 import { BATCH, ZSTD } from "../../../src/storage/batches/kafka-format.ts";
+import { keepBatch } from "../../../src/storage/batches/kept-batch.ts";
 import {
   DECLARED_BYTES_MAX,
   DECODED_RECORD_BYTES,
   KEPT_BYTES_MAX,
   KEPT_BYTES_MIN,
-  keepBatch,
 } from "../../../src/storage/batches/stored-batch.ts";
 import { encodeBatchFrame } from "../../../src/storage/frame.ts";
 import { batchOf } from "../../kafka/support/batches.ts";
@@ -160,9 +160,9 @@ for (const [what, changes, isKept] of PRODUCED)
       KAFKA.subarray(BATCH.recordsAt),
       MIB,
     );
-    const records = { ...converted.records, bytes: new Uint8Array(recordBytes) };
-    const sent = { codec: ZSTD, baseTimeMs: 0, body: new Uint8Array(sentBytes), bodyBytes };
-    assert.equal(keepBatch(sent, { ...converted, isStandard, records }) !== undefined, isKept);
+    const bytes = new Uint8Array(BATCH.recordsAt + sentBytes);
+    const sent = { codec: ZSTD, baseTimeMs: 0, bytes, bodyBytes };
+    assert.equal(keepBatch(sent, { ...converted, isStandard, recordBytes }) !== undefined, isKept);
   });
 
 test("a kept batch decodes its records again after their memory was reused", () => {

@@ -8,11 +8,14 @@ import { test } from "node:test";
 import { poisoningPool } from "../../../src/base/buffer-pool.ts";
 import { spansOf } from "../../../src/base/bytes.ts";
 import { toOffset } from "../../../src/base/units.ts";
+import { crc32 } from "../../../src/platform/crc32.ts";
 import { BatchCache } from "../../../src/storage/batches/batch-cache.ts";
+import type { StoredBatch } from "../../../src/storage/batches/stored-batch.ts";
 import {
   decodeRecord,
   encodeBatch,
   encodeBatchFrame,
+  encodeBatchHead,
   hasRecord,
 } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
@@ -102,9 +105,17 @@ class Twin {
     this.#frames.push(
       ...toPeerFrames({ bytes: plain.bytes, ends: [...plain.ends], first: offset }).frames,
     );
-    const frame = kept && encodeBatchFrame({ ...mark, offset }, kept.stored, this.#pool);
+    const frame = kept && this.#frameOf({ ...mark, offset }, kept.stored);
     this.#log.append(frame ?? plain);
     frame?.buffer?.release();
+  }
+
+  /** A copy of the batch, or a head that refers to it. */
+  #frameOf(mark: Parameters<typeof encodeBatchFrame>[0], { bytes, count }: StoredBatch) {
+    if (count % 2 === 0) return encodeBatchFrame(mark, { bytes }, this.#pool);
+    const buffer = this.#pool.take(bytes.length) ?? assert.fail();
+    buffer.bytes.set(bytes);
+    return { ...encodeBatchHead(mark, { bytes: buffer.bytes, count }, crc32(bytes)), buffer };
   }
 
   /** Valid fields in any order, with microseconds and unknown fields, or bytes that are no record at all. */
@@ -216,7 +227,9 @@ class Twin {
       next = frame.endOffset;
       this.batchReads += 1;
     }
-    assert.ok(batches.frames.reduce((sum, { bytes }) => sum + bytes.length, 0) <= limits.bytesMax);
+    assert.ok(
+      Buffer.concat(batches.frames.flatMap(({ parts }) => parts)).length <= limits.bytesMax,
+    );
     assert.ok((batches.retryOffset ?? end) > from);
     batches.giveBack?.();
 
