@@ -12,6 +12,9 @@ import {
 } from "../gen/fields.ts";
 import type { EncodedBatch } from "./records.ts";
 
+/** V8 keeps arrays of up to this size in its heap, where they are much cheaper to allocate. */
+const HEAP_ARRAY_BYTES = 64;
+
 /** Which batch of which producer it is. */
 export interface ProducerStamp {
   readonly id: string;
@@ -55,12 +58,12 @@ export function encodeRequestHead(
   producer: ProducerStamp | undefined,
   { unchanged, nextOffset }: AppendConditions,
 ): Uint8Array {
-  const head = new ByteWriter().u8(PRODUCE_REQUEST_TOPIC_TAG).text(topic);
+  const head = new ByteWriter(HEAP_ARRAY_BYTES).u8(PRODUCE_REQUEST_TOPIC_TAG).text(topic);
   if (nextOffset !== undefined)
     head.u8(PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_TAG).varint(nextOffset);
   if (topicId !== 0) head.u8(PRODUCE_REQUEST_TOPIC_ID_TAG).varint(topicId);
   if (producer !== undefined) {
-    const stamp = new ByteWriter()
+    const stamp = new ByteWriter(HEAP_ARRAY_BYTES)
       .u8(PRODUCER_ID_TAG)
       .text(producer.id)
       .u8(PRODUCER_EPOCH_TAG)

@@ -22,6 +22,8 @@ export async function startGateway(t: TestContext, serverUrl: string, options: O
   const { certificate, hasHttp2 = true, streamsMax = 100 } = options;
   const gateway = {
     url: "",
+    /** While this is set, requests get no response. */
+    isFrozen: false,
     /** The appends that have arrived with each version. */
     http1Count: 0,
     http2Count: 0,
@@ -31,6 +33,7 @@ export async function startGateway(t: TestContext, serverUrl: string, options: O
     intercept: (_request: Http2ServerRequest): boolean => false,
   };
   const pass = (request: IncomingMessage | Http2ServerRequest, reply: Reply) => {
+    if (gateway.isFrozen) return;
     const path = request.url?.split(PREFIX)[1];
     if (path === "/count") return void reply.end(`${gateway.http2Count}`);
     const headers = endToEnd(request.headers);

@@ -24,7 +24,11 @@ function replace(name, value) {
 }
 
 const customizations = [
-  () => replace("fetch", (...args) => real(...args)),
+  () =>
+    replace("fetch", (target, init) => {
+      init.headers.set("x-added", "1");
+      return real(target, init);
+    }),
   () => replace("fetch", real.bind(globalThis)),
   () => replace("fetch", new Proxy(real, {})),
   () =>

@@ -24,9 +24,13 @@ useServer((_log, server) => {
 
 let topicCount = 0;
 
-async function setUp(t: TestContext, options?: Parameters<typeof startGateway>[2]) {
+async function setUp(
+  t: TestContext,
+  options?: Parameters<typeof startGateway>[2],
+  others: string[] = [],
+) {
   const gateway = await startGateway(t, serverUrl, options);
-  const log = connect(gateway.url, { timeoutMs: FOR_EVER_MS });
+  const log = connect([gateway.url, ...others], { timeoutMs: FOR_EVER_MS });
   t.after(() => log.close());
   const topic = await log.createTopic(`topic-${topicCount++}`);
   const appended: string[] = [];
@@ -40,7 +44,7 @@ async function setUp(t: TestContext, options?: Parameters<typeof startGateway>[2
     const { http2Count } = gateway;
     return eventually("an append over HTTP/2", async () => {
       await append(CALLS_MIN);
-      return gateway.http2Count > http2Count || undefined;
+      return gateway.http2Count > http2Count;
     });
   };
   return { gateway, log, topic, appended, append, upgrade };
@@ -70,7 +74,7 @@ async function callWithFault(t: TestContext, fault: Fault) {
   await eventually("a call over HTTP/2", async () => {
     for (let left = CALLS_MIN; left > 0 && gateway.http2Count === 0; left -= 1)
       outcome = await call(caller.signal).catch((thrown) => thrown);
-    return gateway.http2Count > 0 || undefined;
+    return gateway.http2Count > 0;
   });
   const repeatCount = gateway.http1Count - http1Count;
   await call();
@@ -134,6 +138,34 @@ test("appends return to HTTP/2 after a GOAWAY and a reset, and each is stored on
   assert.deepEqual(await textsOf(topic.read()), appended);
 });
 
+test("appends leave a server that freezes during a call", async (t) => {
+  const { gateway, topic, appended, append, upgrade } = await setUp(t, {}, [serverUrl]);
+  await upgrade();
+  gateway.isFrozen = true;
+  await append(3);
+  assert.deepEqual(await textsOf(topic.read()), appended);
+  await eventually("its end", () => gateway.http2Sockets.every((one) => one.closed));
+});
+
+for (const token of ["secret", ""]) {
+  test(`the token "${token}" and the deadline are sent over HTTP/2`, async (t) => {
+    const gateway = await startGateway(t, serverUrl);
+    const log = connect(gateway.url, { token });
+    t.after(() => log.close());
+    const seen: unknown[] = [];
+    gateway.intercept = ({ url, headers }) => {
+      if (url.endsWith("/Produce"))
+        seen.push([headers.authorization, "connect-timeout-ms" in headers]);
+      return false;
+    };
+    await eventually("an append over HTTP/2", async () => {
+      await log.topic("default").append("a");
+      return seen.length > 0;
+    });
+    assert.deepEqual(seen, [[`Bearer ${token}`.trim(), true]]);
+  });
+}
+
 test("an error of the server is the same on both transports", async (t) => {
   const { log, topic, upgrade } = await setUp(t);
   await upgrade();
@@ -177,7 +209,7 @@ test("a connection that was silent gets no call, and is closed", async (t) => {
   t.mock.method(Date, "now", () => now() + 5_000);
   await append(1);
   assert.equal(gateway.http2Count, http2Count);
-  await eventually("its end", () => gateway.http2Sockets.every((one) => one.closed) || undefined);
+  await eventually("its end", () => gateway.http2Sockets.every((one) => one.closed));
 });
 
 for (const hasHttp2 of [false, true]) {
@@ -190,7 +222,7 @@ for (const hasHttp2 of [false, true]) {
     };
     await eventually("a failed attempt", async () => {
       await append(CALLS_MIN);
-      return gateway.http2Sockets[0]?.closed || undefined;
+      return gateway.http2Sockets[0]?.closed;
     });
     await append(2 * CALLS_MIN);
     assert.deepEqual([gateway.http2Sockets.length, gateway.http1Count], [1, appended.length]);

@@ -1,5 +1,7 @@
 // Generated from src/client-core/produce-request.ts by "npm run generate". Do not edit.
 import { ByteWriter, varintSize, writeVarint } from "../base/bytes.js";
+/** V8 keeps arrays of up to this size in its heap, where they are much cheaper to allocate. */
+const HEAP_ARRAY_BYTES = 64;
 /** The whole ProduceRequest with its length before it: the data of ProduceStreamRequest's `batches`. */
 export function encodeRequest(batch, topic, topicId, producer, conditions = {}) {
     const head = encodeRequestHead(topic, topicId, producer, conditions);
@@ -12,13 +14,13 @@ export function encodeRequest(batch, topic, topicId, producer, conditions = {}) 
 }
 /** Everything of a ProduceRequest but its records, which may follow. */
 export function encodeRequestHead(topic, topicId, producer, { unchanged, nextOffset }) {
-    const head = new ByteWriter().u8(/* PRODUCE_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
+    const head = new ByteWriter(HEAP_ARRAY_BYTES).u8(/* PRODUCE_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
     if (nextOffset !== undefined)
         head.u8(/* PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_TAG */ 0x18).varint(nextOffset);
     if (topicId !== 0)
         head.u8(/* PRODUCE_REQUEST_TOPIC_ID_TAG */ 0x30).varint(topicId);
     if (producer !== undefined) {
-        const stamp = new ByteWriter()
+        const stamp = new ByteWriter(HEAP_ARRAY_BYTES)
             .u8(/* PRODUCER_ID_TAG */ 0x0a)
             .text(producer.id)
             .u8(/* PRODUCER_EPOCH_TAG */ 0x10)

@@ -139,11 +139,6 @@ export class ClientConnection extends Endpoint<ClientStream> {
     return stream;
   }
 
-  /** Writes the pending frames now, instead of at the end of the turn. */
-  flush(): void {
-    this.frames.flush();
-  }
-
   /** Accepts no more calls, and ends after the last one. */
   leave(): void {
     if (this.state === "ended") return;
@@ -301,8 +296,12 @@ export class ClientConnection extends Endpoint<ClientStream> {
     return this.messages.sendData(stream, bytes, onSent);
   }
 
-  endRequest(stream: ClientStream): void {
-    this.messages.sendEnd(stream, undefined, undefined);
+  endRequest(stream: ClientStream, bytes?: Uint8Array): void {
+    this.messages.sendEnd(stream, bytes, undefined);
+  }
+
+  flush(): void {
+    this.frames.flush();
   }
 
   cancel(stream: ClientStream): void {
@@ -471,6 +470,12 @@ export class ClientStream extends StreamState {
 
   end(): void {
     if (!this.isEnded) this.#connection.endRequest(this);
+  }
+
+  /** Sends the whole body, and writes it to the socket now instead of at the end of the turn. */
+  sendWhole(body: Uint8Array): void {
+    this.#connection.endRequest(this, body);
+    this.#connection.flush();
   }
 
   /** Aborts the call. The reader is not called any more. */

@@ -47,6 +47,12 @@ export async function sendGrowing(
     });
     const lastOffset = numberIn(batch.answer, PRODUCE_RESPONSE_LAST_OFFSET_TAG);
     if (lastOffset - batch.firstOffset + 1 === records.length) count = records.length;
+  } else if (isReady) {
+    // The batch does not wait for its turn, so it needs no timer for that.
+    batch = await sender.inTurn(() => {
+      sender.queue.push({ bytes, conditions });
+      return sender.deliver(endMs);
+    });
   } else {
     batch = await sender.send(bytes, conditions, endMs);
   }

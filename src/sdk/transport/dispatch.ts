@@ -1,5 +1,6 @@
 import { concat } from "../../base/bytes.ts";
 import { deferred } from "../../base/deferred.ts";
+import { globalFetch, type PostInit } from "./fetch-calls.ts";
 
 /** The part of undici's Dispatcher that is used here. */
 interface Dispatcher {
@@ -10,15 +11,10 @@ interface Dispatcher {
  * Sends a POST on the connections of Node.js's `fetch`, but without the copies that `fetch` makes of the body. They cost up
  * to a third of the CPU time of `appendAll`. Proxies and certificates that a program has set for `fetch` still apply.
  */
-export function dispatch(
-  dispatcher: Dispatcher,
-  url: string,
-  init: RequestInit & { readonly signal: AbortSignal },
-): Promise<Response> {
-  const { body, signal } = init;
+export function dispatch(dispatcher: Dispatcher, url: string, init: PostInit): Promise<Response> {
+  const { body, headers, signal } = init;
   signal.throwIfAborted();
   const { origin, pathname } = new URL(url);
-  const headers = Object.fromEntries(new Headers(init.headers));
   const request = { origin, path: pathname, method: "POST", headers, body };
   const { promise, resolve, reject } = deferred<Response>();
   let end = (_reason: unknown) => {};
@@ -49,7 +45,7 @@ export function dispatch(
     onComplete() {
       const whole = concat(parts) as Uint8Array<ArrayBuffer>;
       // Redirects are for `fetch`.
-      if (status >= 300 && status < 400) resolve(fetch(url, init));
+      if (status >= 300 && status < 400) resolve(globalFetch(url, init));
       else resolve(new Response(whole, { status, headers: fields }));
     },
     onError: reject,

@@ -15,13 +15,15 @@ const ANSWER_MS = 10_000;
 export const SLOW_LINE_BYTES_PER_MS = 32;
 
 export interface PostInit extends RequestInit {
+  /** By their names in lower case. A `Headers` object is slow to fill and to read. */
+  readonly headers: Readonly<Record<string, string>>;
   readonly body: Uint8Array<ArrayBuffer>;
   readonly signal: AbortSignal;
 }
 
 /** Failures of a connection that was not made, so that nothing was sent. Browsers do not tell. */
 const UNSENT =
-  /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|(?<!read |write )EHOSTUNREACH(?! read| write)|Connection(R| r)efused/;
+  /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|connect EHOSTUNREACH|ConnectionRefused|Connection refused/;
 
 /** The part of a `Response` that the client uses. Only the response to a tail must have a `body`. */
 export interface Answer
@@ -31,8 +33,9 @@ export interface Answer
 
 export type Fetch = (url: string, init: PostInit) => Promise<Answer>;
 
-/** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
-const globalFetch: Fetch = (url, init) => fetch(url, init);
+/** Looks up the runtime's `fetch` on each call, because a program may have replaced it. A replacement may expect `Headers`. */
+export const globalFetch = (url: string, init: PostInit): Promise<Response> =>
+  fetch(url, { ...init, headers: new Headers(init.headers) });
 
 /** What the client needs from its runtime. A simulation replaces these. */
 export type Platform = [
@@ -189,15 +192,15 @@ export class FetchCalls implements ReadCalls {
     fields?: Readonly<Record<string, string>>,
   ): Promise<Answer> {
     const type = `application/${format}`;
-    const headers = new Headers({
+    const headers: Record<string, string> = {
       ...fields,
       "content-type": type,
       "connect-protocol-version": "1",
-    });
-    if (timeoutMs) headers.set("connect-timeout-ms", `${timeoutMs}`);
+    };
+    if (timeoutMs) headers["connect-timeout-ms"] = `${timeoutMs}`;
     await this.loading;
     const token = await this.readToken();
-    if (token !== undefined) headers.set("authorization", `Bearer ${token}`);
+    if (token !== undefined) headers["authorization"] = `Bearer ${token}`;
     signal.throwIfAborted();
     let answer: Answer;
     try {

@@ -11,6 +11,8 @@ import { report } from "../logging.ts";
 import type { Logger } from "../types.ts";
 import { type Fetch, type FetchCalls, SLOW_LINE_BYTES_PER_MS } from "./fetch-calls.ts";
 
+const METHOD_PREFIX = "/proglog.v1.";
+
 /** A HealthCheckResponse has two bytes: a tag, and the status. */
 const STATUS_BYTES = "2";
 const SERVING = 1;
@@ -108,8 +110,8 @@ export function watchHealth(
     };
     const { length } = init.body;
     const mayDelayProbes = length > SMALL_BYTES && url.startsWith("https:");
-    const headers = new Headers(init.headers);
-    if (cluster.id && !olderUrls.has(url)) headers.set(CLUSTER_ID_HEADER, cluster.id);
+    const headers = { ...init.headers };
+    if (cluster.id && !olderUrls.has(url)) headers[CLUSTER_ID_HEADER] = cluster.id;
     const sent = send(target, { ...init, headers, signal: ending.signal });
     if (isPage && cluster.id) {
       // A browser does not say whether CORS has refused the request.
@@ -141,9 +143,10 @@ export function watchHealth(
   };
 
   calls.send = (target, init) => {
-    const [url = "", method] = target.split("/proglog.v1.");
-    const isWatched = method !== undefined && health.hasAlternative(url);
-    return isWatched ? sendWatched(url, method, target, init) : send(target, init);
+    const pathAt = target.indexOf(METHOD_PREFIX);
+    const url = target.slice(0, pathAt);
+    if (pathAt < 0 || !health.hasAlternative(url)) return send(target, init);
+    return sendWatched(url, target.slice(pathAt + METHOD_PREFIX.length), target, init);
   };
   return calls;
 }

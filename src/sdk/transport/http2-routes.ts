@@ -5,7 +5,7 @@
  * to URLs at which `fetch` has just succeeded. So no call waits for one, or fails because one cannot be opened.
  */
 
-import type { Answer, Fetch } from "./fetch-calls.ts";
+import { type Answer, type Fetch, globalFetch } from "./fetch-calls.ts";
 import { isFetchDefault } from "./node-fetch.ts";
 import type { Http2Connection } from "./node-http2.ts";
 import { SMALL_BODY_BYTES_MAX, systemFetch } from "./node-network.ts";
@@ -52,7 +52,7 @@ export class Http2Routes {
   }
 
   async #fetch(url: string, ...[target, init]: Parameters<Fetch>): Promise<Answer> {
-    const answer = await fetch(target, init);
+    const answer = await globalFetch(target, init);
     if (!answer.ok || answer.redirected) return answer;
     const route = this.#routeOf(url);
     if (route.isOpening || route.connection?.isReady) return answer;

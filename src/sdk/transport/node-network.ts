@@ -2,17 +2,17 @@
 
 import { connect } from "node:net";
 import { dispatch } from "./dispatch.ts";
-import type { Fetch } from "./fetch-calls.ts";
+import { type Fetch, globalFetch } from "./fetch-calls.ts";
 import { DISPATCHER, IS_NODE, isBuiltIn } from "./node-fetch.ts";
 
 /** For a larger body, the copies cost more than the call itself. */
 export const SMALL_BODY_BYTES_MAX = 2 ** 16;
 
-/** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
+/** Like `globalFetch`, but Node.js does not copy a large body. */
 export const systemFetch: Fetch = async (url, init) => {
   const isLarge = init.body.length > SMALL_BODY_BYTES_MAX;
   const dispatcher = isLarge && IS_NODE && isBuiltIn(fetch) && Reflect.get(globalThis, DISPATCHER);
-  return await (dispatcher ? dispatch(dispatcher, url, init) : fetch(url, init));
+  return await (dispatcher ? dispatch(dispatcher, url, init) : globalFetch(url, init));
 };
 
 export function endpointOf(url: string): { host: string; port: number } {

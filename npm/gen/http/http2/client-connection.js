@@ -118,10 +118,6 @@ export class ClientConnection extends Endpoint {
             this.leave();
         return stream;
     }
-    /** Writes the pending frames now, instead of at the end of the turn. */
-    flush() {
-        this.frames.flush();
-    }
     /** Accepts no more calls, and ends after the last one. */
     leave() {
         if (this.state === "ended")
@@ -275,8 +271,11 @@ export class ClientConnection extends Endpoint {
     send(stream, bytes, onSent) {
         return this.messages.sendData(stream, bytes, onSent);
     }
-    endRequest(stream) {
-        this.messages.sendEnd(stream, undefined, undefined);
+    endRequest(stream, bytes) {
+        this.messages.sendEnd(stream, bytes, undefined);
+    }
+    flush() {
+        this.frames.flush();
     }
     cancel(stream) {
         if (!stream.isOpen)
@@ -419,6 +418,11 @@ export class ClientStream extends StreamState {
     end() {
         if (!this.isEnded)
             this.#connection.endRequest(this);
+    }
+    /** Sends the whole body, and writes it to the socket now instead of at the end of the turn. */
+    sendWhole(body) {
+        this.#connection.endRequest(this, body);
+        this.#connection.flush();
     }
     /** Aborts the call. The reader is not called any more. */
     cancel() {

@@ -1,15 +1,15 @@
 // Generated from src/sdk/transport/dispatch.ts by "npm run generate". Do not edit.
 import { concat } from "../../base/bytes.js";
 import { deferred } from "../../base/deferred.js";
+import { globalFetch } from "./fetch-calls.js";
 /**
  * Sends a POST on the connections of Node.js's `fetch`, but without the copies that `fetch` makes of the body. They cost up
  * to a third of the CPU time of `appendAll`. Proxies and certificates that a program has set for `fetch` still apply.
  */
 export function dispatch(dispatcher, url, init) {
-    const { body, signal } = init;
+    const { body, headers, signal } = init;
     signal.throwIfAborted();
     const { origin, pathname } = new URL(url);
-    const headers = Object.fromEntries(new Headers(init.headers));
     const request = { origin, path: pathname, method: "POST", headers, body };
     const { promise, resolve, reject } = deferred();
     let end = (_reason) => { };
@@ -42,7 +42,7 @@ export function dispatch(dispatcher, url, init) {
             const whole = concat(parts);
             // Redirects are for `fetch`.
             if (status >= 300 && status < 400)
-                resolve(fetch(url, init));
+                resolve(globalFetch(url, init));
             else
                 resolve(new Response(whole, { status, headers: fields }));
         },

@@ -9,9 +9,9 @@ import { envelope, messagesIn } from "./envelopes.js";
 const ANSWER_MS = 10_000;
 export const SLOW_LINE_BYTES_PER_MS = 32;
 /** Failures of a connection that was not made, so that nothing was sent. Browsers do not tell. */
-const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|(?<!read |write )EHOSTUNREACH(?! read| write)|Connection(R| r)efused/;
-/** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
-const globalFetch = (url, init) => fetch(url, init);
+const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|connect EHOSTUNREACH|ConnectionRefused|Connection refused/;
+/** Looks up the runtime's `fetch` on each call, because a program may have replaced it. A replacement may expect `Headers`. */
+export const globalFetch = (url, init) => fetch(url, { ...init, headers: new Headers(init.headers) });
 /** Calls one of several servers with `fetch`, by the Connect protocol, with messages in their encoding. */
 export class FetchCalls {
     #token;
@@ -111,17 +111,17 @@ export class FetchCalls {
     /** @param fields further header fields @throws {LogError} */
     async post(server, method, format, body, signal, timeoutMs, fields) {
         const type = `application/${format}`;
-        const headers = new Headers({
+        const headers = {
             ...fields,
             "content-type": type,
             "connect-protocol-version": "1",
-        });
+        };
         if (timeoutMs)
-            headers.set("connect-timeout-ms", `${timeoutMs}`);
+            headers["connect-timeout-ms"] = `${timeoutMs}`;
         await this.loading;
         const token = await this.readToken();
         if (token !== undefined)
-            headers.set("authorization", `Bearer ${token}`);
+            headers["authorization"] = `Bearer ${token}`;
         signal.throwIfAborted();
         let answer;
         try {

@@ -10,6 +10,7 @@ import { ClusterChoice } from "../../client-core/cluster-choice.js";
 import { decodeError, LogError } from "../log-error.js";
 import { report } from "../logging.js";
 import { SLOW_LINE_BYTES_PER_MS } from "./fetch-calls.js";
+const METHOD_PREFIX = "/proglog.v1.";
 /** A HealthCheckResponse has two bytes: a tag, and the status. */
 const STATUS_BYTES = "2";
 const SERVING = 1;
@@ -109,9 +110,9 @@ export function watchHealth(calls, logger, tryConnecting) {
         };
         const { length } = init.body;
         const mayDelayProbes = length > SMALL_BYTES && url.startsWith("https:");
-        const headers = new Headers(init.headers);
+        const headers = { ...init.headers };
         if (cluster.id && !olderUrls.has(url))
-            headers.set(CLUSTER_ID_HEADER, cluster.id);
+            headers[CLUSTER_ID_HEADER] = cluster.id;
         const sent = send(target, { ...init, headers, signal: ending.signal });
         if (isPage && cluster.id) {
             // A browser does not say whether CORS has refused the request.
@@ -144,9 +145,11 @@ export function watchHealth(calls, logger, tryConnecting) {
         return new Response(body, { headers: answer.headers });
     };
     calls.send = (target, init) => {
-        const [url = "", method] = target.split("/proglog.v1.");
-        const isWatched = method !== undefined && health.hasAlternative(url);
-        return isWatched ? sendWatched(url, method, target, init) : send(target, init);
+        const pathAt = target.indexOf(METHOD_PREFIX);
+        const url = target.slice(0, pathAt);
+        if (pathAt < 0 || !health.hasAlternative(url))
+            return send(target, init);
+        return sendWatched(url, target.slice(pathAt + METHOD_PREFIX.length), target, init);
     };
     return calls;
 }

@@ -5,6 +5,7 @@
  * A call uses HTTP/2 only if a connection is ready for it, and otherwise `fetch`. Connections are opened in the background,
  * to URLs at which `fetch` has just succeeded. So no call waits for one, or fails because one cannot be opened.
  */
+import { globalFetch } from "./fetch-calls.js";
 import { isFetchDefault } from "./node-fetch.js";
 import { SMALL_BODY_BYTES_MAX, systemFetch } from "./node-network.js";
 /** Reads, tails and health checks keep their own connections, so that they and these calls cannot delay each other. */
@@ -35,7 +36,7 @@ export class Http2Routes {
             connection?.retire();
     }
     async #fetch(url, ...[target, init]) {
-        const answer = await fetch(target, init);
+        const answer = await globalFetch(target, init);
         if (!answer.ok || answer.redirected)
             return answer;
         const route = this.#routeOf(url);

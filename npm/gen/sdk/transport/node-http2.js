@@ -103,9 +103,7 @@ export class Http2Connection {
                         reject(lostError(this.#url, cause));
                 },
             });
-            stream.write(body);
-            stream.end();
-            connection.flush();
+            stream.sendWhole(body);
             if (!stream.isOpen)
                 return;
             // The server is already working while these run.
@@ -127,15 +125,15 @@ function dial(url, scheme) {
     return socket;
 }
 function requestFields(path, { body, headers }) {
-    const fields = {
+    return new FieldSection(undefined, {
         ":method": "POST",
         ":path": path,
         "content-length": body.length,
         "user-agent": USER_AGENT,
-    };
-    for (const [name, value] of headers instanceof Headers ? headers : new Headers(headers))
-        fields[name] = value;
-    return new FieldSection(undefined, fields);
+        ...headers,
+        // The token may be empty, and HTTP/2 forbids a space at the end of a value.
+        authorization: headers["authorization"]?.trim() ?? [],
+    });
 }
 function lostError(url, cause) {
     const failed = { code: "unavailable", isRetryable: true, mayBeDone: true, cause };

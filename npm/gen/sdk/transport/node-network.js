@@ -2,14 +2,15 @@
 /** The client's use of the network outside browsers. */
 import { connect } from "node:net";
 import { dispatch } from "./dispatch.js";
+import { globalFetch } from "./fetch-calls.js";
 import { DISPATCHER, IS_NODE, isBuiltIn } from "./node-fetch.js";
 /** For a larger body, the copies cost more than the call itself. */
 export const SMALL_BODY_BYTES_MAX = 2 ** 16;
-/** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
+/** Like `globalFetch`, but Node.js does not copy a large body. */
 export const systemFetch = async (url, init) => {
     const isLarge = init.body.length > SMALL_BODY_BYTES_MAX;
     const dispatcher = isLarge && IS_NODE && isBuiltIn(fetch) && Reflect.get(globalThis, DISPATCHER);
-    return await (dispatcher ? dispatch(dispatcher, url, init) : fetch(url, init));
+    return await (dispatcher ? dispatch(dispatcher, url, init) : globalFetch(url, init));
 };
 export function endpointOf(url) {
     const { hostname, port, protocol } = new URL(url);
