@@ -63,7 +63,8 @@ have separate budgets. Those of end users and anonymous callers together borrow 
     table(["Budget", "MiB", "Reserve", "Holds", "When it is full"], requestRows()),
     REQUEST_RULES,
     "## State of clients",
-    `Except for \`proposals\`, these budgets keep growing beyond 2 GiB. A partition's leader or the coordinator decides by its
+    `Except for \`proposals\` and \`kafka_transactional_ids\`, these budgets keep growing beyond 2 GiB.
+A partition's leader or the coordinator decides by its
 own limit and its own replicas. One topic, or in a coordinator one caller, can use half of what the others leave. Members,
 offsets and transactions that already exist can grow to three quarters.`,
     table(
