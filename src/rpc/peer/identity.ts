@@ -12,8 +12,8 @@ export const PEER_LIMITS = {
   /** Another message is sent as long as fewer bytes of a stream are unacknowledged. */
   controlWindowBytes: 256 * KIB,
   payloadWindowBytes: 4 * MIB,
-  /** Messages of one turn of the event loop are sent together, up to about so many bytes. */
-  requestBytesTarget: MIB,
+  /** Messages share a request up to this size. A large entry travels alone, so its receiver need not copy it out. */
+  requestBytesTarget: 128 * KIB,
   /** Raft messages in one message of a stream. */
   requestMessagesMax: 16_384,
   /** Bytes of one received message of a stream: the largest batch must fit. */
