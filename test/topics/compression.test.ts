@@ -93,23 +93,45 @@ test("every replica compresses its closed segments while the setting is on, and 
   for (const { node } of cluster.running()) await assertRecords(cluster, node, 0, 420);
 });
 
-test("while appends wait, a round compresses only one segment, and the others follow afterwards", async () => {
-  const cluster = await three();
-  const { name, node } = await cluster.leads(TOPIC);
-  const ordinaryCount = () =>
-    cluster.files(name, TOPIC).filter((path) => /\/\d{20}\.log$/.test(path)).length;
+/** Queues a proposal behind one that never finishes. @returns a function that withdraws it */
+function keepAppendWaiting(node: Node): () => void {
   const { flowControl } = node.work.raft.options;
-  // A partition whose first proposal never finishes keeps its second one waiting.
   const importer = flowControl.forPartition(999);
   const proposal = { bytes: flowControl.limits.partitionBytesMax, start() {} };
   assert.deepEqual([importer.request(proposal), importer.request(proposal)], [true, false]);
   importer.stall();
+  return () => importer.withdraw(proposal);
+}
+
+function countOrdinarySegments(cluster: Several, server: string, topic: string): number {
+  return cluster.files(server, topic).filter((path) => /\/\d{20}\.log$/.test(path)).length;
+}
+
+test("while appends wait, the topics still take turns at compression", async () => {
+  const cluster = await three();
+  await cluster.create("other", SETTINGS);
+  const { name, node } = await cluster.leads(TOPIC);
+  keepAppendWaiting(node);
+  const topics = [TOPIC, "other"];
+  for (const topic of topics)
+    for (let left = 8; left > 0; left -= 1)
+      await cluster.append(topic, ...Array<string>(100).fill("a".repeat(VALUE_BYTES)));
+  await cluster.clock.advance(4 * node.work.settings.retentionIntervalMs);
+  const counts = topics.map((topic) => countOrdinarySegments(cluster, name, topic));
+  assert.ok(Math.max(...counts) < 8 && Math.min(...counts) > 1, `${counts}`);
+});
+
+test("while appends wait, a round compresses only one segment, and the others follow afterwards", async () => {
+  const cluster = await three();
+  const { name, node } = await cluster.leads(TOPIC);
+  const ordinaryCount = () => countOrdinarySegments(cluster, name, TOPIC);
+  const withdraw = keepAppendWaiting(node);
   await append(cluster, 51, () => false);
   const before = ordinaryCount();
   await cluster.until(() => ordinaryCount() < before);
   await cluster.clock.advance(node.work.settings.retentionIntervalMs / 2);
   assert.equal(ordinaryCount(), before - 1);
-  importer.withdraw(proposal);
+  withdraw();
   await cluster.clock.advance(2 * node.work.settings.retentionIntervalMs);
   assert.equal(ordinaryCount(), 1);
 });

@@ -80,6 +80,8 @@ export class Retention {
   #rewriteBytes = 0;
   /** Time that compaction has not paused yet, since it was too short. */
   #owedMs = 0;
+  /** The topic of the last compressed segment. The turns continue after it, also in the next round. */
+  #lastCompressedId: number | undefined;
 
   constructor(node: LocalNode, archiver: Archiver, stopping: AbortSignal) {
     this.#node = node;
@@ -297,7 +299,9 @@ export class Retention {
     const passed = new Map<number, number>();
     for (let hasAdvanced = true; hasAdvanced; ) {
       hasAdvanced = false;
-      for (const topic of this.#node.replicaIndex.using("compression")) {
+      const topics = this.#node.replicaIndex.using("compression");
+      const first = topics.findIndex(({ entry }) => entry.id === this.#lastCompressedId) + 1;
+      for (const topic of [...topics.slice(first), ...topics.slice(0, first)]) {
         const { entry, machine, checkpointer } = topic;
         const { compactor, compressor } = machine;
         if (this.#stopping.aborted) return;
@@ -313,6 +317,7 @@ export class Retention {
         try {
           const contendedPart = await this.#compress(topic, segment);
           this.#failed.delete(entry.id);
+          this.#lastCompressedId = entry.id;
           if (contendedPart > CONTENDED_PART_MAX) return;
           hasAdvanced = true;
         } catch (error) {
