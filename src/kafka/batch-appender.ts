@@ -46,6 +46,9 @@ interface Received extends Batch {
   readonly buffer: PooledBuffer | undefined;
 }
 
+/** The form in which an append needs its records: converted, as they were sent, or both because their keys are checked. */
+type Form = "converted" | "kept" | "both";
+
 interface Converted extends ConvertedRecords {
   /** Returns its buffers to the pool. */
   readonly release: () => void;
@@ -103,8 +106,8 @@ export class BatchAppender {
     const call = this.#call;
     const claim = batch.isTransactional ? this.#claimOf(batch) : undefined;
     const isPlain = batch.codec === 0 && batch.body.length < KEPT_BYTES_MIN;
-    const mayKeep = !isPlain && (await this.#mayKeep(address, batch));
-    let converted: Converted | undefined = await this.#convert(batch, mayKeep);
+    const form = isPlain ? "converted" : await this.#formOf(address, batch);
+    let converted: Converted | undefined = await this.#convert(batch, form);
     const addedBytes = Math.max(0, converted.recordBytes - batch.body.length);
     const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
     this.#meter(addedBytes);
@@ -115,7 +118,7 @@ export class BatchAppender {
       converted = undefined;
       await growth.take();
     }
-    converted ??= await this.#convert(batch, mayKeep).catch((thrown: unknown) => {
+    converted ??= await this.#convert(batch, form).catch((thrown: unknown) => {
       growth.release();
       throw thrown;
     });
@@ -151,31 +154,32 @@ export class BatchAppender {
     return (await this.#call.run(CHECK_KAFKA_APPEND, address)).showsAppendTime;
   }
 
-  /** Whether the topic stores batches as they are sent. */
-  async #mayKeep(address: TopicRequest, { codec }: Batch): Promise<boolean> {
+  async #formOf(address: TopicRequest, { codec }: Batch): Promise<Form> {
     try {
-      return (await this.#call.run(CHECK_KAFKA_APPEND, address)).keepsBatches;
+      const { checksKeys, keepsBatches } = await this.#call.run(CHECK_KAFKA_APPEND, address);
+      if (!keepsBatches) return "converted";
+      return checksKeys ? "both" : "kept";
     } catch (thrown) {
       // Nothing is decompressed for a caller without a grant on the topic, or for a partition that is led elsewhere.
       if (codec !== 0 || hasReason(thrown, "ACCESS_DENIED")) throw thrown;
       // The append reports the error, unless the caller lacks a grant on a key. That denial comes first.
-      return false;
+      return "converted";
     }
   }
 
-  async #convert(batch: Received, mayKeep: boolean): Promise<Converted> {
-    if (batch.codec === 0) return this.#convertBody(batch, batch.body, mayKeep);
+  async #convert(batch: Received, form: Form): Promise<Converted> {
+    if (batch.codec === 0) return this.#convertBody(batch, batch.body, form);
     return await this.#decompress(batch, ({ bytes, isStandard }) =>
-      this.#convertBody(batch, bytes, mayKeep && isStandard),
+      this.#convertBody(batch, bytes, isStandard ? form : "converted"),
     );
   }
 
   /** @param body the records of `batch`, which are valid only during this call */
-  #convertBody(batch: Received, body: Uint8Array, mayKeep: boolean): Converted {
+  #convertBody(batch: Received, body: Uint8Array, form: Form): Converted {
     const call = this.#call;
     const { batchBytesMax } = call.server.limits;
     try {
-      const kept = mayKeep ? this.#keep(batch, body) : undefined;
+      const kept = form === "converted" ? undefined : this.#keep(batch, body, form);
       if (kept !== undefined) return kept;
       const { allocate, release } = call.borrowBuffers();
       return { ...convertRecords(batch, body, batchBytesMax, allocate), release };
@@ -186,11 +190,13 @@ export class BatchAppender {
   }
 
   /** @returns undefined if the batch has to be converted, which also finds the error in an invalid header name */
-  #keep(batch: Received, body: Uint8Array): Converted | undefined {
+  #keep(batch: Received, body: Uint8Array, form: Form): Converted | undefined {
     const { buffers, server } = this.#call;
     const checked = checkRecords(batch, body, server.limits.batchBytesMax, isValidHeaderName);
     const records = keepBatch({ ...batch, bodyBytes: body.length }, checked, buffers);
     if (records === undefined) return undefined;
+    // A later conversion would decompress the batch again, on the main thread and outside the caller's share.
+    if (form === "both") records.convert(body);
     const { buffer } = batch;
     buffer?.retain();
     const release = () => {

@@ -5,6 +5,7 @@ import { type TestContext, test } from "node:test";
 import { gzipSync, zstdCompressSync, zstdDecompressSync } from "node:zlib";
 import { API_VERSIONS, CREATE_TOPICS, FETCH } from "../../src/kafka/gen/messages.ts";
 import { BATCH, ZSTD } from "../../src/storage/batches/kafka-format.ts";
+import { KeptBatch } from "../../src/storage/batches/kept-batch.ts";
 import { eventually } from "../support/eventually.ts";
 import { readsOf } from "../support/store-reads.ts";
 import {
@@ -173,6 +174,32 @@ test("a batch that would be stored as it is has its header names checked", async
     const { records } = await fetchFrom(known, TOPIC, baseOffset);
     assert.deepEqual(records.at(-1)?.headers, [["a", ""]]);
   }
+});
+
+test("the checks of a batch's keys do not decompress it again", async (t) => {
+  const { connect, known, run, token } = await start(t);
+  const original = Object.getOwnPropertyDescriptor(KeptBatch.prototype, "bytes") ?? assert.fail();
+  t.after(() => void Object.defineProperty(KeptBatch.prototype, "bytes", original));
+  let readCount = 0;
+  Object.defineProperty(KeptBatch.prototype, "bytes", {
+    // The compressed form is unreadable while the records are read.
+    get(this: KeptBatch) {
+      readCount += 1;
+      this.stored.kafka.reverse();
+      const bytes = original.get?.call(this);
+      this.stored.kafka.reverse();
+      return bytes;
+    },
+  });
+  const send = async (client: WireClient, topic: string, key: string | null) =>
+    (await produce(client, topic, batchOf(recordsAt(0, { key }), WITH_ZSTD))).errorCode;
+  await run("topic create keyed --partitions 2 --partitioning key --compression on");
+  assert.equal(await send(known, "keyed", null), 0);
+  const grants = [{ actions: ["ACTION_APPEND"], topic: TOPIC, key: "mine" }];
+  const narrow = await connect(await token("narrow", { grants }));
+  assert.equal(await send(narrow, TOPIC, "mine"), 0);
+  assert.notEqual(await send(narrow, TOPIC, "other"), 0);
+  assert.ok(readCount >= 3);
 });
 
 test("a batch is sent in part after a trim inside it, and if it exceeds the consumer's limit", async (t) => {

@@ -40,10 +40,12 @@ const TO_THIS_LEADER = { ...AT_LEADER_ONLY, isWrite: true };
 /** Checks that this server leads a partition, and that the caller may append to some part of it. */
 export const CHECK_KAFKA_APPEND = operation(
   withUse(TO_THIS_LEADER, () => ANY_PART),
-  async (node, request) => {
-    const { settings } = node.topicOf(request).info;
+  async (node, request, { access }) => {
+    const { info, partition } = node.topicOf(request);
+    const { settings } = info;
     return {
       keepsBatches: settings.compression === 1 && settings.stampWriter !== 1,
+      checksKeys: partition?.topic.isByKey === true || access.narrowUse !== undefined,
       showsAppendTime: showsAppendTime(settings),
     };
   },

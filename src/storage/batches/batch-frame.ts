@@ -103,10 +103,18 @@ export function leadingBatchFrames({ bytes, ends, offsets }: StoredRuns): BatchF
   return frames;
 }
 
-/** The records of a batch, before its supplement is applied. @throws {Error} if it is malformed */
-export function convertStored(batch: StoredBatch, allocate?: Allocate): RecordSpans<Uint32Array> {
+/**
+ * The records of a batch, before its supplement is applied.
+ * @param body its decompressed records, if the caller has them
+ * @throws {Error} if it is malformed
+ */
+export function convertStored(
+  batch: StoredBatch,
+  allocate?: Allocate,
+  body = bodyOf(batch),
+): RecordSpans<Uint32Array> {
   const header = { baseTimeMs: batch.baseTimeMs, count: batch.recordCount };
-  return convertRecords(header, bodyOf(batch), DECLARED_BYTES_MAX, allocate).records;
+  return convertRecords(header, body, DECLARED_BYTES_MAX, allocate).records;
 }
 
 /** @param allocate is called once, for the records @throws STORE_CORRUPT */

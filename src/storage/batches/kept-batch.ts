@@ -87,10 +87,16 @@ export class KeptBatch implements RecordSpans<Uint32Array> {
   }
 
   get bytes(): Uint8Array {
-    this.#bytes ??= convertStored(this.stored, (byteCount) => {
+    return this.#bytes ?? this.convert();
+  }
+
+  /** Computes {@link bytes}. @param body the decompressed records, without which the batch is decompressed again */
+  convert(body?: Uint8Array): Uint8Array {
+    const allocate = (byteCount: number) => {
       this.#converted = this.#pool?.take(byteCount);
       return this.#converted?.bytes;
-    }).bytes;
+    };
+    this.#bytes ??= convertStored(this.stored, allocate, body).bytes;
     return this.#bytes;
   }
 
