@@ -67,3 +67,18 @@ def test_a_dropped_client_sends_its_appends_and_ends_its_threads(url: str, topic
             alive[0].join(0.1)
     assert not alive
     assert [one.text() for one in topic.read()] == ["first", "last"]
+
+
+def test_sequential_appends_start_no_threads(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    topic.append("first")
+    started: list[threading.Thread] = []
+    original = threading.Thread.start
+
+    def counting(thread: threading.Thread) -> None:
+        started.append(thread)
+        original(thread)
+
+    monkeypatch.setattr(threading.Thread, "start", counting)
+    for _ in range(20):
+        topic.append("next")
+    assert not started

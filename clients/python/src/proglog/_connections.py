@@ -1,6 +1,6 @@
 """The gRPC channels to the servers.
 
-Calls use the futures of grpcio's synchronous API. `grpc.aio` shares one poller between all event
+Calls use grpcio's synchronous API, mostly futures. `grpc.aio` shares one poller between all event
 loops of a process, so it would disturb a program that uses it on a loop of its own.
 """
 
@@ -13,6 +13,7 @@ import os
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -20,11 +21,13 @@ import grpc
 
 from ._errors import LogError, from_rpc, metadata_of
 from ._gevent import uncount_channel
-from ._tasks import post
+from ._tasks import Threads, post
 
 HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 # A HealthCheckResponse with the status SERVING.
 SERVING = b"\x08\x01"
+
+_PRODUCE = "/proglog.v1.LogService/Produce"
 
 # Long polls occupy streams, of which servers and proxies allow a limited number per connection.
 _CALLS_PER_CHANNEL = 100
@@ -123,6 +126,7 @@ class Credentials:
 class Connections:
     def __init__(self, credentials: Credentials) -> None:
         self._ca, self._key, self._cert = credentials.ca, credentials.key, credentials.cert
+        self._threads = Threads("proglog-call")
         self._channels: dict[tuple[str, bool], list[_Channel]] = {}
 
     async def call(
@@ -144,6 +148,10 @@ class Connections:
             channels.append(used)
         used.call_count += 1
         try:
+            if path == _PRODUCE and used.call_count == 1:
+                return await self._threads.run(
+                    partial(_call_blocking, used.channel, path, request, timeout, headers)
+                )
             return await _call(used.channel, path, request, timeout, headers)
         except grpc.RpcError as failure:
             error: LogError = from_rpc(failure, url)
@@ -167,6 +175,7 @@ class Connections:
                     one.close()
 
     def close(self) -> None:
+        self._threads.close()
         for channels in self._channels.values():
             for one in channels:
                 one.close()
@@ -182,6 +191,23 @@ class Connections:
         key, cert = (None, None) if is_anonymous else (self._key, self._cert)
         credentials = grpc.ssl_channel_credentials(self._ca, key, cert)
         return grpc.secure_channel(target, credentials, options)
+
+
+def _call_blocking(
+    channel: grpc.Channel,
+    path: str,
+    request: bytes,
+    timeout: float,
+    headers: Sequence[tuple[str, str]],
+) -> tuple[bytes, dict[str, str | bytes]]:
+    """Avoid the thread that grpcio starts for each future on an otherwise idle channel.
+
+    Only closing the channel cancels this call. That suits appends, which are abandoned only
+    together with their channel.
+    """
+    method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(path)
+    response, call = method.with_call(request, timeout, tuple(headers))
+    return response, metadata_of(call.initial_metadata())
 
 
 async def _call(

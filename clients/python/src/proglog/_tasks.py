@@ -162,13 +162,14 @@ def wait_for_end(future: concurrent.futures.Future[T]) -> None:
 
 
 class Threads:
-    """Runs a program's blocking functions, each on an idle thread or a new one.
+    """Runs blocking functions, each on an idle thread or a new one.
 
     A ThreadPoolExecutor would refuse work once the main thread has ended, and would keep the
     process alive for a handler that the program has abandoned.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, name: str = "proglog-handler") -> None:
+        self._name = name
         self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._idle = threading.Semaphore(0)
 
@@ -187,7 +188,7 @@ class Threads:
                 future.set_result(result)
 
         if not self._idle.acquire(blocking=False):
-            threading.Thread(target=self._serve, name="proglog-handler", daemon=True).start()
+            threading.Thread(target=self._serve, name=self._name, daemon=True).start()
         self._jobs.put(job)
         return wrap(future)
 
