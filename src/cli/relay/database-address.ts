@@ -63,6 +63,7 @@ function problemOf(address: DatabaseAddress): string | undefined {
     if (name === "password" || !/password\s*=|\w\w:\/\//i.test(value)) continue;
     return `${name} contains a password or a URL. In a URL, put ? before the first parameter, and & before the others`;
   }
+  if (/^[^/].*@/s.test(host)) return "the @ before the host must not be percent-encoded";
   if (host.includes(",")) return "specify only one host";
   if (!/^[1-9]\d*$/.test(port) || Number(port) > 65_535) return "the port is invalid";
   if (!/^\d{0,6}$/.test(address.connect_timeout)) return "connect_timeout must be in seconds";

@@ -37,9 +37,21 @@ export interface FailedRow extends RowIdentity {
   readonly error: string | null;
 }
 
+interface HeldRow {
+  readonly ctid: string;
+  readonly id: string;
+  readonly orderKey: string;
+  readonly hasFailed: boolean;
+}
+
 type LockedRow<T> = T & { readonly orderKey: string };
 
-const IDENTIFIED = "NOT held AND id = ANY($1::bigint[]) AND record_id = ANY($2::uuid[])";
+/**
+ * Selects the rows of {@link parametersOf}. With stale statistics, the planner would scan all ready rows for the list of
+ * `id`s, so IS TRUE leaves it only their range. That has few other rows, because the oldest rows are read first.
+ */
+const IDENTIFIED = `NOT held AND id BETWEEN $1::bigint AND $2::bigint
+  AND (id = ANY($3::bigint[]) AND record_id = ANY($4::uuid[])) IS TRUE`;
 
 /** The relay's statements on the table. All methods throw {@link DatabaseError}. */
 export class Outbox {
@@ -146,7 +158,7 @@ export class Outbox {
   async delete(rows: readonly RowIdentity[]): Promise<void> {
     if (rows.length === 0) return;
     const sql = `DELETE FROM ${this.#table} WHERE ${this.#unlocked(IDENTIFIED)} RETURNING id`;
-    const deleted = await this.#session.query(sql, arraysOf(rows));
+    const deleted = await this.#session.query(sql, parametersOf(rows));
     if (deleted.length < rows.length) await this.#collectLocked(rows, this.#toDelete);
   }
 
@@ -154,11 +166,11 @@ export class Outbox {
   async mark(rows: readonly FailedRow[], { held }: { readonly held: boolean }): Promise<void> {
     if (rows.length === 0) return;
     const errors = Object.fromEntries(rows.map(({ id, error }) => [id, error?.toWellFormed()]));
-    const changed = `${IDENTIFIED} AND ($4 OR error IS DISTINCT FROM $3::jsonb ->> id::text)`;
+    const changed = `${IDENTIFIED} AND ($6 OR error IS DISTINCT FROM $5::jsonb ->> id::text)`;
     const marked = await this.#session.query(
-      `UPDATE ${this.#table} SET held = $4, error = $3::jsonb ->> id::text
+      `UPDATE ${this.#table} SET held = $6, error = $5::jsonb ->> id::text
        WHERE ${this.#unlocked(changed)} RETURNING id`,
-      [...arraysOf(rows), errors, held],
+      [...parametersOf(rows), errors, held],
     );
     if (held && marked.length < rows.length) await this.#collectLocked(rows, this.#toHold);
   }
@@ -180,7 +192,7 @@ export class Outbox {
   async #collectLocked<T extends RowIdentity>(rows: readonly T[], locked: LockedRow<T>[]) {
     const found = await this.#session.query<{ id: string; orderKey: string }>(
       `SELECT id, ${ORDER_KEY} AS "orderKey" FROM ${this.#table} WHERE ${IDENTIFIED}`,
-      arraysOf(rows),
+      parametersOf(rows),
     );
     const orderKeys = new Map(found.map(({ id, orderKey }) => [id, orderKey]));
     for (const row of rows) {
@@ -199,9 +211,9 @@ export class Outbox {
    * @returns the order key at which to continue, or undefined at the end
    */
   async release(from: bigint, count: number): Promise<bigint | undefined> {
-    const rows = await this.#session.query<{ id: string; orderKey: string; hasFailed: boolean }>(
-      `SELECT id, ${ORDER_KEY} AS "orderKey", error IS NOT NULL AS "hasFailed" FROM ${this.#table}
-       WHERE held AND ${ORDER_KEY} >= $1 ORDER BY 2, 1 LIMIT $2`,
+    const rows = await this.#session.query<HeldRow>(
+      `SELECT ctid, id, ${ORDER_KEY} AS "orderKey", error IS NOT NULL AS "hasFailed" FROM ${this.#table}
+       WHERE held AND ${ORDER_KEY} >= $1 ORDER BY "orderKey", id LIMIT $2`,
       [`${from}`, count],
     );
     if (rows.length === 0) return undefined;
@@ -212,12 +224,10 @@ export class Outbox {
       if (hasFailed) failedKey = orderKey;
     }
     // An operator may be correcting a row in an open transaction.
+    const chosen = "ctid = ANY($1::tid[]) AND (held AND id = ANY($2::bigint[])) IS TRUE";
     const released = await this.#session.query(
-      `UPDATE ${this.#table} SET held = false WHERE ctid = ANY(ARRAY(
-         SELECT ctid FROM ${this.#table} WHERE held AND id = ANY($1::bigint[])
-         ORDER BY id FOR UPDATE SKIP LOCKED
-       )) RETURNING id`,
-      [ids],
+      `UPDATE ${this.#table} SET held = false WHERE ${this.#unlocked(chosen)} RETURNING id`,
+      [rows.map(({ ctid }) => ctid), ids],
     );
     const { orderKey } = elementAt(rows, rows.length - 1);
     const isStuck = orderKey === failedKey || released.length < ids.length;
@@ -247,6 +257,9 @@ async function identifyDatabase(session: Session): Promise<string> {
   return `${system?.id ?? ""}/${found["name"]}`;
 }
 
-function arraysOf(rows: readonly RowIdentity[]): string[] {
-  return [`{${rows.map(({ id }) => id)}}`, `{${rows.map(({ recordId }) => recordId)}}`];
+function parametersOf(rows: readonly RowIdentity[]): string[] {
+  const ids = rows.map(({ id }) => BigInt(id));
+  const first = ids.reduce((least, id) => (id < least ? id : least));
+  const last = ids.reduce((most, id) => (id > most ? id : most));
+  return [`${first}`, `${last}`, `{${ids}}`, `{${rows.map(({ recordId }) => recordId)}}`];
 }

@@ -37,7 +37,7 @@ export function recordsOf(rows: readonly Row[]) {
   };
 }
 
-/** The UUID alone does not suffice, because an ORM may write its own default, such as zeros, into every row. */
+/** The `id` distinguishes the rows of a table that lacks its trigger, into which an ORM writes a constant UUID. */
 export function recordIdOf({ id, recordId }: RowIdentity): string {
   return `${recordId}-${id}`;
 }

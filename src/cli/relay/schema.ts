@@ -18,6 +18,7 @@ export function quoteTable(name: string): string {
 
 export function createTableSql(name: string): string {
   const table = quoteTable(name);
+  const setRecordId = table.replace(/"$/, '_record_id"');
   return `CREATE TABLE ${table} (
   topic      text NOT NULL,
   key        text,
@@ -34,5 +35,11 @@ export function createTableSql(name: string): string {
 CREATE INDEX ON ${table} (
   (${ORDER_KEY}), id
 ) WHERE held;
+-- An ORM may write a constant, which would make new rows look like old ones.
+CREATE OR REPLACE FUNCTION ${setRecordId}() RETURNS trigger
+  AS 'BEGIN NEW.record_id := gen_random_uuid(); RETURN NEW; END'
+  LANGUAGE plpgsql;
+CREATE TRIGGER set_record_id BEFORE INSERT ON ${table}
+  FOR EACH ROW EXECUTE FUNCTION ${setRecordId}();
 `;
 }

@@ -16,6 +16,9 @@ export class DatabaseError extends Error {
   }
 }
 
+/** PostgreSQL truncates longer names. */
+const NAME_BYTES_MAX = 63;
+
 /** These are start-up options, because a pooler would pass the effect of SET on to the application's connections. */
 const SETTINGS = [
   // An outbox is empty at one moment and huge at the next, so its statistics must not choose the plans.
@@ -67,6 +70,7 @@ export class Session {
       if (address.sslmode === "prefer" && messageOf(thrown).includes("does not support SSL")) {
         return await Session.open({ ...address, sslmode: "disable" }, timeoutMs);
       }
+      if (thrown instanceof pg.DatabaseError) thrown.message = hideUser(thrown.message, address);
       throw toDatabaseError(thrown);
     }
   }
@@ -89,6 +93,14 @@ export class Session {
     void this.#client.end();
     this.#client.connection.stream.destroy();
   }
+}
+
+/** PostgreSQL quotes the user that it refuses, which contains the password if a URL was mistyped. */
+function hideUser(message: string, { user }: DatabaseAddress): string {
+  if (user === "") return message;
+  const name = Buffer.from(user).toString("utf8", 0, NAME_BYTES_MAX);
+  const pattern = name.replace(/\W/g, "\\$&");
+  return message.replace(new RegExp(`(?<!\\w)${pattern}(?!\\w)`, "g"), "***");
 }
 
 function toDatabaseError(thrown: unknown): DatabaseError {

@@ -16,6 +16,10 @@ test("a wrong setup ends the relay with its cause, and without the password", as
   const url = (user: string) => postgres.url().replace("postgres@", `${user}@`);
   for (const [args, exitCode, message] of [
     [[url("reader:hunter22")], 6, /password authentication failed/],
+    [[url("reader%3Ahunter2:x")], 6, /authentication failed for user "\*\*\*"/],
+    [[url(`hunter2(${"é".repeat(40)}:x`)], 6, /authentication failed for user "\*\*\*/],
+    [[`${url("reader%3Ahunter2")}?host=${postgres.dir}`], 6, /role "\*\*\*" does not exist/],
+    [[url("a:x")], 6, /password authentication failed for user "\*\*\*"/],
     [[url("reader")], 6, /Set PGPASSWORD/],
     [[url("reader:hunter2")], 6, /needs SELECT, UPDATE and DELETE/],
     [[`${url("reader:hunter2")}?sslmode=require`], 6, /does not support SSL/],

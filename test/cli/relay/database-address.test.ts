@@ -32,6 +32,7 @@ test("a wrong command line is refused without quoting the password", async () =>
     ["relay", "postgres://localhost:1/hunter2@127.0.0.1/shop"],
     ["relay", "postgres://localhost:hunter2"],
     ["relay", url.replace("@", "%@")],
+    ["relay", "postgres://app%3Ahunter2%40127.0.0.1:1/shop"],
     ["relay", `${url}?password=a&hunter2`],
     ["relay", `${url}?sslmode=verify`],
     ["relay", `${url}?sslmode=verify-ca`],

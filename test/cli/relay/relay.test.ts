@@ -4,10 +4,13 @@
 // @schedule real-timers
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
+import { readDatabaseAddress } from "../../../src/cli/relay/database-address.ts";
+import { FIRST_ORDER_KEY, Outbox } from "../../../src/cli/relay/outbox.ts";
+import { Session } from "../../../src/cli/relay/session.ts";
 import { PROGLOG } from "../../support/child-process/cli.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
 import { startRelay as startProxy } from "../../support/held-relay.ts";
@@ -189,12 +192,45 @@ test("a row that another transaction has locked holds back only its key", async 
 });
 
 test("rows are not duplicates because an ORM has given them the same record_id", async (t) => {
-  const { start, sql, insert, untilRows, values } = await setUp(t, "--partitions 3");
-  await insert("NULL", "n", 9);
-  await sql("UPDATE proglog_outbox SET record_id = '00000000-0000-0000-0000-000000000000'");
+  const { start, sql, topic, recreate, untilRows, values } = await setUp(t, "--partitions 3");
+  const insert = async () => {
+    await sql(`INSERT INTO proglog_outbox (topic, value, record_id)
+      SELECT '${topic}', 'x', '00000000-0000-0000-0000-000000000000' FROM generate_series(1, 3)`);
+    await untilRows(0);
+  };
   start();
-  await untilRows(0);
-  assert.deepEqual((await values()).sort(), numbers(9));
+  await insert();
+  await recreate();
+  await insert();
+  await sql("TRUNCATE proglog_outbox RESTART IDENTITY");
+  await insert();
+  await sql("ALTER TABLE proglog_outbox DISABLE TRIGGER USER");
+  await insert();
+  assert.equal((await values()).length, 12);
+});
+
+test("no statement scans the backlog, although the statistics say that the table is empty", async (t) => {
+  const { postgres, sql, insert } = await setUp(t);
+  await sql("ALTER TABLE proglog_outbox SET (autovacuum_enabled = false); ANALYZE proglog_outbox");
+  await insert("n", "n", 30_000);
+  await sql("UPDATE proglog_outbox SET held = true WHERE id % 2 = 0");
+  const session = await Session.open(readDatabaseAddress(postgres.url(), {}), 120_000);
+  try {
+    const outbox = await Outbox.open(session, "proglog_outbox");
+    // The counter is not reset within a transaction.
+    await session.query("BEGIN");
+    const page = await outbox.read([]);
+    await outbox.mark(page, { held: true });
+    await outbox.delete(await outbox.read([]));
+    await outbox.release(FIRST_ORDER_KEY, 500);
+    const [read] = await session.query<{ count: string }>(
+      `SELECT seq_tup_read + idx_tup_fetch AS count FROM pg_stat_xact_user_tables
+       WHERE relname = 'proglog_outbox'`,
+    );
+    assert.ok(Number(read?.count) < 10_000, `${read?.count} rows were read`);
+  } finally {
+    session.close();
+  }
 });
 
 test("the rows of a truncated or recreated table are new, and restored ones are repeats", async (t) => {
@@ -202,7 +238,7 @@ test("the rows of a truncated or recreated table are new, and restored ones are 
     await setUp(t);
   const proxy = await startProxy(t, server.address);
   await insert("'a'", "1");
-  await sql("CREATE TABLE saved AS TABLE proglog_outbox");
+  const dump = execFileSync("pg_dump", ["--clean", "--table=proglog_outbox", postgres.url()]);
   const relay = start([postgres.url(), "--server", proxy.address, "--direct", "off"]);
   await untilRows(0);
   await recreate();
@@ -220,7 +256,7 @@ test("the rows of a truncated or recreated table are new, and restored ones are 
   await recreate();
   await insert("'a'", "4");
   await untilRows(0);
-  await sql("INSERT INTO proglog_outbox OVERRIDING SYSTEM VALUE TABLE saved");
+  execFileSync("psql", ["-X1", "--set=ON_ERROR_STOP=1", postgres.url()], { input: dump });
   await untilRows(0);
   assert.deepEqual(await values(), numbers(4));
 });
