@@ -17,6 +17,7 @@ export class Proxies {
   readonly #allowedBytes: number[] = [];
   /** For each server, the latest bytes that clients have sent to it. */
   readonly #seen: string[] = [];
+  readonly #silent = new Set<number>();
   #isFull = false;
   #heldText: string | undefined;
   #release: (() => void) | undefined;
@@ -44,10 +45,15 @@ export class Proxies {
     return this.#seen.findIndex((seen) => seen.includes(text));
   }
 
-  /** @param server the index of the only one whose responses are dropped */
-  dropResponses(afterBytes = 0, server?: number): void {
-    if (server === undefined) this.#allowedBytes.fill(afterBytes);
-    else this.#allowedBytes[server] = afterBytes;
+  /** New connections still complete their HTTP/2 handshake, before which gRPC sends no request. */
+  dropResponses(afterBytes = 0): void {
+    this.#allowedBytes.fill(afterBytes);
+  }
+
+  /** Relays nothing from the server with this index, as if it were frozen. */
+  silence(server: number): void {
+    this.#allowedBytes[server] = 0;
+    this.#silent.add(server);
   }
 
   /** Holds back the next request with this text, and what follows on its connection, until {@link release}. */
@@ -68,6 +74,7 @@ export class Proxies {
   async set(mode: "pass" | "refuse" | "full"): Promise<void> {
     this.#isFull = mode === "full";
     this.#allowedBytes.fill(Number.POSITIVE_INFINITY);
+    this.#silent.clear();
     for (const socket of this.#sockets) socket.destroy();
     for (const [port, listener] of this.#listeners) {
       if (mode === "refuse") listener.close();
@@ -114,12 +121,21 @@ export class Proxies {
       if (held === undefined) server.write(chunk);
       else held.push(chunk);
     });
+    let isFirst = true;
     server.on("data", (chunk: Buffer) => {
       const allowed = this.#allowedBytes[at] ?? 0;
       this.#allowedBytes[at] = Math.max(0, allowed - chunk.length);
       if (allowed > 0) client.write(chunk.subarray(0, allowed));
+      else if (isFirst && !this.#silent.has(at)) client.write(settingsFrameOf(chunk));
+      isFirst = false;
     });
   }
+}
+
+/** Returns the SETTINGS frame with which an HTTP/2 server begins, or no bytes for another protocol. */
+function settingsFrameOf(first: Buffer): Buffer {
+  const isSettings = first[0] === 0 && first[3] === 4;
+  return first.subarray(0, isSettings ? 9 + first.readUIntBE(0, 3) : 0);
 }
 
 /** Does what a server at its connection limit does: a reset for HTTP/1.1, and GOAWAY with ENHANCE_YOUR_CALM for HTTP/2. */

@@ -185,9 +185,9 @@ class Run {
       return this.#save(step, { name, secret });
     }
     if ("proxy" in step) {
-      if (step.proxy !== "drop-responses") return await this.#proxies.set(step.proxy);
-      const server = step.of && (await this.#servers.leaderOf(this.#topic));
-      return this.#proxies.dropResponses(step.afterBytes, server);
+      if (step.proxy === "drop-responses") return this.#proxies.dropResponses(step.afterBytes);
+      if (step.proxy !== "silence") return await this.#proxies.set(step.proxy);
+      return this.#proxies.silence(step.of ? await this.#servers.leaderOf(this.#topic) : 0);
     }
     if ("addresses" in step) return await this.#setAddresses(step);
     if ("relayedBytes" in step) {
@@ -256,8 +256,7 @@ class Run {
     this.#listed ??= await Proxies.start(targets);
     this.#listed.addresses = targets;
     await this.#listed.set("pass");
-    for (const [at, name] of addresses.entries())
-      if (name === "silent") this.#listed.dropResponses(0, at);
+    for (const [at, name] of addresses.entries()) if (name === "silent") this.#listed.silence(at);
   }
 
   async #urls(via: unknown): Promise<readonly unknown[]> {

@@ -113,8 +113,10 @@ export type Step =
   | { readonly createToken: Parameters<Admin["createToken"]>[1]; readonly as: string }
   /** Cuts all connections of the proxy, which then relays or refuses new ones, or acts like a server at its connection limit. */
   | { readonly proxy: "pass" | "refuse" | "full" }
-  /** The proxy relays only requests, and keeps its connections open. `of` limits this to the topic's leader. */
-  | { readonly proxy: "drop-responses"; readonly of?: "leader"; readonly afterBytes?: number }
+  /** The proxy relays only requests, and keeps its connections open. */
+  | { readonly proxy: "drop-responses"; readonly afterBytes?: number }
+  /** The proxy relays nothing from the first server or the topic's leader, not even a handshake. */
+  | { readonly proxy: "silence"; readonly of?: "leader" }
   /** Sets the cluster to which each address of `via: "addresses"` leads, and cuts their connections. Both have the topic. */
   | { readonly addresses: readonly ("own" | "other" | "dead" | "silent")[] }
   /** Checks how many bytes the proxy has relayed in both directions together. */

@@ -74,7 +74,7 @@ export const CONNECTIONS: readonly Scenario[] = [
     connect: { via: "follower-first" },
     steps: [
       { route: "listed" },
-      { proxy: "drop-responses", of: "leader" },
+      { proxy: "silence", of: "leader" },
       { op: "append", record: { key: "silent", value: "once" } },
       { proxy: "pass" },
       { op: "read", key: "silent", values: ["once"] },

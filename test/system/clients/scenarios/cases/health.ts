@@ -36,7 +36,7 @@ export const HEALTH: readonly Scenario[] = [
     topic: false,
     isTimed: true,
     connect: { via: "proxy-first" },
-    steps: [{ proxy: "drop-responses" }, { op: "createTopic", ifExists: "fail", settings: {} }],
+    steps: [{ proxy: "silence" }, { op: "createTopic", ifExists: "fail", settings: {} }],
   },
   {
     name: "a slow call is not given up while its server responds to probes",

@@ -381,6 +381,8 @@ export const TRANSACTIONS: readonly Scenario[] = [
       { given: keyed("a1", "a2") },
       { op: "work", start: "worker" },
       { next: "worker", event: job("a1") },
+      // The commit needs a new connection, as it does if its first attempt times out.
+      { proxy: "pass" },
       { proxy: "drop-responses" },
       { reply: "worker", with: stage("x1") },
       groupHas({ lag: 1 }),

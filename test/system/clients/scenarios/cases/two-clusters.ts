@@ -6,7 +6,7 @@ const append = (value: string) => ({ op: "append", client: "app", record: { valu
 const warned = (contains: string): Step => ({
   op: "logs",
   client: "app",
-  ok: { entries: { 0: { level: "warning", text: { contains } } } },
+  ok: { entries: { some: { level: "warning", text: { contains } } } },
   repeats: true,
 });
 
@@ -31,11 +31,15 @@ export const TWO_CLUSTERS: readonly Scenario[] = [
       { addresses: ["own", "own", "silent"] },
       CONNECT,
       append("a"),
-      { addresses: ["other", "own", "silent"] },
-      { op: "read", client: "app", follow: true, limit: 1, values: ["a"] },
-      append("b"),
-      { stored: plain("a", "b") },
+      { op: "read", client: "app", follow: true, start: "tail" },
+      { receive: "tail", values: ["a"] },
+      // After a cut connection, a client may stay at the next address, and never meet the other cluster.
+      { addresses: ["other", "dead", "dead"] },
       warned("but this client uses cluster"),
+      { addresses: ["other", "own", "silent"] },
+      append("b"),
+      { receive: "tail", values: ["b"] },
+      { stored: plain("a", "b") },
     ],
   },
   {
