@@ -28,7 +28,7 @@ const BURST = 0.03;
 /** Picks can make up for at least this much time, which a commit or a worker's next call may take. */
 const CATCH_UP_MS = 100;
 
-/** A response must arrive before its call times out. If it cannot wait for its token, later responses wait longer. */
+/** A response must arrive before its call times out. */
 const RESPONSE_DELAY_MS_MAX = 5_000;
 
 const LIMIT_NAMES: readonly QuotaLimit[] = ["concurrencyMax", "rateMax"];
@@ -64,6 +64,8 @@ interface Buckets {
   readonly periodMs: number;
   readonly picks: TokenBucket;
   readonly responses: TokenBucket;
+  /** The response that has taken the latest token. */
+  readonly last: { deliveryId?: number };
 }
 
 export class Quota {
@@ -97,22 +99,34 @@ export class Quota {
     rate?.picks.take(recordCount, rate.ofPicks, rate.nowMs);
   }
 
-  /** Delays a response until the rate allows its jobs to start. A repeated response counts again, because they start only now. */
+  /**
+   * Delays a response until the rate allows its jobs to start. A repeated response counts again, because they start only now.
+   * @throws RATE_LIMITED if that takes too long. The member keeps its lease, because it may have an earlier response
+   */
   pace(state: GroupState, reading: Promise<Received>, isRepeated = false): Promise<Received> {
     if (state.settings.rateMax === 0) return reading;
     return reading.then(async (received) => {
       const rate = this.#rateOf(state);
       if (rate === undefined || received.delivered === undefined) return received;
-      const { responses, ofResponses, nowMs } = rate;
-      const delayMs = Math.min(
-        responses.waitMs(ofResponses, nowMs),
-        (received.delivered.leaseEndMs - this.#groups.nowMs) / 2,
-        RESPONSE_DELAY_MS_MAX,
-      );
+      const { last, responses, ofResponses, nowMs } = rate;
+      const { deliveryId, leaseEndMs } = received.delivered;
+      if (last.deliveryId === deliveryId) {
+        // The job starts only once, so its tokens move to the present.
+        responses.take(-1, ofResponses, nowMs);
+        this.count(state, -1);
+      } else if (
+        responses.waitMs(ofResponses, nowMs) >
+        Math.min(Math.max(0, leaseEndMs - this.#groups.nowMs) / 2, RESPONSE_DELAY_MS_MAX)
+      ) {
+        const message = "Cannot deliver the record yet: the consumer group is at its max_rate";
+        throw new ProglogError("RATE_LIMITED", message);
+      }
+      const delayMs = responses.waitMs(ofResponses, nowMs);
       // A response has more than one record only if they were delivered before the rate was set.
       responses.take(1, ofResponses, nowMs);
-      if (isRepeated) this.count(state, 1);
-      if (delayMs > 0) await pause(this.#groups.clock, Math.ceil(delayMs));
+      if (isRepeated || last.deliveryId === deliveryId) this.count(state, 1);
+      last.deliveryId = deliveryId;
+      if (delayMs > 0) await pause(this.#groups.clock, delayMs);
       return received;
     });
   }
@@ -172,7 +186,7 @@ export class Quota {
       emptyMs = Math.max(emptyMs, nowMs - ageMs + periodMs);
     }
     const [picks, responses] = [new TokenBucket(emptyMs), new TokenBucket(emptyMs)];
-    this.#buckets = { partitionCount, periodMs, picks, responses };
+    this.#buckets = { partitionCount, periodMs, picks, responses, last: {} };
     return this.#buckets;
   }
 }

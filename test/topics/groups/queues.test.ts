@@ -158,6 +158,31 @@ test("a repeated response waits for the rate, and counts again", async (t) => {
   assert.deepEqual([answered.mock.callCount(), groups.isReady("g")], [1, false]);
 });
 
+test("a lost response does not let two jobs start within a long period", async (t) => {
+  const settings = { rateMax: 1, ratePeriodMs: 60_000, leaseMs: 600_000 };
+  const { groups, clock, append, receive } = await startQueue(t, settings);
+  await append("abc");
+  const limits = { recordsMax: 1, bytesMax: 1_000, waitMs: 0 };
+  const call = { group: "g", member: "other", sequence: 1, settlements: [], ...limits };
+  const askAndWait = async (waitMs: number) => {
+    const asking = groups.receive(call, new AbortSource(), new AbortController().signal).then(
+      ({ received }) => received.delivered?.offsets,
+      ({ reason }) => reason,
+    );
+    await clock.advance(waitMs);
+    return await asking;
+  };
+  assert.deepEqual(await askAndWait(20_000), [0]);
+  // No other job has started, so the retry succeeds, and the period begins again.
+  assert.deepEqual(await askAndWait(59_000), [0]);
+  assert.equal(groups.isReady("g"), false);
+  await clock.advance(70_000);
+  assert.deepEqual((await receive()).delivered?.offsets, [1]);
+  assert.equal(await askAndWait(60_000), "RATE_LIMITED");
+  assert.deepEqual(await askAndWait(59_000), [0]);
+  assert.equal(groups.isReady("g"), false);
+});
+
 test("a postponed record is listed with its reason, and returns without the rest of its key", async (t) => {
   const { groups, clock, append, receive, settle } = await startQueue(t);
   await append("aaa");

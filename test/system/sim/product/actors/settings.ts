@@ -165,7 +165,7 @@ class SettingsActor implements Actor {
     this.#rules.isAtRest = false;
     const consuming = world
       .sleep(world.pick([0, REST_MS]))
-      .then(() => this.#workload.consume(stop.signal));
+      .then(() => this.#workload.consume(this.#group, stop.signal));
     await Promise.all([this.#workload.write(this.#settings), this.#injectFault()]);
     const admin = createAdmin(this.#log);
     const isBusy = (topic: TopicHistory) => {

@@ -74,7 +74,7 @@ const GROUP_CHOICES: Choices<GroupSettingName> = {
   decodeGraceMs: [0, 1_000],
   deadLetterHoldMs: [0, 86_400_000],
   concurrencyMax: [0, 0, 2, 20],
-  rateMax: [0, 0, 200],
+  rateMax: [0, 0, 50],
   ratePeriodMs: [1_000, 2_000],
 };
 

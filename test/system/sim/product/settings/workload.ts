@@ -5,12 +5,14 @@ import { describe, fromClient, ID_HEADER, type TopicHistory } from "../history.t
 import type { Sent } from "../ledger.ts";
 import { newRecords } from "../topics.ts";
 import type { GroupValues, TopicValues } from "./draw.ts";
+import { QuotaCheck } from "./quota-check.ts";
 
 export const TOPIC = "drawn";
 export const GROUP = "workers";
 
 const LARGE_BYTES = 1_100;
 const DELAY_MS = 1_500;
+const HANDLERS = 4;
 
 /** What one append adds to `RemovalRules.excessBytes` at most. */
 export const APPEND_BYTES_MAX = 1_500;
@@ -109,16 +111,18 @@ export class Workload {
   }
 
   /** Runs a member of the group, whose handler sometimes fails. */
-  async consume(signal: AbortSignal): Promise<void> {
+  async consume(settings: GroupValues, signal: AbortSignal): Promise<void> {
     const world = this.#world;
     const group = this.#log.topic(TOPIC).group(GROUP);
-    const handle = (record: LogRecord) => {
+    const quota = new QuotaCheck(world, settings, HANDLERS);
+    const handle = async (record: LogRecord, job: { readonly signal: AbortSignal }) => {
       this.#checkOrder(record);
+      await quota.run(job);
       if (world.chance(0.005)) throw new Error("The handler fails");
       this.#handled.add(fromClient(record).content);
     };
     while (!signal.aborted) {
-      await world.attempt(() => group.run(handle, { concurrency: 4, signal }));
+      await world.attempt(() => group.run(handle, { concurrency: HANDLERS, signal }));
       await world.sleep(100);
     }
   }
