@@ -237,7 +237,7 @@ func (m *member) keep(ctx context.Context, l *lease, size *deliverySize, lose fu
 		}
 		l.end = c.sent.Add(response.LeaseEndsAfter.AsDuration())
 		expiry.Reset(time.Until(l.end))
-		due.Reset(max(time.Until(l.end)/2, renewDelayMin))
+		due.Reset(max(time.Until(l.end)/4, renewDelayMin))
 	}
 }
 

@@ -8,6 +8,7 @@ import {
 } from "../../src/client-core/group-member.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
+import { SimClock } from "../../src/testing/sim-clock.ts";
 
 const RECORD = { record: { offset: 7n } };
 const LEASE = { seconds: 30n, nanos: 0 };
@@ -124,4 +125,33 @@ test("a lease counts from when the server was called that has answered, not one 
     signal: new AbortController().signal,
   });
   assert.equal((await member.receive(1, 0))?.leaseEndMs, 60_000);
+});
+
+test("a lease is renewed after a quarter, so that it outlasts an outage of two thirds", async () => {
+  const clock = new SimClock();
+  const sentMs: number[] = [];
+  const member = groupMember({
+    groups: {
+      ...lossyServer([]),
+      async settle() {
+        const nowMs = clock.monotonicMs();
+        sentMs.push(nowMs);
+        if (nowMs >= 15_000 && nowMs < 35_000) throw new Error("lost");
+        return { leaseEndsAfter: LEASE, lostCount: 0 };
+      },
+    },
+    clock,
+    topic: "t",
+    group: "g",
+    answerMs: 1_000,
+    giveUpMs: 1_000,
+    random: new SeededRandom(1),
+    failureOf: () => assert.fail(),
+    signal: new AbortController().signal,
+  });
+  await member.whileLeased((await member.receive(1, 0)) ?? assert.fail(), async (leaseEnded) => {
+    await clock.advance(60_000);
+    assert.equal(leaseEnded.aborted, false);
+  });
+  assert.deepEqual(sentMs.slice(0, 2), [7_500, 15_000]);
 });

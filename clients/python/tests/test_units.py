@@ -8,6 +8,7 @@ from datetime import datetime, timedelta, timezone
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 from uuid import UUID
 
 import pytest
@@ -20,6 +21,7 @@ from proglog._failures import failure_reason
 from proglog._gen import group_service_pb2, topic_service_pb2
 from proglog._gen.log_service_pb2 import ProduceResponse
 from proglog._gen.record_pb2 import ConsumedRecord, Header
+from proglog._member import Member
 from proglog._partitions import call_partition, murmur2
 from proglog._records import Record, encode_batch, offsets_of, to_record
 
@@ -217,3 +219,20 @@ def test_a_record_that_was_read_can_be_appended() -> None:
     forwarded = NewRecord(b"", headers={"proglog-writer": "ann"})
     batch = encode_batch([to_record(Record(message, 0)), forwarded])
     assert [list(record.headers) for record in batch.records] == [own, []]
+
+
+def test_a_lease_is_renewed_after_a_quarter(monkeypatch: pytest.MonkeyPatch) -> None:
+    pauses: list[float] = []
+    monkeypatch.setattr("proglog._member.monotonic", lambda: sum(pauses))
+    monkeypatch.setattr("proglog._member.asyncio", Mock(sleep=AsyncMock(side_effect=pauses.append)))
+    responses = [
+        group_service_pb2.ReceiveResponse(records=[{}], lease_ends_after={"seconds": 40}),
+        group_service_pb2.SettleResponse(lease_ends_after={"seconds": 40}),
+        LogError("lost", "unavailable"),
+        group_service_pb2.SettleResponse(lost_count=1),
+    ]
+    member = Member(Mock(attempt=AsyncMock(side_effect=responses)), "t", "g", "m", set())
+    lease = asyncio.run(member.receive(1, 0))
+    assert lease is not None
+    asyncio.run(member._renew(lease))
+    assert pauses == [10, 10, 7.5]
