@@ -51,6 +51,11 @@ type QueueOptions struct {
 	// The default is 15 minutes if AfterDeadLetter is set, and otherwise 0, which allows five attempts.
 	// It needs feature level 18.
 	DecodeGrace *time.Duration
+	// MaxConcurrency is how many jobs may run at once, and MaxRate how many may start in any RatePeriod, in all workers
+	// together. They are divided among the partitions. By default, there is no limit.
+	MaxConcurrency, MaxRate int
+	// RatePeriod is from one second, which is the default, to one hour.
+	RatePeriod time.Duration
 }
 
 func (o QueueOptions) check() *Error {
@@ -61,6 +66,9 @@ func (o QueueOptions) check() *Error {
 		return invalid("cannot use %d partitions: expected 1 to %d", o.Partitions, partitionsMax)
 	case !slices.Contains([]AfterDeadLetter{"", ContinueKey, BlockKey}, o.AfterDeadLetter):
 		return invalid("cannot use %q as AfterDeadLetter: expected ContinueKey or BlockKey", o.AfterDeadLetter)
+	case min(cmp.Or(o.MaxConcurrency, o.Partitions), cmp.Or(o.MaxRate, o.Partitions)) < o.Partitions:
+		// The server would refuse the group only after the topic has been created.
+		return invalid("cannot use this MaxConcurrency or MaxRate: expected at least 1 for each partition")
 	case o.Retention < 0:
 		return invalid("cannot use %v as Retention", o.Retention)
 	}
@@ -73,6 +81,7 @@ func (o QueueOptions) groupSettings() GroupSettings {
 		MaxAttempts: new(attemptsFor(o.RetryFor)), RetryDelay: new(queueRetryDelay),
 		MaxOpenRecords: new(queueOpenRecordsMax), Lease: unlessZero(o.Lease), DecodeGrace: o.DecodeGrace,
 		HoldsRetention: unlessZero(o.Retention > 0), DeadLetterHold: unlessZero(o.Retention),
+		MaxConcurrency: unlessZero(o.MaxConcurrency), MaxRate: unlessZero(o.MaxRate), RatePeriod: unlessZero(o.RatePeriod),
 	}
 	if o.AfterDeadLetter != "" {
 		settings.ContinuePastDeadLetters = new(o.AfterDeadLetter == ContinueKey)
@@ -166,6 +175,9 @@ func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
 	compare("decode-grace", flagValue(asked.DecodeGrace), flagValue(new(found.GetDecodeGrace().AsDuration())), needsLevel)
 	compare("holds-retention", flagValue(asked.HoldsRetention), flagValue(new(found.GetHoldsRetention())), "")
 	compare("dead-letter-hold", flagValue(asked.DeadLetterHold), flagValue(new(found.GetDeadLetterHold().AsDuration())), needsLevel)
+	compare("max-concurrency", flagValue(asked.MaxConcurrency), fmt.Sprint(found.GetMaxConcurrency()), "")
+	compare("max-rate", flagValue(asked.MaxRate), fmt.Sprint(found.GetMaxRate()), "")
+	compare("rate-period", flagValue(asked.RatePeriod), flagValue(new(found.GetRatePeriod().AsDuration())), "")
 	if len(flags) > 0 {
 		g.topic.client.logger.Warn("proglog: the consumer group already exists and keeps its settings",
 			"topic", g.topic.name, "group", g.name, "kept", strings.Join(facts, ", "),
@@ -194,9 +206,12 @@ func (t *Topic) compareQueue(ctx context.Context, group string, partitions int, 
 }
 
 // flagValue returns a setting as the CLI takes it, or "" for nil.
-func flagValue[T bool | time.Duration](value *T) string {
+func flagValue[T bool | int | time.Duration](value *T) string {
 	if value == nil {
 		return ""
+	}
+	if count, isCount := any(*value).(int); isCount {
+		return fmt.Sprint(count)
 	}
 	length, isDuration := any(*value).(time.Duration)
 	switch {

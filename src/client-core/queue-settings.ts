@@ -19,6 +19,9 @@ interface Choices {
   readonly decodeGraceMs: number | undefined;
   readonly holdsRetention: boolean | undefined;
   readonly deadLetterHoldMs: number | undefined;
+  readonly concurrencyMax: number | undefined;
+  readonly rateMax: number | undefined;
+  readonly ratePeriodMs: number | undefined;
 }
 
 /** Whether a server may have refused to create a group because its version or its feature level lacks a setting. */
@@ -49,11 +52,15 @@ export function groupWarning(
     ["decodeGraceMs", "decode-grace", NEEDS_LEVEL],
     ["holdsRetention", "holds-retention"],
     ["deadLetterHoldMs", "dead-letter-hold", NEEDS_LEVEL],
+    ["concurrencyMax", "max-concurrency"],
+    ["rateMax", "max-rate"],
+    ["ratePeriodMs", "rate-period"],
   ] as const) {
     const [asked, kept = 0] = [wanted[choice], found[choice]];
     if (asked === undefined || asked === kept) continue;
-    facts.push(`its ${flag} is ${print(kept)}${note}`);
-    flags.push(`--${flag} ${print(asked)}`);
+    const show = choice === "concurrencyMax" || choice === "rateMax" ? String : print;
+    facts.push(`its ${flag} is ${show(kept)}${note}`);
+    flags.push(`--${flag} ${show(asked)}`);
   }
   if (flags.length === 0) return undefined;
   return `the group ${group} of topic ${topic} exists, and ${facts.join(", and ")}. To change that, run: proglog queue update ${topic} ${group} ${flags.join(" ")}`;

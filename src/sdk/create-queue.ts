@@ -23,6 +23,9 @@ const OPTIONS = {
   retention: 1,
   decodeGrace: 1,
   partitions: 1,
+  maxConcurrency: 1,
+  maxRate: 1,
+  ratePeriod: 1,
   schema: 1,
 } as const;
 
@@ -49,6 +52,9 @@ export async function createQueue(
         continuePastDeadLetters: wanted.continues,
         lease: wanted.leaseMs,
         holdsRetention: wanted.holdsRetention,
+        maxConcurrency: wanted.concurrencyMax,
+        maxRate: wanted.rateMax,
+        ratePeriod: wanted.ratePeriodMs,
         ...ofLevel18,
       }),
     });
@@ -82,6 +88,9 @@ export async function createQueue(
       decodeGraceMs: settings.decodeGrace,
       holdsRetention: settings.holdsRetention,
       deadLetterHoldMs: settings.deadLetterHold,
+      concurrencyMax: settings.maxConcurrency,
+      rateMax: settings.maxRate,
+      ratePeriodMs: settings.ratePeriod,
     }),
   );
   if (retentionMs !== undefined) {
@@ -100,8 +109,17 @@ export async function createQueue(
 
 /** @throws {TypeError} */
 function readOptions(options: QueueOptions) {
-  const { afterDeadLetter, partitions } = options;
-  const msOf = (name: "retryFor" | "lease" | "retention" | "decodeGrace") =>
+  const { afterDeadLetter } = options;
+  const partitions =
+    options.partitions === undefined ? undefined : toCount(options.partitions, "partitions");
+  const limitOf = (name: "maxConcurrency" | "maxRate") => {
+    const limit = options[name] === undefined ? undefined : toCount(options[name], name);
+    // The server would refuse the group only after the topic has been created.
+    if (limit && limit < (partitions ?? 1))
+      throw invalid(limit, name, "at least 1 for each partition");
+    return limit;
+  };
+  const msOf = (name: "retryFor" | "lease" | "retention" | "decodeGrace" | "ratePeriod") =>
     options[name] === undefined ? undefined : Math.ceil(toMs(options[name], name));
   const retryForMs = msOf("retryFor") ?? DAY_MS;
   const attemptsMax = attemptsFor(QUEUE_RETRY_DELAY_MS, retryForMs);
@@ -118,7 +136,10 @@ function readOptions(options: QueueOptions) {
     deadLetterHoldMs: retentionMs || undefined,
     leaseMs: msOf("lease"),
     decodeGraceMs: msOf("decodeGrace"),
-    partitions: partitions === undefined ? undefined : toCount(partitions, "partitions"),
+    partitions,
+    concurrencyMax: limitOf("maxConcurrency"),
+    rateMax: limitOf("maxRate"),
+    ratePeriodMs: msOf("ratePeriod"),
     continues:
       afterDeadLetter === undefined
         ? undefined

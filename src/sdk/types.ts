@@ -653,6 +653,12 @@ export interface QueueOptions {
   readonly decodeGrace?: Duration;
   /** How long a job that keeps failing is retried before it becomes a dead letter. Defaults to one day. */
   readonly retryFor?: Duration;
+  /** How many jobs may run at once, in all workers together. It is divided among the partitions. Defaults to 0, which means no limit. */
+  readonly maxConcurrency?: number;
+  /** How many jobs may start in any `ratePeriod`, in all workers together. It is divided likewise, and 0 means no limit. */
+  readonly maxRate?: number;
+  /** From one second, which is the default, to one hour. */
+  readonly ratePeriod?: Duration;
   /** The number of partitions of a new topic. Defaults to 1. */
   readonly partitions?: number;
 }

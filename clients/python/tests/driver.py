@@ -387,6 +387,9 @@ async def perform_on_queue(log: Any, topic: Any, request: Json) -> Any:
                 "lease": seconds(request, "leaseMs"),
                 "retention": seconds(request, "retentionMs"),
                 "decode_grace": seconds(request, "decodeGraceMs"),
+                "max_concurrency": request.get("maxConcurrency"),
+                "max_rate": request.get("maxRate"),
+                "rate_period": seconds(request, "ratePeriodMs"),
             }
             if "retryForMs" in request:
                 options["retry_for"] = seconds(request, "retryForMs")

@@ -114,7 +114,6 @@ export const QUEUE_CREATE: Command = serverCommand({
     const warn = (text: string | undefined) => text && context.say(`Warning: ${text}`);
     const kept = group.effectiveSettings ?? create(GroupSettingsSchema);
     warn(groupWarning(topic, name, { ...compared(settings), retryForMs }, compared(kept)));
-    warn(limitWarning(topic, name, settings, kept));
     if (retentionMs !== undefined) {
       // A worker may be allowed to see only its group.
       const info = await getTopic(server, { topic }).catch(ignoring(Code.PermissionDenied));
@@ -152,20 +151,6 @@ function readFlags(input: CommandInput) {
   return { retryForMs, retentionMs, settings, topicSettings };
 }
 
-/** Returns a warning if an existing group has other limits than the flags. */
-function limitWarning(topic: string, group: string, wanted: GroupSettings, found: GroupSettings) {
-  const valuesOf = ({ maxConcurrency, maxRate, ratePeriod }: GroupSettings) => [
-    maxConcurrency,
-    maxRate,
-    ratePeriod && printDuration(durationMs(ratePeriod)),
-  ];
-  const flags = valuesOf(wanted).flatMap((value, at) =>
-    value === undefined || value === valuesOf(found)[at] ? [] : `--${LIMIT_FLAGS[at]} ${value}`,
-  );
-  if (flags.length === 0) return undefined;
-  return `the group ${group} of topic ${topic} exists, and has other limits. To change that, run: proglog queue update ${topic} ${group} ${flags.join(" ")}`;
-}
-
 function compared(settings: GroupSettings) {
   return {
     retryDelayMs: firstDelayMsOf(settings),
@@ -175,6 +160,9 @@ function compared(settings: GroupSettings) {
     decodeGraceMs: settings.decodeGrace && durationMs(settings.decodeGrace),
     holdsRetention: settings.holdsRetention,
     deadLetterHoldMs: settings.deadLetterHold && durationMs(settings.deadLetterHold),
+    concurrencyMax: settings.maxConcurrency,
+    rateMax: settings.maxRate,
+    ratePeriodMs: settings.ratePeriod && durationMs(settings.ratePeriod),
   };
 }
 

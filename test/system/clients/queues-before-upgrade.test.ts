@@ -39,6 +39,15 @@ test("below feature level 18, createQueue warns only of the settings that were a
       assertMatch(await call("getGroup", { group: "plain" }), { leaseMs: 7_000 });
       const matches = "feature level 18.* new --decode-grace 5s --dead-letter-hold 9s";
       assertMatch(await call("logs"), { entries: [{ text: { matches } }] });
+      // A queue without its limit would exceed a quota.
+      const limited = {
+        op: "createQueue",
+        client: "main",
+        topic: language,
+        group: "slow",
+        maxRate: 1,
+      };
+      assertMatch(await driver.send(limited).result, { error: { reason: "FEATURE_LEVEL_LOW" } });
       await call("close");
     }
   });

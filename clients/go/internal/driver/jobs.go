@@ -17,11 +17,11 @@ import (
 type jobFields struct {
 	Name, Cron, TimeZone, Value, Context, Cause      string
 	RetryForMs, HandlerTimeoutMs, ShutdownMs, Offset int64
-	Partitions                                       int
+	Partitions, MaxConcurrency, MaxRate              int
 	BatchSize                                        *int
 	IsTyped, IsPermanent, IsUnknown, AwaitsCancel    bool
 	AfterDeadLetter                                  proglog.AfterDeadLetter
-	LeaseMs, RetentionMs                             int64
+	LeaseMs, RetentionMs, RatePeriodMs               int64
 	DecodeGraceMs                                    *int64
 	Middleware                                       []string
 	FailAt                                           []int

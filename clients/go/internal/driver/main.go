@@ -212,6 +212,7 @@ func (r *request) perform(ctx context.Context) (object, error) {
 		options := proglog.QueueOptions{
 			RetryFor: *duration(&r.RetryForMs), Partitions: r.Partitions, AfterDeadLetter: r.AfterDeadLetter,
 			Lease: *duration(&r.LeaseMs), Retention: *duration(&r.RetentionMs), DecodeGrace: duration(r.DecodeGraceMs),
+			MaxConcurrency: r.MaxConcurrency, MaxRate: r.MaxRate, RatePeriod: *duration(&r.RatePeriodMs),
 		}
 		_, err := c.CreateQueue(ctx, r.Topic, r.Group, options)
 		return object{}, err

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import bisect
 import itertools
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Literal, TypeAlias
 
 from ._admin import GroupAdmin, GroupInfo, TopicAdmin
@@ -25,6 +25,9 @@ _FLAGS = {
     "decode_grace": "decode-grace",
     "holds_retention": "holds-retention",
     "dead_letter_hold": "dead-letter-hold",
+    "max_concurrency": "max-concurrency",
+    "max_rate": "max-rate",
+    "rate_period": "rate-period",
 }
 _OF_LEVEL_18 = ("decode_grace", "dead_letter_hold")
 
@@ -47,6 +50,13 @@ def _print(value: Any) -> str:
 
 def _print_policy(continues: Any) -> str:
     return "continue" if continues else "block"
+
+
+_PRINTERS: dict[str, Callable[[Any], str]] = {
+    "continue_past_dead_letters": _print_policy,
+    "max_concurrency": str,
+    "max_rate": str,
+}
 
 
 class QueuePlan:
@@ -82,6 +92,17 @@ class QueuePlan:
         self._retention = None if retention is None else to_seconds(retention, "retention")
         if self._retention:
             self._chosen.update(holds_retention=True, dead_letter_hold=self._retention)
+
+    def limit(self, concurrency: int | None, rate: int | None, period: Duration | None) -> None:
+        """Add the limits for all workers together."""
+        for name, count in (("max_concurrency", concurrency), ("max_rate", rate)):
+            if count is not None:
+                self._chosen[name] = to_count(count, name)
+                # The server would refuse the group only after the topic has been created.
+                if 0 < count < self._layout.get("partitions", 1):
+                    raise ValueError(f"{name} must be at least 1 for each partition, not {count}")
+        if period is not None:
+            self._chosen["rate_period"] = to_seconds(period, "rate_period")
 
     async def create(self, transport: Transport, name: str, group_name: str) -> None:
         topic, group = TopicAdmin(transport, name), GroupAdmin(transport, name, group_name)
@@ -140,7 +161,7 @@ class QueuePlan:
                 flags.append(f"--retry-delay {_print(_FIRST_DELAY_SECONDS)}")
             flags.append(f"--retry-for {_print(self._retry_for)}")
         for name, asked in self._chosen.items():
-            show = _print_policy if name == "continue_past_dead_letters" else _print
+            show = _PRINTERS.get(name, _print)
             if (kept := show(found.get(name, 0))) != show(asked):
                 note = " (a setting of feature level 18)" if name in _OF_LEVEL_18 else ""
                 facts.append(f"its {_FLAGS[name]} is {kept}{note}")

@@ -120,6 +120,9 @@ class Log(Handle):
         retention: Duration | None = None,
         decode_grace: Duration | None = None,
         partitions: int | None = None,
+        max_concurrency: int | None = None,
+        max_rate: int | None = None,
+        rate_period: Duration | None = None,
     ) -> Topic[B]:
         """Create what is missing of a topic and a group that retries a job for `retry_for`.
 
@@ -137,9 +140,14 @@ class Log(Handle):
             decode_grace: Up to this age, a job that a worker cannot decode is left for a newer one,
                 and uses no attempt. The default is 15 minutes if `after_dead_letter` is given, and
                 otherwise 0, which allows five attempts. It needs feature level 18.
+            max_concurrency: How many jobs may run at once, in all workers together. Like
+                `max_rate`, it is divided among the partitions. By default, there is no limit.
+            max_rate: How many jobs may start in any `rate_period`, in all workers together.
+            rate_period: From one second, which is the default, to one hour.
         """
         queue: Topic[B] = Topic(self._root, topic, value_type)
         plan = QueuePlan(after_dead_letter, retry_for, lease, retention, decode_grace, partitions)
+        plan.limit(max_concurrency, max_rate, rate_period)
         work = plan.create(self._client.transport, queue.name, group)
         self._client.call(work).result()
         return queue

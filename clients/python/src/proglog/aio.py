@@ -135,10 +135,14 @@ class Log(Handle):
         retention: Duration | None = None,
         decode_grace: Duration | None = None,
         partitions: int | None = None,
+        max_concurrency: int | None = None,
+        max_rate: int | None = None,
+        rate_period: Duration | None = None,
     ) -> Topic[B]:
         """Create what is missing of a topic and a group that retries a job for `retry_for`."""
         queue: Topic[B] = Topic(self._root, topic, value_type)
         plan = QueuePlan(after_dead_letter, retry_for, lease, retention, decode_grace, partitions)
+        plan.limit(max_concurrency, max_rate, rate_period)
         work = plan.create(self._client.transport, queue.name, group)
         await self._client.call_async(work)
         return queue

@@ -287,6 +287,9 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
         lease: request.leaseMs,
         retention: request.retentionMs,
         decodeGrace: request.decodeGraceMs,
+        maxConcurrency: request.maxConcurrency,
+        maxRate: request.maxRate,
+        ratePeriod: request.ratePeriodMs,
       });
       return void (await log.createQueue(topic.name, group, options));
     }

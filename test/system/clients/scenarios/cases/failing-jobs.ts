@@ -85,6 +85,9 @@ const OPTIONS = {
   leaseMs: 7_000,
   retentionMs: 50_000,
   decodeGraceMs: 0,
+  maxConcurrency: 3,
+  maxRate: 600,
+  ratePeriodMs: 30_000,
 };
 
 export const FAILING_JOBS: readonly Scenario[] = [
@@ -93,6 +96,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
     topic: false,
     steps: [
       { op: "createQueue", afterDeadLetter: "skip", error: { kind: "argument" } },
+      { op: "createQueue", partitions: 4, maxRate: 3, error: { kind: "argument" } },
       { op: "createQueue", ...OPTIONS },
       { op: "getTopic", ok: { retentionAgeMs: 50_000 } },
       groupHas({
@@ -102,6 +106,9 @@ export const FAILING_JOBS: readonly Scenario[] = [
           holdsRetention: true,
           deadLetterHold: 50_000,
           decodeGrace: 0,
+          maxConcurrency: 3,
+          maxRate: 600,
+          ratePeriod: 30_000,
         },
       }),
       {
@@ -122,7 +129,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
       logged(),
       { op: "createQueue", group: "plain", ...OPTIONS, retentionMs: 40_000 },
       logged(
-        "proglog queue update \\S+ plain --after-dead-letter continue --lease 7s --decode-grace 0s? --holds-retention on --dead-letter-hold 40s",
+        "proglog queue update \\S+ plain --after-dead-letter continue --lease 7s --decode-grace 0s? --holds-retention on --dead-letter-hold 40s --max-concurrency 3 --max-rate 600 --rate-period 30s",
         "proglog queue update \\S+ plain --retention 40s",
       ),
       {
