@@ -115,7 +115,7 @@ func (c *handlerContext) interruption() error {
 // attempt runs the handler in a goroutine of its own, so that it can be abandoned, and so that neither a panic nor
 // runtime.Goexit ends the member.
 func (w *worker) attempt(ctx context.Context, deliveries []Delivery) []outcome {
-	count, partition, offset := len(deliveries), deliveries[0].Partition, deliveries[0].Offset
+	count, first := len(deliveries), deliveries[0]
 	var overdue <-chan time.Time
 	if w.timeLimit > 0 {
 		var cancel func()
@@ -148,7 +148,7 @@ func (w *worker) attempt(ctx context.Context, deliveries []Delivery) []outcome {
 		case <-abandon:
 			<-ctx.Done()
 			w.warn("a handler ignores the end of its context and was abandoned",
-				"partition", partition, "offset", offset)
+				"job", JobIdentity(first), "partition", first.Partition, "offset", first.Offset)
 			return w.outcomes(nil, context.Cause(ctx), count)
 		}
 	}

@@ -76,13 +76,14 @@ func (m *member) commit(tx *Tx, l *lease, done, earlier []*pb.ReceivedRecord) ou
 
 // afterError lets a failed transaction use an attempt only if the server would refuse it again.
 func (m *member) afterError(ctx context.Context, first *pb.ReceivedRecord, err *Error) outcome {
-	w, offset := m.worker, first.Record.GetOffset()
+	w := m.worker
+	place := []any{"job", m.identityOf(first), "partition", m.partition, "offset", first.Record.GetOffset()}
 	switch {
 	case err.Reason == ReasonLeaseLost:
-		w.warn("a lease was lost, so its outputs were discarded", "partition", m.partition, "offset", offset)
+		w.warn("a lease was lost, so its outputs were discarded", place...)
 		return released
 	case err.Retryable || ctx.Err() != nil || err.Reason == ReasonConditionExpired || err.Reason == ReasonCommitUnknown:
-		w.warn("a transaction failed, so its records are released", "partition", m.partition, "offset", offset, "error", err)
+		w.warn("a transaction failed, so its records are released", append(place, "error", err)...)
 	case !isConflict(err):
 		return outcomeOf(err)
 	}

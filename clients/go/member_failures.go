@@ -61,13 +61,17 @@ func (m *member) warnOf(received *pb.ReceivedRecord, result outcome, message str
 
 func (m *member) failureArgs(received *pb.ReceivedRecord, result outcome) []any {
 	args := []any{
-		"topic", m.worker.topic.name, "group", m.worker.name, "partition", m.partition,
+		"topic", m.worker.topic.name, "group", m.worker.name, "job", m.identityOf(received), "partition", m.partition,
 		"offset", received.Record.GetOffset(), "attempt", int(received.Attempt), "error", result.err,
 	}
 	if result.stack != "" {
 		args = append(args, "stack", result.stack)
 	}
 	return args
+}
+
+func (m *member) identityOf(received *pb.ReceivedRecord) string {
+	return JobIdentity(decodeRecord(received.Record, m.partition))
 }
 
 // blockageArgs describes what a dead letter blocks, and the remedy.
@@ -83,7 +87,7 @@ func (m *member) blockageArgs(l *lease, received *pb.ReceivedRecord) []any {
 	} else if len(key) > loggedKeyBytesMax {
 		blocked += "..."
 	}
-	names, place := m.worker.topic.name+" "+m.worker.name, JobIdentity(decodeRecord(received.Record, m.partition))
+	names, place := m.worker.topic.name+" "+m.worker.name, m.identityOf(received)
 	return []any{"blocks", blocked, "remedy", fmt.Sprintf("Run `proglog job retry %s %s`, or the same with `cancel`. "+
 		"To continue after dead letters, run `proglog queue update %s --after-dead-letter continue`", names, place, names)}
 }

@@ -353,7 +353,7 @@ export const GROUP_SETTINGS = {
     fallback: 0,
     alias: "continue-past-dead-letters",
     help: "Continue to deliver a key's later records after one of its records is dead-lettered.",
-    hint: "Deliver a key's later records although one of them is a dead letter.",
+    hint: "Whether the later jobs of a dead letter's key run, or wait for it.",
   },
   holdsRetention: {
     tag: 9,

@@ -39,8 +39,8 @@ export function BlockedNotice({ found }: { readonly found: Group }) {
           </code>
         </span>
       ))}
-      . Retry or cancel the dead letter of each <a href={place("blocked")}>blocked key</a>, or turn
-      on <a href={place("settings")}>continue-past-aside</a> to let all keys continue.
+      . Retry or cancel the dead letter of each <a href={place("blocked")}>blocked key</a>, or set{" "}
+      <a href={place("settings")}>after-dead-letter</a> to <code>continue</code> for all keys.
     </p>
   );
 }

@@ -208,8 +208,9 @@ function warningsOf(
   const subject = `Consumer group "${name}"`;
   const warnings: string[] = [];
   const isHeldUp = oldestUs > 0n && nowMs - Number(oldestUs / 1_000n) > HELD_UP_MS;
-  const blocker =
+  const atOffset =
     blockingOffset === undefined ? "" : ` The blocking record is at offset ${blockingOffset}.`;
+  const blocker = status.blockingJob ? ` The blocking job is ${status.blockingJob}.` : atOffset;
   if (status.failed) {
     warnings.push(
       `${subject} has stopped${where}: an internal check failed. See the log of the ${where ? "partition" : "topic"}'s leader.`,

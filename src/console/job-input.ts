@@ -15,10 +15,6 @@ const LIBRARY_ID = /^(?<partition>\d{1,4})-(?<offset>\d{1,16})(?:-(?<time>\d{1,1
 const IDEMPOTENCY_KEY =
   /^(?<name>[^~:]+)(?:~(?<partition>\d{1,4}))?:(?<offset>\d{1,16}):(?<time>\d{1,18})$/;
 
-export function printJobId({ partition, offset }: JobId): string {
-  return `${partition ?? 0}-${offset}`;
-}
-
 /** Reads the position of a record, a job ID, or an idempotency key of this topic. */
 export function parseJobId(text: string, topic: string): JobId | undefined {
   const found = POSITION.exec(text) ?? LIBRARY_ID.exec(text) ?? IDEMPOTENCY_KEY.exec(text);

@@ -1,8 +1,9 @@
 import { useState } from "preact/hooks";
+import { printJobId } from "../base/job-identity.ts";
 import { type Job, JobState } from "../gen/proglog/v1/group_service_pb.ts";
 import { healthOf } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
-import { type JobId, parseDue, parseJobId, printJobId } from "./job-input.ts";
+import { type JobId, parseDue, parseJobId } from "./job-input.ts";
 import { jobPlace } from "./job-link.ts";
 import { JobDetails } from "./job-rows.tsx";
 import { stateOf } from "./job-state.ts";
@@ -43,7 +44,7 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
   };
   const heading = (
     <Heading
-      title={id ? `Job ${printJobId(id)}` : "Find a job"}
+      title={id ? `Job ${printJobId(id.partition, id.offset)}` : "Find a job"}
       above={[
         ["Topics", placeOf()],
         [topic, placeOf("topics", topic)],
@@ -161,8 +162,10 @@ function JobCard(props: { readonly topic: string; readonly group: string; readon
           <div>
             <dt>Waits for</dt>
             <dd>
-              <a href={jobPlace(topic, group, blocker)}>Job {printJobId(blocker)}</a> (
-              {stateOf({ state: job.blockingState }).text})
+              <a href={jobPlace(topic, group, blocker)}>
+                Job {printJobId(blocker.partition, blocker.offset)}
+              </a>{" "}
+              ({stateOf({ state: job.blockingState }).text})
             </dd>
           </div>
         )}

@@ -1,10 +1,10 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { printJobId } from "../base/job-identity.ts";
 import { JobState } from "../gen/proglog/v1/group_service_pb.ts";
 import { maxBigInt } from "./bigints.ts";
 import { placeOf } from "./hooks.ts";
-import { printJobId } from "./job-input.ts";
 import { jobPlace } from "./job-link.ts";
 import { hasFailed, type Job, workerOf } from "./jobs.ts";
 import { usePage } from "./pager.tsx";
@@ -101,7 +101,7 @@ function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: 
       <div class="line">
         <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
           <code>
-            <span class="soft">{printJobId(id)}</span>{" "}
+            <span class="soft">{printJobId(id.partition, id.offset)}</span>{" "}
             {record !== undefined && (
               <>
                 <b>

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { Confirmation, Form } from "./parts.tsx";
-import type { Setting } from "./settings.ts";
+import { type Setting, wordsOf } from "./settings.ts";
 
 /** Edits settings. Only those that were changed are sent, so that the changes of others are kept. */
 export function SettingsForm(props: {
@@ -90,8 +90,11 @@ function Field(props: {
       {definition.kind === "switch" ? (
         <select {...shared}>
           <option value="">{fallback}</option>
-          <option value="on">on</option>
-          <option value="off">off</option>
+          {wordsOf(definition).map((word) => (
+            <option key={word} value={word}>
+              {word}
+            </option>
+          ))}
         </select>
       ) : (
         <input

@@ -15,6 +15,7 @@ import {
   TOPIC_SETTINGS,
 } from "../base/setting-definitions.ts";
 import { parseDuration, parseSize, printDuration, printSize } from "../base/units.ts";
+import { AFTER_DEAD_LETTER } from "../client-core/queue-settings.ts";
 import { type GroupOrder, GroupSettingsSchema } from "../gen/proglog/v1/group_service_pb.ts";
 
 /* The settings of topics and groups as text, with the names and units of the CLI. */
@@ -24,6 +25,18 @@ const UINT32_MAX = 2 ** 32 - 1;
 export const ORDERS: ReadonlyMap<GroupOrder, string> = new Map(
   GROUP_SETTINGS.order.choices.map((word, index) => [(index + 1) as GroupOrder, word]),
 );
+
+/** The job guides and `proglog queue` have their own words for this switch. */
+const POLICY: SettingDefinition = GROUP_SETTINGS.continuesPastAside;
+
+/** Returns the words for a switch that is on, and off. */
+export function wordsOf(definition: SettingDefinition): readonly [string, string] {
+  return definition === POLICY ? AFTER_DEAD_LETTER : ["on", "off"];
+}
+
+function nameOf(definition: SettingDefinition): string {
+  return definition === POLICY ? "after-dead-letter" : (definition.alias ?? flagOf(definition));
+}
 
 export interface Setting {
   /** The name of its flag, such as `retention-age`. */
@@ -105,7 +118,7 @@ function fieldsOf(schema: DescMessage): SettingField[] {
   return ordered.flatMap((definition) =>
     schema.fields
       .filter((field) => field.name === definition.field)
-      .map((field) => ({ name: flagOf(definition), definition, field })),
+      .map((field) => ({ name: nameOf(definition), definition, field })),
   );
 }
 
@@ -118,7 +131,7 @@ function print({ definition, field }: SettingField, message: Message | undefined
     case "size":
       return printSize(Number(value));
     case "switch":
-      return value ? "on" : "off";
+      return wordsOf(definition)[value ? 0 : 1];
     case "choice":
       return definition.choices?.[Number(value) - 1] ?? `${value}`;
     case "count":
@@ -126,9 +139,10 @@ function print({ definition, field }: SettingField, message: Message | undefined
   }
 }
 
-function parse({ definition: { kind }, field }: SettingField, text: string): unknown {
+function parse({ definition, field }: SettingField, text: string): unknown {
+  const { kind } = definition;
   if (kind === "duration") return durationFromMs(atMost(parseDuration(text)));
-  if (kind === "switch") return text === "on";
+  if (kind === "switch") return text === wordsOf(definition)[0];
   const value = kind === "size" ? parseSize(text) : parseCount(text);
   return field.scalar === ScalarType.UINT64 ? BigInt(atMost(value)) : atMost(value, UINT32_MAX);
 }

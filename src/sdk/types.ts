@@ -537,6 +537,8 @@ export interface LogDetails {
   /** Empty if the message concerns the whole client. */
   readonly topic: string;
   readonly group?: string;
+  /** As `jobIdentity` returns it. */
+  readonly job?: string;
   readonly partition?: number | undefined;
   readonly offset?: number;
   readonly attempt?: number;

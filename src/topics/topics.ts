@@ -650,6 +650,8 @@ export interface GroupProgress extends Lag {
   readonly reachedQuota?: QuotaLimit | undefined;
   /** The record that has to be settled, retried or skipped first. */
   readonly blockingOffset: number | undefined;
+  /** The identity of that job, if it is known. */
+  readonly blockingJob?: string | undefined;
 }
 
 /** A call of a member. */

@@ -88,7 +88,7 @@ test("a command runs for each record, and one that fails keeps its key waiting u
   ]);
   assert.equal(stdout.toString(), "a0:0\nb1:1\nb3:3\n");
   assert.equal(code, 1);
-  assert.match(stderr, /Offset 0, attempt 1: exit code 7\n +The record becomes a dead letter/);
+  assert.match(stderr, /Job 0-0, attempt 1: exit code 7\n +The record becomes a dead letter/);
   assert.match(stderr, /is retried, and dead-lettered after its last attempt/);
   assert.match(
     await run("group", "aside", "run", "g"),
@@ -167,7 +167,7 @@ test("a command can tell a deletion mark from an empty value, and a key that is 
   assert.deepEqual([code, stdout.toString()], [0, "|a|\n1|a|\n||\n"]);
   assert.match(
     stderr,
-    /^proglog: Offset 2: running the command without the key, .* 200000 bytes.*\n$/,
+    /^proglog: Job 0-2: running the command without the key, .* 200000 bytes.*\n$/,
   );
 });
 

@@ -111,7 +111,13 @@ test("a delayed job keeps its ID until it is canceled as a dead letter", async (
   assert.deepEqual([await print(add), await print(add)], ["1-0\n", "1-0\n"]);
   await follow((await run("job reschedule later g 1-0", 4)).stderr);
   await eventually("the job is due", async () => /^queued +1$/m.test(await status("later")));
-  await run([..."consume later --group g --exec".split(" "), '[ "$PROGLOG_JOB" != 1-0 ]'], 1);
+  const { stderr } = await run(
+    [..."consume later --group g --exec".split(" "), '[ "$PROGLOG_JOB" != 1-0 ]'],
+    1,
+  );
+  assert.match(stderr, /Job 1-0, attempt 1/);
+  await run("queue update later g --max-dead-letters 1");
+  assert.match(await status("later"), /^held up by +max-dead-letters, because of job 1-0$/m);
   assert.match(await print("queue dead-letters later g --partition 1"), /^1-0 /m);
   await run("queue cancel-dead-letters later g --yes");
   assert.match(await print("job get later g 1-0"), /^job +1-0\nstate +canceled$/m);

@@ -76,7 +76,7 @@ test("a request describes its record, whose content can never set a header", asy
   await fill("content", records, "--order total");
   const { url, requests } = await receiver(({ response }) => response.writeHead(204).end());
   const { stderr } = await run(`consume content --group g --post ${url}`);
-  assert.match(stderr, /^proglog: Offset 3: posting without the key.*\n$/);
+  assert.match(stderr, /^proglog: Job 0-3: posting without the key.*\n$/);
   const sent = (name: string) => requests.map(({ headers }) => headers[name] ?? "");
   assert.deepEqual(
     requests.map(({ body }) => body),

@@ -42,14 +42,19 @@ test("the group that is furthest behind is found, also when its records are set 
 });
 
 test("a group names its partitions that are unknown or have stopped, and its lag is a lower bound", () => {
-  const stopped = { reachedLimit: ReachedLimit.ASIDE_RECORDS, asideRecords: 5, blockingOffset: 9n };
+  const stopped = {
+    reachedLimit: ReachedLimit.ASIDE_RECORDS,
+    asideRecords: 5,
+    blockingOffset: 9n,
+    blockingJob: "0-4",
+  };
   const partitions = [{ status: stopped }, { partition: 1 }, { partition: 2, missing: true }];
   const group = create(GroupSchema, { name: "billing", status: {}, partitions, incomplete: true });
   assert.equal(behindText(group), "unknown");
   assert.deepEqual(groupWarnings(group, NOW_MS), [
     'The state of consumer group "billing" in partition 1 is unknown, so its totals are incomplete.',
     'Consumer group "billing" does not exist in partition 2. Repeat its creation or deletion.',
-    'Consumer group "billing" has stopped in partition 0: it has reached its limit of 5 dead letters. Retry or cancel some of them. The blocking record is at offset 9.',
+    'Consumer group "billing" has stopped in partition 0: it has reached its limit of 5 dead letters. Retry or cancel some of them. The blocking job is 0-4.',
   ]);
 });
 

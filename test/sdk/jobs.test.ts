@@ -49,8 +49,8 @@ simulated("a handler that ignores its signal holds neither its job nor its worke
     ["TimeoutError", "AbortError", "AbortError"],
   );
   assert.deepEqual(logged.slice(0, 2), [
-    "proglog: topic jobs, group workers, offset 0: attempt 1 was canceled, but its handler still runs",
-    "proglog: topic jobs, group workers, offset 0: attempt 1 failed: TimeoutError: The handler exceeded its time limit of 5s",
+    "proglog: topic jobs, group workers, job 0-0: attempt 1 was canceled, but its handler still runs",
+    "proglog: topic jobs, group workers, job 0-0: attempt 1 failed: TimeoutError: The handler exceeded its time limit of 5s",
   ]);
 });
 

@@ -1,6 +1,7 @@
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
+import { printJobId } from "../../base/job-identity.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { type Job, JobSchema, JobState } from "../../gen/proglog/v1/group_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
@@ -16,7 +17,6 @@ import {
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
-import { printJobId } from "../job-id.ts";
 import { addressOf, readPartition } from "../partitions.ts";
 import { protoJson } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";

@@ -2,8 +2,8 @@ import { isUtf8 } from "node:buffer";
 import { type ChildProcess, spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { onAbort } from "../../base/abortable.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import type { StandardStreams } from "../context.ts";
-import { printJobId } from "../job-id.ts";
 import { printTime } from "../time.ts";
 import type { Handler, Job, JobFailure } from "./handler.ts";
 

@@ -1,7 +1,7 @@
 import { isUtf8 } from "node:buffer";
 import type { Clock } from "../../base/environment.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import { GroupOrder, type GroupSettings } from "../../gen/proglog/v1/group_service_pb.ts";
-import { printJobId } from "../job-id.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printCommand } from "../shell-command.ts";
 import type { Job } from "./handler.ts";

@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { onAbort } from "../../base/abortable.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import {
   namePartitions,
   parsePartitionName,
@@ -317,7 +318,7 @@ class GroupWorker {
     showMessage(record, message);
     const topic = topicOfName(this.#what.topic);
     const address = partition === undefined ? topic : partitionName(topic, partition);
-    const place = `${partition === undefined ? "Offset" : `Partition ${partition}, offset`} ${message.offset}`;
+    const place = `Job ${printJobId(partition, record.offset, record.headers())}`;
     const job: Job = {
       record,
       topic,

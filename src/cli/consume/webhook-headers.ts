@@ -1,5 +1,5 @@
 import { isUtf8 } from "node:buffer";
-import { printJobId } from "../job-id.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import { plural } from "../results.ts";
 import { printTime } from "../time.ts";
 import type { Job } from "./handler.ts";

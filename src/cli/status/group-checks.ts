@@ -1,8 +1,8 @@
 import { forEachOf } from "../../base/for-each.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { AsideRecord, Group } from "../../gen/proglog/v1/group_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
-import { printJobId } from "../job-id.ts";
 import { listGroups } from "../partitions.ts";
 import { countRecords, plural } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";

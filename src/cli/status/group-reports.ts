@@ -154,6 +154,7 @@ function holdUpOf(status: GroupStatus, isPaused = false): string {
     return `an open transaction, which holds back ${countRecords(heldBackRecords)}`;
   const reached = LIMITS[reachedLimit] ?? String(reachedLimit);
   const limit = moving ? "a move, until members acknowledge their in-flight records" : reached;
+  if (status.blockingJob) return `${limit}, because of job ${status.blockingJob}`;
   return blockingOffset === undefined ? limit : `${limit}, because of offset ${blockingOffset}`;
 }
 

@@ -1,4 +1,5 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
+import { printJobId } from "../../base/job-identity.ts";
 import { workerOfMember } from "../../base/member-names.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import {
@@ -9,7 +10,6 @@ import {
   UnknownCause,
 } from "../../gen/proglog/v1/group_service_pb.ts";
 import type { CommandContext } from "../context.ts";
-import { printJobId } from "../job-id.ts";
 import { visibleBytes } from "../output.ts";
 import { columns as aligned, type Cell, protoLines, table } from "../results.ts";
 import { itemsOf } from "../server-connection.ts";

@@ -268,6 +268,7 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
       moving: halt === "moving",
       reachedLimit: limit === undefined ? ReachedLimit.UNSPECIFIED : REACHED_LIMITS[limit],
       ...(blockingOffset !== undefined && { blockingOffset: BigInt(blockingOffset) }),
+      blockingJob: status.blockingJob ?? "",
     },
   };
 }

@@ -99,8 +99,10 @@ function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): Gro
     sum.heldBackRecords += status.heldBackRecords;
     sum.moving ||= status.moving;
     sum.failed ||= status.failed;
-    if ((SEVERITY[status.reachedLimit] ?? 1) > (SEVERITY[sum.reachedLimit] ?? 1))
+    if ((SEVERITY[status.reachedLimit] ?? 1) > (SEVERITY[sum.reachedLimit] ?? 1)) {
       sum.reachedLimit = status.reachedLimit;
+      sum.blockingJob = status.blockingJob;
+    }
     const timeUs = status.oldestOpenTimeUnixUs;
     if (timeUs !== undefined && timeUs <= (sum.oldestOpenTimeUnixUs ?? timeUs))
       sum.oldestOpenTimeUnixUs = timeUs;

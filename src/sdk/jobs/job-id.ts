@@ -1,3 +1,4 @@
+import { printJobId } from "../../base/job-identity.ts";
 import { invalid, toCount } from "../input.ts";
 import type { JobRef } from "./types.ts";
 
@@ -15,8 +16,8 @@ interface JobPlace {
  * @throws {TypeError}
  */
 export function jobIdentity(job: JobRef): string {
-  const { partition = 0, offset } = placeOf(job);
-  return `${partition}-${offset}`;
+  const { partition, offset } = placeOf(job);
+  return printJobId(partition, offset);
 }
 
 /**
@@ -26,8 +27,8 @@ export function jobIdentity(job: JobRef): string {
  * @throws {TypeError}
  */
 export function jobId(job: JobRef): string {
-  const { partition = 0, offset, timeUs } = placeOf(job);
-  return `${partition}-${offset}${timeUs > 0 ? `-${timeUs}` : ""}`;
+  const { partition, offset, timeUs } = placeOf(job);
+  return `${printJobId(partition, offset)}${timeUs > 0 ? `-${timeUs}` : ""}`;
 }
 
 /** @throws {TypeError} */

@@ -3,6 +3,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import { countWorkers } from "../../base/member-names.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
 import { Serial } from "../../base/serial.ts";
@@ -12,6 +13,7 @@ import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
 import { countJobs, needsLaneCounts } from "../jobs/blocking.ts";
 import type { JobChange } from "../jobs/commands.ts";
+import { appendedOffsetOf } from "../jobs/locator.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
 import { countOverdue } from "../schedules/status.ts";
@@ -743,8 +745,21 @@ export class GroupsHandle implements PartitionGroups {
     };
     const hasOpen = oldest < topic.stableOffset || topic.countDeliverable(oldest) > 0;
     const oldestOpenTimeUs = hasOpen ? await this.#timeAt(oldest) : undefined;
-    const status: GroupProgress = { ...progress, oldestOpenTimeUs };
+    const { blockingOffset } = progress;
+    const blockingJob =
+      blockingOffset === undefined ? undefined : await this.#jobAt(blockingOffset);
+    const status: GroupProgress = {
+      ...progress,
+      oldestOpenTimeUs,
+      ...(blockingJob && { blockingJob }),
+    };
     return { name, createTimeUs, settings, effectiveSettings: state.settings, status };
+  }
+
+  async #jobAt(offset: number): Promise<string | undefined> {
+    const { index } = this.#led.layout();
+    const appended = await appendedOffsetOf(this.#led.replica, offset);
+    return appended === undefined ? undefined : printJobId(index, appended);
   }
 
   /** Returns undefined for a corrupt record, so that the status can still show that it blocks the consumer group. */

@@ -49,7 +49,8 @@ class Committer:
                 committing = self._commit(member, lease, attempt.staging, done)
                 return attempt.outcomes(await until(self._aborted, committing))
             if has_failed and (error := await until(self._aborted, attempt.staging.check_reads())):
-                return attempt.outcomes(await self._after_error(member, min(kinds), error))
+                place = member.describe(lease, min(kinds))
+                return attempt.outcomes(await self._after_error(place, error))
         except Stopped:
             return attempt.outcomes(RELEASED)
         if not done:
@@ -71,19 +72,18 @@ class Committer:
         try:
             await staging.commit(settlement)
         except LogError as error:
-            return await self._after_error(member, offsets[0], error)
+            return await self._after_error(member.describe(lease, offsets[0]), error)
         lease.committed_offset = offsets[-1]
         self._conflicts.relax()
         return DONE
 
-    async def _after_error(self, member: Member, offset: int, error: LogError) -> Outcome:
+    async def _after_error(self, place: tuple[str, str, str], error: LogError) -> Outcome:
         """A failed transaction uses an attempt only if the server would refuse it again."""
-        place = offset, member.topic, member.group
         if error.reason == "LEASE_LOST":
-            self._transport.warn('Lost the lease on offset %d of "%s" in group "%s"', *place)
+            self._transport.warn('Lost the lease on job %s of "%s" in group "%s"', *place)
             return RELEASED
         if error.is_retryable or error.reason in ("CONDITION_EXPIRED", "COMMIT_UNKNOWN"):
-            self._transport.warn('Releasing offset %d of "%s" in group "%s": %s', *place, error)
+            self._transport.warn('Releasing job %s of "%s" in group "%s": %s', *place, error)
         elif not is_conflict(error):
             return failure(error)
         return await self._back_off()

@@ -12,6 +12,7 @@ from time import monotonic, time
 from ._attempt import Outcome
 from ._delivery import Delivery
 from ._gen import group_service_pb2 as pb
+from ._job import job_identity
 from ._member import Lease
 from ._transport import Transport
 
@@ -78,10 +79,10 @@ class FailureLog:
         advice: str = "",
     ) -> None:
         names = ("attempt", "offset", "topic", "partition", "group")
-        fields = {name: getattr(record, name) for name in names}
+        fields = {name: getattr(record, name) for name in names} | {"job": job_identity(record)}
         self._logged = self._transport.warn(
-            'Attempt %d at offset %d of "%s" (partition %d) has failed in group "%s"%s: %s',
-            *fields.values(),
+            'Attempt %d at job %s of "%s" has failed in group "%s"%s: %s',
+            *(fields[name] for name in ("attempt", "job", "topic", "group")),
             effect,
             outcome.reason.partition("\n")[0] + advice,
             error=outcome.error,
@@ -99,9 +100,8 @@ def _blockage(lease: Lease, record: Delivery) -> str:
     more = "..." if len(record.key) > _KEY_BYTES_MAX else ""
     blocked = "all later records" if lease.has_total_order else f"the key {key}{more}"
     names = f"{record.topic} {record.group}"
-    offset = record.offset if record.original_offset is None else record.original_offset
     return (
         f". It blocks {blocked} until you run `proglog job retry {names} "
-        f"{record.partition}-{offset}`, or the same with `cancel`. To continue after dead "
+        f"{job_identity(record)}`, or the same with `cancel`. To continue after dead "
         f"letters, run `proglog queue update {names} --after-dead-letter continue`"
     )

@@ -23,6 +23,8 @@ from ._arguments import duration_fields
 from ._errors import LogError
 from ._gen import group_service_pb2 as pb
 from ._gen.transaction_service_pb2 import TransactionSettlement
+from ._job import job_identity
+from ._records import Record
 from ._transport import Outage, Transport
 
 M = TypeVar("M", bound=Message)
@@ -308,8 +310,14 @@ class Member:
             return
         lease.lost.set()
         if lease.open_offset > lease.committing_offset:
-            message = 'Lost the lease on offset %d of "%s" in group "%s"'
-            self._transport.warn(message, lease.open_offset, self.topic, self.group)
+            message = 'Lost the lease on job %s of "%s" in group "%s"'
+            self._transport.warn(message, *self.describe(lease, lease.open_offset))
+
+    def describe(self, lease: Lease, offset: int) -> tuple[str, str, str]:
+        """Return the identity, the topic and the group of a leased job."""
+        topic, _, partition = self.topic.partition("~")
+        message = next(one.record for one in lease.records if one.record.offset == offset)
+        return job_identity(Record(message, int(partition or 0))), topic, self.group
 
     def _settling(self, settlements: Sequence[pb.Settlement]) -> pb.SettleRequest:
         self._settle_count += 1

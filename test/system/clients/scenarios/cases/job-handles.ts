@@ -23,6 +23,11 @@ export const JOB_HANDLES: readonly Scenario[] = [
       { next: "worker", event: { ...FIRST, isLastAttempt: true } },
       { reply: "worker", with: { fail: "declined" } },
       statusOf(FIRST.identity, { state: "dead-letter" }),
+      {
+        op: "logs",
+        ok: { entries: Array(2).fill({ text: { matches: "job\\W+0-0" } }) },
+        repeats: true,
+      },
     ],
   },
   {

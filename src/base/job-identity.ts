@@ -4,7 +4,7 @@ interface Header {
 }
 
 /**
- * Returns `PARTITION-OFFSET`, with the offset that the job's append returned.
+ * Returns the identity of a job: `PARTITION-OFFSET`, with the offset that its append returned.
  * @param headers those of the job's record. A delayed job is delivered as a copy, whose header has that offset
  */
 export function printJobId(
@@ -13,6 +13,6 @@ export function printJobId(
   headers: readonly Header[] = [],
 ): string {
   const header = headers.findLast(({ name }) => name === "proglog-original-offset");
-  const original = new TextDecoder().decode(header?.value);
+  const original = header ? new TextDecoder().decode(header.value) : "";
   return `${partition ?? 0}-${/^\d{1,16}$/.test(original) ? original : offset}`;
 }
