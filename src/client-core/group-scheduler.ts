@@ -63,18 +63,12 @@ export interface PartitionedGroupCalls<R extends Delivered> extends GroupCalls<R
 export interface SchedulerOptions<R extends Delivered> extends GroupMemberOptions<R> {
   readonly groups: PartitionedGroupCalls<R>;
   readonly concurrency: number;
-  /** Receives from the topic itself, until the server says that it is partitioned. */
-  readonly mayBeUnpartitioned?: boolean;
   /** How many records the next Receive asks for. 0 ends the work. */
   readonly recordsMax: () => number;
   /** A turn waits for it before each Receive. */
   readonly limit?: RateLimit | undefined;
   /** Processes the records, and passes their outcomes to `member.settle`. */
-  readonly work: (
-    member: GroupMember<R>,
-    delivery: Delivery<R>,
-    partition: number,
-  ) => Promise<void>;
+  readonly work: (member: GroupMember<R>, delivery: Delivery<R>) => Promise<void>;
   /** Ends the work when no partition has a record that is ready. */
   readonly endsWhenIdle?: boolean;
   /** Is told of partitions that have become unavailable. */
@@ -83,7 +77,6 @@ export interface SchedulerOptions<R extends Delivered> extends GroupMemberOption
 
 /** What the worker keeps for one partition. */
 interface Partition<R extends Delivered> {
-  readonly index: number;
   readonly name: string;
   /** The members that are not in use. */
   readonly idle: GroupMember<R>[];
@@ -132,13 +125,19 @@ class Scheduler<R extends Delivered> {
   #isPolling = false;
   /** The member whose Receive waits for records of the whole topic. */
   #waiter: GroupMember<R> | undefined;
+  /** With `endsWhenIdle`, the turns at the whole topic that have begun alone since the last delivery. */
+  #idleTurns = 0;
+  /** The members of the whole topic share their first response, and the report of a lost connection. */
+  readonly #contact: { wasAnswered: boolean };
+  #lostCount = 0;
   #polledMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: SchedulerOptions<R>) {
     this.#options = options;
     this.#id = newMemberName(options.owner);
     this.#freeSlots = options.concurrency;
-    if (options.mayBeUnpartitioned) this.#whole = newPartition(0, options.topic);
+    this.#contact = options.contact ?? { wasAnswered: false };
+    this.#whole = newPartition(options.topic);
     this.#signal = AbortSignal.any([options.signal, this.#ended.signal]);
     this.#repeat = retrier({ ...options, signal: this.#signal, waitsForServer: true }).repeat;
   }
@@ -153,6 +152,11 @@ class Scheduler<R extends Delivered> {
   #advance(): void {
     const { clock, endsWhenIdle, recordsMax } = this.#options;
     if (recordsMax() === 0) this.#ended.abort();
+    if (this.#whole && endsWhenIdle && this.#tasks === 0) {
+      // A server that stops, or is no longer the leader, also responds without records: a second call decides.
+      if (++this.#idleTurns > 2) this.#ended.abort();
+      else this.#queue.add(this.#whole);
+    }
     while (this.#freeSlots > 0 && this.#late.length > 0) {
       this.#freeSlots -= 1;
       this.#late.shift()?.();
@@ -161,7 +165,7 @@ class Scheduler<R extends Delivered> {
       if (this.#tasks === 0) this.#done.resolve();
       return;
     }
-    if (this.#whole && !this.#waiter) this.#queue.add(this.#whole);
+    if (this.#whole && !endsWhenIdle && !this.#waiter) this.#queue.add(this.#whole);
     for (const partition of this.#queue) {
       if (this.#freeSlots === 0) break;
       this.#freeSlots -= 1;
@@ -221,8 +225,8 @@ class Scheduler<R extends Delivered> {
   #noteUnavailable(unavailable: readonly UnavailablePartition[], isOver: boolean): void {
     const nowMs = this.#options.clock.monotonicMs();
     const indexes = new Set(unavailable.map(({ partition }) => partition));
-    for (const partition of this.#partitions.values()) {
-      if (indexes.has(partition.index)) continue;
+    for (const [index, partition] of this.#partitions) {
+      if (indexes.has(index)) continue;
       partition.unavailableMs = undefined;
       partition.isDown = false;
     }
@@ -243,14 +247,14 @@ class Scheduler<R extends Delivered> {
 
   /** It is called with a slot. */
   async #turn(partition: Partition<R>): Promise<void> {
-    const { clock, limit, recordsMax, topic, work } = this.#options;
+    const { clock, endsWhenIdle, limit, recordsMax, topic, work } = this.#options;
     const member = partition.idle.pop() ?? this.#newMember(partition);
     const endMs = clock.monotonicMs() + TURN_MS;
     const slot = { isHeld: true };
     try {
       try {
         do {
-          if (partition === this.#whole) this.#waiter ??= member;
+          if (partition === this.#whole && !endsWhenIdle) this.#waiter ??= member;
           const wanted = limit
             ? await limit.reserve(member, recordsMax(), this.#signal)
             : recordsMax();
@@ -273,7 +277,7 @@ class Scheduler<R extends Delivered> {
           const isLeased = slot.isHeld || (await this.#regainSlot(member, delivery, slot));
           this.#advance();
           if (this.#signal.aborted) release(member, delivery);
-          else if (isLeased) await work(member, delivery, partition.index);
+          else if (isLeased) await work(member, delivery);
           if (recordsMax() === 0) break;
         } while (
           !this.#signal.aborted &&
@@ -291,7 +295,10 @@ class Scheduler<R extends Delivered> {
       // Turns that wait for a slot must end too.
       this.#advance();
       // If this fails nothing is lost: the lease ends, and the records are delivered again.
-      if (!partition.isDown) await member.close().catch(() => {});
+      if (partition.isDown) return;
+      await member.close().catch((thrown: unknown) => {
+        if (partition === this.#whole && !this.#options.signal.aborted) this.#fail(thrown);
+      });
     }
   }
 
@@ -303,6 +310,7 @@ class Scheduler<R extends Delivered> {
   async #receiveWhole(member: GroupMember<R>, wanted: number): Promise<Delivery<R> | undefined> {
     try {
       const delivery = await member.receive(wanted, member === this.#waiter ? WAIT_MS : 0);
+      if (delivery) this.#idleTurns = 0;
       if (delivery && member === this.#waiter) this.#waiter = undefined;
       return delivery;
     } catch (thrown) {
@@ -357,8 +365,7 @@ class Scheduler<R extends Delivered> {
 
   #partition(index: number): Partition<R> {
     const partition =
-      this.#partitions.get(index) ??
-      newPartition<R>(index, partitionName(this.#options.topic, index));
+      this.#partitions.get(index) ?? newPartition<R>(partitionName(this.#options.topic, index));
     this.#partitions.set(index, partition);
     return partition;
   }
@@ -370,18 +377,25 @@ class Scheduler<R extends Delivered> {
       topic: partition.name,
       member: `${this.#id}-${partition.memberCount}`,
     };
-    if (partition === this.#whole) return groupMember({ ...this.#options, ...own });
-    // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
     const { onLost, onResumed, ...options } = this.#options;
+    if (partition === this.#whole) {
+      return groupMember({
+        ...options,
+        ...own,
+        contact: this.#contact,
+        onLost: (failure) => ++this.#lostCount === 1 && onLost?.(failure),
+        onResumed: () => --this.#lostCount === 0 && onResumed?.(),
+      });
+    }
+    // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
     // The last try at a partition that is down has already waited for a leader when it fails.
     const waitsForServer = !(options.endsWhenIdle && partition.isDown);
     return groupMember({ ...options, ...own, waitsForServer });
   }
 }
 
-function newPartition<R extends Delivered>(index: number, name: string): Partition<R> {
+function newPartition<R extends Delivered>(name: string): Partition<R> {
   return {
-    index,
     name,
     idle: [],
     memberCount: 0,

@@ -1,7 +1,9 @@
 import { isUtf8 } from "node:buffer";
 import type { Clock } from "../../base/environment.ts";
 import { printJobId } from "../../base/job-identity.ts";
+import { partitionName } from "../../base/partitions.ts";
 import { GroupOrder, type GroupSettings } from "../../gen/proglog/v1/group_service_pb.ts";
+import { failureOf } from "../client/failure.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printCommand } from "../shell-command.ts";
 import type { Job } from "./handler.ts";
@@ -21,13 +23,18 @@ export function settingsReader(
   signal: AbortSignal,
 ): (name: string) => Promise<Settings> {
   const cached = new Map<string, { untilMs: number; settings: Promise<Settings> }>();
+  const read = (topic: string): Promise<Settings> =>
+    groups.getGroup({ topic, group }, { signal, timeoutMs: TIMEOUT_MS }).then(
+      (response) => response.group?.effectiveSettings,
+      (thrown) =>
+        failureOf(thrown).reason === "PARTITION_REQUIRED"
+          ? read(partitionName(topic, 0))
+          : undefined,
+    );
   return (topic) => {
     const last = cached.get(topic);
     if (last !== undefined && clock.monotonicMs() < last.untilMs) return last.settings;
-    const settings = groups.getGroup({ topic, group }, { signal, timeoutMs: TIMEOUT_MS }).then(
-      (response) => response.group?.effectiveSettings,
-      () => undefined,
-    );
+    const settings = read(topic);
     cached.set(topic, { untilMs: clock.monotonicMs() + CACHED_MS, settings });
     return settings;
   };

@@ -13,7 +13,7 @@ import { retryDelayMs } from "../../base/retries.ts";
 import { printDuration } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { type Delivery, type GroupMember, groupMember } from "../../client-core/group-member.ts";
+import type { Delivery, GroupMember } from "../../client-core/group-member.ts";
 import { runPartitions } from "../../client-core/group-scheduler.ts";
 import { GroupStops } from "../../client-core/group-stops.ts";
 import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
@@ -38,9 +38,6 @@ import type { Handling } from "./handler-flags.ts";
 
 /** Records that a member prints at once. */
 const PRINTED_AT_ONCE = 1_000;
-
-/** With `--follow`, one call waits this long for records. */
-const WAIT_MS = 20_000;
 
 /** How often a worker that receives nothing checks whether its group is paused. */
 const PAUSE_CHECK_MS = 10_000;
@@ -122,18 +119,7 @@ class GroupWorker {
       if ((stopped.reason as Error | undefined)?.cause !== "SIGTERM") this.#canceled.abort();
     });
     try {
-      const { topic } = this.#what;
-      await this.#reportingPauses(
-        topic,
-        this.#pastLimits(topic, () => this.#runMembers()),
-      ).catch((thrown: unknown) => {
-        if (failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
-        const first = partitionName(topic, 0);
-        return this.#reportingPauses(
-          first,
-          this.#pastLimits(first, () => this.#runPartitions()),
-        );
-      });
+      await this.#reportingPauses(this.#runPastLimits());
     } finally {
       this.#finished.abort();
       unwatch();
@@ -146,15 +132,15 @@ class GroupWorker {
     );
   }
 
-  /** Repeats `work` while the group's concurrency or rate holds records back, which a member cannot tell from an empty group. */
-  async #pastLimits(name: string, work: () => Promise<void>): Promise<void> {
+  /** Continues while the group's concurrency or rate holds records back, which a member cannot tell from an empty group. */
+  async #runPastLimits(): Promise<void> {
     const { topic, group } = this.#what;
     const options = { ...this.#server.callOptions, signal: this.#stopped };
     // A limit may have ended between the last Receive and the status, so a second round decides.
     for (let idleCount = 0; idleCount < 2; ) {
       const countBefore = this.#count;
-      await work();
-      const settings = this.#recordsMax() > 0 ? await this.#settingsOf(name) : undefined;
+      await this.#runPartitions();
+      const settings = this.#recordsMax() > 0 ? await this.#settingsOf(topic) : undefined;
       if (!settings?.maxConcurrency && !settings?.maxRate) return;
       const found = await this.#server.groups.getGroup(
         { topic, group, includePartitions: true },
@@ -167,10 +153,10 @@ class GroupWorker {
     }
   }
 
-  /** Waits for `work`. To a member, a paused group looks like an empty one. @param name of the topic or a partition */
-  async #reportingPauses(name: string, work: Promise<void>): Promise<void> {
+  /** Waits for `work`. To a member, a paused group looks like an empty one. */
+  async #reportingPauses(work: Promise<void>): Promise<void> {
     const ended = new AbortController();
-    const check = async () => this.#notePaused((await this.#settingsOf(name))?.paused);
+    const check = async () => this.#notePaused((await this.#settingsOf(this.#what.topic))?.paused);
     const watch = async () => {
       for (let count = this.#count; !ended.signal.aborted; ) {
         if (count === this.#count || this.#isPaused) await check();
@@ -224,47 +210,14 @@ class GroupWorker {
     return Math.min(handling === undefined ? PRINTED_AT_ONCE : 1, countMax - this.#count);
   }
 
-  /** Works on one partition. When a member fails or reaches `--count`, the others finish their records and end. */
-  async #runMembers(): Promise<void> {
-    const ended = new AbortController();
-    const errors: unknown[] = [];
-    const members = Array.from({ length: this.#what.handling?.concurrency ?? 1 }, async (_, at) => {
-      const signal = AbortSignal.any([this.#stopped, ended.signal]);
-      const report = at === 0 && lossReport(this.#server, this.#context);
-      const member = groupMember<ReceivedRecord>({ ...this.#memberOptions(signal), ...report });
-      await this.#runMember(member, signal).catch((error: unknown) => {
-        if (error !== ended.signal.reason) errors.push(error);
-      });
-      // Even if this fails nothing is lost: the lease ends, and the records are delivered again.
-      const closing = member.close().catch((error: unknown) => {
-        if (!this.#stopped.aborted) errors.push(error);
-      });
-      if (errors.length > 0 || this.#recordsMax() === 0) ended.abort();
-      await closing;
-    });
-    await Promise.all(members);
-    if (errors.length > 0) throw errors[0];
-  }
-
-  async #runMember(member: Lease["member"], signal: AbortSignal): Promise<void> {
-    const { topic, isFollowing } = this.#what;
-    const partition = parsePartitionName(topic)?.partition;
-    // A server that stops, or is no longer the leader, also responds without records: a second call decides.
-    for (let emptyCount = 0; this.#recordsMax() > 0 && (isFollowing || emptyCount < 2); ) {
-      signal.throwIfAborted();
-      const delivery = await member.receive(this.#recordsMax(), isFollowing ? WAIT_MS : 0);
-      emptyCount = delivery === undefined ? emptyCount + 1 : 0;
-      if (delivery !== undefined) await this.#work({ member, delivery, partition });
-    }
-  }
-
   async #runPartitions(): Promise<void> {
     await runPartitions<ReceivedRecord>({
       ...this.#memberOptions(this.#stopped),
       ...lossReport(this.#server, this.#context),
       concurrency: this.#what.handling?.concurrency ?? 1,
       recordsMax: () => this.#recordsMax(),
-      work: (member, delivery, partition) => this.#work({ member, delivery, partition }),
+      work: (member, delivery) =>
+        this.#work({ member, delivery, partition: parsePartitionName(member.topic)?.partition }),
       endsWhenIdle: !this.#what.isFollowing,
       onUnavailable: (partitions) => {
         const named = namePartitions(partitions.map(({ partition }) => partition));

@@ -95,7 +95,6 @@ async function runWorker(attempts: Attempts, options: BatchOptions): Promise<voi
   const worker: Worker = { attempts, stopping, size: new DeliverySize(batchSize) };
   await runPartitions({
     ...common,
-    mayBeUnpartitioned: true,
     concurrency,
     limit,
     recordsMax: () => worker.size.count,
