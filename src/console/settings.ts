@@ -35,7 +35,8 @@ export function wordsOf(definition: SettingDefinition): readonly [string, string
 }
 
 function nameOf(definition: SettingDefinition): string {
-  return definition === POLICY ? "after-dead-letter" : (definition.alias ?? flagOf(definition));
+  if (definition === GROUP_SETTINGS.asideMax) return GROUP_SETTINGS.asideMax.alias;
+  return definition === POLICY ? "after-dead-letter" : flagOf(definition);
 }
 
 export interface Setting {

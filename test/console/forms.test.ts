@@ -47,3 +47,13 @@ test("a form never grants more than it shows", () => {
     { ...NO_GRANT, actions: [Action.MONITOR], topic: "*" },
   ]);
 });
+
+test("the settings for dead letters have the names and values of the job guides", () => {
+  for (const policy of ["continue", "block"]) {
+    const edits = new Map(Object.entries({ "after-dead-letter": policy, "max-dead-letters": "7" }));
+    const { settings } = updateOf(GroupSettingsSchema, edits);
+    assert.equal(settings.continuePastAside, policy === "continue");
+    const shown = settingsOf(GroupSettingsSchema, settings, settings);
+    assert.deepEqual(new Map(shown.map(({ name, own }) => [name, own])), edits);
+  }
+});

@@ -56,13 +56,18 @@ class Scheduler {
     #isPolling = false;
     /** The member whose Receive waits for records of the whole topic. */
     #waiter;
+    /** With `endsWhenIdle`, the turns at the whole topic that have begun alone since the last delivery. */
+    #idleTurns = 0;
+    /** The members of the whole topic share their first response, and the report of a lost connection. */
+    #contact;
+    #lostCount = 0;
     #polledMs = Number.NEGATIVE_INFINITY;
     constructor(options) {
         this.#options = options;
         this.#id = newMemberName(options.owner);
         this.#freeSlots = options.concurrency;
-        if (options.mayBeUnpartitioned)
-            this.#whole = newPartition(0, options.topic);
+        this.#contact = options.contact ?? { wasAnswered: false };
+        this.#whole = newPartition(options.topic);
         this.#signal = AbortSignal.any([options.signal, this.#ended.signal]);
         this.#repeat = retrier({ ...options, signal: this.#signal, waitsForServer: true }).repeat;
     }
@@ -77,6 +82,13 @@ class Scheduler {
         const { clock, endsWhenIdle, recordsMax } = this.#options;
         if (recordsMax() === 0)
             this.#ended.abort();
+        if (this.#whole && endsWhenIdle && this.#tasks === 0) {
+            // A server that stops, or is no longer the leader, also responds without records: a second call decides.
+            if (++this.#idleTurns > 2)
+                this.#ended.abort();
+            else
+                this.#queue.add(this.#whole);
+        }
         while (this.#freeSlots > 0 && this.#late.length > 0) {
             this.#freeSlots -= 1;
             this.#late.shift()?.();
@@ -86,7 +98,7 @@ class Scheduler {
                 this.#done.resolve();
             return;
         }
-        if (this.#whole && !this.#waiter)
+        if (this.#whole && !endsWhenIdle && !this.#waiter)
             this.#queue.add(this.#whole);
         for (const partition of this.#queue) {
             if (this.#freeSlots === 0)
@@ -144,8 +156,8 @@ class Scheduler {
     #noteUnavailable(unavailable, isOver) {
         const nowMs = this.#options.clock.monotonicMs();
         const indexes = new Set(unavailable.map(({ partition }) => partition));
-        for (const partition of this.#partitions.values()) {
-            if (indexes.has(partition.index))
+        for (const [index, partition] of this.#partitions) {
+            if (indexes.has(index))
                 continue;
             partition.unavailableMs = undefined;
             partition.isDown = false;
@@ -171,14 +183,14 @@ class Scheduler {
     }
     /** It is called with a slot. */
     async #turn(partition) {
-        const { clock, limit, recordsMax, topic, work } = this.#options;
+        const { clock, endsWhenIdle, limit, recordsMax, topic, work } = this.#options;
         const member = partition.idle.pop() ?? this.#newMember(partition);
         const endMs = clock.monotonicMs() + TURN_MS;
         const slot = { isHeld: true };
         try {
             try {
                 do {
-                    if (partition === this.#whole)
+                    if (partition === this.#whole && !endsWhenIdle)
                         this.#waiter ??= member;
                     const wanted = limit
                         ? await limit.reserve(member, recordsMax(), this.#signal)
@@ -207,7 +219,7 @@ class Scheduler {
                     if (this.#signal.aborted)
                         release(member, delivery);
                     else if (isLeased)
-                        await work(member, delivery, partition.index);
+                        await work(member, delivery);
                     if (recordsMax() === 0)
                         break;
                 } while (!this.#signal.aborted &&
@@ -227,8 +239,12 @@ class Scheduler {
             // Turns that wait for a slot must end too.
             this.#advance();
             // If this fails nothing is lost: the lease ends, and the records are delivered again.
-            if (!partition.isDown)
-                await member.close().catch(() => { });
+            if (partition.isDown)
+                return;
+            await member.close().catch((thrown) => {
+                if (partition === this.#whole && !this.#options.signal.aborted)
+                    this.#fail(thrown);
+            });
         }
     }
     /** Whether another partition waits for the slot of a turn. */
@@ -238,6 +254,8 @@ class Scheduler {
     async #receiveWhole(member, wanted) {
         try {
             const delivery = await member.receive(wanted, member === this.#waiter ? WAIT_MS : 0);
+            if (delivery)
+                this.#idleTurns = 0;
             if (delivery && member === this.#waiter)
                 this.#waiter = undefined;
             return delivery;
@@ -290,8 +308,7 @@ class Scheduler {
         });
     }
     #partition(index) {
-        const partition = this.#partitions.get(index) ??
-            newPartition(index, partitionName(this.#options.topic, index));
+        const partition = this.#partitions.get(index) ?? newPartition(partitionName(this.#options.topic, index));
         this.#partitions.set(index, partition);
         return partition;
     }
@@ -302,18 +319,24 @@ class Scheduler {
             topic: partition.name,
             member: `${this.#id}-${partition.memberCount}`,
         };
-        if (partition === this.#whole)
-            return groupMember({ ...this.#options, ...own });
-        // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
         const { onLost, onResumed, ...options } = this.#options;
+        if (partition === this.#whole) {
+            return groupMember({
+                ...options,
+                ...own,
+                contact: this.#contact,
+                onLost: (failure) => ++this.#lostCount === 1 && onLost?.(failure),
+                onResumed: () => --this.#lostCount === 0 && onResumed?.(),
+            });
+        }
+        // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
         // The last try at a partition that is down has already waited for a leader when it fails.
         const waitsForServer = !(options.endsWhenIdle && partition.isDown);
         return groupMember({ ...options, ...own, waitsForServer });
     }
 }
-function newPartition(index, name) {
+function newPartition(name) {
     return {
-        index,
         name,
         idle: [],
         memberCount: 0,

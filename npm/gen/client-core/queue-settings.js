@@ -32,12 +32,16 @@ export function groupWarning(topic, group, wanted, found) {
         ["decodeGraceMs", "decode-grace", NEEDS_LEVEL],
         ["holdsRetention", "holds-retention"],
         ["deadLetterHoldMs", "dead-letter-hold", NEEDS_LEVEL],
+        ["concurrencyMax", "max-concurrency"],
+        ["rateMax", "max-rate"],
+        ["ratePeriodMs", "rate-period"],
     ]) {
         const [asked, kept = 0] = [wanted[choice], found[choice]];
         if (asked === undefined || asked === kept)
             continue;
-        facts.push(`its ${flag} is ${print(kept)}${note}`);
-        flags.push(`--${flag} ${print(asked)}`);
+        const show = choice === "concurrencyMax" || choice === "rateMax" ? String : print;
+        facts.push(`its ${flag} is ${show(kept)}${note}`);
+        flags.push(`--${flag} ${show(asked)}`);
     }
     if (flags.length === 0)
         return undefined;

@@ -12,6 +12,9 @@ const OPTIONS = {
     retention: 1,
     decodeGrace: 1,
     partitions: 1,
+    maxConcurrency: 1,
+    maxRate: 1,
+    ratePeriod: 1,
     schema: 1,
 };
 /** `Log.createQueue`. It looks first, so that it needs no permission to create what exists. */
@@ -31,6 +34,9 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
             continuePastDeadLetters: wanted.continues,
             lease: wanted.leaseMs,
             holdsRetention: wanted.holdsRetention,
+            maxConcurrency: wanted.concurrencyMax,
+            maxRate: wanted.rateMax,
+            ratePeriod: wanted.ratePeriodMs,
             ...ofLevel18,
         }),
     });
@@ -60,6 +66,9 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
         decodeGraceMs: settings.decodeGrace,
         holdsRetention: settings.holdsRetention,
         deadLetterHoldMs: settings.deadLetterHold,
+        concurrencyMax: settings.maxConcurrency,
+        rateMax: settings.maxRate,
+        ratePeriodMs: settings.ratePeriod,
     }));
     if (retentionMs !== undefined) {
         const info = await admin.getTopic(topic).catch((error) => {
@@ -78,7 +87,15 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
 }
 /** @throws {TypeError} */
 function readOptions(options) {
-    const { afterDeadLetter, partitions } = options;
+    const { afterDeadLetter } = options;
+    const partitions = options.partitions === undefined ? undefined : toCount(options.partitions, "partitions");
+    const limitOf = (name) => {
+        const limit = options[name] === undefined ? undefined : toCount(options[name], name);
+        // The server would refuse the group only after the topic has been created.
+        if (limit && limit < (partitions ?? 1))
+            throw invalid(limit, name, "at least 1 for each partition");
+        return limit;
+    };
     const msOf = (name) => options[name] === undefined ? undefined : Math.ceil(toMs(options[name], name));
     const retryForMs = msOf("retryFor") ?? DAY_MS;
     const attemptsMax = attemptsFor(QUEUE_RETRY_DELAY_MS, retryForMs);
@@ -95,7 +112,10 @@ function readOptions(options) {
         deadLetterHoldMs: retentionMs || undefined,
         leaseMs: msOf("lease"),
         decodeGraceMs: msOf("decodeGrace"),
-        partitions: partitions === undefined ? undefined : toCount(partitions, "partitions"),
+        partitions,
+        concurrencyMax: limitOf("maxConcurrency"),
+        rateMax: limitOf("maxRate"),
+        ratePeriodMs: msOf("ratePeriod"),
         continues: afterDeadLetter === undefined
             ? undefined
             : toChoice(afterDeadLetter, "afterDeadLetter", AFTER_DEAD_LETTER) === "continue",

@@ -456,6 +456,8 @@ export interface LogDetails {
     /** Empty if the message concerns the whole client. */
     readonly topic: string;
     readonly group?: string;
+    /** As `jobIdentity` returns it. */
+    readonly job?: string;
     readonly partition?: number | undefined;
     readonly offset?: number;
     readonly attempt?: number;
@@ -567,6 +569,12 @@ export interface QueueOptions {
     readonly decodeGrace?: Duration;
     /** How long a job that keeps failing is retried before it becomes a dead letter. Defaults to one day. */
     readonly retryFor?: Duration;
+    /** How many jobs may run at once, in all workers together. It is divided among the partitions. Defaults to 0, which means no limit. */
+    readonly maxConcurrency?: number;
+    /** How many jobs may start in any `ratePeriod`, in all workers together. It is divided likewise, and 0 means no limit. */
+    readonly maxRate?: number;
+    /** From one second, which is the default, to one hour. */
+    readonly ratePeriod?: Duration;
     /** The number of partitions of a new topic. Defaults to 1. */
     readonly partitions?: number;
 }

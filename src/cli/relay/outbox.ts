@@ -258,8 +258,6 @@ async function identifyDatabase(session: Session): Promise<string> {
 }
 
 function parametersOf(rows: readonly RowIdentity[]): string[] {
-  const ids = rows.map(({ id }) => BigInt(id));
-  const first = ids.reduce((least, id) => (id < least ? id : least));
-  const last = ids.reduce((most, id) => (id > most ? id : most));
-  return [`${first}`, `${last}`, `{${ids}}`, `{${rows.map(({ recordId }) => recordId)}}`];
+  const ids = BigInt64Array.from(rows, ({ id }) => BigInt(id)).sort();
+  return [`${ids[0]}`, `${ids.at(-1)}`, `{${ids}}`, `{${rows.map(({ recordId }) => recordId)}}`];
 }

@@ -786,6 +786,7 @@ type GroupStatus struct {
 	Moving                bool                   `protobuf:"varint,11,opt,name=moving,proto3" json:"moving,omitempty"`
 	ReachedLimit          ReachedLimit           `protobuf:"varint,12,opt,name=reached_limit,json=reachedLimit,proto3,enum=proglog_go.ReachedLimit" json:"reached_limit,omitempty"`
 	BlockingOffset        *uint64                `protobuf:"varint,13,opt,name=blocking_offset,json=blockingOffset,proto3,oneof" json:"blocking_offset,omitempty"`
+	BlockingJob           string                 `protobuf:"bytes,19,opt,name=blocking_job,json=blockingJob,proto3" json:"blocking_job,omitempty"`
 	BlockedRecords        *uint64                `protobuf:"varint,14,opt,name=blocked_records,json=blockedRecords,proto3,oneof" json:"blocked_records,omitempty"`
 	Failed                bool                   `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
 	DelayedRecords        *uint64                `protobuf:"varint,16,opt,name=delayed_records,json=delayedRecords,proto3,oneof" json:"delayed_records,omitempty"`
@@ -916,6 +917,13 @@ func (x *GroupStatus) GetBlockingOffset() uint64 {
 		return *x.BlockingOffset
 	}
 	return 0
+}
+
+func (x *GroupStatus) GetBlockingJob() string {
+	if x != nil {
+		return x.BlockingJob
+	}
+	return ""
 }
 
 func (x *GroupStatus) GetBlockedRecords() uint64 {
@@ -6097,7 +6105,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\a_pausedB\x0f\n" +
 	"\r_max_expiriesB\x12\n" +
 	"\x10_max_concurrencyB\v\n" +
-	"\t_max_rate\"\xe6\a\n" +
+	"\t_max_rate\"\x89\b\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -6114,7 +6122,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	" \x01(\x04R\x10overtakenRecords\x12\x16\n" +
 	"\x06moving\x18\v \x01(\bR\x06moving\x12=\n" +
 	"\rreached_limit\x18\f \x01(\x0e2\x18.proglog_go.ReachedLimitR\freachedLimit\x12,\n" +
-	"\x0fblocking_offset\x18\r \x01(\x04H\x01R\x0eblockingOffset\x88\x01\x01\x12,\n" +
+	"\x0fblocking_offset\x18\r \x01(\x04H\x01R\x0eblockingOffset\x88\x01\x01\x12!\n" +
+	"\fblocking_job\x18\x13 \x01(\tR\vblockingJob\x12,\n" +
 	"\x0fblocked_records\x18\x0e \x01(\x04H\x02R\x0eblockedRecords\x88\x01\x01\x12\x16\n" +
 	"\x06failed\x18\x0f \x01(\bR\x06failed\x12,\n" +
 	"\x0fdelayed_records\x18\x10 \x01(\x04H\x03R\x0edelayedRecords\x88\x01\x01\x12*\n" +

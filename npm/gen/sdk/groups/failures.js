@@ -53,9 +53,9 @@ export class Failures {
         const { attempt, received } = one;
         const { offset, partition } = received;
         const [topic, group] = [this.#call.sender.topic.name, this.#group];
-        const place = `${partition === undefined ? "" : `partition ${partition}, `}offset ${offset}`;
-        const text = `topic ${topic}, group ${group}, ${place}: attempt ${attempt} ${what}`;
-        report(this.#call.log, level, text, { topic, group, partition, offset, attempt, error });
+        const job = jobIdentity(received);
+        const text = `topic ${topic}, group ${group}, job ${job}: attempt ${attempt} ${what}`;
+        report(this.#call.log, level, text, { topic, group, job, partition, offset, attempt, error });
     }
     /** Leaves a job to a newer worker, unless its grace has ended. */
     #postpone(one, reason, error) {

@@ -83,7 +83,6 @@ async function runWorker(attempts, options) {
     const worker = { attempts, stopping, size: new DeliverySize(batchSize) };
     await runPartitions({
         ...common,
-        mayBeUnpartitioned: true,
         concurrency,
         limit,
         recordsMax: () => worker.size.count,

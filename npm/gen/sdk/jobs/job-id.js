@@ -1,4 +1,5 @@
 // Generated from src/sdk/jobs/job-id.ts by "npm run generate". Do not edit.
+import { printJobId } from "../../base/job-identity.js";
 import { invalid, toCount } from "../input.js";
 /**
  * Returns the identity of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
@@ -7,8 +8,8 @@ import { invalid, toCount } from "../input.js";
  * @throws {TypeError}
  */
 export function jobIdentity(job) {
-    const { partition = 0, offset } = placeOf(job);
-    return `${partition}-${offset}`;
+    const { partition, offset } = placeOf(job);
+    return printJobId(partition, offset);
 }
 /**
  * Returns the identity of a job, followed by a time if one is known. With the time, a topic that was deleted and created
@@ -17,8 +18,8 @@ export function jobIdentity(job) {
  * @throws {TypeError}
  */
 export function jobId(job) {
-    const { partition = 0, offset, timeUs } = placeOf(job);
-    return `${partition}-${offset}${timeUs > 0 ? `-${timeUs}` : ""}`;
+    const { partition, offset, timeUs } = placeOf(job);
+    return `${printJobId(partition, offset)}${timeUs > 0 ? `-${timeUs}` : ""}`;
 }
 /** @throws {TypeError} */
 export function placeOf(job) {
