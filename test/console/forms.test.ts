@@ -4,6 +4,7 @@ import { toJson } from "@bufbuild/protobuf";
 import { type GrantFields, grantsOf, NO_GRANT } from "../../src/console/grants.ts";
 import { settingsOf, updateOf } from "../../src/console/settings.ts";
 import { Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
+import { GroupSettingsSchema } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { TopicSettingsSchema } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 
 const update = (edits: Record<string, string>) =>

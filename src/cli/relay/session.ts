@@ -100,7 +100,9 @@ function hideUser(message: string, { user }: DatabaseAddress): string {
   if (user === "") return message;
   const name = Buffer.from(user).toString("utf8", 0, NAME_BYTES_MAX);
   const pattern = name.replace(/\W/g, "\\$&");
-  return message.replace(new RegExp(`(?<!\\w)${pattern}(?!\\w)`, "g"), "***");
+  // A name such as "client" may also be a word of the sentence.
+  const before = /^[a-z]+$/.test(name) ? "\\w ?" : "\\w";
+  return message.replace(new RegExp(`(?<!${before})${pattern}(?!\\w)`, "g"), "***");
 }
 
 function toDatabaseError(thrown: unknown): DatabaseError {
