@@ -70,7 +70,7 @@ func (m *member) failureArgs(received *pb.ReceivedRecord, result outcome) []any 
 	return args
 }
 
-func (m *member) identityOf(received *pb.ReceivedRecord) string {
+func (m *member) identityOf(received *pb.ReceivedRecord) JobID {
 	return JobIdentity(decodeRecord(received.Record, m.partition))
 }
 
