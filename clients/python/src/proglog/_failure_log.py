@@ -12,8 +12,8 @@ from time import monotonic, time
 from ._attempt import Outcome
 from ._delivery import Delivery
 from ._gen import group_service_pb2 as pb
-from ._job import job_identity
 from ._member import Lease
+from ._records import identity_of
 from ._transport import Transport
 
 # An unknown job is postponed for a tenth of its age within these limits, and for up to half of
@@ -79,7 +79,7 @@ class FailureLog:
         advice: str = "",
     ) -> None:
         names = ("attempt", "offset", "topic", "partition", "group")
-        fields = {name: getattr(record, name) for name in names} | {"job": job_identity(record)}
+        fields = {name: getattr(record, name) for name in names} | {"job": identity_of(record)}
         self._logged = self._transport.warn(
             'Attempt %d at job %s of "%s" has failed in group "%s"%s: %s',
             *(fields[name] for name in ("attempt", "job", "topic", "group")),
@@ -102,6 +102,6 @@ def _blockage(lease: Lease, record: Delivery) -> str:
     names = f"{record.topic} {record.group}"
     return (
         f". It blocks {blocked} until you run `proglog job retry {names} "
-        f"{job_identity(record)}`, or the same with `cancel`. To continue after dead "
+        f"{identity_of(record)}`, or the same with `cancel`. To continue after dead "
         f"letters, run `proglog queue update {names} --after-dead-letter continue`"
     )

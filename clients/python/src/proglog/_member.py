@@ -23,8 +23,7 @@ from ._arguments import duration_fields
 from ._errors import LogError
 from ._gen import group_service_pb2 as pb
 from ._gen.transaction_service_pb2 import TransactionSettlement
-from ._job import job_identity
-from ._records import Record
+from ._records import Record, identity_of
 from ._transport import Outage, Transport
 
 M = TypeVar("M", bound=Message)
@@ -317,7 +316,7 @@ class Member:
         """Return the identity, the topic and the group of a leased job."""
         topic, _, partition = self.topic.partition("~")
         message = next(one.record for one in lease.records if one.record.offset == offset)
-        return job_identity(Record(message, int(partition or 0))), topic, self.group
+        return identity_of(Record(message, int(partition or 0))), topic, self.group
 
     def _settling(self, settlements: Sequence[pb.Settlement]) -> pb.SettleRequest:
         self._settle_count += 1

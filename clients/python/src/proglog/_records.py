@@ -394,3 +394,9 @@ def offsets_of(response: ProduceResponse, count: int) -> tuple[Sequence[int], Ma
 def check_iterable(records: object) -> None:
     if isinstance(records, (str, bytes, bytearray, Mapping, NewRecord, Record)):
         raise TypeError(f"expected an iterable of records, not {type(records).__name__}")
+
+
+def identity_of(record: Record) -> str:
+    """Return `job_identity(record)`, for the modules that `_job` imports."""
+    original = record.original_offset
+    return f"{record.partition}-{record.offset if original is None else original}"

@@ -4,7 +4,7 @@ import type { Fields } from "./scenario.ts";
 
 /**
  * An object matches if the fields of the pattern do, and a list if all its items do. `null` and `false` also match an
- * absent field. The operators are `{ oneOf }`, `{ not }`, `{ each }`, `{ some }`, `{ contains }` and `{ matches }` for a text,
+ * absent field. The operators are `{ oneOf }`, `{ not }`, `{ each }`, `{ hasItem }`, `{ contains }` and `{ matches }` for a text,
  * and `{ atMost }` for a length.
  *
  * @returns the first difference, or undefined
@@ -14,7 +14,7 @@ export function mismatch(actual: unknown, pattern: unknown, path = ""): string |
     isMatch ? undefined : `${path || "it"} is ${show(actual)}, expected ${show(pattern)}`;
   if (pattern === null || pattern === false) return unless((actual ?? pattern) === pattern);
   if (typeof pattern !== "object") return unless(actual === pattern);
-  const { oneOf, not, each, some, contains, matches, atMost } = pattern as Fields;
+  const { oneOf, not, each, hasItem, contains, matches, atMost } = pattern as Fields;
   if (Array.isArray(oneOf)) return unless(oneOf.some((one) => !mismatch(actual, one)));
   if (not !== undefined) return unless(mismatch(actual, not) !== undefined);
   if (typeof contains === "string") return unless(`${actual}`.includes(contains));
@@ -22,7 +22,7 @@ export function mismatch(actual: unknown, pattern: unknown, path = ""): string |
   if (typeof actual !== "object" || actual === null) return unless(false);
   if (Array.isArray(actual)) {
     if (each !== undefined) return mismatch(actual, Array(actual.length).fill(each), path);
-    if (some !== undefined) return unless(actual.some((one) => !mismatch(one, some)));
+    if (hasItem !== undefined) return unless(actual.some((one) => !mismatch(one, hasItem)));
     if (typeof atMost === "number") {
       return actual.length <= atMost ? undefined : `${path} has ${actual.length} items`;
     }

@@ -6,7 +6,7 @@ const append = (value: string) => ({ op: "append", client: "app", record: { valu
 const warned = (contains: string): Step => ({
   op: "logs",
   client: "app",
-  ok: { entries: { some: { level: "warning", text: { contains } } } },
+  ok: { entries: { hasItem: { level: "warning", text: { contains } } } },
   repeats: true,
 });
 
