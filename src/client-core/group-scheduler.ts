@@ -125,7 +125,7 @@ class Scheduler<R extends Delivered> {
   #isPolling = false;
   /** The member whose Receive waits for records of the whole topic. */
   #waiter: GroupMember<R> | undefined;
-  /** With `endsWhenIdle`, the turns at the whole topic that have begun alone since the last delivery. */
+  /** With `endsWhenIdle`, the turn of the last delivery from the whole topic, and those that have begun alone since. */
   #idleTurns = 0;
   /** The members of the whole topic share their first response, and the report of a lost connection. */
   readonly #contact: { wasAnswered: boolean };
@@ -310,7 +310,8 @@ class Scheduler<R extends Delivered> {
   async #receiveWhole(member: GroupMember<R>, wanted: number): Promise<Delivery<R> | undefined> {
     try {
       const delivery = await member.receive(wanted, member === this.#waiter ? WAIT_MS : 0);
-      if (delivery) this.#idleTurns = 0;
+      // This turn will end with the first empty response.
+      if (delivery) this.#idleTurns = 1;
       if (delivery && member === this.#waiter) this.#waiter = undefined;
       return delivery;
     } catch (thrown) {

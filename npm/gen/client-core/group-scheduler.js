@@ -56,7 +56,7 @@ class Scheduler {
     #isPolling = false;
     /** The member whose Receive waits for records of the whole topic. */
     #waiter;
-    /** With `endsWhenIdle`, the turns at the whole topic that have begun alone since the last delivery. */
+    /** With `endsWhenIdle`, the turn of the last delivery from the whole topic, and those that have begun alone since. */
     #idleTurns = 0;
     /** The members of the whole topic share their first response, and the report of a lost connection. */
     #contact;
@@ -254,8 +254,9 @@ class Scheduler {
     async #receiveWhole(member, wanted) {
         try {
             const delivery = await member.receive(wanted, member === this.#waiter ? WAIT_MS : 0);
+            // This turn will end with the first empty response.
             if (delivery)
-                this.#idleTurns = 0;
+                this.#idleTurns = 1;
             if (delivery && member === this.#waiter)
                 this.#waiter = undefined;
             return delivery;
