@@ -1,6 +1,7 @@
 /** The program of `http2-runtimes.test.ts`. It never closes its client, and must still exit. */
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { Socket } from "node:net";
 import process from "node:process";
 
 const [url, mode] = process.argv.slice(2);
@@ -62,15 +63,25 @@ if ("Bun" in globalThis) {
 }
 
 if (mode === "http2") {
+  // An idle connection now stays open, so it would keep the process alive if it could.
+  Socket.prototype.setTimeout = () => {};
   for (const customize of customizations) {
     while (!(await usesHttp2()));
     const undo = customize();
     assert.equal(await usesHttp2(), false, `${customize}`);
     undo();
   }
-  // The connection now never counts as silent, so it would keep the process alive if it could.
-  const nowMs = Date.now();
-  Date.now = () => nowMs;
+} else if (mode === "fake timers") {
+  const intervals = [];
+  replace("setInterval", (callback) => ({ id: intervals.push(callback), unref() {} }));
+  // A pending callback is lost when a test discards its fake clock.
+  const { lastInTurn } = await import("../../npm/gen/platform/runtime.js");
+  const { nextTick } = process;
+  process.nextTick = () => {};
+  lastInTurn(() => {});
+  process.nextTick = nextTick;
+  do assert.deepEqual(intervals, []);
+  while (!(await usesHttp2()));
 } else {
   for (let count = 0; count < 60; count += 1) await topic.append("a");
 }

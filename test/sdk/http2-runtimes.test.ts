@@ -12,6 +12,7 @@ import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { fetchRuntime } from "../../scripts/build/compile.ts";
+import { makeAuthority, makeCertificate, validFor } from "../../src/cli/commands/cert.ts";
 import { makeCertificates } from "../support/certificates.ts";
 import { startGateway } from "./gateway.ts";
 import { useServer } from "./support.ts";
@@ -74,6 +75,20 @@ for (const name of ["Node.js", "Bun", "Deno"] as const) {
     assert.deepEqual([gateway.http1Count, gateway.http2Sockets.length], [0, 0]);
   });
 }
+
+test("a connection leaves no interval for fake timers to find, and opens after they have dropped a tick", async (t) => {
+  const gateway = await startGateway(t, serverUrl);
+  await run(RUNTIMES["Node.js"](), gateway.url, "fake timers");
+});
+
+test("no call uses a connection with a certificate for another name, even if the runtime accepts it", async (t) => {
+  const validity = validFor(Date.now(), 86_400_000);
+  const authority = await makeAuthority("ca", validity);
+  const certificate = await makeCertificate("other", ["other.test"], authority, validity);
+  const gateway = await startGateway(t, serverUrl, { certificate });
+  await run(RUNTIMES["Node.js"](), gateway.url, "plain", { NODE_TLS_REJECT_UNAUTHORIZED: "0" });
+  assert.equal(gateway.http2Count, 0);
+});
 
 test("Deno needs no permission besides that for the server", async (t) => {
   const gateway = await startGateway(t, serverUrl);

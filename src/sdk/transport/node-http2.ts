@@ -1,7 +1,7 @@
 /** Unary calls on the HTTP/2 client that servers use for each other. `http2-routes.ts` decides which calls come here. */
 
 import { connect, isIP, type Socket } from "node:net";
-import { connect as connectTls } from "node:tls";
+import { checkServerIdentity, connect as connectTls, type TLSSocket } from "node:tls";
 import { concat } from "../../base/bytes.ts";
 import { SERVER_ID_HEADER } from "../../base/routing-headers.ts";
 import { MIB } from "../../base/units.ts";
@@ -16,7 +16,6 @@ import { endpointOf } from "./node-network.ts";
 
 /** Responses are read at once, so flow control should not cost a distant client round trips. */
 const WINDOW_BYTES = 8 * MIB;
-const CHECK_INTERVAL_MS = 1_000;
 /** These statuses say that the request was not processed, and should be sent to another URL or on another connection. */
 const RESEND_STATUSES: readonly number[] = [307, 308, 421];
 
@@ -38,9 +37,9 @@ export class Http2Connection {
     this.#pathPrefix = url.slice(origin.length);
     this.#silenceMsMax = silenceMsMax;
     this.#connection = new ClientConnection(dial(url, scheme), host, scheme, WINDOW_BYTES, CLOCK);
-    const timer = setInterval(() => this.#isSilent && this.retire(), CHECK_INTERVAL_MS);
-    this.#connection.whenClosed(() => clearInterval(timer));
-    timer.unref();
+    // Fake timers and leak detectors in a program's tests would see a timer of our own, and may replace `nextTick`.
+    this.#connection.socket.setTimeout(silenceMsMax, () => this.retire());
+    this.#connection.flush();
   }
 
   get isReady(): boolean {
@@ -54,6 +53,7 @@ export class Http2Connection {
   /** Makes a health check, because a gateway may route HTTP/2 elsewhere. @throws unless a proglog server responds */
   async verify(): Promise<void> {
     await new Promise((resolve) => this.#connection.whenSettled(resolve));
+    checkCertificateName(this.#connection.socket, this.#url);
     const refuse = () => Promise.reject(new Error(`${this.#url} does not serve HTTP/2`));
     const send: Fetch = (path, init) => this.post(path, init, refuse);
     const { answer, isServing } = await askHealth(send, "", new AbortController().signal);
@@ -122,6 +122,14 @@ function dial(url: string, scheme: "http" | "https"): Socket {
   socket.setNoDelay(true);
   socket.unref();
   return socket;
+}
+
+/** Some versions of Bun, such as 1.3.0, accept a certificate for any name when they connect to an IP address. */
+function checkCertificateName(socket: Socket, url: string): void {
+  if (!url.startsWith("https:")) return;
+  const certificate = (socket as TLSSocket).getPeerCertificate();
+  const error = checkServerIdentity(endpointOf(url).host, certificate);
+  if (error !== undefined) throw error;
 }
 
 function requestFields(path: string, { body, headers }: PostInit): FieldSection {
