@@ -120,7 +120,7 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
   return { places, checks, callOptions, lostHint, leaders: direct === "on" ? leaders : undefined };
 }
 
-function tokenOf(input: CommandInput, context: CommandContext): TokenSource | undefined {
+export function tokenOf(input: CommandInput, context: CommandContext): TokenSource | undefined {
   const file = flagOrEnv("token-file", input, context);
   if (file !== undefined) return tokenInFile(file);
   const token = context.env["PROGLOG_TOKEN"]?.trim() ?? "";

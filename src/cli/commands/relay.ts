@@ -6,7 +6,7 @@ import { type Command, flag } from "../command.ts";
 import { UsageError } from "../errors.ts";
 import { readDatabaseAddress } from "../relay/database-address.ts";
 import { createTableSql, DEFAULT_TABLE } from "../relay/schema.ts";
-import { SERVER_FLAGS, withServer } from "../server-connection.ts";
+import { SERVER_FLAGS, tokenOf, withServer } from "../server-connection.ts";
 
 /** Garbage is collected eagerly from 70% of this on, which keeps the relay below 150 MiB with ordinary rows. */
 const MEMORY_BYTES = 180 * MIB;
@@ -53,6 +53,8 @@ export const relayCommand: Command = {
     }
     const address = readDatabaseAddress(url ?? "postgres://", context.env);
     const pollMs = input.read("poll-interval", POLL_INTERVAL) ?? POLL_MS;
+    // An unusable token file is an error only at the start. Later, it is probably being replaced.
+    await tokenOf(input, context)?.();
     // Other commands do not load the driver.
     const { relay } = await import("../relay/relay.ts");
     await withServer(input, context, (server) => {

@@ -17,7 +17,7 @@ import type { Clock } from "../../base/environment.ts";
 import { waitFor } from "../../base/wait.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import type { ServerConnection } from "../server-connection.ts";
-import { Appender, type Destination } from "./appender.ts";
+import { Appender, type Destination, type Outage } from "./appender.ts";
 import { type Outbox, PAGE_BYTES, PAGE_ROWS, type Row, type RowIdentity } from "./outbox.ts";
 import { Outcomes } from "./outcomes.ts";
 import { problemOf } from "./records.ts";
@@ -188,19 +188,23 @@ export class ActiveRelay {
   }
 
   /** After a failed attempt, waits until the partition is available again. */
-  async #finish(batch: Batch, attempt: Promise<string | undefined>): Promise<void> {
+  async #finish(batch: Batch, attempt: Promise<Outage | undefined>): Promise<void> {
     const { clock, say } = this.#options;
     const { name } = batch.to;
     const { signal } = this.#ended;
     let failure = await attempt;
     batch.bytes = 0;
+    // The later attempts have no rows, so they do not tell what has become of these.
+    const status = failure?.isUnconfirmed
+      ? "is unconfirmed, and will be retried"
+      : "will be retried";
     const isRestored = failure === undefined && this.#outages.delete(name);
     if (isRestored) say(`The outage of ${name} has ended`);
     while (failure !== undefined && !signal.aborted) {
-      if (!this.#outages.has(name)) say(`Cannot append to ${name}: ${failure}; retrying`);
+      if (!this.#outages.has(name)) say(`Cannot append to ${name}: ${failure.message}; retrying`);
       const backoff = this.#outages.get(name) ?? new Backoff(WEB_RANDOM);
       this.#outages.set(name, backoff);
-      const error = `The append is unconfirmed, and will be retried: ${failure}`;
+      const error = `The append ${status}: ${failure.message}`;
       const rows = batch.rows.map((row) => ({ ...row, error }));
       await this.#outbox.mark(rows, { held: false });
       await waitFor(clock, backoff.nextDelayMs(), signal);

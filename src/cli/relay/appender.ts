@@ -30,6 +30,13 @@ export interface Destination {
   readonly layout: PartitionLayout | undefined;
 }
 
+/** Why a partition accepts no rows at present. */
+export interface Outage {
+  readonly message: string;
+  /** The request that failed may have appended its rows. */
+  readonly isUnconfirmed: boolean;
+}
+
 interface Producer {
   readonly id: string;
   readonly epoch: bigint;
@@ -74,7 +81,7 @@ export class Appender {
     to: Destination,
     rows: readonly Row[],
     outcomes: Outcomes,
-  ): Promise<string | undefined> {
+  ): Promise<Outage | undefined> {
     let producer = this.#producers.get(to.name);
     try {
       producer ??= await this.#open(to);
@@ -85,7 +92,10 @@ export class Appender {
       this.#producers.delete(to.name);
       const failure = failureOf(thrown);
       if (this.#updateLayout(to, failure) || failure.reason === "PRODUCER_UNKNOWN") return;
-      if (failure.reason !== "TOPIC_NOT_FOUND") return this.#describe(thrown);
+      if (failure.reason !== "TOPIC_NOT_FOUND") {
+        const isUnconfirmed = producer !== undefined && failure.mayBeDone;
+        return { message: this.#describe(thrown), isUnconfirmed };
+      }
       if (producer === undefined) for (const row of rows) outcomes.hold(row, refusalOf(failure));
       return undefined;
     }
@@ -149,12 +159,20 @@ export class Appender {
 
   #describe(error: ConnectError): string {
     const named = this.#server.naming(error);
-    return named === error ? error.rawMessage : named.message;
+    return named === error ? withLeastPermission(error.rawMessage) : named.message;
   }
 }
 
+/** The server names `produce` to a caller that may not write to a topic at all, but a relay needs only `append`. */
+function withLeastPermission(message: string): string {
+  return message.replace(
+    /^Cannot produce .*?: (.*)"produce" permission.*$/,
+    '$1"append" permission on the topic',
+  );
+}
+
 function refusalOf({ message: original, reason, metadata }: Failure): string {
-  const message = original.replace("record 0", "the row");
+  const message = withLeastPermission(original).replace("record 0", "the row");
   // The advice for these reasons is about command lines and versions.
   if (reason?.endsWith("_INVALID")) return message;
   return withFix(message, reason, metadata).join(". ");

@@ -24,6 +24,8 @@ test("a wrong setup ends the relay with its cause, and without the password", as
     [[url("reader:hunter2")], 6, /needs SELECT, UPDATE and DELETE/],
     [[`${url("reader:hunter2")}?sslmode=require`], 6, /does not support SSL/],
     [[`${postgres.url()}?sslrootcert=missing.pem`], 1, /sslrootcert cannot be read/],
+    [[postgres.url(), "--token-file", postgres.writeFile("empty", "")], 1, /not contain a token/],
+    [[postgres.url(), "--token-file", `${postgres.dir}/missing`], 1, /--token-file/],
     [[postgres.url("missing")], 1, /database "missing" does not exist/],
     [[postgres.url(), "--table", "a.b"], 1, /proglog relay --print-sql --table a\.b$/m],
     [[postgres.url(), "--table", "other"], 1, /column "record_id" does not exist.*--print-sql/],

@@ -362,6 +362,9 @@ test("a token that may only append suffices, and a forbidden topic holds back no
   await untilRows(3_000);
   await untilRows(2_000, "NOT held AND id <= 2000");
   await relay.says(/Cannot append to forbidden/);
+  assert.match(relay.stderr, /"append" permission/);
+  await untilRows(1, `id = 1 AND error LIKE '%"append" permission%'`);
+  await untilRows(0, "error ~ 'unconfirmed|produce'");
   writeFileSync(file, await run("token create wide --may append --topic *"));
   await untilRows(0);
   assert.deepEqual(await values("forbidden"), numbers(3_000));
