@@ -1,10 +1,11 @@
 /**
  * Measures the time and the peak memory of a backup, both kinds of verification, and a restore.
  *
- *   node bench/archive.ts [--bytes 10GiB] [--bucket]     default 1 GiB in a directory; records of 1 KiB
+ *   node bench/archive.ts [--bytes 10GiB] [--bucket] [--publish]     default 1 GiB in a directory; records of 1 KiB
  *
  * The servers run with `--memory-limit 256MiB`. With `--bucket`, the archive is in Garage on this machine. Prints JSON
- * lines. Needs `npm run build:exe`, Linux, and free disk space of about twice the size.
+ * lines. Needs `npm run build:exe`, Linux, and free disk space of about twice the size. `--publish` also replaces
+ * the published results.
  */
 import { spawn } from "node:child_process";
 import { randomFillSync } from "node:crypto";
@@ -22,14 +23,23 @@ import {
   ServerProcess,
 } from "../test/support/child-process/server.ts";
 import { Garage } from "../test/support/garage.ts";
-import { printBanner } from "./support/banner.ts";
+import { describeProglog } from "./compare/install.ts";
+import { writeFiles } from "./compare/publish.ts";
+import { encodeResults, type Measurement, measurementOf } from "./compare/results.ts";
+import { ARCHIVE_RESULTS_PATH } from "./report/archive.ts";
+import { describeMachine, printBanner } from "./support/banner.ts";
 
 const BATCH_RECORDS = 1_000;
 const SAMPLE_MS = 50;
 
 const { values } = parseArgs({
-  options: { bytes: { type: "string", default: "1GiB" }, bucket: { type: "boolean" } },
+  options: {
+    bytes: { type: "string", default: "1GiB" },
+    bucket: { type: "boolean" },
+    publish: { type: "boolean" },
+  },
 });
+const measurements: Measurement[] = [];
 
 /** The memory that counts against a limit, and the CPU time. Undefined when the process has ended. */
 function usageOf(pid: number | undefined) {
@@ -62,6 +72,23 @@ async function measure(what: string, args: readonly string[], server?: ServerPro
   const serverCpuSeconds = Math.round((usageOf(server?.pid)?.seconds ?? 0) - serverBegan);
   const row = { what: "archive", step: what, bytes: values.bytes, seconds, ...command };
   console.log(JSON.stringify(server ? { ...row, serverMib, serverCpuSeconds } : row));
+  measurements.push(measurementOf(what, "proglog", [{ seconds, ...command, serverMib }]));
+}
+
+function publish(disk: string): void {
+  const { version } = describeProglog(EXECUTABLE);
+  const place = values.bucket ? "a bucket of Garage" : "a directory";
+  const run = {
+    date: new Date().toISOString().slice(0, 10),
+    machine: describeMachine(disk),
+    rounds: 1,
+    seconds: 0,
+    notes: [`The topic has ${values.bytes}, and the archive is ${place} on the server's disk`],
+    systems: [
+      { name: "proglog", title: "proglog", version, configuration: "`--memory-limit 256MiB`" },
+    ],
+  };
+  writeFiles(new Map([[ARCHIVE_RESULTS_PATH, encodeResults({ run, measurements })]]));
 }
 
 async function withServer(dir: string, use: (server: ServerProcess) => Promise<void>) {
@@ -102,11 +129,12 @@ try {
     await fill(server);
     await measure("backup", ["backup", archive], server);
   });
-  await measure("verify", ["archive", "verify", archive]);
-  await measure("verify --full", ["archive", "verify", archive, "--full"]);
+  await measure("archive verify", ["archive", "verify", archive]);
+  await measure("archive verify --full", ["archive", "verify", archive, "--full"]);
   await withServer(join(dir, "target"), (server) =>
     measure("restore", ["restore", archive], server),
   );
+  if (values.publish) publish(dir);
 } finally {
   await garage?.stop();
   removeFolder(dir);

@@ -11,6 +11,7 @@ export interface Run {
   readonly date: string;
   readonly machine: string;
   readonly rounds: number;
+  /** The time of a turn, or 0 if a turn does a fixed amount of work. */
   readonly seconds: number;
   /** Absent if only time limits the warm-up. */
   readonly warmUpCalls?: number;

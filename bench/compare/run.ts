@@ -1,4 +1,4 @@
-/** Compares proglog with other systems on this machine. docs/reference/benchmarks.md describes the method. */
+/** Compares proglog with other systems on this machine. bench/README.md describes the method. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
@@ -39,8 +39,8 @@ const PARTS = new Map([
 const USAGE = `Usage: npm run bench:compare -- [OPTIONS]
 
 Installs the other systems, builds proglog, measures all of them and prints the tables. A run
-without --parts and --quick also rewrites docs/reference/benchmarks.md, the
-chart and ${RESULTS_PATH}. Every run leaves its raw results in ${LAST_RUN_PATH}.
+without --parts and --quick also replaces ${RESULTS_PATH}.
+Every run leaves its raw results in ${LAST_RUN_PATH}.
 
   --systems LIST     default ${DEFAULT_SYSTEMS}; also proglog-stream, etcd, umadb, s2
   --parts LIST       default ${DEFAULT_PARTS}; also failover, restart, copy, syncs
@@ -50,7 +50,7 @@ chart and ${RESULTS_PATH}. Every run leaves its raw results in ${LAST_RUN_PATH}.
   --baseline FILE    add another proglog executable as a column, which is not published
   --executable FILE  measure this executable instead of building one
   --peers-dir DIR    where the other systems are installed (default dist/peers)
-  --from FILE        rewrite the published files from these raw results, without measuring
+  --from FILE        replace the published results with these, without measuring
 `;
 
 function parseOptions() {

@@ -17,6 +17,7 @@ interface Table {
   readonly heading: string;
   /** Which value of a row is the best one. Without it, the table has no bold values and no ratios. */
   readonly best?: (...values: number[]) => number;
+  readonly hasCpuRatio?: true;
   readonly rows: readonly Row[];
 }
 
@@ -32,6 +33,7 @@ const TABLES = {
   throughput: {
     heading: "Records per second",
     best: Math.max,
+    hasCpuRatio: true,
     rows: [...APPENDS, ...CATCH_UP].map(({ id, label }) => ({
       label,
       workload: id,
@@ -89,14 +91,6 @@ const TABLES = {
   },
 } satisfies Record<string, Table>;
 
-const HEADLINES = [
-  ["One server, batches of 100 records, 8 calls in flight", "batch-8"],
-  ["One server, single records, 64 calls in flight", "multiplexed"],
-  ["One server, single records, one call in flight", "single"],
-  ["Three servers, batches of 100 records, 8 calls in flight", "three-batch-8"],
-  ["One reader catching up from the page cache", "catch-up"],
-] as const;
-
 const IDLE_SERVERS = [
   ["One server", "idle"],
   ["One server with 1,000 tailing readers", "idle-tails"],
@@ -108,7 +102,6 @@ const IDLE_SERVERS = [
 export function sectionsOf(results: Results): Record<string, string> {
   const tables = Object.entries(TABLES).map(([name, table]) => [name, tableOf(results, table)]);
   return {
-    summary: summaryOf(results),
     method: methodOf(results),
     ...Object.fromEntries(tables),
     idle: idleTableOf(results),
@@ -122,41 +115,54 @@ export function versionOf({ run }: Results, system: string): string {
   );
 }
 
-function summaryOf(results: Results): string {
-  const row = (label: string, workload: string, figure: string, unit: string) => {
-    const rounds = roundsOf(results, workload, "proglog", figure);
-    return rounds.length === 0 ? [] : [[label, `${formatNumber(median(rounds))} ${unit}`]];
+/** Describes the machine, the rounds and the systems of a run. */
+export function methodOf({ run }: Results): string {
+  const rounds = run.rounds === 1 ? "One round" : `Medians of ${run.rounds} rounds`;
+  const turns = run.seconds > 0 ? `, with turns of ${run.seconds} s` : "";
+  const warmUp =
+    run.warmUpCalls === undefined
+      ? []
+      : [`Warm-up: up to ${formatNumber(run.warmUpCalls)} calls per workload`];
+  const lines = [
+    `Measured on ${run.date}, with ${run.machine}`,
+    [rounds + turns, ...warmUp, ...(run.notes ?? [])].join(". "),
+    ...run.systems.map(({ title, version, configuration }) =>
+      version === undefined
+        ? `${title}: Skipped, because it could not be installed`
+        : `${title}: ${version}. ${configuration.charAt(0).toUpperCase()}${configuration.slice(1)}`,
+    ),
+  ];
+  return lines.map((line) => `- ${line}.`).join("\n");
+}
+
+/** Divides proglog's CPU time by the lowest one of the other systems. */
+function cpuRatioOf(results: Results, workload: string): string {
+  const timesOf = (system: string) => {
+    const rounds = roundsOf(results, workload, system, "serverCpuUs");
+    return rounds.length === 0 ? [] : [median(rounds)];
   };
-  const table = markdownTable(
-    ["Workload", "proglog"],
-    [
-      ...HEADLINES.flatMap(([label, id]) => row(label, id, "recordsPerSecond", "records/s")),
-      ...row(`${TAIL.label}, median`, TAIL.id, "p50Ms", "ms"),
-    ],
-  );
-  return (
-    table &&
-    `${table}\n\nMeasured on proglog ${versionOf(results, "proglog")}.\nThe servers shared one machine with the load generator: ${results.run.machine}.`
-  );
+  const others = results.run.systems
+    .map(({ name }) => name)
+    .filter(isPeer)
+    .flatMap(timesOf);
+  return ratioOf(timesOf("proglog"), others, Math.min);
 }
 
-function methodOf({ run }: Results): string {
-  const systems = run.systems.map(({ title, version, configuration }) => [
-    title,
-    version ?? "Skipped, because it could not be installed",
-    configuration,
-  ]);
-  return [
-    `- Machine: ${run.machine}`,
-    `- Date: ${run.date}`,
-    `- Rounds: ${run.rounds}, with turns of ${run.seconds} s`,
-    `- Warm-up: up to ${formatNumber(run.warmUpCalls ?? Infinity)} calls per workload`,
-    "",
-    markdownTable(["System", "Version", "Configuration"], systems),
-  ].join("\n");
+function ratioOf(
+  [own]: readonly number[],
+  others: readonly number[],
+  best: typeof Math.min,
+): string {
+  return own === undefined || others.length === 0
+    ? NOT_MEASURED
+    : (own / best(...others)).toFixed(2);
 }
 
-function tableOf(results: Results, { heading, best, rows }: Table): string {
+function isPeer(system: string): boolean {
+  return !system.startsWith("proglog") && system !== BASELINE;
+}
+
+function tableOf(results: Results, { heading, best, hasCpuRatio, rows }: Table): string {
   const { systems } = results.run;
   const lines = rows.flatMap(({ label, workload, figure, reduce = median, aside }) => {
     const cells = systems.map(({ name }) => {
@@ -174,13 +180,16 @@ function tableOf(results: Results, { heading, best, rows }: Table): string {
       return `${text} (${formatNumber(median(roundsOf(results, workload, name, aside)))})`;
     });
     if (best === undefined) return [[label, ...texts]];
-    const [own] = valuesOf((name) => name === "proglog");
-    const others = valuesOf((name) => !name.startsWith("proglog") && name !== BASELINE);
-    const hasRatio = own !== undefined && others.length > 0;
-    return [[label, ...texts, hasRatio ? (own / best(...others)).toFixed(2) : NOT_MEASURED]];
+    const ratio = ratioOf(
+      valuesOf((name) => name === "proglog"),
+      valuesOf(isPeer),
+      best,
+    );
+    return [[label, ...texts, ratio, ...(hasCpuRatio ? [cpuRatioOf(results, workload)] : [])]];
   });
   const titles = systems.map(({ title }) => title);
-  return markdownTable([heading, ...titles, ...(best === undefined ? [] : ["Ratio"])], lines);
+  const ratios = [...(best === undefined ? [] : ["Ratio"]), ...(hasCpuRatio ? ["CPU ratio"] : [])];
+  return markdownTable([heading, ...titles, ...ratios], lines);
 }
 
 function idleTableOf(results: Results): string {

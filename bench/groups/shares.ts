@@ -1,20 +1,25 @@
 /**
- * Measures share groups on proglog and on Kafka, and proglog's own workers. docs/reference/benchmarks.md describes the method.
+ * Measures share groups on proglog and on Kafka, and proglog's own workers.
  *
- *   node bench/groups/shares.ts [--peers-dir dist/peers] [--publish] [--rounds 3] [--records 200000]
+ *   node bench/groups/shares.ts [--peers-dir dist/peers] [--rounds 3] [--records 200000]
  *     [--members 1,10,100] [--keys 0,1000,skewed,mixed] [--systems shares,kafka,workers] [--profile DIR]
  *     [--executable dist/proglog]
  *
- * It needs `npm run build`, Go, Java and Maven. `--publish` rewrites its section of that page, and `--profile` runs proglog
- * from its sources with Bun's CPU profiler.
+ * It needs `npm run build`, Go, Java and Maven. `--profile` runs proglog from its sources with Bun's CPU profiler.
+ *
+ * The members of one group accept a backlog of 100 B records in one partition, on one server. Each cell has the records per
+ * second, and the server's CPU time per record. Share groups use franz-go with its defaults, and proglog's own workers use
+ * gRPC with the same limits. proglog syncs each lease and acknowledgement, and keeps the order of each key. Kafka does neither.
+ *
+ * `--keys skewed` has records of 1 kB in LZ4 batches of 1 MB, with 10,000 keys that roughly follow Zipf's distribution. The
+ * most frequent key has 7.5% of the records, and a share group needs one round trip for each of them. With `--keys mixed`,
+ * every hundredth record also has 100 kB, and other clients append and fetch meanwhile.
  */
-import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { Comparison } from "../compare/comparison.ts";
 import type { Deployment } from "../compare/deployment.ts";
 import { buildGenerator as buildComparisonGenerator } from "../compare/generator.ts";
-import { fillSections, writeFiles } from "../compare/publish.ts";
 import { formatNumber } from "../compare/results.ts";
 import { select } from "../compare/setup.ts";
 import { configureKafka, KAFKA, proglogSystem, type System } from "../compare/systems.ts";
@@ -23,13 +28,11 @@ import { median } from "../rpc/rounds.ts";
 import { describeMachine } from "../support/banner.ts";
 import { buildGenerator, runGenerator } from "./generator.ts";
 
-const PAGE = "docs/reference/benchmarks.md";
 const WARM_UP_MEMBERS = "10";
 
 const { values: options } = parseArgs({
   options: {
     "peers-dir": { type: "string", default: "dist/peers" },
-    publish: { type: "boolean", default: false },
     rounds: { type: "string", default: "3" },
     records: { type: "string", default: "200000" },
     members: { type: "string", default: "1,10,100" },
@@ -157,10 +160,5 @@ await withBench("shares", async (bench) => {
       await Promise.all(deployments.map(({ servers }) => servers[0]?.kill("SIGTERM")));
   });
   if (comparison.failures.length > 0) throw new Error(comparison.failures.join("\n"));
-  const table = sectionOf(comparison);
-  process.stdout.write(`${table}\n`);
-  if (options.publish)
-    writeFiles(
-      new Map([[PAGE, fillSections(readFileSync(PAGE, "utf8"), { table }, "share-bench")]]),
-    );
+  process.stdout.write(`${sectionOf(comparison)}\n`);
 });

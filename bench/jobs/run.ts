@@ -19,7 +19,7 @@ import { WORKLOADS, type Workload } from "./workloads.ts";
 const USAGE = `Usage: npm run bench:jobs -- [OPTIONS]
 
 Measures job queues on proglog and on BullMQ with Redis, in about three minutes. It needs Linux.
-A run without the first five options also rewrites its part of docs/reference/benchmarks.md.
+A run without the first five options also replaces bench/jobs/results.jsonl.
 
   --workloads LIST   ${WORKLOADS.map(({ id }) => id).join(",")}
   --systems LIST     proglog,bullmq,bullmq-synced

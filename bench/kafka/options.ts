@@ -2,6 +2,7 @@ import { parseArgs } from "node:util";
 import { select } from "../compare/setup.ts";
 import { CODECS, type DefaultsOptions } from "./defaults.ts";
 import { PARTITION_COUNTS, PRODUCER_COUNTS, type SteadyOptions, steadyLoads } from "./steady.ts";
+import { PUBLISHED_CODECS } from "./tables.ts";
 import { TRANSACTION_CODECS } from "./transactions.ts";
 
 export const USAGE = `Usage: npm run bench:kafka -- [OPTIONS]
@@ -15,14 +16,13 @@ take turns, and proglog always syncs before it responds. There are four parts:
              partition. It takes about 4 minutes.
   transactions
              Like defaults, but franz-go also commits a transaction every 100 ms. It takes about
-             8 minutes. It runs only with --parts transactions, and is published on its own.
+             8 minutes. It runs only with --parts transactions.
   steady     Like defaults, but at a fixed rate, with up to 2,000 partitions, following consumers and
-             retention. It takes about 45 minutes. It runs only with --parts steady, and is
-             published on its own.
+             retention. It takes about 45 minutes. It runs only with --parts steady.
 
-A run of all workloads on an executable also rewrites docs/reference/benchmarks.md, the README's
-figures, the chart and the results in bench/kafka, unless it has --quick, --rate, --reads,
---expiring or --compression-type.
+The parts defaults and steady replace their published results in bench/kafka if they compare an
+executable with Kafka under the published load. For defaults, that needs both numbers of servers and
+at least the codecs ${PUBLISHED_CODECS}. For steady, it needs --parts steady.
 
   --parts LIST        default: the first two, or the one that --servers, --codecs or --run implies
   --systems LIST      default proglog,kafka
@@ -36,7 +36,7 @@ figures, the chart and the results in bench/kafka, unless it has --quick, --rate
   --peers-dir DIR     where Kafka is installed (default dist/peers)
   --results-dir DIR   where results are saved after each workload (default dist/kafka-bench)
   --continue          keep the saved results, and measure only the workloads that they lack
-  --from DIR          rewrite the published files from the results in DIR, without measuring
+  --from DIR          publish the results of --parts (default: defaults) in DIR, without measuring
 
 Options of the part defaults:
   --servers LIST      default 1,3
@@ -64,13 +64,10 @@ Options of the part synced:
 
 const TEXT = { type: "string" } as const;
 
-/** The parts that run by default, and are published together. */
+/** The parts that run by default. */
 const MAIN_PARTS = ["defaults", "synced"] as const;
-const SEPARATE_PARTS = ["transactions", "steady"] as const;
-const PARTS = [...MAIN_PARTS, ...SEPARATE_PARTS] as const;
+const PARTS = [...MAIN_PARTS, "transactions", "steady"] as const;
 export const STEADY_SECONDS = 60;
-export type SeparatePartName = (typeof SEPARATE_PARTS)[number];
-export type MainPartName = (typeof MAIN_PARTS)[number];
 export type PartName = (typeof PARTS)[number];
 
 export function parseOptions() {
@@ -123,18 +120,17 @@ export function partsOf(options: Options): PartName[] {
   return implied.length > 0 ? implied : [...MAIN_PARTS];
 }
 
-/** The part that is published on its own, if the run has only that one. */
-export function separatePartOf({ parts }: Options): SeparatePartName | undefined {
-  return SEPARATE_PARTS.find((part) => part === parts);
-}
-
-/** Whether the run measures what the published pages describe. */
-export function isPublished(options: Options): boolean {
-  if (options.parts !== undefined && separatePartOf(options) === undefined) return false;
-  if (options.parts === "steady" && Number(options.seconds) < STEADY_SECONDS) return false;
-  const selections = ["systems", "servers", "codecs", "run", "partitions", "producers"];
-  const variations = ["sources", "profile", "rate", "reads", "expiring", "compression-type"];
-  return !options.quick && ![...selections, ...variations].some((name) => name in options);
+/** Whether a part of the run measures what the manual describes. */
+export function isPublished(part: PartName, options: Options): boolean {
+  const variations = ["systems", "sources", "profile", "reads", "expiring", "compression-type"];
+  if (options.quick || variations.some((name) => name in options)) return false;
+  if (part === "steady") {
+    const isLongEnough = Number(options.seconds ?? STEADY_SECONDS) >= STEADY_SECONDS;
+    return options.parts !== undefined && options.rate === undefined && isLongEnough;
+  }
+  const codecs: string[] = choose("codec", options.codecs, CODECS);
+  const hasCodecs = PUBLISHED_CODECS.every((codec) => codecs.includes(codec));
+  return part === "defaults" && options.servers === undefined && hasCodecs;
 }
 
 type CountName = "warm-up" | "rate" | "reads" | "expiring";

@@ -1,4 +1,4 @@
-/** Measures Kafka's clients against proglog and against Kafka. docs/reference/benchmarks.md describes the method. */
+/** Measures Kafka's clients against proglog and against Kafka. bench/README.md describes the method. */
 
 import { mkdirSync } from "node:fs";
 import { resolve } from "node:path";
@@ -21,11 +21,10 @@ import {
   parseOptions,
   partsOf,
   STEADY_SECONDS,
-  separatePartOf,
   steadyOptionsOf,
   USAGE,
 } from "./options.ts";
-import { publishedFiles, readPart, readResults, resultsPath, separateFiles } from "./publish.ts";
+import { publishedFiles, readPart, resultsPath } from "./publish.ts";
 import { completedMeasurements, runStage, type Stage } from "./stage.ts";
 import { KAFKA_STEADY, LEAD_IN_PART, steadyStage } from "./steady.ts";
 import { syncedStage } from "./synced.ts";
@@ -83,7 +82,7 @@ function rateNote(rate: number, seconds: number): string {
 function defaultsPart(options: Options): Part {
   const own = defaultsOptionsOf(options);
   const notesOf = (seconds: number) => [
-    rateNote(own.rate, seconds / 2),
+    ...(own.rate === 0 ? [] : [rateNote(own.rate, seconds / 2)]),
     `Reads of each topic: ${own.reads}`,
   ];
   return {
@@ -112,7 +111,7 @@ function steadyPart(options: Options): Part {
     kafka: KAFKA_STEADY,
     settings,
     notes: [
-      ...SERVER_COUNTS.map(
+      ...serverCounts.map(
         (count) => `${serversLabel(count)}: ${formatNumber(own.rateOn(count))} records/s`,
       ),
       `Partitions whose records expire: ${own.expiring}`,
@@ -202,19 +201,21 @@ async function measure(options: Options, bench: Bench): Promise<void> {
       [...failures, "To repeat only the failed workloads, add --continue."].join("\n"),
     );
   }
-  if (isPublished(options)) publish(options, options["results-dir"]);
+  publish(
+    partsOf(options).filter((part) => isPublished(part, options)),
+    options["results-dir"],
+  );
 }
 
-function publish(options: Options, dir: string): void {
-  const part = separatePartOf(options);
-  if (part !== undefined) writeFiles(separateFiles(part, readPart(dir, part)));
-  else writeFiles(publishedFiles(readResults(dir)));
+function publish(parts: readonly PartName[], dir: string): void {
+  for (const part of parts) writeFiles(publishedFiles(part, readPart(dir, part)));
 }
 
 try {
   const options = parseOptions();
   if (options.help) process.stdout.write(USAGE);
-  else if (options.from !== undefined) publish(options, options.from);
+  else if (options.from !== undefined)
+    publish(partsOf({ parts: "defaults", ...options }), options.from);
   else await withBench("kafka", (bench) => measure(options, bench));
 } catch (error) {
   process.stderr.write(`${(error as Error).message}\n`);

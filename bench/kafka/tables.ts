@@ -1,6 +1,6 @@
 /** Formats the results as Markdown. A figure is the median of its rounds, and a ratio is that of two such figures. */
 import { formatNumber, type Results, roundsOf } from "../compare/results.ts";
-import { markdownTable, NOT_MEASURED, versionOf } from "../compare/tables.ts";
+import { markdownTable, methodOf, NOT_MEASURED } from "../compare/tables.ts";
 import { median } from "../rpc/rounds.ts";
 import { CODECS, SERVER_COUNTS, workloadOf } from "./defaults.ts";
 import { steadyLoads, steadyRemarks, steadyWorkloadOf } from "./steady.ts";
@@ -34,7 +34,7 @@ export const STEADY_ROWS: readonly Row[] = SERVER_COUNTS.flatMap((count) =>
   })),
 );
 
-export const SYNCED_ROWS: readonly Row[] = [
+const SYNCED_ROWS: readonly Row[] = [
   ["java-produce", "`kafka-producer-perf-test`"],
   ["go-produce", "franz-go producer"],
   ["java-consume", "`kafka-consumer-perf-test`"],
@@ -44,46 +44,45 @@ export const SYNCED_ROWS: readonly Row[] = [
   { workload: `${id}-1024`, label: `${label}, 1 KiB` },
 ]);
 
-/** The codecs that the summary and the chart show. */
-export const HEADLINE_CODECS = ["none", "lz4", "zstd"];
+export const PUBLISHED_CODECS = ["none", "lz4", "zstd"];
+export const PUBLISHED_ROWS = rowsOf(PUBLISHED_CODECS);
 
 interface Column {
   readonly heading: string;
   readonly cell: (workload: string) => string;
 }
 
-/** The ratios of proglog to both configurations of Kafka. */
-export function summaryOf(defaults: Results, synced: Results): string {
-  const ratio = (results: Results, workload: string, figure: string) =>
-    median(roundsOf(results, workload, "proglog", figure)) /
-    median(roundsOf(results, workload, "kafka", figure));
-  const lines = SERVER_COUNTS.flatMap((count) =>
-    HEADLINE_CODECS.map((codec) => [
-      "Defaults",
-      `${serversLabel(count)}, ${codec === "none" ? "no compression" : codec}`,
-      ...["produce.recordsPerSecond", "consume.recordsPerSecond", "storedPerByte"].map((figure) =>
-        ratio(defaults, workloadOf(count, codec), figure).toFixed(2),
-      ),
-    ]),
-  );
-  const ranges = ["produce", "consume"].map((action) => {
-    const rows = SYNCED_ROWS.filter(({ workload }) => workload.includes(action));
-    return rangeOf(rows.map(({ workload }) => ratio(synced, workload, "recordsPerSecond")));
-  });
+/** The published form of the part `defaults`: one table for both actions, followed by the use of memory and disk. */
+export function overviewOf(results: Results): string {
+  const columnsOf = (action: string) => [
+    ...figures(
+      results,
+      `${action}.recordsPerSecond`,
+      "records/s (CPU µs)",
+      `${action}.serverCpuUs`,
+    ),
+    ...ratios(results, `${action}.recordsPerSecond`),
+  ];
   const table = markdownTable(
-    ["Kafka's configuration", "Workload", "Produce rate", "Consume rate", "Size of topic files"],
-    [...lines, ["Synced", "One server, one partition, no compression", ...ranges, NOT_MEASURED]],
+    ["Servers, codec, action", ...columnsOf("produce").map(({ heading }) => heading)],
+    ["produce", "consume"].flatMap((action) =>
+      PUBLISHED_ROWS.map(({ workload, label }) => [
+        `${label}, ${action}`,
+        ...columnsOf(action).map(({ cell }) => cell(workload)),
+      ]),
+    ),
   );
-  const workloads = DEFAULTS_ROWS.map(({ workload }) => workload);
-  const peak = (system: string) => formatNumber(peakOf(defaults, workloads, system, "peakMb"));
-  const versions = (system: string) =>
-    [...new Set([defaults, synced].map((results) => versionOf(results, system)))].join(" or ");
+  const workloads = PUBLISHED_ROWS.map(({ workload }) => workload);
+  const peak = (system: string, figure: string) =>
+    `${formatNumber(peakOf(results, workloads, system, figure))} MB`;
+  const stored = (workload: string, system: string) =>
+    median(roundsOf(results, workload, system, "storedPerByte"));
+  const sizes = rangeOf(workloads.map((one) => stored(one, "proglog") / stored(one, "kafka")));
   return [
-    `Each figure is the value of proglog ${versions("proglog")} divided by that of Kafka ${versions("kafka")}:`,
-    table,
-    `A server's memory peaked at ${peak("proglog")} MB for proglog, and at ${peak("kafka")} MB for Kafka with its defaults.\n` +
-      `The servers shared one machine with the client: ${defaults.run.machine}.`,
-  ].join("\n\n");
+    `${table}\n`,
+    `A server's resident memory peaked at ${peak("proglog", "peakMb")} for proglog, and at ${peak("kafka", "peakMb")} for Kafka with its default heap of 1 GiB.`,
+    `proglog's topic files had ${sizes} times the size of Kafka's. Its journal, which all topics share, took up to ${peak("proglog", "journalMb")} more.`,
+  ].join("\n");
 }
 
 export function defaultsSections(results: Results): Record<string, string> {
@@ -167,7 +166,7 @@ export function steadySections(results: Results): Record<string, string> {
   const table = (...columns: Column[][]) =>
     tableOf("Servers / partitions / producers", STEADY_ROWS, [...columns.flat(), remarks]);
   return {
-    method: methodOf(results, "the load is measured"),
+    method: methodOf(results),
     latency: table(
       figures(results, "p50Ms", "p50 ms"),
       figures(results, "p99Ms", "p99 ms"),
@@ -213,13 +212,14 @@ function figures(results: Results, figure: string, unit: string, aside?: string)
 function ratios(results: Results, figure: string): Column[] {
   const others = results.run.systems.filter(({ name }) => name !== "proglog");
   return others.map(({ name, title }) => ({
-    heading: `Ratio to ${title} (range)`,
+    heading: `Ratio to ${title}${results.run.rounds > 1 ? " (range)" : ""}`,
     cell(workload) {
       const own = roundsOf(results, workload, "proglog", figure);
       const other = roundsOf(results, workload, name, figure);
       if (own.length === 0 || other.length === 0) return NOT_MEASURED;
       const range = rangeOf(own.map((value, round) => value / (other[round] ?? NaN)));
-      return `${(median(own) / median(other)).toFixed(2)} (${range})`;
+      const ratio = (median(own) / median(other)).toFixed(2);
+      return range === ratio ? ratio : `${ratio} (${range})`;
     },
   }));
 }
@@ -260,20 +260,4 @@ function peaksOf(
     ["Peak per server", ...systems.map(({ title }) => title)],
     lines.filter(isMeasured),
   );
-}
-
-function methodOf({ run }: Results, activity = "a producer sends at full speed"): string {
-  const systems = run.systems.map(({ title, version = "", configuration }) => [
-    title,
-    version,
-    configuration,
-  ]);
-  return [
-    `- Machine: ${run.machine}`,
-    `- Date: ${run.date}`,
-    `- Rounds: ${run.rounds}, in which ${activity} for ${run.seconds} s`,
-    ...(run.notes ?? []).map((note) => `- ${note}`),
-    "",
-    markdownTable(["System", "Version", "Configuration"], systems),
-  ].join("\n");
 }

@@ -1,6 +1,5 @@
 /** The results, with one line of JSON for each row and system, and the tables that are derived from them. */
 import { readFileSync } from "node:fs";
-import { fillSections } from "../compare/publish.ts";
 import { formatNumber } from "../compare/results.ts";
 import { markdownTable } from "../compare/tables.ts";
 import type { Elections } from "./elections.ts";
@@ -10,7 +9,6 @@ import type { Pauses } from "./pauses.ts";
 import type { Counts } from "./progress.ts";
 
 export const RESULTS_PATH = "bench/pauses/results.jsonl";
-const PAGE_PATH = "docs/reference/benchmarks.md";
 
 export const ROWS = [...FAULTS.keys(), "slow-disk-latency", "cold-readers", "full-load"];
 export const SYSTEMS = new Map([
@@ -54,32 +52,32 @@ export function encodeResults(results: readonly Result[]): string {
   return results.map((result) => `${JSON.stringify(result)}\n`).join("");
 }
 
-/** @returns the content of each published file, by its path */
+/**
+ * Keeps proglog's pauses with the versions and the machine of the last result. Other systems are not published, because
+ * they run with other clients and do not take turns with proglog.
+ *
+ * @returns the content of each published file, by its path
+ */
 export function publishedFiles(results: readonly Result[]): Map<string, string> {
-  return new Map([
-    [RESULTS_PATH, encodeResults(latestOf(results))],
-    [PAGE_PATH, fillSections(readFileSync(PAGE_PATH, "utf8"), sectionsOf(results), "pauses-bench")],
-  ]);
+  const own = results.filter(({ system, row }) => system === "proglog" && FAULTS.has(row));
+  const last = own.at(-1);
+  const current = own.filter(
+    (one) => one.versions === last?.versions && one.machine === last.machine,
+  );
+  return new Map([[RESULTS_PATH, encodeResults(latestOf(current))]]);
 }
 
 /** A later result replaces an earlier one of the same row and system. */
 export function sectionsOf(all: readonly Result[]) {
   const results = latestOf(all);
+  const isCompared = results.some(({ system }) => system !== "proglog");
+  const labelOf = (row: string, system: string) =>
+    `${FAULTS.get(row)?.title ?? row}${isCompared ? `, ${SYSTEMS.get(system)}` : ""}`;
   return {
     pauses: markdownTable(
-      [
-        "Leader",
-        "System",
-        ...Object.values(CLIENTS),
-        "Lost",
-        "Duplicated",
-        "Redelivered",
-        "Failed",
-      ],
+      ["Leader", ...Object.values(CLIENTS), "Lost", "Duplicated", "Redelivered", "Failed"],
       results.flatMap(({ row, system, pauses }) =>
-        pauses === undefined
-          ? []
-          : [[FAULTS.get(row)?.title ?? row, SYSTEMS.get(system) ?? system, ...cellsOf(pauses)]],
+        pauses === undefined ? [] : [[labelOf(row, system), ...cellsOf(pauses)]],
       ),
     ),
     latency: markdownTable(

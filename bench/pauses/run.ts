@@ -39,7 +39,7 @@ client. It needs root on Linux, iproute2, Go, Maven, Java and Python.
   --watch SECONDS    the shortest time for which a fault is watched (default ${WATCH_SECONDS_MIN})
   --limit SECONDS    how long to wait for the clients to recover (default 120)
   --minutes N        the duration of full-load (default 10)
-  --publish          replace the measured rows in the manual and in ${RESULTS_PATH}
+  --publish          save proglog's pauses in ${RESULTS_PATH}, and remove those of other builds
   --from FILE        publish these raw results, without measuring
   --output DIR       receives results.jsonl and the logs of each row (default dist/pauses)
   --executable FILE  measure this executable instead of building one

@@ -1,31 +1,33 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { encodeResults, measurementOf, type Results } from "../../bench/compare/results.ts";
 import {
-  publishedFiles,
-  RESULTS_DIR,
-  readPart,
-  readResults,
-  resultsPath,
-  separateFiles,
-} from "../../bench/kafka/publish.ts";
+  decodeResults,
+  encodeResults,
+  measurementOf,
+  type Results,
+  withoutBaseline,
+} from "../../bench/compare/results.ts";
+import { isPublished, type Options } from "../../bench/kafka/options.ts";
+import { publishedFiles, resultsPath } from "../../bench/kafka/publish.ts";
 import { completedMeasurements } from "../../bench/kafka/stage.ts";
 import { steadyRemarks } from "../../bench/kafka/steady.ts";
 import {
   DEFAULTS_ROWS,
+  overviewOf,
   type Row,
   STEADY_ROWS,
-  SYNCED_ROWS,
+  steadySections,
   TRANSACTION_ROWS,
+  transactionSections,
 } from "../../bench/kafka/tables.ts";
 
 // Goal: the comparison with Kafka publishes only complete runs, and attributes each figure to the right configuration.
-// Method: the writers run on recorded and on invented results. Nothing is measured.
+// Method: the writers run on invented results. Nothing is measured.
 
 /** Kafka's figures are all 100, and those of proglog are given. */
 function invent(rows: readonly Row[], own: Record<string, number>): Results {
@@ -47,40 +49,36 @@ const defaults = invent(DEFAULTS_ROWS, {
   storedPerByte: 110,
   peakMb: 30,
 });
-const synced = invent(SYNCED_ROWS, { recordsPerSecond: 200, peakMb: 30 });
 const incomplete = { ...defaults, measurements: defaults.measurements.slice(0, -1) };
 
-test("the pages and the chart match the recorded comparison with Kafka", () => {
-  for (const [path, content] of publishedFiles(readResults(RESULTS_DIR))) {
-    const hint = `${path} is stale: run npm run bench:kafka -- --from ${RESULTS_DIR}`;
-    assert.equal(readFileSync(path, "utf8"), content, hint);
-  }
-  for (const part of ["transactions", "steady"] as const) {
-    if (!existsSync(resultsPath(RESULTS_DIR, part))) continue;
-    for (const [path, content] of separateFiles(part, readPart(RESULTS_DIR, part)))
-      assert.equal(readFileSync(path, "utf8"), content, `${path} has stale figures of ${part}`);
-  }
+test("the published table has the ratio of each action, and the published results have no baseline", () => {
+  const text = publishedFiles("defaults", defaults).get("bench/kafka/defaults.jsonl") ?? "";
+  assert.doesNotMatch(text, /baseline/);
+  const overview = overviewOf(decodeResults(text));
+  assert.match(overview, /Three servers, zstd, produce \| 50 .* 0\.50 \|/);
+  assert.match(overview, /Three servers, zstd, consume \| 70 .* 0\.70 \|/);
+  assert.match(overview, /30 MB for proglog.* 1\.10 times/s);
 });
 
-test("the README has the ratios to both configurations of Kafka, and the chart has no baseline", () => {
-  const files = publishedFiles({ defaults, synced });
-  const readme = files.get("README.md") ?? "";
-  assert.match(readme, /\| Defaults \| Three servers, zstd \| 0\.50 \| 0\.70 \| 1\.10 \|/);
-  assert.match(readme, /of proglog 1 divided by that of Kafka 1:/);
-  assert.match(readme, /\| Synced \|[^|]+\| 2\.00 \| 2\.00 \|/);
-  const chart = files.get("docs/images/kafka-benchmarks.svg") ?? "";
-  assert.match(chart, /its defaults.*>50<.*>70<.*configured to sync.*>200</s);
-  assert.doesNotMatch(chart, /baseline/);
+test("only a run with the published load replaces the results", () => {
+  const flags = { quick: false, continue: false, help: false };
+  const options: Options = { ...flags, "peers-dir": "", "results-dir": "" };
+  assert.ok(isPublished("defaults", { ...options, codecs: "none,lz4,zstd", rate: "0" }));
+  assert.ok(isPublished("steady", { ...options, parts: "steady", servers: "1" }));
+  assert.ok(!isPublished("defaults", { ...options, codecs: "lz4" }));
+  assert.ok(!isPublished("defaults", { ...options, sources: true }));
+  assert.ok(!isPublished("steady", { ...options, parts: "steady", seconds: "10" }));
+  assert.ok(!isPublished("synced", options));
 });
 
 test("a comparison with Kafka that lacks a result is not published", () => {
   assert.throws(
-    () => publishedFiles({ defaults: incomplete, synced }),
+    () => publishedFiles("defaults", incomplete),
     /kafka has no result for "Three servers, zstd"/,
   );
 });
 
-test("transactions are published beside the idempotent rate, and only if they are complete", () => {
+test("transactions are shown beside the idempotent rate", () => {
   const results = invent(TRANSACTION_ROWS, {
     "full.recordsPerSecond": 45,
     "idempotent.recordsPerSecond": 50,
@@ -88,13 +86,8 @@ test("transactions are published beside the idempotent rate, and only if they ar
     "light.commitP50Ms": 1,
     peakMb: 30,
   });
-  const page = separateFiles("transactions", results).get("docs/reference/benchmarks.md") ?? "";
+  const page = transactionSections(results)["rates"] ?? "";
   assert.match(page, /\| Three servers, lz4 \| 45 \(50\) \| 100 \(100\) \|/);
-  const measurements = results.measurements.slice(0, -1);
-  assert.throws(
-    () => separateFiles("transactions", { ...results, measurements }),
-    /kafka has no result/,
-  );
 });
 
 test("a continued run keeps only the workloads that all systems completed with the same options", (t) => {
@@ -118,6 +111,6 @@ test("a row of the steady load says if any round saturated, lost records or had 
   assert.deepEqual(remarks({ lastFifthP50Ms: 2_000, missing: 1 }), ["saturated", "1 missing"]);
   assert.deepEqual(remarks({ removed: 0 }), ["no records expired"]);
   const results = invent(STEADY_ROWS, { ...sound, p99Ms: 50, serverCpuUs: 70, peakMb: 30 });
-  const page = separateFiles("steady", results).get("docs/reference/benchmarks.md") ?? "";
+  const page = steadySections(withoutBaseline(results))["cpu"] ?? "";
   assert.match(page, /\| 3 \/ 2,000 \/ 50 \|.* 0\.70 .*\| kafka: saturated, 100 missing \|/);
 });

@@ -1,19 +1,18 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Progress } from "../../bench/pauses/progress.ts";
 import {
+  encodeResults,
   publishedFiles,
   RESULTS_PATH,
   type Result,
-  readResults,
   sectionsOf,
 } from "../../bench/pauses/report.ts";
 
 // Goal: the table of pauses reports what the clients experienced, and shows nothing unknown as a number.
-// Method: the accounting and the writers run on invented and on recorded results. Nothing is measured.
+// Method: the accounting and the writers run on invented results. Nothing is measured.
 
 const FAULT_MS = 5_000;
 const END_MS = 30_000;
@@ -60,9 +59,7 @@ test("the longest pause after the fault counts, even if it is not the first", ()
     [14_000, 17_000],
   ] as const;
   const progress = replay((ms) => outages.find(([from, to]) => ms > from && ms < to)?.[1] ?? ms);
-  assert.deepEqual(rowsOf(progress), [
-    "| Killed | proglog | – | 3.0 | – | – | – | – | – | 0 | 0 | 0 | 0 |",
-  ]);
+  assert.deepEqual(rowsOf(progress), ["| Killed | – | 3.0 | – | – | – | – | – | 0 | 0 | 0 | 0 |"]);
 });
 
 for (const [behaviour, deliveryMsOf] of Object.entries<(ms: number) => number>({
@@ -100,8 +97,12 @@ test("a row that is measured again replaces the earlier one", () => {
   );
 });
 
-test("the manual shows the recorded results", () => {
-  for (const [path, content] of publishedFiles(readResults(RESULTS_PATH))) {
-    assert.equal(readFileSync(path, "utf8"), content, path);
-  }
+test("only the pauses of proglog's latest build are published", () => {
+  const current = resultOf(replay((ms) => ms));
+  const results = [
+    { ...current, row: "freeze", versions: "earlier" },
+    current,
+    { ...current, system: "kafka" },
+  ];
+  assert.equal(publishedFiles(results).get(RESULTS_PATH), encodeResults([current]));
 });

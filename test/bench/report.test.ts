@@ -3,10 +3,13 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { chartOf } from "../../bench/compare/chart.ts";
-import { fillSections, publishedFiles, RESULTS_PATH } from "../../bench/compare/publish.ts";
+import { publishedFiles, RESULTS_PATH } from "../../bench/compare/publish.ts";
 import { decodeResults, measurementOf, type Results } from "../../bench/compare/results.ts";
 import { sectionsOf } from "../../bench/compare/tables.ts";
+import { archiveTableOf } from "../../bench/report/archive.ts";
+import { drawChart } from "../../bench/report/chart.ts";
+import { barsOf, headlineTableOf } from "../../bench/report/headlines.ts";
+import { fillSections, findInconsistentResults, generatedFiles } from "../../bench/report/pages.ts";
 
 // Goal: the published figures are those of the recorded run, and the tables and the chart represent a run correctly.
 // Method: the writers run on recorded and on invented results. Nothing is measured.
@@ -14,7 +17,11 @@ import { sectionsOf } from "../../bench/compare/tables.ts";
 const published = () => decodeResults(readFileSync(RESULTS_PATH, "utf8"));
 
 function single(system: string, ...rates: number[]) {
-  const samples = rates.map((rate) => ({ recordsPerSecond: rate, p50Ms: 1_000 / rate }));
+  const samples = rates.map((rate) => ({
+    recordsPerSecond: rate,
+    p50Ms: 1_000 / rate,
+    serverCpuUs: 1e6 / rate,
+  }));
   return measurementOf("single", system, samples);
 }
 
@@ -39,17 +46,45 @@ const INVENTED: Results = {
 };
 
 test("the benchmarks page, the README and the chart match the recorded results", () => {
-  for (const [path, content] of publishedFiles(published())) {
-    const hint = `${path} is stale: run npm run bench:compare -- --from ${RESULTS_PATH}`;
+  for (const [path, content] of generatedFiles()) {
+    const hint = `${path} is stale: run npm run bench:publish`;
     assert.equal(readFileSync(path, "utf8"), content, hint);
   }
+});
+
+test("all published results come from one version and one machine", () => {
+  assert.deepEqual(findInconsistentResults(), []);
+});
+
+test("the README compares each workload with the fastest other system, and omits none", () => {
+  const workloads =
+    "batch-8 connections three-batch-8 catch-up work-16 add-1 add-bulk 3-lz4 3-none";
+  const measurements = workloads.split(" ").flatMap((workload) =>
+    Object.entries({ proglog: 30, redis: 20, nats: 60 }).map(([system, rate]) =>
+      measurementOf(workload, system, [
+        { recordsPerSecond: rate, perSecond: rate },
+        { "produce.recordsPerSecond": rate, "consume.recordsPerSecond": 2 * rate },
+      ]),
+    ),
+  );
+  const results = { ...INVENTED, measurements };
+  const all = { api: results, jobs: results, kafka: results };
+  assert.match(headlineTableOf(all), /Produce with[^|]+\| 30 \| 60 \(nats\) \| 0\.50 \|/);
+  assert.match(headlineTableOf(all), /Consume with[^|]+\| 60 \| 120 \(nats\) \| 0\.50 \|/);
+  assert.throws(() => headlineTableOf({ ...all, jobs: INVENTED }), /no comparison/);
+});
+
+test("memory that was not sampled is not shown as zero", () => {
+  const sample = { seconds: 2, commandMib: 25, serverMib: 0 };
+  const measurements = [measurementOf("archive verify", "proglog", [sample])];
+  assert.match(archiveTableOf({ ...INVENTED, measurements }), /\| 2\.0 \| 25 MiB \| – \|$/);
 });
 
 test("a row has the medians, the best value in bold, and the ratio to the best other system", () => {
   const { throughput, latency } = sectionsOf(INVENTED);
   assert.deepEqual(throughput?.split("\n").toSpliced(1, 1), [
-    "| Records per second | proglog | baseline | redis | nats | kafka | Ratio |",
-    "| One call in flight | 1,000 | **5,000** | 2,000 | 500 | – | 0.50 |",
+    "| Records per second | proglog | baseline | redis | nats | kafka | Ratio | CPU ratio |",
+    "| One call in flight | 1,000 | **5,000** | 2,000 | 500 | – | 0.50 | 2.00 |",
   ]);
   assert.equal(
     latency?.split("\n")[2],
@@ -58,14 +93,17 @@ test("a row has the medians, the best value in bold, and the ratio to the best o
 });
 
 test("a system that could not be installed is reported as skipped", () => {
-  assert.match(sectionsOf(INVENTED)["method"] ?? "", /\| kafka \| Skipped/);
+  assert.match(sectionsOf(INVENTED)["method"] ?? "", /kafka: Skipped/);
 });
 
 test("the bars of the chart are proportional to the medians", () => {
-  const bars = [...chartOf(INVENTED).matchAll(/class="(own|other)".* width="(\d+)"/g)];
+  const panels = [{ title: "", bars: barsOf(INVENTED, "single", "recordsPerSecond") }];
+  const bars = [
+    ...drawChart([{ heading: "", panels }]).matchAll(/class="(own|other)".* width="(\d+)"/g),
+  ];
   assert.deepEqual(
     bars.map(([, kind, width]) => `${kind} ${width}`),
-    ["own 40", "other 200", "other 80", "other 20"],
+    ["own 38", "other 190", "other 76", "other 19"],
   );
 });
 
@@ -87,5 +125,8 @@ test("only the text between markers is replaced", () => {
 test("a page is not filled if a marker is open or a section was not measured", () => {
   const open = "<!-- bench:x -->\nprose\n<!-- bench:x -->\n<!-- /bench -->";
   assert.throws(() => fillSections(open, { x: "new" }), /no end marker/);
-  assert.throws(() => publishedFiles(INVENTED), /nothing for the section/);
+  assert.throws(
+    () => fillSections("<!-- bench:idle --><!-- /bench -->", sectionsOf(INVENTED)),
+    /nothing for the section/,
+  );
 });

@@ -1,22 +1,12 @@
-/** Draws the results of a comparison as an SVG image, with one bar chart per workload. */
-import { median } from "../rpc/rounds.ts";
-import { formatNumber, type Results, roundsOf } from "./results.ts";
-
-const PANELS = [
-  ["single", "Single records, one call in flight"],
-  ["connections", "Single records, 64 connections"],
-  ["batch-8", "Batches of 100 × 100 B, 8 in flight"],
-  ["large-16", "Batches of 100 × 1 KiB, 16 in flight"],
-  ["three-batch-8", "Three servers, batches of 100 × 100 B"],
-  ["catch-up", "Catch-up read, 100 B"],
-] as const;
+/** Draws bar charts as one SVG image. */
+import { formatNumber } from "../compare/results.ts";
 
 const COLUMNS = 2;
 const MARGIN = 20;
 const HEADER_HEIGHT = 52;
 const PANEL_WIDTH = 390;
-const LABEL_WIDTH = 100;
-const BAR_WIDTH_MAX = 200;
+const LABEL_WIDTH = 115;
+const BAR_WIDTH_MAX = 190;
 const LINE_HEIGHT = 22;
 
 /** The image has its own background, so it stays readable if the page's theme is not that of the browser. */
@@ -35,16 +25,6 @@ text { font: 13px system-ui, -apple-system, "Segoe UI", Helvetica, Arial, sans-s
 }
 </style>`;
 
-export function chartOf(results: Results): string {
-  const panels = PANELS.map(([workload, title]) => ({
-    title,
-    bars: barsOf(results, workload, "recordsPerSecond"),
-  }));
-  const heading =
-    "Records per second (more is better). Appends are synced to disk before the response.";
-  return drawChart([{ heading, panels }], LABEL_WIDTH);
-}
-
 /** Panels that share a heading. */
 interface Group {
   readonly heading: string;
@@ -53,7 +33,7 @@ interface Group {
 }
 
 /** Draws the groups below each other. */
-export function drawChart(groups: readonly Group[], labelWidth: number): string {
+export function drawChart(groups: readonly Group[]): string {
   const width = COLUMNS * PANEL_WIDTH + 2 * MARGIN;
   const body: string[] = [];
   let height = 0;
@@ -68,11 +48,7 @@ export function drawChart(groups: readonly Group[], labelWidth: number): string 
     for (const [at, { title, bars }] of panels.entries()) {
       const x = MARGIN + (at % COLUMNS) * PANEL_WIDTH;
       const y = height + Math.floor(at / COLUMNS) * panelHeight;
-      body.push(
-        `<g transform="translate(${x} ${y})">`,
-        ...drawPanel(title, bars, labelWidth),
-        "</g>",
-      );
+      body.push(`<g transform="translate(${x} ${y})">`, ...drawPanel(title, bars), "</g>");
     }
     height += Math.ceil(panels.length / COLUMNS) * panelHeight;
   }
@@ -86,20 +62,13 @@ export function drawChart(groups: readonly Group[], labelWidth: number): string 
   ].join("\n");
 }
 
-interface Bar {
+export interface Bar {
   readonly title: string;
   readonly value: number;
 }
 
-export function barsOf(results: Results, workload: string, figure: string): Bar[] {
-  return results.run.systems.flatMap(({ name, title }) => {
-    const rounds = roundsOf(results, workload, name, figure);
-    return rounds.length === 0 ? [] : { title, value: median(rounds) };
-  });
-}
-
 /** Each panel has its own linear scale, which starts at zero. */
-function drawPanel(title: string, bars: readonly Bar[], labelWidth: number): string[] {
+function drawPanel(title: string, bars: readonly Bar[]): string[] {
   const valueMax = Math.max(...bars.map(({ value }) => value));
   return [
     `<text class="title" y="14">${title}</text>`,
@@ -109,8 +78,8 @@ function drawPanel(title: string, bars: readonly Bar[], labelWidth: number): str
       const kind = title.startsWith("proglog") ? "own" : "other";
       return [
         `<text y="${y + 12}">${title}</text>`,
-        `<rect class="${kind}" x="${labelWidth}" y="${y}" width="${width}" height="16"/>`,
-        `<text x="${labelWidth + width + 6}" y="${y + 12}">${formatNumber(value)}</text>`,
+        `<rect class="${kind}" x="${LABEL_WIDTH}" y="${y}" width="${width}" height="16"/>`,
+        `<text x="${LABEL_WIDTH + width + 6}" y="${y + 12}">${formatNumber(value)}</text>`,
       ];
     }),
   ];

@@ -1,0 +1,94 @@
+/** Generates the figures of the manual and of the README from the published results. */
+import { existsSync, readFileSync } from "node:fs";
+import { RESULTS_PATH as API_PATH } from "../compare/publish.ts";
+import { decodeResults, type Results } from "../compare/results.ts";
+import { sectionsOf as apiSections, methodOf, versionOf } from "../compare/tables.ts";
+import { RESULTS_PATH as JOBS_PATH, sectionsOf as jobSections } from "../jobs/report.ts";
+import { RESULTS_DIR, resultsPath } from "../kafka/publish.ts";
+import { overviewOf, steadySections } from "../kafka/tables.ts";
+import { FAULTS } from "../pauses/faults.ts";
+import {
+  RESULTS_PATH as PAUSES_PATH,
+  sectionsOf as pauseSections,
+  readResults,
+} from "../pauses/report.ts";
+import { ARCHIVE_RESULTS_PATH, archiveTableOf } from "./archive.ts";
+import { headlineChartOf, headlineTableOf } from "./headlines.ts";
+
+const PAGES = ["docs/reference/benchmarks.md", "README.md"];
+const CHART_PATH = "docs/images/benchmarks.svg";
+const KAFKA_PATH = resultsPath(RESULTS_DIR, "defaults");
+
+/** The sections that consist of one table and the description of its run. */
+const TABLES = [
+  { name: "jobs", path: JOBS_PATH, tableOf: (results: Results) => jobSections(results).rates },
+  { name: "kafka", path: KAFKA_PATH, tableOf: overviewOf },
+  {
+    name: "steady",
+    path: resultsPath(RESULTS_DIR, "steady"),
+    tableOf: (results: Results) => steadySections(results)["latency"],
+  },
+  { name: "archive", path: ARCHIVE_RESULTS_PATH, tableOf: archiveTableOf },
+];
+
+const read = (path: string) => decodeResults(readFileSync(path, "utf8"));
+
+/** @returns the content of each generated file, by its path */
+export function generatedFiles(): Map<string, string> {
+  const comparisons = { api: read(API_PATH), jobs: read(JOBS_PATH), kafka: read(KAFKA_PATH) };
+  const { pauses, machine } = pauseSections(readResults(PAUSES_PATH));
+  const sections: Record<string, string> = {
+    ...apiSections(comparisons.api),
+    pauses: `${pauses}\n\n${machine}`,
+    headlines: headlineTableOf(comparisons),
+  };
+  for (const { name, path, tableOf } of TABLES) {
+    sections[name] = existsSync(path)
+      ? `${tableOf(read(path))}\n\n${methodOf(read(path))}`
+      : "Not measured.";
+  }
+  return new Map([
+    [CHART_PATH, headlineChartOf(comparisons)],
+    ...PAGES.map((path) => [path, fillSections(readFileSync(path, "utf8"), sections)] as const),
+  ]);
+}
+
+/** Names the results that are missing, or whose version of proglog or machine differs from that of the main comparison. */
+export function findInconsistentResults(): string[] {
+  // A description of a machine can end with its load.
+  const origin = (version = "", machine = "") => `${version} on ${machine.split(", load")[0]}`;
+  const originOf = (results: Results) => origin(versionOf(results, "proglog"), results.run.machine);
+  const expected = originOf(read(API_PATH));
+  const pauses = readResults(PAUSES_PATH);
+  const origins = [
+    ...TABLES.map(({ path }) => [path, existsSync(path) ? originOf(read(path)) : undefined]),
+    ...[...FAULTS.keys()].map((row) => {
+      const result = pauses.find((one) => one.row === row);
+      return [
+        `${PAUSES_PATH} (${row})`,
+        result && origin(result.versions.split(" ")[0], result.machine),
+      ];
+    }),
+  ];
+  return origins
+    .filter(([, found]) => found !== expected)
+    .map(([what, found]) =>
+      found === undefined
+        ? `${what} is missing.`
+        : `${what} is from ${found}, and not from ${expected}.`,
+    );
+}
+
+/**
+ * Replaces the text between each `<!-- bench:NAME -->` and the following `<!-- /bench -->`.
+ *
+ * @throws if a marker is not closed, or if the results have nothing for its section
+ */
+export function fillSections(page: string, sections: Readonly<Record<string, string>>): string {
+  const section = /<!-- bench:(\S+) -->(?:(?!<!-- ).)*(<!-- \/bench -->)?/gs;
+  return page.replaceAll(section, (_, name: string, end: string | undefined) => {
+    if (end === undefined) throw new Error(`The section ${name} has no end marker`);
+    if (!sections[name]) throw new Error(`The results have nothing for the section ${name}`);
+    return `<!-- bench:${name} -->\n\n${sections[name]}\n\n${end}`;
+  });
+}
