@@ -32,7 +32,8 @@ A run without the first five options also replaces bench/jobs/results.jsonl.
 
 /** The size of the turn that warms up the compilers before each workload, relative to a measured one. */
 const WARM_UP = 0.5;
-const FIRST_WARM_UP = 6;
+/** The first workload has one call in flight, and the compilers settle only after some 20,000 calls. */
+const FIRST_WARM_UP = 25;
 
 function parseOptions() {
   return parseArgs({
