@@ -215,7 +215,8 @@ export const FAILING_JOBS: readonly Scenario[] = [
     steps: [
       { given: plain('{"id":"new"}') },
       { op: "work", isTyped: true, start: "worker" },
-      deadLetters({ offset: 0, attempts: 5 }),
+      // The attempt that sets a record aside is not counted.
+      deadLetters({ offset: 0, attempts: 4 }),
     ],
   },
   {
