@@ -107,6 +107,7 @@ export const FEATURES = {
   ],
   externalAddress: [19, "Servers know each other's external addresses."],
   groupQuotas: [20, "The group settings `max-concurrency`, `max-rate` and `rate-period`."],
+  permanentFailures: [20, "A permanent failure counts among the attempts of its dead letter."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

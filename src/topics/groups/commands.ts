@@ -55,6 +55,8 @@ export const OUTCOME_SET_ASIDE = 4;
 export const OUTCOME_RENEWED = 5;
 /** Not in the API: the leader logs a release with a long delay like this. See `GroupState.openCount`. */
 export const OUTCOME_POSTPONED = 6;
+/** Not in the API: from feature level 20, the leader logs SET_ASIDE like this, so that it counts as a failed attempt. */
+export const OUTCOME_FAILED_PERMANENTLY = 7;
 
 /** A member's report of the outcome of some records of one delivery. The manual calls it an acknowledgement. */
 export interface Settlement {
@@ -249,6 +251,8 @@ function levelOfFields(change: GroupChange): number {
         change.mayOversubscribe ? LEVELS.manyGroups : 0,
       );
     case "settle":
+      if (change.settlements.some(({ outcome }) => outcome === OUTCOME_FAILED_PERMANENTLY))
+        return LEVELS.permanentFailures;
       return change.settlements.some(({ outcome }) => outcome === OUTCOME_POSTPONED)
         ? LEVELS.recordOptions
         : 0;
@@ -428,7 +432,7 @@ function readSettlements(reader: ByteReader): Settlement[] {
   for (let left = reader.varint(); left > 0; left -= 1) {
     const deliveryId = reader.varint();
     const outcome = reader.u8();
-    if (outcome < OUTCOME_DONE || outcome > OUTCOME_POSTPONED) {
+    if (outcome < OUTCOME_DONE || outcome > OUTCOME_FAILED_PERMANENTLY) {
       throw new MalformedBytesError(`An acknowledgement has the unknown outcome ${outcome}`);
     }
     const delay = reader.varint();

@@ -41,7 +41,14 @@ import type {
   StoredRecord,
 } from "../topics.ts";
 import { type GroupActivity, LIVE_MS } from "./activity.ts";
-import { OUTCOME_DONE, OUTCOME_POSTPONED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
+import {
+  OUTCOME_DONE,
+  OUTCOME_FAILED_PERMANENTLY,
+  OUTCOME_POSTPONED,
+  OUTCOME_RELEASED,
+  OUTCOME_SET_ASIDE,
+  type Settlement,
+} from "./commands.ts";
 import { countBlocking, type DeadLetter, listDeadLetters } from "./dead-letters/listing.ts";
 import { type DeadLetterMemory, haltOf } from "./dead-letters/planner.ts";
 import { DeadLetterReporter } from "./dead-letters/reporter.ts";
@@ -72,6 +79,8 @@ const RETRIED_AT_ONCE = 10_000;
 
 function toLogged(settlement: Settlement, hasLevel: HasLevel): Settlement {
   const { outcome, delayMs = 0, reason } = settlement;
+  if (outcome === OUTCOME_SET_ASIDE && hasLevel(LEVELS.permanentFailures))
+    return { ...settlement, outcome: OUTCOME_FAILED_PERMANENTLY };
   if (
     outcome === OUTCOME_RELEASED &&
     delayMs >= POSTPONED_MS_MIN &&

@@ -8,7 +8,7 @@ import type { SuspectSelector } from "./isolation.ts";
 import type { Lane } from "./lane.ts";
 import type { LaneIndex } from "./lane-index.ts";
 import type { LaneTable } from "./lane-table.ts";
-import type { OpenRecord } from "./open-record.ts";
+import { ASIDE, awaitsRetry, type OpenRecord } from "./open-record.ts";
 import type { PendingSettlements } from "./pending-settlements.ts";
 import { placeOf } from "./received.ts";
 import type { GroupState } from "./state.ts";
@@ -146,6 +146,8 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   /** The number and the size of the new records that were passed. */
   #passedCount = 0;
   #passedBytes = 0;
+  /** One of them waits for a dead letter or a retry. It counts as blocked only once the position has moved past it. */
+  #hasPassedBlocked = false;
   /** A pick delivers nothing, but corrects where its lane continues. */
   #isTidying = false;
   /** The last attempt of an overdue record is in flight or picked: see {@link #mayGo}. */
@@ -477,6 +479,9 @@ export class Picker<M extends WaitingMember = WaitingMember> {
       const { singles } = this.#state.lanes;
       const slot = singles.find(lane);
       const known = slot < 0 ? this.#state.lanes.get(lane) : undefined;
+      const first = known?.open[0];
+      if (first !== undefined)
+        this.#hasPassedBlocked ||= first.status === ASIDE || awaitsRetry(first, this.#nowMs);
       if (known !== undefined && known.next >= 0) {
         this.#pass(lane, offset, bytes, false);
         return;
@@ -543,7 +548,8 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     const hasPassed =
       this.hasPassedEnough || this.to - position >= (this.#keysRoom <= 0 ? 1 : PASSED_MAX);
     const isOptional = this.#count === 0 && !this.#isTidying && !hasPassed;
-    if (isOptional && !(this.#state.isQuiet && this.to > position)) return undefined;
+    const changesCounts = this.#hasPassedBlocked || (this.#state.isQuiet && this.to > position);
+    if (isOptional && !changesCounts) return undefined;
     const used = this.#portions.filter(
       ({ picks, lanes, unordered }) => picks.length + lanes.length + unordered.length > 0,
     );
@@ -573,6 +579,6 @@ export interface PickedDelivery<M extends WaitingMember> {
   readonly recordCount: number;
   /** One lane fills at least half of a member's portion, and is still behind. */
   readonly hasHotKey: boolean;
-  /** The delivery only passes records that wait for dead letters, so no member depends on its success. */
+  /** The delivery only passes records that cannot be delivered yet, so no member depends on its success. */
   readonly isOptional: boolean;
 }

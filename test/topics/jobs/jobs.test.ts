@@ -13,6 +13,7 @@ import { append, drain, jobsOf, readValues, settle, withTime } from "../delays/j
 import { CALLER, Queue } from "./queue.ts";
 
 const DEAD = { outcome: OUTCOME_SET_ASIDE };
+const RETRYING = { outcome: OUTCOME_FAILED, delayMs: 60_000 };
 
 test("the counts and the listings tell blocked jobs from those behind a running one", async () => {
   const queue = await Queue.start();
@@ -52,6 +53,53 @@ test("the counts and the listings tell blocked jobs from those behind a running 
     topic.jobs.listRunning("g", 0, 9).map(({ offset, member }) => `${offset} ${member}`),
     ["2 m", "9 other"],
   );
+  await queue.stop();
+});
+
+for (const [blocker, failure] of Object.entries({ "dead-letter": DEAD, retrying: RETRYING })) {
+  for (const other of ["running", "retrying"]) {
+    test(`the last jobs count as blocked by a ${blocker} job while another key is ${other}`, async () => {
+      const queue = await Queue.start();
+      const { topic } = queue;
+      for (const key of "xk") await queue.append(key);
+      const first = await queue.receive(1);
+      if (other === "retrying") await settle(topic, "g", first, RETRYING);
+      await settle(topic, "g", await queue.receive(1), failure);
+      for (const count of [1, 2]) {
+        await queue.append("k");
+        await queue.receive(1);
+        const { queued, blockedKeys } = (await queue.status()).jobCounts ?? {};
+        assert.deepEqual([queued, blockedKeys], [0, 1]);
+        const [job] = await topic.jobs.listBlocking("g", 0, 9);
+        assert.deepEqual([job?.state, job?.blockedRecords], [blocker, count]);
+      }
+      await queue.cancel(1);
+      assert.deepEqual((await queue.receive()).received.delivered?.offsets, [2, 3]);
+      await queue.stop();
+    });
+  }
+}
+
+test("from feature level 20, a permanent failure counts as one attempt", async (t) => {
+  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => 19);
+  const queue = await Queue.start({ leaseMs: 10_000 });
+  const { topic } = queue;
+  for (const key of "abcd") await queue.append(key);
+  await settle(topic, "g", await queue.receive(1), DEAD);
+  level.mock.restore();
+  const repeated = await queue.receive(1);
+  await settle(topic, "g", repeated, DEAD);
+  await settle(topic, "g", repeated, DEAD);
+  await settle(topic, "g", await queue.receive(1), { outcome: OUTCOME_FAILED, delayMs: 0 });
+  await settle(topic, "g", await queue.receive(1), DEAD);
+  const expired = await queue.receive(1);
+  await queue.clock.advance(11_000);
+  await settle(topic, "g", expired, DEAD);
+  await queue.restart(true);
+  for (const [offset, expected] of [0, 1, 2, 1].entries()) {
+    const { state, attempts } = await withTime(queue.clock, queue.get(offset));
+    assert.deepEqual([state, attempts], ["dead-letter", expected], `offset ${offset}`);
+  }
   await queue.stop();
 });
 

@@ -3,6 +3,7 @@
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
+  OUTCOME_FAILED_PERMANENTLY,
   OUTCOME_POSTPONED,
   OUTCOME_RENEWED,
   OUTCOME_SET_ASIDE,
@@ -123,9 +124,10 @@ function settleOne(data: GroupData, offset: number, settlement: Settlement): boo
   const first = record.within?.open[0];
   // While an earlier record of its lane is open, this one must be delivered again after it.
   const isEarly = first !== undefined && first !== record;
-  if (outcome === OUTCOME_SET_ASIDE) {
+  if (outcome === OUTCOME_SET_ASIDE || outcome === OUTCOME_FAILED_PERMANENTLY) {
     if (isEarly) return false;
     if (isHeld) data.outcomes.failed += 1;
+    if (isHeld && outcome === OUTCOME_FAILED_PERMANENTLY) record.attempts += 1;
     if (record.status !== ASIDE) setAside(data, record, reason);
   } else if (isHeld) {
     // An early record was not attempted, so it has not failed. The attempt of an expired one is already counted.

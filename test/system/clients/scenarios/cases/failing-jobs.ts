@@ -215,8 +215,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
     steps: [
       { given: plain('{"id":"new"}') },
       { op: "work", isTyped: true, start: "worker" },
-      // The attempt that sets a record aside is not counted.
-      deadLetters({ offset: 0, attempts: 4 }),
+      deadLetters({ offset: 0, attempts: 5 }),
     ],
   },
   {
