@@ -35,6 +35,12 @@ const SERVER_SOURCE = "test/system/conformance/server.ts";
 const CONFIG = "test/system/conformance/config.yaml";
 const KNOWN_FAILING = "test/system/conformance/known-failing.txt";
 
+/**
+ * The suite's client has the same deadline as the server. If it expires between the headers and the body of the server's
+ * error, the client reports the unread body as invalid JSON. `test/rpc/protocols.test.ts` checks that response instead.
+ */
+const KNOWN_FLAKY = "Timeouts/*/Protocol:PROTOCOL_CONNECT/**/unary";
+
 const RUNTIMES = ["node", "bun"] as const;
 const PATHS = ["library", "direct"] as const;
 
@@ -117,6 +123,7 @@ function runRunner(
   const skips = isAtLeast("release") ? [] : skipped.flatMap((pattern) => ["--skip", pattern]);
   return collect(RUNNER, [
     ...["--mode", "server", "--conf", CONFIG, "--known-failing", `@${KNOWN_FAILING}`],
+    ...["--known-flaky", KNOWN_FLAKY],
     ...(options.trace ? ["--trace"] : []),
     ...only,
     ...skips,
