@@ -8,9 +8,9 @@ import { seedsFromEnv } from "../../../support/prng.ts";
 import { TRANSACTION_FEATURES } from "../product/features.ts";
 import { runProduct } from "../product/run.ts";
 
-const SEEDS = seedsFromEnv([1, 2]);
+const SEEDS = seedsFromEnv([2, 7]);
 /** These run only as long as a rare operation has not happened. */
-const SPARE_SEEDS = [3, 5, 4, 7, 9, 11, 13, 15, 17, 19];
+const SPARE_SEEDS = [1, 5, 4, 9, 11, 13, 15, 17, 19, 3];
 
 test("transactions are atomic and pipelines exactly-once for every reader, under random faults", async () => {
   const declared = TRANSACTION_FEATURES.flatMap(({ counts }) => counts);

@@ -73,6 +73,8 @@ export class NativeClient {
       lease: durationFromMs(LEASE_MS),
       retryDelay: durationFromMs(1),
       maxAttempts: 100,
+      // After a refused commit, a worker lets its lease expire. A dead letter would never get its output.
+      maxExpiries: 100,
     };
     const start = { case: "lastRecords", value: 0n } as const;
     await this.#services.groups.createGroup({
