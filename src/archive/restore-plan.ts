@@ -180,7 +180,7 @@ export class RestorePlanner {
       const startOffset = Math.max(savedStartOffset, wholeFrom(slices, endOffset));
       const flaw =
         startOffset > savedStartOffset
-          ? `the archive lacks the records before offset ${startOffset}, and the topic began at offset ${savedStartOffset}`
+          ? `the archive lacks the records before offset ${startOffset}, and the topic may have begun at offset ${savedStartOffset}`
           : ((await this.#findCompacted(view, startOffset, endOffset, newer.first)) ??
             (await this.#findReplaced(view, end)));
       return {
@@ -200,6 +200,12 @@ export class RestorePlanner {
     return await this.#withWholeState(
       await this.#bestPlan(neighbours, planWith, untilUs, passesDamage),
     );
+  }
+
+  /** The lowest offset at which the topic may have begun, at a time before all of its remaining backups. */
+  startOffsetMin(untilUs = Number.POSITIVE_INFINITY): number {
+    const { origin } = this.#head;
+    return origin !== undefined && origin.timeUs <= untilUs ? origin.startOffset : 0;
   }
 
   /** The states of the last early backup and of the first other one. All early backups must precede the others. */
@@ -520,9 +526,7 @@ export class RestorePlanner {
     const { life, before, after, damage } = neighbours;
     const known = before?.life === life ? before.state : undefined;
     const { state } = (known === undefined ? (after ?? before) : before) ?? this.#newest;
-    const { origin } = this.#head;
-    const isAfterOrigin = origin !== undefined && origin.timeUs <= (untilUs ?? origin.timeUs);
-    const began = before?.state ?? (isAfterOrigin ? origin : undefined);
+    const firstOffset = before?.state.startOffset ?? this.startOffsetMin(untilUs);
     const resets = untilUs === undefined ? [] : await this.#resetsOf(neighbours);
     /** @param last the backup after which the plan knows no records */
     const planUpTo = async (
@@ -532,7 +536,7 @@ export class RestorePlanner {
     ): Promise<RestorePlan> => {
       const held = last && describeHeld(last, untilUs);
       const lacking = untilUs === undefined ? undefined : held && `the archive lacks ${held}`;
-      const savedStartOffset = Math.min(began?.startOffset ?? 0, endOffset);
+      const savedStartOffset = Math.min(firstOffset, endOffset);
       const startOffset = Math.max(savedStartOffset, wholeFrom(view.slices, endOffset));
       const isAtEnd = life === this.#newest.life && endOffset === this.#newest.state.nextOffset;
       const lostHead = this.#needsDamagedHead(isAtEnd, untilUs)

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { CutWriter } from "../../src/archive/cuts/cut-writer.ts";
 import { Cuts } from "../../src/cluster/cuts/cuts.ts";
 import { connect } from "../../src/sdk/index.ts";
@@ -136,4 +137,24 @@ test("a cut does not take an unavailable partition of a grown topic for a delete
   await source("topic delete right --yes");
   await source("topic create right");
   assert.equal(await backUpAndCountDeleted(), 1);
+});
+
+test("a cut is inexact for a topic that was trimmed between the requested time and its first backup", async (t) => {
+  const { commit, source, target } = await begin(t);
+  await source("topic create late");
+  await source("produce late -m trimmed -m kept");
+  await commit("second");
+  await source("backup ARCHIVE left right");
+  await setTimeout(2);
+  const restore = `restore ARCHIVE left late --until ${new Date().toISOString()}`;
+  await source("topic trim late --before 1 --yes");
+  await commit("third", ["left", "late"]);
+  await source("backup ARCHIVE");
+
+  assert.match(await target(`${restore} --inexact`), /lacks the records before offset 1,/);
+  assert.equal(await target("consume late"), "kept\n");
+  assert.equal(await target("consume left"), "first\nsecond\n");
+
+  for (const name of ["left", "late"]) await target(`topic delete ${name} --yes`);
+  assert.match(await target(restore), /"late" to the consistent cut 2: .*An earlier cut is used/);
 });

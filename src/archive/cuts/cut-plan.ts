@@ -113,7 +113,9 @@ async function choosePlan(
 
   // Even the first backup is later than the cut, so its groups may have settled records for later transactions.
   assert(bound !== undefined, "A partition is restored without a backup");
-  const plan = await planWith(bound, endOffset);
+  // A trim after the requested time may have moved that backup's first offset.
+  const startOffset = isByThen(bound) ? bound.startOffset : planner.startOffsetMin(untilUs);
+  const plan = await planWith({ ...bound, startOffset }, endOffset);
   return endOffset > 0 && bound.transactions?.hasConsumers
     ? { ...plan, cut: NOTHING_RESTORED }
     : plan;
