@@ -1,4 +1,7 @@
-/** Applications that produce and consume with their library's default retries and timeouts, and what they have seen. */
+/**
+ * Applications that produce and consume, and what they have seen. They have their library's default retries and timeouts,
+ * except for the two settings that docs/guides/kafka.md advises for aiokafka and KafkaJS.
+ */
 import assert from "node:assert/strict";
 import { eventually } from "../../../../support/eventually.ts";
 import { CLIENTS } from "../clients.ts";

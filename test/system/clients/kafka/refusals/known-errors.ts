@@ -6,6 +6,8 @@ const KNOWN_ERRORS: readonly RegExp[] = [
   /^[^:]+: (sarama|kafka-go|kafkajs|platformatic): /,
   // Its poll raises when two connections in a row fail while it looks for the coordinator. The next poll continues.
   /^[^:]+: kafka-python: consumer error: (KafkaConnectionError|NodeNotReadyError)/,
+  // A new coordinator does not know a member whose first rebalance was unfinished. It reports that, and joins again.
+  /^[^:]+: franz-go: consumer error: unable to join group session: UNKNOWN_MEMBER_ID/,
   // It tries each address once when it starts, and gives a record up after 40 seconds.
   /^(lost majority|full disks): aiokafka: /,
 ];
