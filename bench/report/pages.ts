@@ -53,26 +53,28 @@ export function generatedFiles(): Map<string, string> {
   ]);
 }
 
-/** Names the results that are missing, or whose version of proglog or machine differs from that of the main comparison. */
+/**
+ * Names the results that are missing, or whose version of proglog differs from that of the main comparison. The manual names
+ * the machine of each table, but the README names only one, so its results must also share that.
+ */
 export function findInconsistentResults(): string[] {
+  const versionAt = (path: string) =>
+    existsSync(path) ? versionOf(read(path), "proglog") : undefined;
   // A description of a machine can end with its load.
-  const origin = (version = "", machine = "") => `${version} on ${machine.split(", load")[0]}`;
-  const originOf = (results: Results) => origin(versionOf(results, "proglog"), results.run.machine);
-  const expected = originOf(read(API_PATH));
+  const machineAt = (path: string) => read(path).run.machine.split(", load")[0];
+  const [version, machine] = [versionAt(API_PATH), machineAt(API_PATH)];
   const pauses = readResults(PAUSES_PATH);
   const origins = [
-    ...TABLES.map(({ path }) => [path, existsSync(path) ? originOf(read(path)) : undefined]),
+    ...TABLES.map(({ path }) => [path, versionAt(path), version]),
     ...[...FAULTS.keys()].map((row) => {
       const result = pauses.find((one) => one.row === row);
-      return [
-        `${PAUSES_PATH} (${row})`,
-        result && origin(result.versions.split(" ")[0], result.machine),
-      ];
+      return [`${PAUSES_PATH} (${row})`, result?.versions.split(" ")[0], version];
     }),
+    ...[JOBS_PATH, KAFKA_PATH].map((path) => [path, machineAt(path), machine]),
   ];
   return origins
-    .filter(([, found]) => found !== expected)
-    .map(([what, found]) =>
+    .filter(([, found, expected]) => found !== expected)
+    .map(([what, found, expected]) =>
       found === undefined
         ? `${what} is missing.`
         : `${what} is from ${found}, and not from ${expected}.`,

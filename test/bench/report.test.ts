@@ -52,9 +52,8 @@ test("the benchmarks page, the README and the chart match the recorded results",
   }
 });
 
-test("the published results, except pauses and steady load, come from one version and one machine", () => {
-  const others = findInconsistentResults().filter((problem) => !/pauses|steady/.test(problem));
-  assert.deepEqual(others, []);
+test("the published results come from one version, and those of the README from one machine", () => {
+  assert.deepEqual(findInconsistentResults(), []);
 });
 
 test("the README compares each workload with the fastest other system, and omits none", () => {
