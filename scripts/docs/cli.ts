@@ -29,6 +29,7 @@ const FAMILIES = [
     "top",
     "doctor",
     "bench",
+    "proto",
     "version",
     "completion",
   ]),

@@ -12,6 +12,7 @@ import { parseArgs } from "node:util";
 import { CLIENT_DIR, generateClient } from "./client.ts";
 import { consoleModule, decoderModule } from "./console.ts";
 import { fieldsModule } from "./fields.ts";
+import { protoFilesModule } from "./proto-files.ts";
 
 const SOURCE_DIR = "src/gen";
 
@@ -42,6 +43,7 @@ function generateSources(out: string): void {
     writeFileSync(file, config);
     execFileSync("buf", ["generate", "--template", file], { stdio: "inherit" });
     writeFileSync(join(out, "fields.ts"), fieldsModule());
+    writeFileSync(join(out, "proto-files.ts"), protoFilesModule());
     writeFileSync(join(out, "console.ts"), consoleModule());
     writeFileSync(join(out, "console-decoder.ts"), decoderModule());
   } finally {

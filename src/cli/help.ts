@@ -34,7 +34,7 @@ const GROUPS = Object.entries({
   Servers: ["serve", "cluster", "config", "health", "top", "doctor", "bench"],
   "Backup and repair": ["backup", "restore", "archive", "log"],
   Security: ["token", "access", "whoami", "cert"],
-  Other: ["version", "completion"],
+  Other: ["proto", "version", "completion"],
 });
 
 const DETAILS = "For details on a command, run: proglog help COMMAND";

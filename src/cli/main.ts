@@ -24,6 +24,7 @@ import { logImportCommand } from "./commands/log-import.ts";
 import { logInspectCommand } from "./commands/log-inspect.ts";
 import { logRepairCommand, logVerifyCommand } from "./commands/log-verify.ts";
 import { produceCommand } from "./commands/produce.ts";
+import { protoCommand } from "./commands/proto.ts";
 import { QUEUE_COMMANDS } from "./commands/queue.ts";
 import { relayCommand } from "./commands/relay.ts";
 import { restoreCommand } from "./commands/restore.ts";
@@ -89,6 +90,7 @@ export const COMMANDS: readonly Command[] = [
   benchCommand,
   configShowCommand,
   logLevelCommand,
+  protoCommand,
   versionCommand,
   completionCommand,
 ];
