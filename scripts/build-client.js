@@ -14,6 +14,7 @@ import {
 } from "node:fs";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { exportedFiles, withImports } from "./build/imports.js";
 import { withOptionalPeers } from "./build/manifest.js";
 
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
@@ -41,9 +42,8 @@ mkdirSync("dist", { recursive: true });
 const dir = mkdtempSync("dist/npm-client-");
 const file = resolve(`dist/proglog-client-${full.version}.tgz`);
 try {
-  for (const path of ["LICENSE", "npm/gen/base", "npm/gen/client-core", "npm/gen/sdk"]) {
-    cpSync(path, join(dir, path), { recursive: true });
-  }
+  const entries = exportedFiles(exports).filter((path) => path !== "package.json");
+  for (const path of ["LICENSE", ...withImports(entries)]) cpSync(path, join(dir, path));
   writeFileSync(join(dir, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
   execSync("npm pack --loglevel=error", { cwd: dir });
   renameSync(join(dir, `proglog-${full.version}.tgz`), file);

@@ -2,21 +2,15 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, posix, resolve } from "node:path";
+import { exportedFiles, IMPORT, importedFile } from "../build/imports.js";
 import { withFieldsInlined } from "./fields.ts";
 
 /** Its layout is that of `src/`. */
 export const CLIENT_DIR = "npm/gen";
 
-/** A relative import or re-export, static or dynamic. The first group ends before the quote. */
-const IMPORT = /(\bfrom |\bimport\(|^import )"(\.{1,2}\/[^"]+)\.[jt]s"/gm;
-
 /** The files of {@link CLIENT_DIR} that `exports` of package.json names. */
 function entries(): string[] {
-  const { exports } = JSON.parse(readFileSync("package.json", "utf8")) as {
-    readonly exports: Readonly<Record<string, string | Readonly<Record<string, string>>>>;
-  };
-  return Object.values(exports)
-    .flatMap((target) => (typeof target === "string" ? target : Object.values(target)))
+  return exportedFiles(JSON.parse(readFileSync("package.json", "utf8")).exports)
     .map((path) => posix.relative(CLIENT_DIR, path))
     .filter((path) => !path.startsWith(".."));
 }
@@ -34,13 +28,12 @@ export function generateClient(out: string): void {
     const texts = new Map<string, string>();
     // The set grows while it is iterated.
     for (const file of files) {
-      const extension = file.endsWith(".js") ? ".js" : ".d.ts";
       if (!existsSync(join(scratch, file))) {
         throw new Error(`Cannot compile ${sourceOf(file)}:\n${diagnostics}`);
       }
       const compiled = withFieldsInlined(readFileSync(join(scratch, file), "utf8"));
       const text = compiled.replaceAll(IMPORT, (_, keyword: string, path: string) => {
-        files.add(posix.join(posix.dirname(file), path + extension));
+        files.add(importedFile(file, path));
         return `${keyword}"${path}.js"`;
       });
       texts.set(file, text);

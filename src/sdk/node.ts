@@ -31,7 +31,7 @@ export function connect(
   if (typeof direct !== "boolean" && typeof direct !== "function") {
     throw new TypeError(`Cannot use ${direct} as direct: expected true, false or a function`);
   }
-  const routes = new Http2Routes();
+  const routes = new Http2Routes(options.logger);
   const platform: Platform = [fetch ?? routes.send, clock, random];
   const tryConnecting = fetch === undefined ? isReachable : undefined;
   const calls =

@@ -5,6 +5,8 @@
  * to URLs at which `fetch` has just succeeded. So no call waits for one, or fails because one cannot be opened.
  */
 
+import { report } from "../logging.ts";
+import type { Logger } from "../types.ts";
 import { type Answer, type Fetch, globalFetch } from "./fetch-calls.ts";
 import { isFetchDefault } from "./node-fetch.ts";
 import type { Http2Connection } from "./node-http2.ts";
@@ -34,7 +36,12 @@ interface Route {
 
 export class Http2Routes {
   readonly #routes = new Map<string, Route>();
+  readonly #logger: Logger | undefined;
   #isClosed = false;
+
+  constructor(logger?: Logger) {
+    this.#logger = logger;
+  }
 
   readonly send: Fetch = (target, init) => {
     const pathAt = init.body.length > SMALL_BODY_BYTES_MAX ? -1 : target.search(METHODS);
@@ -69,7 +76,7 @@ export class Http2Routes {
     route.isOpening = true;
     route.callCount = 0;
     try {
-      const { Http2Connection } = await import("./node-http2.ts");
+      const { Http2Connection } = await this.#load();
       if (this.#isClosed) return;
       route.connection = new Http2Connection(url, PAUSE_MS);
       await route.connection.verify();
@@ -79,6 +86,17 @@ export class Http2Routes {
       route.callsMin *= BACKOFF_FACTOR;
     }
     route.isOpening = false;
+  }
+
+  /** Many gateways have no HTTP/2, so a failed connection is not reported. A missing module means a broken installation. */
+  async #load() {
+    try {
+      return await import("./node-http2.ts");
+    } catch (error) {
+      const text = `Cannot load the HTTP/2 client, so calls use the slower fetch. Check that the package or bundle is complete: ${error}`;
+      report({ host: { logger: this.#logger } }, "warn", text, { topic: "", error });
+      throw error;
+    }
   }
 
   #routeOf(url: string): Route {

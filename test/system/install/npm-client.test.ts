@@ -3,11 +3,12 @@
 // @schedule own-process
 
 import assert from "node:assert/strict";
-import { cpSync, mkdtempSync, readdirSync, realpathSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { before, test } from "node:test";
 import { fetchRuntime } from "../../../scripts/build/compile.ts";
+import { startGateway } from "../../sdk/gateway.ts";
 import {
   makeFolder,
   removeFolder,
@@ -15,12 +16,30 @@ import {
   ServerProcess,
 } from "../../support/child-process/server.ts";
 import { ClientProject } from "./client-project.ts";
+import { loadAndBundleEntries } from "./packed.ts";
 import { checksums, RELEASE } from "./release-folder.ts";
 
 // Goal: the client works with Node.js 20, TypeScript and Bun's bundler. Method: install it in a project, and use that.
 
 const OLDEST_NODE = "20.3.0";
 const PRINTED = "a,b,c,live true function function\n";
+
+/** Appends through a gateway until that has seen HTTP/2 or the client warns, and then once more. */
+const BUSY_CLIENT = `
+import { connect } from "proglog";
+
+const url = process.argv[2];
+const warnings = [];
+const log = connect(url, { logger: { warn: (text) => warnings.push(text), error: console.log } });
+const topic = log.topic("default");
+const hasUsedHttp2 = async () => (await (await fetch(url + "/count")).text()) !== "0";
+for (let left = 2_000; left > 0 && warnings.length === 0 && !(await hasUsedHttp2()); left -= 1) {
+  await topic.append("a");
+}
+await topic.append("last");
+await log.close();
+for (const text of warnings) console.log(text);
+`;
 
 const oldestNode = () =>
   fetchRuntime(`node-${process.platform}-${process.arch}`, OLDEST_NODE, "bin/node");
@@ -49,7 +68,7 @@ test("the client runs on Node.js 20, as installed and as bundled by Bun", async 
   }
 });
 
-test("the client-only package installs on Node.js 20 without warnings or other packages", async (t) => {
+test("the client-only package on Node.js 20", async (t) => {
   const cwd = realpathSync(mkdtempSync(join(tmpdir(), "proglog-client-")));
   const server = await ServerProcess.start(join(cwd, "data"));
   t.after(() => server.kill().then(() => removeFolder(cwd)));
@@ -65,15 +84,34 @@ test("the client-only package installs on Node.js 20 without warnings or other p
     env,
   });
   assert.equal(code, 0, stderr);
-  assert.deepEqual(readdirSync(join(cwd, "node_modules")).sort(), [
-    ".package-lock.json",
-    "proglog",
-  ]);
-  cpSync(join(project.dir, "client.js"), join(cwd, "client.js"));
-  assert.equal(
-    await project.run(node, join(cwd, "client.js"), `http://${server.address}`, "alone"),
-    PRINTED,
-  );
+  const url = `http://${server.address}`;
+
+  await t.test("works without other packages", async () => {
+    assert.deepEqual(readdirSync(join(cwd, "node_modules")).sort(), [
+      ".package-lock.json",
+      "proglog",
+    ]);
+    cpSync(join(project.dir, "client.js"), join(cwd, "client.js"));
+    assert.equal(await project.run(node, join(cwd, "client.js"), url, "alone"), PRINTED);
+  });
+
+  await t.test("every entry can be loaded and bundled", () => loadAndBundleEntries(cwd, node));
+
+  writeFileSync(join(cwd, "busy.js"), BUSY_CLIENT);
+  await t.test("uses HTTP/2", async (t) => {
+    const gateway = await startGateway(t, url);
+    assert.equal(await project.run(node, join(cwd, "busy.js"), gateway.url), "");
+    assert.ok(gateway.http2Count > 0);
+  });
+
+  await t.test("warns if it cannot load its HTTP/2 client, and continues", async (t) => {
+    rmSync(join(cwd, "node_modules/proglog/npm/gen/http"), { recursive: true });
+    const gateway = await startGateway(t, url);
+    assert.match(
+      await project.run(node, join(cwd, "busy.js"), gateway.url),
+      /^proglog: Cannot load the HTTP\/2 client.*Cannot find module .*gen\/http\/.*\n$/,
+    );
+  });
 });
 
 test("the declarations have every released type, and records fit the types of the DOM", async () => {

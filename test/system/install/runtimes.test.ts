@@ -16,6 +16,7 @@ import { OLDEST_NODE, oldestNode } from "../runtime/oldest-node.ts";
 import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
 import { Job, oldNodeDirectory } from "./job.ts";
+import { loadAndBundleEntries } from "./packed.ts";
 import { RELEASE } from "./release-folder.ts";
 
 // Goal: each installation works on each runtime. Method: install outside the checkout, tail a record with the command,
@@ -73,8 +74,11 @@ function createProject(t: TestContext, dependencies = {}): string {
   return dir;
 }
 
-/** Deno's installer takes neither a tarball nor a git URL, so it uses what npm has installed. */
-async function checkPackage(t: TestContext, source: string): Promise<void> {
+/**
+ * Deno's installer takes neither a tarball nor a git URL, so it uses what npm has installed.
+ * @returns the directory of that project
+ */
+async function checkPackage(t: TestContext, source: string): Promise<string> {
   const [byNpm, byBun] = [createProject(t), createProject(t)];
   await Promise.all([
     execute("npm", ["install", "--no-audit", "--no-fund", source], { cwd: byNpm }),
@@ -82,6 +86,7 @@ async function checkPackage(t: TestContext, source: string): Promise<void> {
   ]);
   for (const runtime of [...NODES, DENO]) await check(t, byNpm, runtime);
   await check(t, byBun, BUN);
+  return byNpm;
 }
 
 /** Clones without the history, which each installer would copy, and without searching for deltas. */
@@ -92,7 +97,12 @@ async function clone(t: TestContext, ...flags: string[]): Promise<string> {
   return dir;
 }
 
-test("the tarball", (t) => checkPackage(t, join(RELEASE, `proglog-${VERSION}.tgz`)));
+test("the tarball", async (t) => {
+  const cwd = await checkPackage(t, join(RELEASE, `proglog-${VERSION}.tgz`));
+  await t.test("every entry can be loaded and bundled", () =>
+    loadAndBundleEntries(cwd, oldestNode()),
+  );
+});
 
 test("a git URL", fromTier("release"), async (t) => {
   await checkPackage(t, `git+${pathToFileURL(await clone(t, "--bare"))}`);

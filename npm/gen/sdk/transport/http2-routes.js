@@ -5,6 +5,7 @@
  * A call uses HTTP/2 only if a connection is ready for it, and otherwise `fetch`. Connections are opened in the background,
  * to URLs at which `fetch` has just succeeded. So no call waits for one, or fails because one cannot be opened.
  */
+import { report } from "../logging.js";
 import { globalFetch } from "./fetch-calls.js";
 import { isFetchDefault } from "./node-fetch.js";
 import { SMALL_BODY_BYTES_MAX, systemFetch } from "./node-network.js";
@@ -19,7 +20,11 @@ const PAUSE_MS = 4_000;
 const ROUTES_MAX = 512;
 export class Http2Routes {
     #routes = new Map();
+    #logger;
     #isClosed = false;
+    constructor(logger) {
+        this.#logger = logger;
+    }
     send = (target, init) => {
         const pathAt = init.body.length > SMALL_BODY_BYTES_MAX ? -1 : target.search(METHODS);
         if (pathAt < 0 || !isFetchDefault())
@@ -55,7 +60,7 @@ export class Http2Routes {
         route.isOpening = true;
         route.callCount = 0;
         try {
-            const { Http2Connection } = await import("./node-http2.js");
+            const { Http2Connection } = await this.#load();
             if (this.#isClosed)
                 return;
             route.connection = new Http2Connection(url, PAUSE_MS);
@@ -67,6 +72,17 @@ export class Http2Routes {
             route.callsMin *= BACKOFF_FACTOR;
         }
         route.isOpening = false;
+    }
+    /** Many gateways have no HTTP/2, so a failed connection is not reported. A missing module means a broken installation. */
+    async #load() {
+        try {
+            return await import("./node-http2.js");
+        }
+        catch (error) {
+            const text = `Cannot load the HTTP/2 client, so calls use the slower fetch. Check that the package or bundle is complete: ${error}`;
+            report({ host: { logger: this.#logger } }, "warn", text, { topic: "", error });
+            throw error;
+        }
     }
     #routeOf(url) {
         let route = this.#routes.get(url);

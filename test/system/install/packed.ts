@@ -1,0 +1,50 @@
+// Checks of a package that has been installed in a project outside the checkout.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { promisify } from "node:util";
+
+const execute = promisify(execFile);
+
+/** These entries start servers, so they cannot be bundled for a browser. */
+const NOT_FOR_BROWSERS = ["./server", "./testing", "./test-helpers"];
+
+/** Imports every entry with this Node.js, as it is installed and as Bun bundles it. Also bundles for browsers and workerd. */
+export async function loadAndBundleEntries(cwd: string, node: string): Promise<void> {
+  const { exports, peerDependencies } = JSON.parse(
+    readFileSync(join(cwd, "node_modules/proglog/package.json"), "utf8"),
+  );
+  // An application that imports `proglog/cron` or `proglog/opentelemetry` installs their optional peers.
+  for (const name of Object.keys(peerDependencies)) {
+    const peer = join(cwd, "node_modules", name);
+    mkdirSync(dirname(peer), { recursive: true });
+    if (!existsSync(peer)) symlinkSync(resolve("node_modules", name), peer);
+  }
+  const entries = Object.keys(exports).filter((entry) => entry !== "./package.json");
+  const write = (file: string, imported: readonly string[]) => {
+    const lines = imported.map(
+      (entry, at) =>
+        `import * as entry${at} from "${join("proglog", entry)}";\nconsole.log(Object.keys(entry${at}).join());\n`,
+    );
+    writeFileSync(join(cwd, file), lines.join(""));
+  };
+  const bundle = (file: string, ...flags: string[]) =>
+    execute(resolve("node_modules/.bin/bun"), ["build", file, "--outfile=bundle.mjs", ...flags], {
+      cwd,
+    });
+
+  write("entries.mjs", entries);
+  const loaded = await execute(node, ["entries.mjs"], { cwd });
+  assert.equal(loaded.stdout.match(/^\w.*$/gm)?.length, entries.length, loaded.stdout);
+  await bundle("entries.mjs", "--target=node");
+  assert.equal((await execute(node, ["bundle.mjs"], { cwd })).stdout, loaded.stdout);
+
+  write(
+    "page.mjs",
+    entries.filter((entry) => !NOT_FOR_BROWSERS.includes(entry)),
+  );
+  await bundle("page.mjs", "--target=browser");
+  await bundle("page.mjs", "--target=browser", "--conditions=workerd");
+}
