@@ -10,6 +10,10 @@ import { withOptionalPeers } from "./manifest.js";
 
 const DIR = "dist/npm";
 const DOCUMENTS = ["LICENSE", "NOTICE", "README.md", "CHANGELOG.md"] as const;
+const CHECKOUT = JSON.parse(readFileSync("package.json", "utf8")) as {
+  readonly files: readonly string[];
+  readonly [field: string]: unknown;
+};
 const WASM = "raft/wasm/raft.wasm";
 
 rmSync(DIR, { recursive: true, force: true });
@@ -30,6 +34,9 @@ writeFileSync(`${DIR}/npm/server-thread.js`, 'import "../lib/bin/server-thread.j
 writeEntry("server.js", "startServer", "start-server.js");
 writeEntry("testing.js", "simulate", "simulate.js");
 cpSync("npm/gen", `${DIR}/npm/gen`, { recursive: true });
+for (const protos of CHECKOUT.files.filter((path) => path.startsWith("proto/"))) {
+  cpSync(protos, `${DIR}/${protos}`, { recursive: true });
+}
 for (const name of DOCUMENTS) copyFileSync(name, `${DIR}/${name}`);
 writeFileSync(`${DIR}/package.json`, `${JSON.stringify(manifest(), undefined, 2)}\n`);
 const file = `dist/proglog-${VERSION}.tgz`;
@@ -49,9 +56,7 @@ function writeEntry(file: string, name: string, bundled: string): void {
 
 /** That of the checkout without what developers need, and with the commit, for `proglog version`. */
 function manifest(): object {
-  const { scripts, devDependencies, dependencies, allowScripts, files, ...kept } = JSON.parse(
-    readFileSync("package.json", "utf8"),
-  ) as Record<string, unknown>;
+  const { scripts, devDependencies, dependencies, allowScripts, files, ...kept } = CHECKOUT;
   // The package has no sources for Bun and Deno to load.
   const exports: unknown = JSON.parse(JSON.stringify(kept["exports"]), (condition, target) =>
     condition === "bun" || condition === "deno" ? undefined : target,

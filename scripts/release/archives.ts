@@ -181,6 +181,7 @@ ${system("linux", "unknown-linux-gnu")}
     bash_completion.install "completions/proglog.bash" => "proglog"
     zsh_completion.install "completions/proglog.zsh" => "_proglog"
     fish_completion.install "completions/proglog.fish"
+    pkgshare.install "api"
   end
 
   service do

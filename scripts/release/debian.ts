@@ -43,6 +43,7 @@ const PLACES: Readonly<Record<string, string>> = {
   "completions/proglog.bash": "usr/share/bash-completion/completions/proglog",
   "completions/proglog.zsh": "usr/share/zsh/vendor-completions/_proglog",
   "completions/proglog.fish": "usr/share/fish/vendor_completions.d/proglog.fish",
+  api: "usr/share/proglog/api",
   NOTICE: "usr/share/doc/proglog/copyright",
   LICENSE: "usr/share/doc/proglog/LICENSE",
   "LICENSES.txt": "usr/share/doc/proglog/LICENSES.txt",
@@ -68,7 +69,7 @@ export async function writeDeb(
   const [root, control] = [join(work, "root"), join(work, "control")];
   for (const [from, to] of Object.entries(PLACES)) {
     mkdirSync(dirname(join(root, to)), { recursive: true });
-    cpSync(join(unpacked, from), join(root, to));
+    cpSync(join(unpacked, from), join(root, to), { recursive: true });
   }
   const unit = join(root, "usr/lib/systemd/system/proglog.service");
   writeFileSync(unit, readFileSync(unit, "utf8").replace("/usr/local/bin/", "/usr/bin/"));

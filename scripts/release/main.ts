@@ -21,9 +21,10 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { basename, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { COMPLETIONS } from "../../src/cli/commands/completion.ts";
+import { protoFiles } from "../../src/cli/commands/proto.ts";
 import { compileFor, TARGETS, type Target, VERSION, versionOf } from "../build/compile.ts";
 import {
   billOfMaterials,
@@ -52,8 +53,8 @@ const GZIP = options.quick === true ? { level: 0 } : true;
 const SBOM = billOfMaterials(FILE_TIME);
 const LICENCES = licenceTexts(SBOM);
 
-/** Writes the files beside the executable in every archive. */
-function writeCompanions(dir: string): void {
+/** Writes the files beside the executable in every archive. `api/` is what `proglog proto` writes. */
+async function writeCompanions(dir: string): Promise<void> {
   for (const name of DOCUMENTS) copyFileSync(name, join(dir, name));
   writeFileSync(join(dir, "LICENSES.txt"), LICENCES);
   mkdirSync(join(dir, "completions"));
@@ -64,6 +65,11 @@ function writeCompanions(dir: string): void {
   copyFileSync("deploy/systemd/proglog.service", join(dir, "examples/proglog.service"));
   copyFileSync("deploy/prometheus/alerts.yml", join(dir, "examples/alerts.yml"));
   copyFileSync("deploy/proglog.toml", join(dir, "examples/proglog.toml"));
+  for (const [name, text] of Object.entries(await protoFiles())) {
+    const file = join(dir, "api", name);
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, text);
+  }
 }
 
 async function release(target: Target): Promise<void> {
@@ -77,7 +83,7 @@ async function release(target: Target): Promise<void> {
     linkSync(outfile, executable);
     versionOf(executable);
   }
-  writeCompanions(dir);
+  await writeCompanions(dir);
   await writeArchive(dir, `${dir}.${target.archive}`, { time: FILE_TIME, gzip: GZIP });
   const architecture = DEBIAN_ARCHITECTURES.get(target.triple);
   if (architecture !== undefined) {

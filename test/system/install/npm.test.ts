@@ -11,7 +11,7 @@ import { RELEASE } from "./release-folder.ts";
 
 const PACKED_BYTES_MAX = 5_000_000;
 
-test("the npm package is small, and has only what runs, with the licences of what is in it", async () => {
+test("the npm package is small, and has only what runs and the protos, with the licences of what is in it", async () => {
   const tarball = join(RELEASE, `proglog-${VERSION}.tgz`);
   assert.ok(statSync(tarball).size < PACKED_BYTES_MAX);
   const paths: string[] = [];
@@ -29,7 +29,8 @@ test("the npm package is small, and has only what runs, with the licences of wha
   const documents = ["LICENSE", "NOTICE", "README.md", "CHANGELOG.md", "package.json"];
   const others = paths.filter((path) => !documents.includes(path));
   assert.equal(others.length, paths.length - documents.length);
-  for (const path of others) assert.match(path, /^(lib\/.*\.(js|wasm)|npm\/[\w/-]+\.(js|d\.ts))$/);
+  for (const path of others)
+    assert.match(path, /^(lib\/.*\.(js|wasm)|npm\/[\w/-]+\.(js|d\.ts)|proto\/.*\.proto)$/);
   assert.match(
     notice,
     /^The runtime and standard library of Go, in raft\.wasm:\n\nCopyright 2009/m,

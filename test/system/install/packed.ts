@@ -2,9 +2,17 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join, relative, resolve } from "node:path";
 import { promisify } from "node:util";
+import { protoFiles } from "../../../src/cli/commands/proto.ts";
 
 const execute = promisify(execFile);
 
@@ -31,7 +39,7 @@ export async function loadAndBundleEntries(cwd: string, node: string): Promise<v
     writeFileSync(join(cwd, file), lines.join(""));
   };
   const bundle = (file: string, ...flags: string[]) =>
-    execute(resolve("node_modules/.bin/bun"), ["build", file, "--outfile=bundle.mjs", ...flags], {
+    execute(resolve("node_modules/.bin/bun"), ["build", file, "--outdir=bundled", ...flags], {
       cwd,
     });
 
@@ -39,7 +47,7 @@ export async function loadAndBundleEntries(cwd: string, node: string): Promise<v
   const loaded = await execute(node, ["entries.mjs"], { cwd });
   assert.equal(loaded.stdout.match(/^\w.*$/gm)?.length, entries.length, loaded.stdout);
   await bundle("entries.mjs", "--target=node");
-  assert.equal((await execute(node, ["bundle.mjs"], { cwd })).stdout, loaded.stdout);
+  assert.equal((await execute(node, ["bundled/entries.js"], { cwd })).stdout, loaded.stdout);
 
   write(
     "page.mjs",
@@ -47,4 +55,22 @@ export async function loadAndBundleEntries(cwd: string, node: string): Promise<v
   );
   await bundle("page.mjs", "--target=browser");
   await bundle("page.mjs", "--target=browser", "--conditions=workerd");
+}
+
+/** Checks the protos in the package, and those that its command has written. */
+export async function checkProtos(packageDir: string, writtenDir: string): Promise<void> {
+  const files = await protoFiles();
+  assert.deepEqual(textsIn(writtenDir), files);
+  const ours = Object.entries(files).flatMap(([path, text]) =>
+    /^proto\/(?!google\/).*\.proto$/.test(path) ? [[relative("proto", path), text]] : [],
+  );
+  assert.deepEqual(textsIn(join(packageDir, "proto")), Object.fromEntries(ours));
+}
+
+/** The contents of all files below a directory, by their relative paths. */
+export function textsIn(dir: string): Record<string, string> {
+  const paths = readdirSync(dir, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath, entry.name));
+  return Object.fromEntries(paths.map((path) => [relative(dir, path), readFileSync(path, "utf8")]));
 }

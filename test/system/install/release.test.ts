@@ -20,8 +20,11 @@ import type { AddressInfo } from "node:net";
 import { basename, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { unzipSync } from "fflate";
+import { extract } from "tar";
 import { homebrewFormula, writeArchive } from "../../../scripts/release/archives.ts";
+import { protoFiles } from "../../../src/cli/commands/proto.ts";
 import { outside, tailFirstRecord } from "./first-record.ts";
+import { textsIn } from "./packed.ts";
 import { checksums, RELEASE } from "./release-folder.ts";
 
 /** Serves the release folder on loopback, as a host of downloads would. @returns its URL */
@@ -56,6 +59,14 @@ test("install.sh installs the archive for this machine", async (t) => {
   const { code, said } = await install("--from", await serveRelease(t), "--to", join(dir, "bin"));
   assert.equal(code, 0, said);
   await tailFirstRecord({ command: ["bin/proglog"], cwd: dir });
+});
+
+test("an archive has the files that `proglog proto` writes", async (t) => {
+  const cwd = outside(t);
+  const archive = [...checksums().keys()].find((name) => name.endsWith("-gnu.tar.gz")) ?? "";
+  const filter = (path: string) => path.includes("/api/");
+  await extract({ file: join(RELEASE, archive), cwd, strip: 1, filter });
+  assert.deepEqual(textsIn(join(cwd, "api")), await protoFiles());
 });
 
 // The release for tests is not compressed.
@@ -128,6 +139,7 @@ test("the Debian package installs and removes with dpkg", async (t) => {
   const [, program = ""] =
     /^ExecStart=(\S+) serve --config \/etc\/proglog\/proglog.toml /m.exec(unit) ?? [];
   assert.ok(statSync(join(root, "etc/proglog/proglog.toml")).isFile());
+  assert.deepEqual(textsIn(join(root, "usr/share/proglog/api")), await protoFiles());
   await tailFirstRecord({ command: [join(root, program)], cwd: root });
   dpkg("--purge", "proglog");
   assert.equal(existsSync(join(root, program)), false);

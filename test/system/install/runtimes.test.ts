@@ -16,7 +16,7 @@ import { OLDEST_NODE, oldestNode } from "../runtime/oldest-node.ts";
 import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
 import { Job, oldNodeDirectory } from "./job.ts";
-import { loadAndBundleEntries } from "./packed.ts";
+import { checkProtos, loadAndBundleEntries } from "./packed.ts";
 import { RELEASE } from "./release-folder.ts";
 
 // Goal: each installation works on each runtime. Method: install outside the checkout, tail a record with the command,
@@ -113,12 +113,12 @@ const SOURCES = {
   "a git URL": async (t: TestContext) => `git+${pathToFileURL(await clone(t, "--bare"))}`,
 };
 
-for (const [source, flags, command] of [
-  ["the tarball", "--ignore-scripts", "npx proglog"],
-  ["the tarball", "--global --prefix global", "global/bin/proglog"],
-  ["a git URL", "--no-audit", "npx proglog"],
+for (const [source, flags, command, root] of [
+  ["the tarball", "--ignore-scripts", "npx proglog", "."],
+  ["the tarball", "--global --prefix global", "global/bin/proglog", "global/lib"],
+  ["a git URL", "--no-audit", "npx proglog", "."],
 ] as const) {
-  test(`Node.js 20 serves after npm install ${flags} of ${source}`, async (t) => {
+  test(`Node.js 20 writes the protos and serves after npm install ${flags} of ${source}`, async (t) => {
     const cwd = createProject(t);
     const withoutBun = (process.env["PATH"] ?? "")
       .split(delimiter)
@@ -128,6 +128,8 @@ for (const [source, flags, command] of [
     await new Job(t, `npm install ${flags} "$SOURCE"`, { cwd, env }).output();
     const run = (words: string) =>
       new Job(t, `${command} ${words}`, { cwd, env: { PATH, HOME: cwd } });
+    await run("proto api").output();
+    await checkProtos(join(cwd, root, "node_modules/proglog"), join(cwd, "api"));
     const server = run("serve --listen 127.0.0.1:0");
     const address = await server.printed(/^listening on (\S+)\n/m);
     await run(`produce default -m hello --server ${address}`).output();
