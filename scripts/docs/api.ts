@@ -114,7 +114,7 @@ function indexPage(
     lines(
       "This reference is generated from the Protocol Buffers definitions in [proto/](../../proto), which also have the field numbers.",
       "The server offers these services over gRPC, gRPC-Web and Connect on a single port. To call them, see the guides for",
-      "[TypeScript](../guides/typescript.md), [other languages](../guides/other-languages.md) and",
+      "[TypeScript](../guides/typescript.md), [generated clients](../guides/connect.md) and",
       "[plain HTTP](../guides/http.md).",
     ),
     table(["Service", "Methods"], rows),

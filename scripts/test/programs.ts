@@ -107,8 +107,8 @@ const TABLE = {
   promtool: { commands: ["promtool", "prometheus"], source: { unpack: "prometheus" } },
   python: {
     commands: ["python3"],
-    isUsable: () => succeeds("python3", "-c", "import pip"),
-    source: debian("python3-pip"),
+    isUsable: () => succeeds("python3", "-c", "import pip, ensurepip"),
+    source: debian("python3-pip", "python3-venv"),
   },
   qemu: {
     commands: ["qemu-aarch64", "qemu-x86_64"],

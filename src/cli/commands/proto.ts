@@ -24,7 +24,7 @@ export const protoCommand: Command = {
   arguments: [{ name: "DIR", help: "Directory for the files. It is created if necessary." }],
   flags: [flag("--force", "Overwrite files that have different contents.")],
   details: [
-    "The templates generate clients for Connect, gRPC and gRPC-Web in TypeScript, Go, Python and Kotlin. Each begins with the commands that install its plugins and run buf (https://buf.build).",
+    "The templates generate clients for Connect, gRPC and gRPC-Web in TypeScript, Go, Python and Kotlin. Each begins with the commands that install its plugins and run buf (https://buf.build). For complete programs, see docs/guides/connect.md.",
   ],
   async run(input, context) {
     const dir = readValue(input.argument("DIR"), "DIR", FOLDER);

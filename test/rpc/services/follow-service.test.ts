@@ -268,7 +268,7 @@ test("a stream without records says that it is alive", async (t) => {
 test("the example of the documentation follows two keys", async (t) => {
   const { port, topics, state } = await startApi(t);
   const { log, transport } = clientsOf(port);
-  const document = readFileSync("docs/guides/other-languages.md", "utf8");
+  const document = readFileSync("docs/reference/client-protocol.md", "utf8");
   const [, block = ""] = /```ts\n(import \{ FollowService \}.*?)^```$/ms.exec(document) ?? [];
   const [imported = "", ...lines] = block.replaceAll("console.log(", "printed.push(").split("\n");
   const source = `import { createClient } from "@connectrpc/connect";

@@ -6,7 +6,6 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
-import { checkDocumentProgram, documentProgram } from "./support/document-program.ts";
 import { SharedServer } from "./support/shared-server.ts";
 import { typeScriptClient } from "./typescript/client.ts";
 import { WAYS } from "./typescript/transports.ts";
@@ -20,25 +19,6 @@ test("TypeScript", async (t) => {
   await server.check(t, clients);
 });
 
-test("the TypeScript program of the documentation works", async () => {
-  await checkDocumentProgram(async (address) => {
-    const program = "dist/clients/typescript/document.ts";
-    const source = documentProgram("ts", address).replaceAll('"./gen/', '"../../../src/gen/');
-    mkdirSync("dist/clients/typescript", { recursive: true });
-    writeFileSync(program, source);
-    return [process.execPath, program];
-  });
-});
-
-const IMPORTS = `
-import { Code, ConnectError, createClient } from "@connectrpc/connect";
-import { createGrpcTransport } from "@connectrpc/connect-node";
-import { ErrorInfoSchema } from "../../../src/gen/google/rpc/error_details_pb.ts";
-import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import type { ConsumedRecord } from "../../../src/gen/proglog/v1/record_pb.ts";
-const text = (value: string) => new TextEncoder().encode(value);
-`;
-
 interface Teller {
   append(values: readonly string[]): Promise<{ readonly firstOffset: bigint }>;
   transfer(from: string, to: string, amount: number): Promise<unknown>;
@@ -46,13 +26,14 @@ interface Teller {
 
 /** The calls of the document, as a program with a producer of its own. */
 async function documentTeller(address: string, producerId: string): Promise<Teller> {
-  const document = readFileSync("docs/guides/other-languages.md", "utf8");
+  const document = readFileSync("docs/reference/client-protocol.md", "utf8");
   const blocks = [...document.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, body = ""]) => body);
-  const found = ["async function append(", "async function transfer("].map(
+  const found = ["const text = ", "async function append(", "async function transfer("].map(
     (start) => blocks.find((block) => block.includes(start)) ?? assert.fail(`no ${start}`),
   );
-  const source = [IMPORTS, ...found, "export { append, transfer };\n"]
+  const source = [...found, "export { append, transfer };\n"]
     .join("")
+    .replaceAll('"./gen/', '"../../../src/gen/')
     .replace(/^const servers = [^;]*;/m, `const servers = ["http://${address}"];`)
     .replaceAll("billing-1", producerId);
   const program = `dist/clients/typescript/${producerId}.ts`;

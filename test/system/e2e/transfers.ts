@@ -30,7 +30,7 @@ export interface BankReport {
 
 /**
  * Accounts as keys of one topic, whose last record has the balance. A transfer reads two of them, and appends two new
- * balances if neither has changed. It is what docs/guides/other-languages.md describes.
+ * balances if neither has changed. It is what docs/reference/client-protocol.md describes.
  */
 export class Bank {
   readonly #options: BankOptions;

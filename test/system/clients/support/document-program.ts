@@ -8,7 +8,7 @@ const WAIT_MS_MAX = 60_000;
 
 /** @returns the first program in the language's guide, as if its server were at `address` */
 export function documentProgram(language: string, address: string): string {
-  const guide = `docs/guides/${language === "ts" ? "other-languages" : language}.md`;
+  const guide = `docs/guides/${language}.md`;
   const block = new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, "gms");
   const programs = [...readFileSync(guide, "utf8").matchAll(block)].map(([, body = ""]) => body);
   const program = programs.find((body) => body.includes(ADDRESS_THERE));
