@@ -17,7 +17,9 @@ const EARLIER_VERSIONS = new Set(CHANGELOG.match(/(?<=^## )[\d.]+$/gm)?.slice(1)
 /** The earlier versions and numbered feature levels that a page names. */
 function historyIn(markdown: string): string[] {
   const prose = markdown.replaceAll(/\]\([^)]*\)/g, "").replaceAll(/\s+/g, " ");
-  const versions = prose.match(/\d+(?:\.\d+)+/g) ?? [];
+  // A requirement for pip, such as connectrpc==0.13.0, names the version of another package.
+  const versions =
+    prose.replaceAll(/ (?!proglog)[\w-]+==[\d.]+/g, "").match(/\d+(?:\.\d+)+/g) ?? [];
   const levels = prose.match(/(?<!zstd at )\blevels? \d+/gi) ?? [];
   return [...versions.filter((version) => EARLIER_VERSIONS.has(version)), ...levels];
 }
@@ -25,6 +27,7 @@ function historyIn(markdown: string): string[] {
 test("versions and feature levels are found, but not addresses or compression levels", () => {
   const text = "Before 0.2.0. See [feature level](a.md)\n13, 10.0.1.0 and zstd at level 1.";
   assert.deepEqual(historyIn(text), ["0.2.0", "level 13"]);
+  assert.deepEqual(historyIn("pip install other==0.2.0 proglog-client==0.3.0"), ["0.3.0"]);
 });
 
 test("only the compatibility page names earlier versions and feature levels", () => {
