@@ -10,21 +10,17 @@ import { Walkthrough } from "./walkthrough.ts";
 
 // Goal: the commands of the README and the tutorial work, and print what those pages show.
 
-test("the README's flow and example print what it shows", async (t) => {
+test("the README's commands print what it shows", async (t) => {
   const shell = await Walkthrough.start();
   t.after(() => shell.close());
   const readme = readFileSync("README.md", "utf8");
   await shell.run("export PROGLOG_SERVER=127.0.0.1:8400");
-  // `proglog serve` replaces each `npm start`, which test/system/install/ covers.
-  for (const part of readme.split("```sh\nnpm start").slice(1)) {
-    const flags = /^ -- (.*)/.exec(part)?.[1] ?? "";
-    await shell.run("kill $(jobs -p); wait");
-    await shell.run(`proglog serve --listen $PROGLOG_SERVER ${flags} >log 2>&1 &`);
-    await shell.expect("proglog topic list >/dev/null", [], true);
-    await shell.follow(part.slice(part.indexOf("```") + 3));
-  }
-  const printed = await shell.run("node example.mjs");
-  assert.ok(readme.includes(`It prints \`${printed.replaceAll("\n", "`, `")}\`.`), printed);
+  // `proglog serve` replaces `npm start`, which test/system/install/ covers.
+  await shell.run("proglog serve --listen $PROGLOG_SERVER >log 2>&1 &");
+  await shell.expect("proglog topic list >/dev/null", [], true);
+  const [, examples = assert.fail("The README has no such section")] =
+    readme.split("## Append and read");
+  await shell.follow(examples);
 });
 
 test("the tutorial works from the first append to the failover", async (t) => {

@@ -53,7 +53,7 @@ export class Walkthrough {
       if (label === "sh") await this.run(code);
       if (!label.startsWith("console")) continue;
       for (const step of code.split(/^\$ /m).slice(1)) {
-        const [command = "", ...expected] = step.trimEnd().split("\n");
+        const [command = "", ...expected] = step.trimEnd().split(/(?<!\\)\n/);
         await this.expect(command, expected, label === "console eventually");
       }
     }
@@ -94,8 +94,13 @@ export class Walkthrough {
     for (;;) {
       const { done, value: line } = await this.#lines.next();
       assert.ok(done !== true, `The shell exited during: ${commands}`);
-      if (line.startsWith(END_OF_OUTPUT)) {
-        return { status: Number(line.slice(END_OF_OUTPUT.length)), output: lines.join("\n") };
+      // The output need not end with a line break.
+      const [last = "", status] = line.split(END_OF_OUTPUT);
+      if (status !== undefined) {
+        return {
+          status: Number(status),
+          output: [...lines, ...(last === "" ? [] : [last])].join("\n"),
+        };
       }
       // The shell reports background jobs that a signal has killed.
       if (!line.startsWith("bash: line ")) lines.push(line);

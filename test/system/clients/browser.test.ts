@@ -4,7 +4,8 @@
 // @schedule own-process
 
 import assert from "node:assert/strict";
-import { mkdirSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { resolve } from "node:path";
 import { after, type TestContext, test } from "node:test";
 import type { BrowserContext } from "playwright-core";
 import { makeCertificates } from "../../support/certificates.ts";
@@ -22,12 +23,15 @@ import { runBuildStep } from "./support/test-client.ts";
 // executable.
 
 const DIR = "dist/clients/browser";
+const EXAMPLE_DIR = `${DIR}/example`;
 const PAGE = "test/system/clients/browser/page";
 
 const pages = await servePages({
   "/": `${PAGE}.html`,
   "/page.js": `${DIR}/page.js`,
-  "/example": "examples/browser/index.html",
+  "/fetch.html": "examples/browser/fetch.html",
+  "/index.html": "examples/browser/index.html",
+  "/bundle.js": `${EXAMPLE_DIR}/bundle.js`,
 });
 after(() => pages.close());
 
@@ -60,13 +64,63 @@ test("Chromium", async (t) => {
   await withChromium(async (browser) => {
     await t.test("HTTP/1.1", (t) => checkWays(t, browser, false));
     await t.test("HTTP/2", (t) => checkWays(t, browser, true));
-    await t.test("the example page produces, tails, and goes on when the server was killed", (t) =>
-      tryExample(t, browser),
-    );
+    await generateExampleClient();
+    await bundleExample("main.js");
+    for (const file of ["index.html", "fetch.html"]) {
+      await t.test(
+        `the example ${file} produces, tails, and goes on when the server was killed`,
+        (t) => tryExample(t, browser, file),
+      );
+    }
+    await t.test("the README's example tails a topic", (t) => tryReadme(t, browser));
   });
 });
 
-async function tryExample(t: TestContext, browser: BrowserContext): Promise<void> {
+/** Runs the example's own script in a copy, which finds its packages in the checkout. */
+async function generateExampleClient(): Promise<void> {
+  removeFolder(EXAMPLE_DIR);
+  cpSync("examples/browser/main.js", `${EXAMPLE_DIR}/main.js`);
+  const { scripts, dependencies } = JSON.parse(
+    readFileSync("examples/browser/package.json", "utf8"),
+  );
+  for (const [name, version] of Object.entries(dependencies)) {
+    assert.equal(
+      JSON.parse(readFileSync(`node_modules/${name}/package.json`, "utf8")).version,
+      version,
+      name,
+    );
+  }
+  const path = `${resolve("dist")}:${resolve("node_modules/.bin")}:$PATH`;
+  await runBuildStep([
+    "sh",
+    "-c",
+    `cd ${EXAMPLE_DIR} && export PATH="${path}" && ${scripts.generate}`,
+  ]);
+}
+
+async function bundleExample(entry: string): Promise<void> {
+  const flags = ["--target=browser", `--outfile=${EXAMPLE_DIR}/bundle.js`];
+  await runBuildStep(["node_modules/.bin/bun", "build", ...flags, `${EXAMPLE_DIR}/${entry}`]);
+}
+
+async function tryReadme(t: TestContext, browser: BrowserContext): Promise<void> {
+  const dir = makeFolder("browser-readme");
+  const server = await ServerProcess.start(dir, { flags: ["--cors-origins", pages.localhost] });
+  t.after(async () => {
+    await server.kill();
+    removeFolder(dir);
+  });
+  const [, code = ""] = /^```js browser\n(.*?)^```/ms.exec(readFileSync("README.md", "utf8")) ?? [];
+  writeFileSync(`${EXAMPLE_DIR}/readme.js`, code.replace("127.0.0.1:8400", server.address));
+  await bundleExample("readme.js");
+  const page = await browser.newPage();
+  const printed = page.waitForEvent("console", (message) => message.type() === "log");
+  await page.goto(`${pages.localhost}/index.html`);
+  await fetch(`http://${server.address}/streams/default`, { method: "POST", body: "zürich" });
+  assert.equal((await printed).text(), "zürich");
+}
+
+async function tryExample(t: TestContext, browser: BrowserContext, file: string): Promise<void> {
   const dir = makeFolder("browser-example");
   const flags = ["--cors-origins", pages.localhost, ...(await lastingAddress())];
   let running = await ServerProcess.start(dir, { flags });
@@ -75,7 +129,7 @@ async function tryExample(t: TestContext, browser: BrowserContext): Promise<void
     removeFolder(dir);
   });
   const page = await browser.newPage();
-  await page.goto(`${pages.localhost}/example`);
+  await page.goto(`${pages.localhost}/${file}`);
   await page.getByLabel("Server").fill(`http://${running.address}`);
   await page.getByRole("button", { name: "Tail" }).click();
   const produce = async (value: string): Promise<void> => {
