@@ -1,5 +1,4 @@
 import { execFileSync } from "node:child_process";
-import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 
 const SOURCE = "src/console";
@@ -29,9 +28,7 @@ function bundle(entry: string, format: "esm" | "iife"): string {
 }
 
 function moduleOf(files: Readonly<Record<string, string>>): string {
-  const version = createHash("sha256").update(JSON.stringify(files)).digest("hex").slice(0, 16);
   return `// Made from ${SOURCE} by "npm run generate".
-export const VERSION = "${version}";
 export const FILES: Readonly<Record<string, string>> = ${JSON.stringify(files, undefined, 2)};
 `;
 }

@@ -44,6 +44,9 @@ const CHECKS = [
   command("generated:code", ["ci"], "node scripts/generate/main.ts --check"),
   command("generated:docs", ["ci"], "node scripts/docs/main.ts --check"),
   command("generated:codecs", ["ci"], "node scripts/build/codecs-wasm.ts --check"),
+  command("generated:openapi", ["ci"], "node scripts/generate/openapi.ts --check", {
+    needs: ["go"],
+  }),
   command("generated:raft", ["ci"], "node scripts/build/raft-wasm.ts --check", { needs: ["go"] }),
 ];
 

@@ -151,9 +151,12 @@ export function readChanges(
 /** `proglog help all` lists every command. */
 export const HELP_ALL = "all";
 
+/** `proglog help api` shows how to call the server without this program. */
+export const HELP_API = "api";
+
 export type Request =
   | { readonly kind: "run"; readonly command: Command; readonly input: CommandInput }
-  /** `words` are the beginning of one command or of several, or {@link HELP_ALL}; empty for the first page. */
+  /** `words` are the beginning of one command or of several, {@link HELP_ALL} or {@link HELP_API}; empty for the first page. */
   | { readonly kind: "help"; readonly words: readonly string[] }
   | { readonly kind: "version" };
 
@@ -290,7 +293,7 @@ function checkKnown(
 
 /** Words of `help`: they must begin a command. */
 function checkedTopic(words: readonly string[], commands: readonly Command[]): readonly string[] {
-  if (words.length === 1 && words[0] === HELP_ALL) return words;
+  if (words.length === 1 && (words[0] === HELP_ALL || words[0] === HELP_API)) return words;
   const command = findCommand(words, commands);
   if (command?.words.length === words.length) return command.words;
   if (commands.some((one) => words.every((word, at) => one.words[at] === word))) return words;

@@ -1,4 +1,12 @@
-import { type Command, type FlagSpec, GLOBAL_FLAGS, HELP_ALL, spellingsOf } from "./command.ts";
+import { apiHelp } from "../base/api-help.ts";
+import {
+  type Command,
+  type FlagSpec,
+  GLOBAL_FLAGS,
+  HELP_ALL,
+  HELP_API,
+  spellingsOf,
+} from "./command.ts";
 import { EXIT_MEANINGS, UsageError } from "./errors.ts";
 
 /* The pages of `proglog help`. */
@@ -39,10 +47,13 @@ const GROUPS = Object.entries({
 
 const DETAILS = "For details on a command, run: proglog help COMMAND";
 
-/** The first page, or help about all commands, a noun's commands, or one command. */
+const API = `For curl, Connect, gRPC, the proto files and OpenAPI, run: proglog help ${HELP_API}`;
+
+/** The first page, or help about all commands, the API, a noun's commands, or one command. */
 export function helpText(words: readonly string[], commands: readonly Command[]): string {
   if (words.length === 0) return firstPage();
   if (words[0] === HELP_ALL) return allCommands(commands);
+  if (words[0] === HELP_API) return helpPage([apiHelp("http://127.0.0.1:8400")]);
   const chosen = commands.filter((command) =>
     words.every((word, place) => command.words[place] === word),
   );
@@ -106,7 +117,7 @@ function firstPage(): string {
       "Commands by subject",
       GROUPS.map(([title, nouns]) => [title, nouns.join(", ")]),
     ),
-    `${DETAILS}\nFor all commands and the exit codes, run: proglog help ${HELP_ALL}`,
+    `For details, run: proglog help COMMAND, or for all commands: proglog help ${HELP_ALL}\n${API}`,
   ]);
 }
 
@@ -115,7 +126,7 @@ function allCommands(commands: readonly Command[]): string {
   return helpPage([
     TITLE,
     ...GROUPS.map(([title, nouns]) => commandList(title, nouns.flatMap(commandsOf))),
-    DETAILS,
+    `${DETAILS}\n${API}`,
     definitions("Exit codes", EXIT_MEANINGS),
   ]);
 }

@@ -146,3 +146,9 @@ export function reply(stream: HttpStream, status: number, fields: Fields, body: 
   stream.respond(header);
   stream.end(body);
 }
+
+/** The scheme, host and port by which the client has addressed the server. */
+export function baseUrlOf({ connection, headers }: HttpStream): string {
+  const isTls = "encrypted" in connection || headers["x-forwarded-proto"] === "https";
+  return `${isTls ? "https" : "http"}://${headers.host ?? headers[":authority"] ?? "localhost"}`;
+}

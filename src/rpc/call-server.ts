@@ -12,6 +12,7 @@ import { SingleRequestCall } from "./calls/single-request-call.ts";
 import { BidiCall, DuplexCall } from "./calls/stream-calls.ts";
 import { ConnectHandlers } from "./connect/connect-handlers.ts";
 import { libraryCallBytes, serveWithLibrary } from "./connect/connect-server.ts";
+import { pathAdvice } from "./connect/request-mistakes.ts";
 import { type Route, routesOf, type ServedService } from "./method.ts";
 
 export interface CallServerOptions extends Omit<CallContext, "buffers" | "deadlines" | "draining"> {
@@ -103,6 +104,11 @@ export class CallServer {
       call.begin();
     }
     return true;
+  }
+
+  /** What to tell a client that has requested a path which is neither a method nor a page. */
+  adviceFor(path: string): string {
+    return pathAdvice(path, this.#routes.values());
   }
 
   #directCall(

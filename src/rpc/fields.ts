@@ -23,11 +23,15 @@ import { fieldError } from "../service/request-errors.ts";
  * proto file.
  */
 
-/** @param field its name in JSON, or its number in binary */
-export function unknownFieldError(field: string): ProglogError {
+/**
+ * @param field its name in JSON, or its number in binary
+ * @param known the names of the fields that its message has
+ */
+export function unknownFieldError(field: string, known?: string): ProglogError {
+  const advice = known ? `; expected one of ${known}` : "";
   return new ProglogError(
     "FIELD_UNKNOWN",
-    `Cannot accept the request: this server does not recognize the field "${field}", and ignoring it could skip a condition`,
+    `Cannot accept the request: this server does not recognize the field "${field}", and ignoring it could skip a condition${advice}`,
     { metadata: { field } },
   );
 }

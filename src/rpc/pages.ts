@@ -1,4 +1,5 @@
 import { cors } from "@connectrpc/connect";
+import { apiHelp } from "../base/api-help.ts";
 import { encodeText } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
@@ -7,6 +8,7 @@ import { type ErrorCode, REASONS } from "../base/reasons.ts";
 import type { BrowserHosts } from "../frontend/browser-hosts.ts";
 import { HttpOrigin } from "../frontend/http-origin.ts";
 import {
+  baseUrlOf,
   FieldSection,
   type Fields,
   type HttpHeaders,
@@ -17,94 +19,8 @@ import type { AccessGuard } from "../service/access/guard.ts";
 import { isPublic } from "../service/access/rules.ts";
 import type { ServingState } from "../service/serving-state.ts";
 
-const DECODER = "decoder.js";
-
-/** Files of the console, as the modules in `src/gen/` name them. */
-const FILES: Readonly<Record<string, readonly [file: string, type: string]>> = {
-  "/": ["", "text/html; charset=utf-8"],
-  "/console/app.css": ["app.css", "text/css; charset=utf-8"],
-  "/console/app.js": ["app.js", "text/javascript; charset=utf-8"],
-  "/console/decoder.js": [DECODER, "text/javascript; charset=utf-8"],
-};
-
-/**
- * The page loads nothing from other servers and sends nothing to them, even if the text of a record should get into
- * it as code. Browsers allow styles that scripts set one by one.
- */
-const POLICY = [
-  ...["default-src 'none'", "script-src 'self'", "style-src 'self'", "connect-src 'self'"],
-  ...["img-src data:", "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'"],
-].join("; ");
-
-/** The worker that decodes records compiles code from schemas, so it may load and send nothing. */
-const DECODER_POLICY = "default-src 'none'; script-src 'unsafe-eval'";
-
 /** Counts the bytes of a page until its client has read them. */
 export type HoldPage = (stream: HttpStream, bytes: number) => void;
-
-/**
- * Serves the console: a static page that calls the same API as every client, with the rights of its user. Its files
- * are loaded at the first request.
- *
- * @returns false when the request is for something else, such as the help for clients that do not accept HTML
- */
-export function answerConsole(stream: HttpStream, path: string, hold: HoldPage): boolean {
-  const { headers, method } = stream;
-  const [file, type] = FILES[path] ?? [];
-  if (file === undefined || type === undefined || !isPublic(path)) return false;
-  if (method !== "GET" && method !== "HEAD") return false;
-  if (path === "/" && headers.accept?.includes("text/html") !== true) return false;
-  void answer(stream, file, type, hold);
-  return true;
-}
-
-async function answer(
-  stream: HttpStream,
-  file: string,
-  type: string,
-  hold: HoldPage,
-): Promise<void> {
-  const { FILES: files, VERSION } = await (file === DECODER
-    ? import("../gen/console-decoder.ts")
-    : import("../gen/console.ts"));
-  const isZipped = /\bgzip\b/.test(`${stream.headers["accept-encoding"]}`);
-  const tag = `"${VERSION}${isZipped ? "-gzip" : ""}"`;
-  const fields = {
-    "content-type": type,
-    etag: tag,
-    vary: "Accept, Accept-Encoding",
-    // Browsers check each time whether the file has changed.
-    "cache-control": "no-cache",
-    "content-security-policy": file === DECODER ? DECODER_POLICY : POLICY,
-    "referrer-policy": "no-referrer",
-    "x-content-type-options": "nosniff",
-    ...(isZipped && { "content-encoding": "gzip" }),
-  };
-  if (stream.headers["if-none-match"]?.includes(tag) === true) {
-    reply(stream, 304, fields, new Uint8Array());
-    return;
-  }
-  const bytes = await bytesOf(file, files[file] ?? "", isZipped);
-  // The runtime's HTTP/1.1 server may copy the bytes.
-  if (!stream.isHttp2) hold(stream, bytes.length);
-  reply(stream, 200, fields, bytes);
-}
-
-const known = new Map<string, Promise<Uint8Array>>();
-
-/** Encodes each file once: all responses share its bytes, however slowly they are read. */
-function bytesOf(file: string, text: string, isZipped: boolean): Promise<Uint8Array> {
-  const key = `${file} ${isZipped}`;
-  let bytes = known.get(key);
-  if (bytes === undefined) {
-    const { body } = new Response(text);
-    bytes = new Response(
-      isZipped ? body?.pipeThrough(new CompressionStream("gzip")) : body,
-    ).bytes();
-    known.set(key, bytes);
-  }
-  return bytes;
-}
 
 /** Characters of a path or an origin that are shown. */
 const SHOWN_CHARACTERS_MAX = 200;
@@ -138,6 +54,8 @@ export interface PageContext {
   /** Replaces `metrics` for callers that are neither anonymous nor end users. It may name other callers. */
   readonly trustedMetrics?: (() => Promise<Uint8Array>) | undefined;
   readonly hold: HoldPage;
+  /** A sentence for a request with an unknown path. */
+  readonly adviceFor: (path: string) => string;
   /** Why the server at this address, or any server, must not be stopped now; absent: this port does not tell. */
   readonly restartBlockers?: (address: string | undefined) => Promise<readonly string[]>;
   /** Absent: everybody may see every page. */
@@ -182,7 +100,7 @@ function pageOf(stream: HttpStream, path: string, context: PageContext): Page | 
     const shown = shortened(path, SHOWN_CHARACTERS_MAX);
     return {
       status: 404,
-      text: `No method or page exists at "${shown}". GET / describes this server.\n`,
+      text: `No method or page exists at "${shown}". ${context.adviceFor(path)}\n`,
     };
   }
   if (stream.method !== "GET" && stream.method !== "HEAD") {
@@ -193,7 +111,7 @@ function pageOf(stream: HttpStream, path: string, context: PageContext): Page | 
     const address = new URLSearchParams(/\?.*/.exec(stream.target)?.[0]).get("restart");
     return address === null ? readiness(state) : restartReadiness(address, context);
   }
-  if (path === "/" || metrics === undefined) return { status: 200, text: help(version) };
+  if (path === "/" || metrics === undefined) return { status: 200, text: help(version, stream) };
   return metricsPage(stream, path, metrics, context);
 }
 
@@ -268,18 +186,19 @@ async function restartReadiness(
   }
 }
 
-function help(version: string): string {
+/** The commands can be pasted into a shell, so they repeat only a host name that is harmless there. */
+const PLAIN_URL = /^https?:\/\/[\w.:[\]-]+$/;
+
+function help(version: string, stream: HttpStream): string {
+  const used = baseUrlOf(stream);
+  const baseUrl = PLAIN_URL.test(used) ? used : "http://HOST:PORT";
   return `proglog ${version}, a commit log server.
 
-This port serves gRPC, gRPC-Web and Connect:
+${apiHelp(baseUrl)}
 
-  curl -d '{"topic":"default"}' -H 'content-type: application/json' \\
-    http://HOST:PORT/proglog.v1.TopicService/GetTopic
-  grpcurl -plaintext HOST:PORT list
+Streams take plain text: curl -d hello ${baseUrl}/streams/default/KEY
 
-Streams are available over plain HTTP: curl -d hello http://HOST:PORT/streams/default/KEY
-
-Open http://HOST:PORT/ in a browser to see topics, records and the cluster.
+Open ${baseUrl}/ in a browser to see topics, records and the cluster.
 
 GET /livez succeeds while the process is running. GET /readyz succeeds when the server accepts
 calls. GET /metrics returns metrics in the Prometheus format.

@@ -29,14 +29,7 @@ import { GrpcRemoteTopics } from "../rpc/forward/grpc-remote-topics.ts";
 import { logService, proglogRsService } from "../rpc/log/log-service.ts";
 import type { Method, ServedService } from "../rpc/method.ts";
 import { MethodServer } from "../rpc/method-server.ts";
-import {
-  answerConsole,
-  answerPage,
-  Cors,
-  type HoldPage,
-  type PageContext,
-  sharedPage,
-} from "../rpc/pages.ts";
+import { answerPage, Cors, type HoldPage, type PageContext, sharedPage } from "../rpc/pages.ts";
 import type { PeerServer } from "../rpc/peer/server.ts";
 import type { PeerIntroduction } from "../rpc/peer/trust.ts";
 import { accessService } from "../rpc/services/access-service.ts";
@@ -48,6 +41,7 @@ import { getSchemaMethod } from "../rpc/services/schemas.ts";
 import { healthService, reflectionServices } from "../rpc/services/standard-services.ts";
 import { type ServerSelf, topicService } from "../rpc/services/topic-service.ts";
 import { transactionService } from "../rpc/services/transaction-service.ts";
+import { answerFile } from "../rpc/static-files.ts";
 import { accessOperations } from "../service/access/administration.ts";
 import { AccessGuard, type PeerTrust } from "../service/access/guard.ts";
 import type { RequestMemory } from "../service/admission/request-memory.ts";
@@ -158,9 +152,11 @@ export class ApiServer {
     const hold: HoldPage = (stream, bytes) => this.#calls.admission.enterOther(stream, bytes);
     const metrics = options.metrics && sharedPage(options.metrics, clock);
     const trustedMetrics = options.trustedMetrics && sharedPage(options.trustedMetrics, clock);
-    this.#pages = { ...options, guard, hold, hosts, metrics, trustedMetrics };
+    const adviceFor = (path: string) => this.#calls.adviceFor(path);
+    this.#pages = { ...options, adviceFor, guard, hold, hosts, metrics, trustedMetrics };
     this.#probes = {
       ...options,
+      adviceFor: () => "This port serves only probes and metrics.",
       hold,
       metrics: options.probeMetrics && sharedPage(options.probeMetrics, clock),
       trustedMetrics: undefined,
@@ -229,8 +225,8 @@ export class ApiServer {
     if (path !== stream.target && this.#calls.handle(stream, path, added)) return;
     if (this.#streams.handle(stream, path, added)) return;
     admission.enterOther(stream);
-    if (answerUnknownMethod(stream, path, this.#errors, added)) return;
-    if (answerConsole(stream, path, this.#pages.hold)) return;
+    if (answerUnknownMethod(stream, path, this.#pages.adviceFor, this.#errors, added)) return;
+    if (answerFile(stream, path, this.#pages.hold, added)) return;
     answerPage(stream, path, this.#pages, added);
   };
 

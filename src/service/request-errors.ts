@@ -9,10 +9,10 @@ export function fieldError(field: string, problem: string): ProglogError {
 }
 
 /** @param requestBytesMax what a message may have */
-export function tooLargeError(requestBytesMax: number): ProglogError {
+export function tooLargeError(requestBytesMax: number, advice?: string): ProglogError {
   return new ProglogError(
     "REQUEST_TOO_LARGE",
-    `Cannot read the request: a message exceeds the limit of ${requestBytesMax} bytes`,
+    `Cannot read the request: a message exceeds the limit of ${requestBytesMax} bytes${advice ? `. ${advice}` : ""}`,
     { metadata: { requestBytesMax } },
   );
 }

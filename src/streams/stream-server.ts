@@ -4,7 +4,7 @@ import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../base/reasons.ts";
 import type { HttpServerContext } from "../frontend/http-origin.ts";
-import { type Fields, fieldText, type HttpStream } from "../http/stream.ts";
+import { baseUrlOf, type Fields, fieldText, type HttpStream } from "../http/stream.ts";
 import type { Admission } from "../service/admission/admission.ts";
 import type { Entrance } from "../service/context.ts";
 import { fieldError } from "../service/request-errors.ts";
@@ -292,11 +292,8 @@ function etagOf({ known, start }: ReadableStream, offset: number, piece: Piece):
 }
 
 /** The address that the client has used. */
-function addressOf({ connection, headers, stream }: HttpCall): string {
-  const forwarded = headers["x-forwarded-proto"];
-  const isTls = "encrypted" in connection || forwarded === "https";
-  const host = headers.host ?? headers[":authority"] ?? "localhost";
-  return `${isTls ? "https" : "http"}://${host}${stream.target.split("?", 1)[0]}`;
+function addressOf({ stream }: HttpCall): string {
+  return `${baseUrlOf(stream)}${stream.target.split("?", 1)[0]}`;
 }
 
 function fail(call: HttpCall, error: ProglogError): void {

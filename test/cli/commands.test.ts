@@ -142,6 +142,7 @@ test("the first page of help fits a terminal, and leads to every command", () =>
   assert.ok(first.split("\n").length <= 24, first);
   assert.doesNotMatch(first, /.{81}/);
   assert.match(first, /proglog help all$/m);
+  assert.match(first, /proglog help api$/m);
   assert.deepEqual(parse("help all"), { kind: "help", words: ["all"] });
   const all = helpText(["all"], COMMANDS);
   for (const { words } of COMMANDS) {

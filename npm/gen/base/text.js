@@ -127,24 +127,28 @@ function describeBroken(bytes) {
 }
 /** Edits up to which a word counts as a slip of another. */
 const DISTANCE_MAX = 3;
-/**
- * `. Did you mean "topic"?`, or nothing when no candidate is near: at most a third of the letters wrong, and never more
- * than {@link DISTANCE_MAX}. A word that begins a candidate counts as near too.
- */
+/** `. Did you mean "topic"?`, or nothing when no candidate is near. A word that begins a candidate counts as near too. */
 export function didYouMean(word, candidates) {
+    let best = closestOf(word, candidates);
+    if (word.length > 1)
+        best ??= candidates.find((candidate) => candidate.startsWith(word));
+    return best === undefined ? "" : `. Did you mean "${best}"?`;
+}
+/** The nearest candidate, if at most a third of the letters is wrong, and never more than {@link DISTANCE_MAX}. */
+export function closestOf(word, candidates) {
     const limit = Math.min(DISTANCE_MAX, Math.ceil(word.length / 3));
     let best;
     let bestDistance = limit + 1;
     for (const candidate of candidates) {
+        if (Math.abs(word.length - candidate.length) >= bestDistance)
+            continue;
         const distance = editDistance(word, candidate);
         if (distance < bestDistance) {
             best = candidate;
             bestDistance = distance;
         }
     }
-    if (word.length > 1)
-        best ??= candidates.find((candidate) => candidate.startsWith(word));
-    return best === undefined ? "" : `. Did you mean "${best}"?`;
+    return best;
 }
 /** Insertions, deletions, substitutions and swaps of neighbours that make `left` of `right`. */
 function editDistance(left, right) {

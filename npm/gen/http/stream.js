@@ -33,3 +33,8 @@ export function reply(stream, status, fields, body) {
     stream.respond(header);
     stream.end(body);
 }
+/** The scheme, host and port by which the client has addressed the server. */
+export function baseUrlOf({ connection, headers }) {
+    const isTls = "encrypted" in connection || headers["x-forwarded-proto"] === "https";
+    return `${isTls ? "https" : "http"}://${headers.host ?? headers[":authority"] ?? "localhost"}`;
+}

@@ -7,6 +7,7 @@ import {
   flagsFor,
   GLOBAL_FLAGS,
   HELP_ALL,
+  HELP_API,
   spellingsOf,
   tokensOf,
 } from "../command.ts";
@@ -194,7 +195,10 @@ function nextWords(words: readonly string[], isHelp: boolean, commands: readonly
     else for (const spelling of spellingsOf(command)) next.set(spelling, command.summary);
   }
   if (words.length === 0 && !isHelp) next.set("help", "Show help for a command.");
-  if (words.length === 0 && isHelp) next.set(HELP_ALL, "List all commands.");
+  if (words.length === 0 && isHelp) {
+    next.set(HELP_ALL, "List all commands.");
+    next.set(HELP_API, "Show how to call the API with curl or a generated client.");
+  }
   return [...next];
 }
 

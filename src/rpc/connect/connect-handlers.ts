@@ -1,14 +1,4 @@
-import {
-  create,
-  type DescEnum,
-  type DescField,
-  type DescMessage,
-  type DescMethod,
-  type JsonValue,
-  type Message,
-  ScalarType,
-  toBinary,
-} from "@bufbuild/protobuf";
+import { create, type DescMethod, type Message, toBinary } from "@bufbuild/protobuf";
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import {
@@ -19,17 +9,15 @@ import {
   type HandlerContext,
 } from "@connectrpc/connect";
 import type { Compression, UniversalHandler } from "@connectrpc/connect/protocol";
-import { assert, ProglogError } from "../../base/errors.ts";
-import { isBase64 } from "../../base/text.ts";
+import { assert, type ProglogError } from "../../base/errors.ts";
 import { countAllocation } from "../../platform/allocations.ts";
-import { fieldError } from "../../service/request-errors.ts";
 import { type Call, callOf, toWireError } from "../calls/call.ts";
 import { bytesOf } from "../calls/envelope.ts";
 import type { ErrorMap } from "../calls/error-map.ts";
 import { JSON_OPTIONS } from "../calls/protocol.ts";
-import { unknownFieldError } from "../fields.ts";
 import { toShownMessage } from "../log/json-records.ts";
 import type { MessageSource, Messages, Route } from "../method.ts";
+import { jsonDecoder } from "./json-check.ts";
 import type { MessageCheck } from "./message-check.ts";
 
 /**
@@ -259,138 +247,4 @@ async function* toBytes(
     READ_ERRORS.add(thrown as WeakKey);
     throw thrown;
   }
-}
-
-/*
- * People write JSON by hand, and protobuf-es misreads some mistakes: it skips invalid base64, drops unknown names of
- * enum values, reads `5sec` as five seconds, and accepts numbers that JSON has rounded. These are refused here, with
- * their place. The library reports all other mistakes itself.
- */
-
-const DURATION = /^-?\d{1,12}(?:\.\d{1,9})?s$/;
-
-/**
- * Replaces the library's text decoder for requests: every JSON message is decoded by it.
- *
- * @param ignoresUnknown unknown fields are allowed, as for methods that only read
- * @param toThrown converts an error to one that the library sends unchanged
- */
-function jsonDecoder(
-  desc: DescMessage,
-  ignoresUnknown: boolean,
-  toThrown: (error: ProglogError) => unknown,
-): { decode(bytes?: Uint8Array): string } {
-  const decoder = new TextDecoder("utf-8", { fatal: true });
-  return {
-    decode(bytes = new Uint8Array(0)) {
-      const text = decoder.decode(bytes);
-      let value: JsonValue;
-      try {
-        value = JSON.parse(text);
-      } catch {
-        return text; // the library reports the error
-      }
-      try {
-        checkJson(desc, value, "", ignoresUnknown);
-      } catch (thrown) {
-        throw thrown instanceof ProglogError ? toThrown(thrown) : thrown;
-      }
-      return text;
-    },
-  };
-}
-
-/** Checks the message `value`, which is at `path`. @throws FIELD_INVALID, FIELD_UNKNOWN */
-function checkJson(
-  desc: DescMessage,
-  value: JsonValue,
-  path: string,
-  ignoresUnknown: boolean,
-): void {
-  if (desc.typeName === "google.protobuf.Duration") {
-    if (typeof value !== "string" || DURATION.test(value)) return;
-    throw fieldError(path, `expected a duration in seconds such as "1.5s", got ${quote(value)}`);
-  }
-  const isPlain = typeof value === "object" && value !== null && !Array.isArray(value);
-  if (!isPlain || desc.typeName.startsWith("google.protobuf.")) return;
-  const fields = fieldsOf(desc);
-  for (const [key, content] of Object.entries(value)) {
-    const field = fields.get(key);
-    const place = `${path}${path === "" ? "" : "."}${field?.name ?? key}`;
-    if (field === undefined) {
-      if (!ignoresUnknown) throw unknownFieldError(place);
-    } else if (field.fieldKind !== "list") {
-      checkValue(field, content, place, ignoresUnknown);
-    } else if (Array.isArray(content)) {
-      for (const [index, item] of content.entries()) {
-        checkValue(field, item, `${place}[${index}]`, ignoresUnknown);
-      }
-    }
-  }
-}
-
-function checkValue(
-  { enum: values, fieldKind, message, scalar }: DescField,
-  value: JsonValue,
-  path: string,
-  ignoresUnknown: boolean,
-): void {
-  // A field may be null, an item of a list may not.
-  if (fieldKind === "map" || (value === null && fieldKind !== "list")) return;
-  if (message !== undefined) checkJson(message, value, path, ignoresUnknown);
-  else if (values !== undefined) checkEnum(values, value, path);
-  else if (typeof value === "number" && INTEGERS_64.has(scalar) && isRounded(value)) {
-    const why = "JSON numbers of 2^53 or more lose precision; send the value as a string";
-    throw fieldError(path, why);
-  } else if (typeof value === "string" && INTEGERS_64.has(scalar) && value.length > DIGITS_MAX) {
-    throw fieldError(path, `a number of ${value.length} characters does not fit in 64 bits`);
-  } else if (scalar === ScalarType.BYTES && !(typeof value === "string" && isBase64(value))) {
-    throw fieldError(path, `expected base64 (the JSON encoding of bytes), got ${quote(value)}`);
-  }
-}
-
-/** Converting a much longer number takes time that grows with the square of its length. */
-const DIGITS_MAX = 64;
-
-const INTEGERS_64: ReadonlySet<ScalarType | undefined> = new Set([
-  ScalarType.INT64,
-  ScalarType.UINT64,
-  ScalarType.SINT64,
-  ScalarType.FIXED64,
-  ScalarType.SFIXED64,
-]);
-
-function isRounded(value: number): boolean {
-  return Number.isInteger(value) && !Number.isSafeInteger(value);
-}
-
-function checkEnum({ values }: DescEnum, value: JsonValue, path: string): void {
-  if (typeof value !== "string" || values.some(({ name }) => name === value)) return;
-  const names = values.map(({ name }) => name).join(", ");
-  throw fieldError(path, `expected one of ${names}, got ${quote(value)}`);
-}
-
-const QUOTED_CHARACTERS_MAX = 40;
-
-function quote(value: JsonValue): string {
-  if (typeof value !== "string") return `a ${Array.isArray(value) ? "list" : typeof value}`;
-  const isLong = value.length > QUOTED_CHARACTERS_MAX;
-  return JSON.stringify(isLong ? `${value.slice(0, QUOTED_CHARACTERS_MAX)}...` : value);
-}
-
-const knownFields = new WeakMap<DescMessage, ReadonlyMap<string, DescField>>();
-
-/** By both names of a field in JSON. */
-function fieldsOf(desc: DescMessage): ReadonlyMap<string, DescField> {
-  let fields = knownFields.get(desc);
-  if (fields === undefined) {
-    fields = new Map(
-      desc.fields.flatMap((field) => [
-        [field.name, field],
-        [field.jsonName, field],
-      ]),
-    );
-    knownFields.set(desc, fields);
-  }
-  return fields;
 }

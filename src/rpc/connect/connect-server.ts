@@ -15,13 +15,12 @@ import {
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerFlag, trailerParse, trailerSerialize } from "@connectrpc/connect/protocol-grpc-web";
 import { ProglogError } from "../../base/errors.ts";
-import { isBase64 } from "../../base/text.ts";
 import { KIB } from "../../base/units.ts";
 import { DEADLINE_HEADERS } from "../../frontend/deadline-header.ts";
 import { FieldSection, type Fields, type HttpStream, reply } from "../../http/stream.ts";
 import { COMPRESSION_NAMES } from "../../platform/compression.ts";
 import type { Pacer } from "../../service/admission/pacer.ts";
-import { fieldError, tooLargeError } from "../../service/request-errors.ts";
+import { tooLargeError } from "../../service/request-errors.ts";
 import { CALL_KEY, type Call, compressedError } from "../calls/call.ts";
 import { COMPRESSED_FLAG, ENVELOPE_HEADER_BYTES } from "../calls/envelope.ts";
 import type { ErrorMap } from "../calls/error-map.ts";
@@ -43,6 +42,13 @@ import type { Route } from "../method.ts";
 import { BodySource, decodeWebText, encodeWebText, joined } from "./connect-body.ts";
 import type { ConnectHandlers } from "./connect-handlers.ts";
 import { MessageCheck } from "./message-check.ts";
+import {
+  grpcNeedsHttp2,
+  HTTP_VERSION_UNSUPPORTED,
+  mediaTypeError,
+  queryError,
+  STREAM_ADVICE,
+} from "./request-mistakes.ts";
 
 /** The origin that HTTP/1.1 requests may have before the path, as for a proxy. It is ignored. */
 export const ORIGIN = /^https?:\/\/[^/]*/i;
@@ -91,7 +97,7 @@ async function serve(
   handler: UniversalHandler,
 ): Promise<void> {
   const { addedFields, stream } = call;
-  const refusal = grpcNeedsHttp2(stream) ?? queryError(stream);
+  const refusal = grpcNeedsHttp2(stream) ?? queryError(stream, handler.allowedMethods);
   if (refusal !== undefined) {
     answerBare(stream, ended(call, refusal), 400, addedFields);
     return;
@@ -256,12 +262,16 @@ const CALL_MEDIA_TYPE = /^application\/(?:grpc|connect\+|json\b|proto\b)/i;
 
 const METHOD_NOT_ALLOWED = 405;
 const MEDIA_TYPE_UNSUPPORTED = 415;
-const HTTP_VERSION_UNSUPPORTED = 505;
 
-/** Responds to a call of an unknown method in its protocol. @returns false when the request is no call */
+/**
+ * Responds to a call of an unknown method in its protocol.
+ * @param adviceFor returns a sentence about what the caller may have meant
+ * @returns false when the request is no call
+ */
 export function answerUnknownMethod(
   stream: HttpStream,
   path: string,
+  adviceFor: (path: string) => string,
   errors: ErrorMap,
   added: Fields | undefined,
 ): boolean {
@@ -269,38 +279,15 @@ export function answerUnknownMethod(
   if (stream.method !== "POST" || !METHOD_PATH.test(path)) return false;
   if (!CALL_MEDIA_TYPE.test(contentType)) return false;
   const method = path.slice(1);
-  const error = new ProglogError("UNIMPLEMENTED", `This server has no method "${method}"`, {
-    metadata: { method },
-  });
+  const error = new ProglogError(
+    "UNIMPLEMENTED",
+    `This server has no method "${method}". ${adviceFor(path)}`,
+    {
+      metadata: { method },
+    },
+  );
   answerBare(stream, errors.encode(error), 404, added);
   return true;
-}
-
-/**
- * gRPC sends the result of a call after the response, and clients of HTTP/1.1 and most proxies drop that: the client
- * would not know the result of a write.
- * @returns why the request must not be served; undefined when it may
- */
-function grpcNeedsHttp2(stream: HttpStream): ProglogError | undefined {
-  if (stream.isHttp2 || protocolOf(stream) !== "grpc") return undefined;
-  return new ProglogError(
-    "UNIMPLEMENTED",
-    "gRPC requires HTTP/2, but this call arrived over HTTP/1.1. If a proxy is in front of the server, configure it to forward gRPC (grpc_pass in nginx)",
-    { metadata: { httpStatus: HTTP_VERSION_UNSUPPORTED } },
-  );
-}
-
-/** Checks the message of a GET: the library takes invalid base64 for a defect, or skips characters. */
-function queryError(stream: HttpStream): ProglogError | undefined {
-  if (stream.method !== "GET") return undefined;
-  const query = queryOf(stream);
-  const text = query.get("message") ?? "";
-  if (query.get("base64") !== "1" || isBase64(text)) return undefined;
-  const hint = text.includes(" ") ? "; encode + as - or %2B" : "";
-  return new ProglogError(
-    "MESSAGE_INVALID",
-    `Cannot read the request: the query parameter "message" is not valid base64${hint}`,
-  );
 }
 
 /**
@@ -325,16 +312,6 @@ function answerStatus(call: Call, status: number, route: Route, allowed: string)
   };
   const { rawMessage } = ended(call, error);
   reply(stream, status, fields, new TextEncoder().encode(`${rawMessage}\n`));
-}
-
-function mediaTypeError(stream: HttpStream, { isStreaming }: Route): ProglogError {
-  const found = stream.headers["content-type"];
-  const wanted = isStreaming
-    ? 'call a streaming method with gRPC, or with "application/connect+json" and enveloped messages'
-    : 'to use JSON, send the header "content-type: application/json"';
-  const problem =
-    found === undefined ? "the header is missing" : `the method does not accept "${found}"`;
-  return fieldError("content-type", `${problem}; ${wanted}`);
 }
 
 /*
@@ -417,7 +394,9 @@ function toProglogError(call: Call, found: ConnectError): ProglogError {
   if (call.reason !== undefined) return call.reason;
   if (code === Code.ResourceExhausted) {
     const { binary, json } = call.route.size;
-    return tooLargeError((isJson(call.stream) ? json : binary).statedBytesMax);
+    if (!isJson(call.stream)) return tooLargeError(binary.statedBytesMax);
+    // The first characters of JSON without an envelope are read as a huge length.
+    return tooLargeError(json.statedBytesMax, call.route.isStreaming ? STREAM_ADVICE : undefined);
   }
   if (code === Code.Unimplemented) return new ProglogError("UNIMPLEMENTED", rawMessage);
   if (code === Code.InvalidArgument || UNREADABLE.test(rawMessage)) {

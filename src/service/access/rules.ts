@@ -341,6 +341,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "/console/app.css": NOTHING,
   "/console/app.js": NOTHING,
   "/console/decoder.js": NOTHING,
+  "/openapi.json": NOTHING,
   "/livez": NOTHING,
   "/readyz": NOTHING,
   "/metrics": MONITOR,

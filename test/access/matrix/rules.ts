@@ -79,6 +79,7 @@ const PUBLIC_PAGES = [
   "/console/app.css",
   "/console/app.js",
   "/console/decoder.js",
+  "/openapi.json",
   "/livez",
   "/readyz",
 ];

@@ -162,7 +162,7 @@ test("so does one about a field or a method that is not there", async (t) => {
     /does not recognize the field "x+\.\.\.x+", and ignoring it could/,
   );
   const method = await request(port, `${SERVICE}/${"x".repeat(10_000)}`, { ...call, body: "{}" });
-  assert.match(messageOf(method.body), /^This server has no method .*\.\.\.x+"$/);
+  assert.match(messageOf(method.body), /^This server has no method .*\.\.\.x+"\. GET \/ describes/);
   for (const answer of [field, method]) assert.ok(answer.body.length < 5_000, answer.body);
 });
 

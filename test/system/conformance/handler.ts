@@ -53,7 +53,7 @@ export function makeHandler(
     const [path = "", query = ""] = stream.target.split("?");
     if (stream.method === "GET") queries.set(stream.headers, new URLSearchParams(query));
     if (calls.handle(stream, path)) return;
-    if (answerUnknownMethod(stream, path, errors, undefined)) return;
+    if (answerUnknownMethod(stream, path, () => calls.adviceFor(path), errors, undefined)) return;
     stream.respondOnly(new FieldSection(404, {}));
   };
 }

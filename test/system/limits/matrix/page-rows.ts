@@ -13,6 +13,7 @@ export const PAGE_ROWS: readonly Row[] = [
   page("/console/app.css"),
   page("/console/app.js", { count: 40 }),
   page("/console/decoder.js", { count: 40 }),
+  page("/openapi.json", { count: 40 }),
   page("/livez"),
   page("/readyz"),
   page("/metrics", { count: 24 }),

@@ -1,0 +1,185 @@
+import {
+  type DescEnum,
+  type DescField,
+  type DescMessage,
+  type JsonValue,
+  ScalarType,
+} from "@bufbuild/protobuf";
+import { base64Encode } from "@bufbuild/protobuf/wire";
+import { encodeText } from "../../base/bytes.ts";
+import { messageOf, ProglogError } from "../../base/errors.ts";
+import { isBase64 } from "../../base/text.ts";
+import { fieldError } from "../../service/request-errors.ts";
+import { unknownFieldError, unreadableError } from "../fields.ts";
+
+/*
+ * People write JSON by hand, and protobuf-es misreads some mistakes: it skips invalid base64, drops unknown names of
+ * enum values, reads `5sec` as five seconds, and accepts numbers that JSON has rounded. These are refused here, with
+ * their place. So are those for which the library's message would not say what to send instead.
+ */
+
+const DURATION = /^-?\d{1,12}(?:\.\d{1,9})?s$/;
+
+/**
+ * Replaces the library's text decoder for requests: every JSON message is decoded by it.
+ *
+ * @param ignoresUnknown unknown fields are allowed, as for methods that only read
+ * @param toThrown converts an error to one that the library sends unchanged
+ */
+export function jsonDecoder(
+  desc: DescMessage,
+  ignoresUnknown: boolean,
+  toThrown: (error: ProglogError) => unknown,
+): { decode(bytes?: Uint8Array): string } {
+  return {
+    decode(bytes = new Uint8Array(0)) {
+      try {
+        const text = toText(bytes);
+        checkJson(desc, parse(text), "", ignoresUnknown);
+        return text;
+      } catch (thrown) {
+        throw thrown instanceof ProglogError ? toThrown(thrown) : thrown;
+      }
+    },
+  };
+}
+
+const UTF8 = new TextDecoder("utf-8", { fatal: true });
+
+function toText(bytes: Uint8Array): string {
+  try {
+    return UTF8.decode(bytes);
+  } catch {
+    throw unreadableError("the message is not valid UTF-8; if it is a file, save it as UTF-8");
+  }
+}
+
+function parse(text: string): JsonValue {
+  if (text === "") throw unreadableError("the message is empty; send a JSON object, at least {}");
+  try {
+    return JSON.parse(text);
+  } catch (thrown) {
+    // The text shows what a shell has done to the quotes.
+    const why = text.includes("\n") ? "; a string must not contain a line break" : "";
+    throw unreadableError(`expected JSON, got ${quote(text)} (${messageOf(thrown)})${why}`);
+  }
+}
+
+/** Checks the message `value`, which is at `path`. @throws FIELD_INVALID, FIELD_UNKNOWN, MESSAGE_INVALID */
+function checkJson(
+  desc: DescMessage,
+  value: JsonValue,
+  path: string,
+  ignoresUnknown: boolean,
+): void {
+  if (desc.typeName === "google.protobuf.Duration") {
+    const expected = 'a duration in seconds such as "1.5s"';
+    if (typeof value !== "string") throw typeError(path, expected, value);
+    if (!DURATION.test(value)) throw fieldError(path, `expected ${expected}, got ${quote(value)}`);
+  }
+  if (desc.typeName.startsWith("google.protobuf.")) return;
+  if (typeof value !== "object" || value === null || Array.isArray(value)) {
+    throw typeError(path, `an object with the fields ${namesOf(desc)}`, value);
+  }
+  const fields = fieldsOf(desc);
+  for (const [key, content] of Object.entries(value)) {
+    const field = fields.get(key);
+    const place = `${path}${path === "" ? "" : "."}${field?.name ?? key}`;
+    if (field === undefined) {
+      if (!ignoresUnknown) throw unknownFieldError(place, namesOf(desc));
+    } else if (field.fieldKind !== "list") {
+      checkValue(field, content, place, ignoresUnknown);
+    } else if (Array.isArray(content)) {
+      for (const [index, item] of content.entries()) {
+        checkValue(field, item, `${place}[${index}]`, ignoresUnknown);
+      }
+    } else if (content !== null) {
+      const items = field.message && ` of objects with the fields ${namesOf(field.message)}`;
+      throw typeError(place, `a list${items ?? ""}`, content);
+    }
+  }
+}
+
+function typeError(path: string, expected: string, value: JsonValue): ProglogError {
+  return unreadableError(`${path || "the message"} must be ${expected}, not ${quote(value)}`);
+}
+
+function namesOf({ fields }: DescMessage): string {
+  return fields.map(({ jsonName }) => jsonName).join(", ");
+}
+
+function checkValue(
+  { enum: values, fieldKind, message, scalar }: DescField,
+  value: JsonValue,
+  path: string,
+  ignoresUnknown: boolean,
+): void {
+  // A field may be null, an item of a list may not.
+  if (fieldKind === "map" || (value === null && fieldKind !== "list")) return;
+  if (message !== undefined) checkJson(message, value, path, ignoresUnknown);
+  else if (values !== undefined) checkEnum(values, value, path);
+  else if (typeof value === "number" && INTEGERS_64.has(scalar) && isRounded(value)) {
+    const why = "JSON numbers of 2^53 or more lose precision; send the value as a string";
+    throw fieldError(path, why);
+  } else if (typeof value === "string" && INTEGERS_64.has(scalar) && value.length > DIGITS_MAX) {
+    throw fieldError(path, `a number of ${value.length} characters does not fit in 64 bits`);
+  } else if (scalar === ScalarType.BYTES && !(typeof value === "string" && isBase64(value))) {
+    const problem = `expected base64 (the JSON encoding of bytes), got ${quote(value)}`;
+    throw fieldError(path, `${problem}; ${base64Advice(value)}`);
+  }
+}
+
+function base64Advice(value: JsonValue): string {
+  if (typeof value === "string" && value.length <= QUOTED_CHARACTERS_MAX) {
+    return `for this text, send "${base64Encode(encodeText(value))}"`;
+  }
+  return "encode it as a string, for example with: printf %s 'TEXT' | base64 -w0";
+}
+
+/** Converting a much longer number takes time that grows with the square of its length. */
+const DIGITS_MAX = 64;
+
+const INTEGERS_64: ReadonlySet<ScalarType | undefined> = new Set([
+  ScalarType.INT64,
+  ScalarType.UINT64,
+  ScalarType.SINT64,
+  ScalarType.FIXED64,
+  ScalarType.SFIXED64,
+]);
+
+function isRounded(value: number): boolean {
+  return Number.isInteger(value) && !Number.isSafeInteger(value);
+}
+
+function checkEnum({ values }: DescEnum, value: JsonValue, path: string): void {
+  if (typeof value !== "string" || values.some(({ name }) => name === value)) return;
+  const names = values.map(({ name }) => name).join(", ");
+  throw fieldError(path, `expected one of ${names}, got ${quote(value)}`);
+}
+
+const QUOTED_CHARACTERS_MAX = 40;
+
+function quote(value: JsonValue): string {
+  if (Array.isArray(value)) return "a list";
+  if (typeof value === "object" && value !== null) return "an object";
+  if (typeof value !== "string") return `${value}`;
+  const isLong = value.length > QUOTED_CHARACTERS_MAX;
+  return JSON.stringify(isLong ? `${value.slice(0, QUOTED_CHARACTERS_MAX)}...` : value);
+}
+
+const knownFields = new WeakMap<DescMessage, ReadonlyMap<string, DescField>>();
+
+/** By both names of a field in JSON. */
+function fieldsOf(desc: DescMessage): ReadonlyMap<string, DescField> {
+  let fields = knownFields.get(desc);
+  if (fields === undefined) {
+    fields = new Map(
+      desc.fields.flatMap((field) => [
+        [field.name, field],
+        [field.jsonName, field],
+      ]),
+    );
+    knownFields.set(desc, fields);
+  }
+  return fields;
+}
