@@ -60,7 +60,7 @@ test("proto names the cause if it cannot write to the directory", async () => {
   for (const [dir, exitCode, message] of [
     [file, 1, /Cannot write .*file.*: a component of the path is not a directory\n {2}Choose a/],
     [link, 1, /Cannot write .*link.*\n {2}Choose a directory/],
-    ["", 2, /DIR/],
+    ["", 2, /DIR is empty.*such as api/],
   ] as const) {
     const { code, stderr } = await runCli(["proto", dir, "--force"]);
     assert.equal(code, exitCode, stderr);

@@ -2,9 +2,8 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { platformCode } from "../../base/errors.ts";
 import { stateOf } from "../../platform/platform-errors.ts";
-import { FOLDER } from "../../server/setting-types.ts";
-import { type Command, flag, readValue } from "../command.ts";
-import { CommandError, EXIT } from "../errors.ts";
+import { type Command, flag } from "../command.ts";
+import { CommandError, EXIT, UsageError } from "../errors.ts";
 
 /**
  * Returns the public protos, their buf.yaml and the buf templates, by relative path with "/" as the separator.
@@ -27,7 +26,8 @@ export const protoCommand: Command = {
     "The templates generate clients for Connect, gRPC and gRPC-Web in TypeScript, Go, Python and Kotlin. Each begins with the commands that install its plugins and run buf (https://buf.build). For complete programs, see docs/guides/connect.md.",
   ],
   async run(input, context) {
-    const dir = readValue(input.argument("DIR"), "DIR", FOLDER);
+    const dir = input.argument("DIR");
+    if (dir === "") throw new UsageError("DIR is empty. Name a directory, such as api");
     const files = Object.entries(await protoFiles());
     const missing = new Map<string, string>();
     const changed = new Map<string, string>();
