@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import {
   existsSync,
+  globSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -12,6 +13,8 @@ import {
 } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { promisify } from "node:util";
+import { VERSION } from "../../../scripts/build/compile.ts";
+import { productionPackages } from "../../../scripts/build/pins.ts";
 import { protoFiles } from "../../../src/cli/commands/proto.ts";
 
 const execute = promisify(execFile);
@@ -55,6 +58,20 @@ export async function loadAndBundleEntries(cwd: string, node: string): Promise<v
   );
   await bundle("page.mjs", "--target=browser");
   await bundle("page.mjs", "--target=browser", "--conditions=workerd");
+}
+
+/** Checks that every package in `root/node_modules` is in the lock file with that version, and is not for development. */
+export function checkVersions(root: string): void {
+  const tested = new Set(productionPackages().map(({ name, version }) => `${name}@${version}`));
+  const manifests = globSync("**/node_modules/{[!@]*,@*/*}/package.json", { cwd: root });
+  const installed = manifests.map((path) => {
+    const { version } = JSON.parse(readFileSync(join(root, path), "utf8"));
+    return `${dirname(path).split("node_modules/").at(-1)}@${version}`;
+  });
+  assert.deepEqual(
+    installed.filter((one) => !tested.has(one)),
+    [`proglog@${VERSION}`],
+  );
 }
 
 /** Checks the protos in the package, and those that its command has written. */

@@ -16,11 +16,12 @@ import { OLDEST_NODE, oldestNode } from "../runtime/oldest-node.ts";
 import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
 import { Job, oldNodeDirectory } from "./job.ts";
-import { checkProtos, loadAndBundleEntries } from "./packed.ts";
+import { checkProtos, checkVersions, loadAndBundleEntries } from "./packed.ts";
 import { RELEASE } from "./release-folder.ts";
 
-// Goal: each installation works on each runtime. Method: install outside the checkout, tail a record with the command,
-// and run an application with an embedded server. Clones contain the last commit, not the working tree.
+// Goal: each installation has the tested packages, and works on each runtime. Method: install outside the checkout,
+// compare with the lock file, tail a record with the command, and run an application with an embedded server. Clones
+// contain the last commit, not the working tree.
 
 const execute = promisify(execFile);
 
@@ -84,6 +85,7 @@ async function checkPackage(t: TestContext, source: string): Promise<string> {
     execute("npm", ["install", "--no-audit", "--no-fund", source], { cwd: byNpm }),
     execute("bun", ["add", source], { cwd: byBun }),
   ]);
+  for (const cwd of [byNpm, byBun]) checkVersions(cwd);
   for (const runtime of [...NODES, DENO]) await check(t, byNpm, runtime);
   await check(t, byBun, BUN);
   return byNpm;
@@ -126,6 +128,7 @@ for (const [source, flags, command, root] of [
     const PATH = [oldNodeDirectory(), ...withoutBun].join(delimiter);
     const env = { ...process.env, PATH, SOURCE: await SOURCES[source](t) };
     await new Job(t, `npm install ${flags} "$SOURCE"`, { cwd, env }).output();
+    checkVersions(join(cwd, root));
     const run = (words: string) =>
       new Job(t, `${command} ${words}`, { cwd, env: { PATH, HOME: cwd } });
     await run("proto api").output();
