@@ -19,6 +19,7 @@ import * as AT_6E8FAF32 from "../released/6e8faf32/checks.ts";
 import * as AT_7FF7D8C3 from "../released/7ff7d8c3/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
+import * as AT_1898AF73 from "../released/1898af73/checks.ts";
 import * as AT_926748B2 from "../released/926748b2/checks.ts";
 import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
 import * as AT_E32A5704 from "../released/e32a5704/checks.ts";
@@ -43,6 +44,7 @@ const RELEASES = [
   { version: "0.13.0", revision: "6e8faf32", ...AT_6E8FAF32 },
   { version: "0.14.0", revision: "e094275a", ...AT_E094275A },
   { version: "0.16.0", revision: "7ff7d8c3", ...AT_7FF7D8C3 },
+  { version: "0.17.0", revision: "1898af73", ...AT_1898AF73 },
 ];
 
 /** Returns the lines of each check, by its title. */
