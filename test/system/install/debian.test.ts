@@ -27,7 +27,7 @@ async function makePackage(dir: string): Promise<string> {
   cpSync("deploy/systemd/proglog.service", join(unpacked, "examples/proglog.service"));
   cpSync("deploy/proglog.toml", join(unpacked, "examples/proglog.toml"));
   const shells = ["bash", "zsh", "fish"].map((shell) => `completions/proglog.${shell}`);
-  for (const name of ["NOTICE", "LICENSE", "LICENSES.txt", ...shells]) {
+  for (const name of ["NOTICE", "LICENSE", "LICENSES.txt", "api/buf.yaml", ...shells]) {
     mkdirSync(dirname(join(unpacked, name)), { recursive: true });
     writeFileSync(join(unpacked, name), "");
   }
