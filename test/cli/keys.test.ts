@@ -93,6 +93,32 @@ test("each line of a file may begin with its own key", async () => {
   assert.equal(stdout.toString(), "Müller|paid\ta|\n|no key|\na|:b|n=v\n");
 });
 
+test("blank lines at the end fail no import, and are records only where lines are values", async () => {
+  const formats = [
+    [["--key-separator", ":"], "a:1", 1],
+    [["--input", "json"], '{"value":"1"}', 1],
+    [["--key-field", "id"], '{"id":"a"}', 1],
+    [["--input", "kcat"], '{"payload":"1"}', 1],
+    [["--key-column", "id"], "id,n\na,1", 1],
+    [["--key-column", "id"], "id\na", 1],
+    [["--input", "csv", "--columns", "id,n"], "a,1", 1],
+    [["--input", "tsv"], "id\tn\na\t1", 1],
+    [["--key", "a"], "1", 3],
+  ] as const;
+  await server.run(["topic", "create", "blank"]);
+  for (const [flags, content, count] of formats) {
+    for (const end of ["\n", "\r\n"]) {
+      const input = `${content}\n\n \n`.replaceAll("\n", end);
+      const { code, stderr } = await server.run(["produce", "blank", ...flags], input);
+      assert.equal(code, 0, `${flags}: ${stderr}`);
+      assert.match(stderr, new RegExp(`Produced ${count} record`), `${flags}`);
+    }
+  }
+  const keyed = ["produce", "blank", "--key-separator", ":"];
+  assert.match((await server.run(keyed, "a:1\n\n\x01\n")).stderr, /line 3 .* it has no key/);
+  assert.equal((await server.run([...keyed, "--message", ""])).code, 1);
+});
+
 test("latest prints the last record of each key, and says as of when", async () => {
   const { stdout, stderr } = await server.run(
     ["latest", "orders", "--key", "b", "--key", "none", "--key-base64", "/w=="].concat(

@@ -40,6 +40,8 @@ const DELAY = duration({ min: 0, max: TOPIC_SETTINGS.maxDelayMs.max });
 const CARRIAGE_RETURN = 13;
 /** The largest byte that is white space in JSON. */
 const SPACE = 32;
+/** Other control characters may be data, which must not be skipped. */
+const BLANK_LINE = /^[ \t\r]*$/;
 
 export const produceCommand = serverCommand({
   words: ["produce"],
@@ -131,7 +133,7 @@ export const produceCommand = serverCommand({
   details: [
     "With --input lines, the input is treated as bytes, and only the line feed is removed from each line. A carriage return is kept, an empty line becomes an empty record, and the last line does not need a line feed. A leading byte-order mark is dropped; if it indicates UTF-16, the records are converted to UTF-8.",
     "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. The command warns if the first MiB looks like pretty-printed JSON, or like CSV with line breaks in quoted fields.",
-    "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Quotes are kept as part of keys and values, so use --input csv for quoted fields.",
+    "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Blank lines are skipped. Quotes are kept as part of keys and values, so use --input csv for quoted fields.",
     "A key longer than 1,024 bytes is stored, but `consume --key` and `latest` cannot look it up.",
     "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error.",
     "With --input ndjson, each line must be valid JSON other than an array of objects, and becomes a value without being reformatted. The field that --key-field names must exist in every line. If it is null or empty, the record has no key.",
@@ -353,6 +355,10 @@ async function produce(server: ServerConnection, context: CommandContext, flags:
       if (keySeparator === undefined) return add(flags.frame, flags.key, bytes, start, end);
       const line = Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
       const keyEnd = line.indexOf(keySeparator);
+      if (keyEnd < 0 && input !== undefined && BLANK_LINE.test(line.toString("latin1"))) {
+        lines.skipBefore(recordCount());
+        return undefined;
+      }
       if (keyEnd < 0)
         throw new LineError("it has no key, because it does not contain --key-separator");
       const key = line.subarray(0, keyEnd);
