@@ -29,6 +29,16 @@ export const OWNER_HEADER = "proglog-owns-producers";
 /** The ID of the partition for which a call is forwarded, if the call names only its topic. */
 export const PARTITION_HEADER = "proglog-partition-id";
 
+/** The headers that a server adds to a call that it forwards. */
+export const SERVER_HEADERS: ReadonlySet<string> = new Set([
+  FORWARDED_HEADER,
+  ANONYMOUS_HEADER,
+  END_USER_HEADER,
+  WRITER_HEADER,
+  OWNER_HEADER,
+  PARTITION_HEADER,
+]);
+
 /** The objects that all HTTP requests of a server share. */
 export interface HttpServerContext extends ServerContext {
   /** Without it, browsers may use any host name. */

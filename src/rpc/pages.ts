@@ -1,4 +1,3 @@
-import { cors } from "@connectrpc/connect";
 import { apiHelp } from "../base/api-help.ts";
 import { encodeText } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
@@ -7,14 +6,7 @@ import { pause } from "../base/pause.ts";
 import { type ErrorCode, REASONS } from "../base/reasons.ts";
 import type { BrowserHosts } from "../frontend/browser-hosts.ts";
 import { HttpOrigin } from "../frontend/http-origin.ts";
-import {
-  baseUrlOf,
-  FieldSection,
-  type Fields,
-  type HttpHeaders,
-  type HttpStream,
-  reply,
-} from "../http/stream.ts";
+import { baseUrlOf, type Fields, type HttpStream, reply } from "../http/stream.ts";
 import type { AccessGuard } from "../service/access/guard.ts";
 import { isPublic } from "../service/access/rules.ts";
 import type { ServingState } from "../service/serving-state.ts";
@@ -203,109 +195,4 @@ Open ${baseUrl}/ in a browser to see topics, records and the cluster.
 GET /livez succeeds while the process is running. GET /readyz succeeds when the server accepts
 calls. GET /metrics returns metrics in the Prometheus format.
 `;
-}
-
-/** Between two lines in the log about refused web pages. */
-const REFUSED_LINE_MS = 60_000;
-
-/** How long a browser may remember the answer to a preflight. */
-const PREFLIGHT_AGE_S = 7200;
-
-/** Fields of requests for streams, and of the responses to them. */
-const STREAM_HEADERS = [
-  ...["Stream-Closed", "Stream-Expires-At", "Stream-TTL"],
-  ...["Producer-Epoch", "Producer-Seq"],
-];
-const ALLOWED_HEADERS = [
-  ...[...cors.allowedHeaders, "Authorization", "Idempotency-Key", "Traceparent", "Tracestate"],
-  ...[...STREAM_HEADERS, "If-None-Match", "Producer-Id", "Stream-Seq"],
-  ...["Proglog-Cluster-Id", "Proglog-Delay", "Proglog-Not-Before"],
-].join(", ");
-const ALLOWED_METHODS = [...cors.allowedMethods, "HEAD", "PUT", "DELETE"].join(", ");
-const EXPOSED_HEADERS = [
-  ...[...cors.exposedHeaders, ...STREAM_HEADERS, "ETag", "Idempotent-Replayed", "Location"],
-  ...["Proglog-Cluster-Id", "Proglog-Partition"],
-  ...["Producer-Expected-Seq", "Producer-Received-Seq"],
-  ...["Stream-Cursor", "Stream-Next-Offset", "Stream-SSE-Data-Encoding", "Stream-Up-To-Date"],
-].join(", ");
-
-/**
- * Allows web pages of the given origins to call this server. Without origins no field is sent, and browsers refuse
- * pages of other origins.
- *
- * @param origins such as `https://example.com`; `*` for all
- */
-export class Cors {
-  readonly #origins: ReadonlySet<string>;
-  readonly #clock: Clock;
-  readonly #logger: Logger;
-  /** No other refused origin is logged before this time. */
-  #nextLineMs = Number.NEGATIVE_INFINITY;
-
-  constructor(origins: readonly string[], clock: Clock, logger: Logger) {
-    this.#origins = new Set(origins.map(toOrigin));
-    this.#clock = clock;
-    this.#logger = logger;
-  }
-
-  /** Answers a preflight. @returns false when the request is none */
-  answerPreflight(stream: HttpStream): boolean {
-    const { headers, method } = stream;
-    const isPreflight =
-      method === "OPTIONS" &&
-      headers.origin !== undefined &&
-      headers["access-control-request-method"] !== undefined;
-    if (isPreflight) stream.respondOnly(new FieldSection(204, this.#preflightFields(headers)));
-    return isPreflight;
-  }
-
-  /** Fields for the response to a request with `headers`, unless it is a preflight. */
-  fieldsFor(headers: HttpHeaders): Record<string, string> | undefined {
-    // Caches may keep responses to GET: they must know that the origin matters.
-    if (this.#origins.size === 0) return undefined;
-    const { origin } = headers;
-    if (origin === undefined || !this.allows(origin)) return { vary: "Origin" };
-    return {
-      vary: "Origin",
-      "access-control-allow-origin": this.#origins.has("*") ? "*" : origin,
-      "access-control-expose-headers": EXPOSED_HEADERS,
-    };
-  }
-
-  #preflightFields(headers: HttpHeaders): Record<string, string> {
-    const { "access-control-expose-headers": exposed, ...fields } = this.fieldsFor(headers) ?? {};
-    if (exposed === undefined) {
-      this.#tellRefused(`${headers.origin}`);
-      return fields;
-    }
-    return {
-      ...fields,
-      "access-control-allow-methods": ALLOWED_METHODS,
-      "access-control-allow-headers": ALLOWED_HEADERS,
-      "access-control-max-age": `${PREFLIGHT_AGE_S}`,
-    };
-  }
-
-  /** Browsers do not tell the page why a call failed, so it is logged. */
-  #tellRefused(origin: string): void {
-    const nowMs = this.#clock.monotonicMs();
-    if (nowMs < this.#nextLineMs) return;
-    this.#nextLineMs = nowMs + REFUSED_LINE_MS;
-    this.#logger.warn(
-      "Refused a cross-origin request: to allow it, add its origin to --cors-origins",
-      { origin: shortened(origin, SHOWN_CHARACTERS_MAX) },
-    );
-  }
-
-  /** Whether pages of the origin may call. */
-  allows(origin: string): boolean {
-    return this.#origins.has("*") || this.#origins.has(origin.toLowerCase());
-  }
-}
-
-/** As browsers write it: without the scheme's default port, and without a path. */
-function toOrigin(text: string): string {
-  const origin = URL.canParse(text) ? new URL(text).origin : "null";
-  // URL knows origins only for http and https, not for extensions.
-  return origin === "null" ? text.toLowerCase().replace(/\/$/, "") : origin;
 }

@@ -238,7 +238,7 @@ const SETTINGS = {
   ]),
   "cors-origins": setting("Security", ORIGINS, NONE, [
     "Origins whose web pages may call this server (CORS), such as `https://example.com`.",
-    "`*` allows all origins.",
+    "`*` allows all origins, but only those listed by name may use the browser's cookies and client certificate.",
   ]),
   "allowed-hosts": setting("Security", HOST_NAMES, NONE, [
     "Host names that browsers may use to reach a loopback server without access control, such as the name of a proxy.",

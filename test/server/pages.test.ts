@@ -11,7 +11,7 @@ const ORIGIN = "https://app.example.com";
 const PREFLIGHT = {
   origin: ORIGIN,
   "access-control-request-method": "POST",
-  "access-control-request-headers": "content-type,connect-protocol-version",
+  "access-control-request-headers": "content-type,connect-protocol-version,x-grpc-web,grpc-timeout",
 };
 
 test("what a browser or a probe finds", async (t) => {
@@ -81,7 +81,7 @@ test("pages of the origins named get in: preflight and call", async (t) => {
     assert.ok(allowed.split(", ").includes(header), header);
   }
   assert.ok(Number(preflight.headers["access-control-max-age"]) > 0);
-  assert.equal(preflight.headers.vary, "Origin");
+  assert.equal(preflight.headers.vary, "Origin, Access-Control-Request-Headers");
   const headers = { origin: ORIGIN, "content-type": "application/json" };
   const call = await request(port, CONSUME, {
     method: "POST",
